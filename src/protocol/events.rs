@@ -11,7 +11,11 @@
 //!    or from the node's store.
 //!
 //! At-most-once events are only broadcast. An origin completes a `handover` before it leaves, and
-//! renumbers its latest events after a `revert`.
+//! renumbers its latest events after a `revert` of its host to a snapshot.
+//!
+//! A node's *head* in a series is the sequence number up to which it has delivered or skipped the
+//! events. A *gap* is a range of events that it has given up as lost. A *run* is one process of a
+//! member, from its start to its stop.
 //!
 //! # Order across generations
 //!
@@ -61,14 +65,14 @@ mod write_window;
 use super::common::SyncTrigger;
 use super::config::Config;
 use super::context::{Context, Timer};
-use super::outbox::{ExchangeId, StreamId};
+use super::outbox::StreamId;
 use super::stats::EventCount;
 use crate::member::{Capability, EventRef, NameHash, NodeName};
 use crate::sorted::SortedMap;
 use crate::time::{Instant, TokenBucket};
-use crate::wire::{EventHead, EventPull, HEADER_BYTES};
+use crate::wire::{EventPull, HEADER_BYTES};
 use acks::Collection;
-use anti_entropy::Checksums;
+use anti_entropy::{CachedChecksums, HeadExchange, JoinHeads};
 use at_most_once::AtMostOnce;
 use broadcast_queue::BroadcastQueue;
 use cache::EventCache;
@@ -78,7 +82,7 @@ use first_start::FirstStarts;
 use gaps::Gaps;
 use pending_acks::PendingAcks;
 use receive::Route;
-use retry::AckRequest;
+use retry::{AckRequest, Revisions};
 use revert::Reverts;
 use sequencer::{Horizon, Sequencer};
 use series::Series;
@@ -99,8 +103,8 @@ pub use {
 const EVENTS_FIXED_BYTES: usize = HEADER_BYTES + 40;
 /// The hop count of an event that must not be forwarded.
 const HOP_LAST: u8 = u8::MAX;
-/// How long an at-most-once event waits for its predecessors, in units of `event_link`.
-const HOLD_LINKS: u32 = 25;
+/// How long an at-most-once event waits for its predecessors, in hop latencies (`event_link`).
+const REORDER_WAIT_HOPS: u32 = 25;
 /// Rate and burst limit for serving fetches, in bytes.
 const SERVE_RATE: u32 = 8 << 20;
 
@@ -133,11 +137,12 @@ pub struct UserEvents {
     gaps: Gaps,
     /// Whether the node has joined before. If not, it skips all events that precede its join.
     has_joined: bool,
+    /// Whether the node has found its cluster to be out of reach.
     is_alone: bool,
     first_starts: FirstStarts,
     reverts: Reverts,
     /// Local events that the caller's store has yet to publish.
-    expected: usize,
+    unpublished: usize,
     /// The last local event that an earlier run handed over.
     handed_over: Option<EventRef>,
     origins: Origins,
@@ -146,16 +151,17 @@ pub struct UserEvents {
     write_window: Option<WriteWindow>,
 
     broadcasts: BroadcastQueue,
+    /// Limits the bytes of all datagrams that this subsystem sends.
     budget: TokenBucket,
-    broadcast_at: Instant,
+    last_broadcast_at: Instant,
     /// Announced events being fetched, to be forwarded on arrival.
     announced: SortedMap<EventRef, Route>,
 
     pending_acks: PendingAcks,
     /// Incremented whenever a member may have become due for a retry.
     acks_revision: u64,
-    /// The table revision and `acks_revision` at the last search for such members.
-    reviewed: Option<(u64, u64)>,
+    /// The revisions at the last search for such members.
+    reviewed: Option<Revisions>,
     /// The earliest time for the next batch of retries.
     retry_at: Instant,
     /// Acknowledgements received in this node's current collection.
@@ -171,17 +177,15 @@ pub struct UserEvents {
     /// Peers' fetches that are waiting for the store.
     reads: SortedMap<StreamId, EventPull>,
 
+    /// Decides when differing checksums start an exchange of heads.
     repair: SyncTrigger,
-    /// The peer of the running head comparison, and its deadline.
-    comparing: Option<(NameHash, Instant)>,
-    /// The cached checksums, preceded by the table fingerprint and sequencer revision they are for.
-    sums: Option<((u64, u64), Checksums)>,
-    /// The cached horizon and the table revision it is for.
-    horizon: Option<(u64, Horizon)>,
-    /// Whether the ping being answered carried a checksum.
-    echo: bool,
-    /// Heads received so far in a join reply.
-    join_heads: Option<(ExchangeId, Vec<EventHead>)>,
+    head_exchange: Option<HeadExchange>,
+    cached_checksums: Option<CachedChecksums>,
+    /// The horizon, and the table revision for which it was computed.
+    cached_horizon: Option<(u64, Horizon)>,
+    /// Whether the ping being answered carried a checksum, so that the ack must carry one too.
+    owes_checksum: bool,
+    join_heads: Option<JoinHeads>,
 }
 
 /// The bytes available for events in one datagram.
@@ -195,7 +199,7 @@ fn is_v1(cx: &Context, member: NameHash) -> bool {
         .table
         .get(member)
         .and_then(|entry| entry.record.metadata.as_ref());
-    metadata.is_some_and(|it| !it.wire.supports(Capability::EventGaps))
+    metadata.is_some_and(|metadata| !metadata.wire.supports(Capability::EventGaps))
 }
 
 /// Whether the origin of `series` has moved on to a later generation.
@@ -218,53 +222,60 @@ impl UserEvents {
     pub fn new(config: &Config) -> Self {
         UserEvents {
             sequencer: Sequencer::new(),
+            at_most_once: AtMostOnce::new(config.event_link * REORDER_WAIT_HOPS),
             gaps: Gaps::default(),
-            write_window: None,
-            reads: SortedMap::new(),
-            horizon: None,
-            at_most_once: AtMostOnce::new(config.event_link * HOLD_LINKS),
-            cache: EventCache::new(config.event_retention),
-            broadcasts: BroadcastQueue::default(),
-            pending_acks: PendingAcks::default(),
-            fetches: FetchQueue::default(),
-            collections: SortedMap::new(),
-            ack_requests: SortedMap::new(),
-            announced: SortedMap::new(),
-            budget: TokenBucket::new(config.event_rate, config.event_burst),
-            serve_budget: TokenBucket::new(SERVE_RATE, SERVE_RATE),
-            broadcast_at: Instant::ORIGIN,
-            retry_at: Instant::ORIGIN,
-            reviewed: None,
-            acks_revision: 0,
-            collected: 0,
-            repair: SyncTrigger::new(config.mismatch_timeout),
-            comparing: None,
-            sums: None,
-            echo: false,
-            join_heads: None,
             has_joined: false,
             is_alone: false,
             first_starts: FirstStarts::default(),
             reverts: Reverts::default(),
-            expected: 0,
+            unpublished: 0,
             handed_over: None,
             origins: Origins::default(),
             stalls: Stalls::default(),
+            write_window: None,
+
+            broadcasts: BroadcastQueue::default(),
+            budget: TokenBucket::new(config.event_rate, config.event_burst),
+            last_broadcast_at: Instant::ORIGIN,
+            announced: SortedMap::new(),
+
+            pending_acks: PendingAcks::default(),
+            acks_revision: 0,
+            reviewed: None,
+            retry_at: Instant::ORIGIN,
+            collected: 0,
+            collections: SortedMap::new(),
+            ack_requests: SortedMap::new(),
+
+            fetches: FetchQueue::default(),
+            cache: EventCache::new(config.event_retention),
+            serve_budget: TokenBucket::new(SERVE_RATE, SERVE_RATE),
+            reads: SortedMap::new(),
+
+            repair: SyncTrigger::new(config.mismatch_timeout),
+            head_exchange: None,
+            cached_checksums: None,
+            cached_horizon: None,
+            owes_checksum: false,
+            join_heads: None,
         }
     }
 
     /// The horizon that all listed members support.
     fn horizon(&mut self, cx: &Context) -> Horizon {
         let revision = cx.table.revision();
-        if let Some((_, horizon)) = self.horizon.filter(|cached| cached.0 == revision) {
+        if let Some((cached_revision, horizon)) = self.cached_horizon
+            && cached_revision == revision
+        {
             return horizon;
         }
-        let mixed = cx
+
+        let lists_v1 = cx
             .table
             .iter()
             .any(|(member, entry)| entry.listed && is_v1(cx, member));
-        let horizon = if mixed { Horizon::V1 } else { Horizon::Full };
-        self.horizon = Some((revision, horizon));
+        let horizon = if lists_v1 { Horizon::V1 } else { Horizon::Full };
+        self.cached_horizon = Some((revision, horizon));
         horizon
     }
 
@@ -276,7 +287,7 @@ impl UserEvents {
             && self.pending_acks.collecting.is_none()
             && self.pending_acks.retries() == 0
             && self.fetches.is_empty()
-            && self.comparing.is_none()
+            && self.head_exchange.is_none()
     }
 
     /// Sets the event timer to the earliest deadline.
@@ -295,7 +306,7 @@ impl UserEvents {
             self.next_collection_due(),
             self.next_retry_due(cx),
             self.next_fetch_due(cx),
-            self.comparing.map(|(_, until)| until),
+            self.head_exchange.map(|exchange| exchange.deadline),
         ];
         deadlines.into_iter().flatten().min()
     }
@@ -304,12 +315,12 @@ impl UserEvents {
     pub fn on_events_due(&mut self, cx: &mut Context) {
         let released = self.at_most_once.release_due(cx.now);
         self.deliver(cx, released);
-        if !self.holds_broadcasts(cx) {
+        if !self.defers_broadcasts(cx) {
             self.send_broadcasts(cx);
         }
-        self.send_sets(cx);
+        self.send_due_ack_sets(cx);
         self.send_retries(cx);
-        self.expire_comparison(cx);
+        self.expire_head_exchange(cx);
         self.start_fetches(cx);
     }
 
@@ -327,7 +338,8 @@ impl UserEvents {
         }
         self.trim_cache(cx);
 
-        // After the clock was set back, peers reject the events of a generation yet to come.
+        // After the clock was set back, an earlier run may have a higher generation than this one.
+        // Peers reject its events, so their retries end once the events have left the cache.
         if let Some((generation, _)) = self.pending_acks.newest()
             && generation > cx.local.generation
             && self
@@ -341,7 +353,7 @@ impl UserEvents {
         for origin in self.sequencer.incomplete_origins() {
             self.want_oldest(cx, origin, origin);
         }
-        self.expire_stalls(cx);
+        self.expire_searches(cx);
         self.settle_events(cx);
     }
 
@@ -364,11 +376,10 @@ impl UserEvents {
     /// The local events that have not been sent yet, and whether receivers lag behind.
     pub fn event_backlog(&self) -> EventBacklog {
         let (events, bytes) = self.broadcasts.backlog();
-        let lagging = self.cache.is_full();
         EventBacklog {
             events,
             bytes,
-            lagging,
+            lagging: self.cache.is_full(),
         }
     }
 
@@ -416,12 +427,12 @@ impl UserEvents {
     pub fn reset(&mut self, cx: &Context) {
         self.broadcasts.drop_forwarded();
         self.fetches = FetchQueue::default();
-        self.gaps.clear_stalls();
+        self.gaps.clear_searches();
         self.collections.clear();
         self.ack_requests.clear();
         self.announced.clear();
         self.repair = SyncTrigger::new(cx.config.mismatch_timeout);
-        self.comparing = None;
+        self.head_exchange = None;
         self.join_heads = None;
         self.has_joined = true;
     }

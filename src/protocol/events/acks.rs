@@ -5,7 +5,9 @@
 //! event arrived, farthest nodes first, so the origin receives few messages however large the
 //! cluster is. Collections are only an optimisation: `retry` covers every member that they miss.
 
+use super::pending_acks::{AckOutcome, Peer};
 use super::receive::accept_sender;
+use super::revert::Sample;
 use super::series::Series;
 use super::{UserEvents, datagram_room};
 use crate::member::{Capability, Delivery, EventRef, Generation, NameHash};
@@ -24,8 +26,10 @@ use crate::wire::{
 const PARENTS_MAX: usize = 2;
 /// Maximum concurrent collections.
 pub const COLLECTIONS_MAX: usize = 64;
-/// The lifetime of a collection, in units of `event_link`.
-const COLLECTION_LINKS: u32 = 500;
+/// The lifetime of a collection, in hop latencies (`event_link`).
+const COLLECTION_LIFETIME_HOPS: u32 = 500;
+/// The factor by which each hop of a broadcast is assumed to multiply the members reached.
+const GROWTH_PER_HOP: usize = 5;
 /// Upper bound of a list with one sample.
 const SAMPLE_BYTES: usize = 37;
 
@@ -34,20 +38,44 @@ const SAMPLE_BYTES: usize = 37;
 pub(super) struct Collection {
     upto: u64,
     /// One bit per alive member of the local table.
-    bits: HolderSet,
-    /// The peers that sent the event, and the size of the set last sent to each.
-    parents: Vec<(NameHash, usize)>,
+    holders: HolderSet,
+    parents: Vec<Parent>,
+    /// When the set is next sent to the parents. `None` while there is nothing new to send.
     due: Option<Instant>,
     expires: Instant,
 }
 
-/// A sample that names a run of `origin`. No event has the sequence number 0.
-fn run_sample(origin: NameHash, generation: Generation) -> (EventRef, u64) {
+/// A peer from which the event arrived, and to which the acknowledgements flow back.
+#[derive(Clone, Copy, Debug)]
+struct Parent {
+    member: NameHash,
+    /// The size of the set that was last sent to it.
+    holders_sent: usize,
+}
+
+impl Parent {
+    fn new(member: NameHash) -> Self {
+        Parent {
+            member,
+            holders_sent: 0,
+        }
+    }
+}
+
+/// The time at which a collection that has changed just now is sent again.
+fn resend_at(cx: &Context) -> Instant {
+    cx.now + cx.config.event_link / 2
+}
+
+/// A sample that names a run of `origin` instead of an event. It has the sequence number 0, which
+/// no event has.
+fn run_sample(origin: NameHash, generation: Generation) -> Sample {
     (Series::new(origin, generation).event(0), 0)
 }
 
-/// Whether `samples` name another run of this node. Their acks then cover gaps that only that run knew.
-fn names_another_run(cx: &Context, samples: &[(EventRef, u64)]) -> bool {
+/// Whether `samples` name another run of this node. The acks that came with them then cover gaps
+/// that were reported only to that run, so this run would take missed events for delivered.
+fn names_another_run(cx: &Context, samples: &[Sample]) -> bool {
     let mut runs = samples.iter().filter(|(event, _)| event.sequence == 0);
     runs.any(|(run, _)| run.generation != cx.local.generation)
 }
@@ -55,12 +83,13 @@ fn names_another_run(cx: &Context, samples: &[(EventRef, u64)]) -> bool {
 impl UserEvents {
     /// The expected depth of the broadcast tree, plus two.
     pub(super) fn tree_depth(&self, cx: &Context) -> u32 {
-        let (mut reached, mut links) = (1, 0);
+        let mut reached = 1;
+        let mut hops = 0;
         while reached < cx.table.size() {
-            reached *= 5;
-            links += 1;
+            reached *= GROWTH_PER_HOP;
+            hops += 1;
         }
-        links + 2
+        hops + 2
     }
 
     /// Handles the store's confirmation that `events` are durable.
@@ -68,7 +97,7 @@ impl UserEvents {
         let mut advanced = Vec::new();
         for event in events
             .iter()
-            .filter(|it| it.delivery == Delivery::AtLeastOnce)
+            .filter(|event| event.delivery == Delivery::AtLeastOnce)
         {
             self.sequencer.confirm(Series::of(event), event.sequence);
             if let Some(window) = &mut self.write_window {
@@ -76,28 +105,28 @@ impl UserEvents {
             }
             advanced.push(Series::of(event));
         }
+
         advanced.sort_unstable();
         advanced.dedup();
         for series in advanced {
-            self.note_own_bit(cx, series);
+            self.add_own_ack(cx, series);
         }
         self.answer_ack_requests(cx);
     }
 
     /// Adds this node to a collection once it may acknowledge the collected events.
-    fn note_own_bit(&mut self, cx: &Context, series: Series) {
+    fn add_own_ack(&mut self, cx: &Context, series: Series) {
         let Some(own) = cx.index_of(cx.local.hash) else {
             return;
         };
         let stored = self.sequencer.stored(series);
-        let late = cx.now + cx.config.event_link / 2;
         if let Some(collection) = self.collections.get_mut(&series)
             && stored >= collection.upto
             && self.gaps.may_acknowledge(cx, series.origin)
-            && !collection.bits.contains(own)
+            && !collection.holders.contains(own)
         {
-            collection.bits.insert(own);
-            collection.due.get_or_insert(late);
+            collection.holders.insert(own);
+            collection.due.get_or_insert(resend_at(cx));
         }
     }
 
@@ -115,61 +144,70 @@ impl UserEvents {
             return false;
         }
 
-        let late = cx.now + cx.config.event_link / 2;
-        if let Some(held) = self.collections.get_mut(&series)
-            && held.upto >= event.sequence
+        if let Some(existing) = self.collections.get_mut(&series)
+            && existing.upto >= event.sequence
         {
-            let same = held.upto == event.sequence;
-            let known = held.parents.iter().any(|parent| parent.0 == sender);
-            if same && !known && held.parents.len() < PARENTS_MAX {
-                held.parents.push((sender, 0));
-                held.due.get_or_insert(late);
+            let is_same_event = existing.upto == event.sequence;
+            let is_parent = existing
+                .parents
+                .iter()
+                .any(|parent| parent.member == sender);
+            if is_same_event && !is_parent && existing.parents.len() < PARENTS_MAX {
+                existing.parents.push(Parent::new(sender));
+                existing.due.get_or_insert(resend_at(cx));
             }
             return false;
         }
 
-        let links = self.tree_depth(cx).saturating_sub(hop.into());
-        let mut bits = HolderSet::default();
-        bits.begin(cx.table.fingerprint(), cx.table.alive(), None);
+        // A node waits one hop latency for each level below it, so that its children report first.
+        let hops_below = self.tree_depth(cx).saturating_sub(hop.into());
+        let mut holders = HolderSet::default();
+        holders.begin(cx.table.fingerprint(), cx.table.alive(), None);
         let collection = Collection {
             upto: event.sequence,
-            bits,
-            parents: vec![(sender, 0)],
-            due: Some(cx.now + cx.config.event_link * links),
-            expires: cx.now + cx.config.event_link * COLLECTION_LINKS,
+            holders,
+            parents: vec![Parent::new(sender)],
+            due: Some(cx.now + cx.config.event_link * hops_below),
+            expires: cx.now + cx.config.event_link * COLLECTION_LIFETIME_HOPS,
         };
 
         if self.collections.len() >= COLLECTIONS_MAX && !self.collections.contains_key(&series) {
-            let oldest = self.collections.iter().min_by_key(|(_, held)| held.expires);
+            let oldest = self
+                .collections
+                .iter()
+                .min_by_key(|(_, other)| other.expires);
             if let Some(oldest) = oldest.map(|(&series, _)| series) {
                 self.collections.remove(&oldest);
                 cx.count_dropped(Queue::EventCollections);
             }
         }
         self.collections.insert(series, collection);
-        self.note_own_bit(cx, series);
+        self.add_own_ack(cx, series);
         true
     }
 
     pub(super) fn next_collection_due(&self) -> Option<Instant> {
-        let collecting = self.pending_acks.collecting.map(|it| it.until);
-        let collections = self.collections.values();
-        let due = collections.map(|it| it.due.unwrap_or(it.expires));
-        due.chain(collecting).min()
+        let own_deadline = self.pending_acks.collecting.map(|own| own.until);
+        self.collections
+            .values()
+            .map(|collection| collection.due.unwrap_or(collection.expires))
+            .chain(own_deadline)
+            .min()
     }
 
     /// Sends the sets that are due and ends expired collections.
-    pub(super) fn send_sets(&mut self, cx: &mut Context) {
+    pub(super) fn send_due_ack_sets(&mut self, cx: &mut Context) {
         let collecting = self.pending_acks.collecting;
         if collecting.is_some_and(|own| own.until <= cx.now) {
             self.end_collection(cx);
         }
-        self.collections.retain(|_, held| held.expires > cx.now);
+        self.collections
+            .retain(|_, collection| collection.expires > cx.now);
 
         let due: Vec<Series> = self
             .collections
             .iter()
-            .filter(|(_, held)| held.due.is_some_and(|due| due <= cx.now))
+            .filter(|(_, collection)| collection.due.is_some_and(|due| due <= cx.now))
             .map(|(&series, _)| series)
             .collect();
 
@@ -183,12 +221,13 @@ impl UserEvents {
             };
 
             collection.due = None;
-            let held = collection.bits.held();
-            for (parent, sent) in &mut collection.parents {
-                if let Some(set) = &set
-                    && std::mem::replace(sent, held) < held
-                {
-                    sets.get_or_insert_with(*parent, Default::default)
+            let Some(set) = set else { continue };
+            let holder_count = collection.holders.held();
+            for parent in &mut collection.parents {
+                let has_grown = parent.holders_sent < holder_count;
+                parent.holders_sent = holder_count;
+                if has_grown {
+                    sets.get_or_insert_with(parent.member, Default::default)
                         .push(set.clone());
                 }
             }
@@ -205,39 +244,47 @@ impl UserEvents {
     fn rebase_collection(&mut self, cx: &Context, series: Series, table: u64) {
         let alive = cx.table.alive();
         if let Some(collection) = self.collections.get_mut(&series)
-            && !collection.bits.is_about(table)
+            && !collection.holders.is_about(table)
         {
-            collection.bits.begin(table, alive, None);
-            collection.parents.iter_mut().for_each(|it| it.1 = 0);
-            self.note_own_bit(cx, series);
+            collection.holders.begin(table, alive, None);
+            for parent in &mut collection.parents {
+                parent.holders_sent = 0;
+            }
+            self.add_own_ack(cx, series);
         }
     }
 
     /// Encodes a collection, unless it is empty.
     fn ack_set(&self, cx: &Context, series: Series) -> Option<AckSet> {
         let collection = self.collections.get(&series)?;
-        let bits = &collection.bits;
-        if bits.held() == 0 {
+        let holders = &collection.holders;
+        if holders.held() == 0 {
             return None;
         }
-        let settled = cx.now.since(cx.table.changed_at()) >= cx.config.quiet;
-        let few = bits.held() <= List::<(NameHash, GenerationLow), 96>::MAX;
-        let who = if settled || !few {
+
+        // Indexes are shorter than names, but only a parent with the same table can read them.
+        let is_table_quiet = cx.now.since(cx.table.changed_at()) >= cx.config.quiet;
+        let names_fit = holders.held() <= List::<(NameHash, GenerationLow), 96>::MAX;
+        let who = if is_table_quiet || !names_fit {
             AckHolders::Places {
                 table: Fingerprint(cx.table.fingerprint()),
-                holders: bits.encode(cx.now, datagram_room(cx) / 2),
+                holders: holders.encode(cx.now, datagram_room(cx) / 2),
             }
         } else {
-            let members = bits.indices().filter_map(|index| cx.member_at(index));
+            let members = holders.indices().filter_map(|index| cx.member_at(index));
             let names = members.map(|(member, generation)| (member, GenerationLow::of(generation)));
             AckHolders::Names(names.collect::<Vec<_>>().into())
         };
+
         let head = series.head(collection.upto);
         Some(AckSet { head, who })
     }
 
-    /// Sends acknowledgements. If `member` is their origin, samples tell it which event the last
-    /// one refers to, and which of its runs has confirmed this node's gaps.
+    /// Sends this node's `own` acknowledgements and the aggregated `sets` to `member`.
+    ///
+    /// If `member` is their origin, up to two samples go along. One identifies the last event that
+    /// is acknowledged, so that a reverted origin does not take the ack for that of a new event. The
+    /// other names the run of the origin that has confirmed this node's gaps.
     pub(super) fn send_acks(
         &mut self,
         cx: &mut Context,
@@ -263,10 +310,10 @@ impl UserEvents {
             sets: sets.into(),
         };
         // An origin of unknown version may drop this form and ask again, but must not miss the run.
-        let takes_samples = cx
+        let supports_samples = cx
             .supports(member, Capability::Reverts)
             .unwrap_or(run.is_some());
-        if takes_samples && !samples.is_empty() {
+        if supports_samples && !samples.is_empty() {
             let frame = MessageV2::SampledAcks((samples.into(), acks)).encode(cx.cluster);
             self.send_frame(cx, to, MessageKind::EventAcks, frame);
         } else {
@@ -276,7 +323,8 @@ impl UserEvents {
 
     /// Sends `sets` in as few datagrams as they fit.
     fn send_ack_sets(&mut self, cx: &mut Context, to: NameHash, sets: Vec<AckSet>) {
-        let (mut part, mut used) = (Vec::new(), SAMPLE_BYTES);
+        let mut part = Vec::new();
+        let mut used = SAMPLE_BYTES;
         for set in sets {
             let bytes = wire::ack_set_bytes(&set);
             if used + bytes > datagram_room(cx) || part.len() >= List::<AckSet, 16>::MAX {
@@ -293,12 +341,7 @@ impl UserEvents {
 
     /// Handles direct acknowledgements and aggregated sets, unless `samples` show that they refer to
     /// other events or to another run.
-    pub fn on_event_acks(
-        &mut self,
-        cx: &mut Context,
-        acks: &EventAcks,
-        samples: &[(EventRef, u64)],
-    ) {
+    pub fn on_event_acks(&mut self, cx: &mut Context, acks: &EventAcks, samples: &[Sample]) {
         if !accept_sender(cx, &acks.sender) || self.check_reuse(cx, samples) {
             return;
         }
@@ -308,15 +351,16 @@ impl UserEvents {
         }
 
         cx.stats.events.add(EventCount::Acks, 1);
-        let by = (acks.sender.member, acks.sender.generation);
+        let by = Peer::new(acks.sender.member, acks.sender.generation);
         for head in acks.own.iter() {
             if head.origin == cx.local.hash && head.delivery == Delivery::AtLeastOnce {
                 // A node restored from a backup knows less of its past than its peers do.
-                let upto = match head.generation < cx.local.generation {
-                    true => head.upto.min(self.pending_acks.head(head.generation)),
-                    false => head.upto,
+                let upto = if head.generation < cx.local.generation {
+                    head.upto.min(self.pending_acks.head(head.generation))
+                } else {
+                    head.upto
                 };
-                self.note_acknowledged(cx, (head.generation, upto), by);
+                self.note_acknowledged(cx, head.generation, upto, by);
             } else {
                 cx.reject(Rejection::Event);
             }
@@ -329,86 +373,91 @@ impl UserEvents {
         self.settle_if_needed(cx);
     }
 
-    fn note_acknowledged(
-        &mut self,
-        cx: &mut Context,
-        own: (Generation, u64),
-        by: (NameHash, Generation),
-    ) {
-        self.check_own_head(cx, &Series::new(cx.local.hash, own.0).event(own.1));
-        let before = self.pending_acks.acked(own.0, by);
-        match self.pending_acks.acknowledged(own, by) {
-            None => cx.reject(Rejection::Event),
-            Some(false) => {}
-            Some(true) => {
-                let collecting = self.pending_acks.collecting;
-                let counts = collecting.is_some_and(|it| {
-                    it.generation == own.0 && before < it.upto && own.1 >= it.upto
+    /// Records that a peer has the local events of `generation` up to `upto`.
+    fn note_acknowledged(&mut self, cx: &mut Context, generation: Generation, upto: u64, by: Peer) {
+        self.check_own_head(cx, &Series::new(cx.local.hash, generation).event(upto));
+
+        let before = self.pending_acks.acked(generation, by);
+        match self.pending_acks.record_ack(generation, upto, by) {
+            AckOutcome::NeverSent => cx.reject(Rejection::Event),
+            AckOutcome::Stale => {}
+            AckOutcome::New => {
+                let reaches_collected_event = self.pending_acks.collecting.is_some_and(|own| {
+                    own.generation == generation && before < own.upto && upto >= own.upto
                 });
-                self.collected += usize::from(counts);
+                self.collected += usize::from(reaches_collected_event);
             }
         }
     }
 
+    /// Counts a set if this node is its origin, and otherwise merges it into the local collection.
     fn on_ack_set(&mut self, cx: &mut Context, set: &AckSet) {
         let series = Series::of_head(&set.head);
-        let own = series.origin == cx.local.hash;
-        // This set may be meant for an earlier run, which knew the gaps of its members.
-        if own && series.generation < cx.local.generation {
+        let is_own = series.origin == cx.local.hash;
+        // A set of an earlier generation may be meant for the run that sent the events. Its members
+        // may have reported gaps to that run, which this one does not know.
+        if is_own && series.generation < cx.local.generation {
             return;
         }
 
-        let Ok(received) = self.read_set(cx, &set.who) else {
+        let Ok(received) = self.decode_holders(cx, &set.who) else {
             return cx.reject(Rejection::Event);
         };
         // Indexes into a different table are meaningless.
         let Some(received) = received else { return };
 
-        if own {
+        if is_own {
             let members: Vec<_> = received
                 .indices()
                 .filter_map(|index| cx.member_at(index))
                 .collect();
-            for by in members {
-                self.note_acknowledged(cx, (series.generation, set.head.upto), by);
+            for (member, generation) in members {
+                let by = Peer::new(member, generation);
+                self.note_acknowledged(cx, series.generation, set.head.upto, by);
             }
             return;
         }
 
         self.rebase_collection(cx, series, cx.table.fingerprint());
-        let late = cx.now + cx.config.event_link / 2;
         if let Some(collection) = self.collections.get_mut(&series)
             && set.head.upto >= collection.upto
         {
-            let before = collection.bits.held();
+            let before = collection.holders.held();
             received
                 .indices()
-                .for_each(|index| collection.bits.insert(index));
-            if collection.bits.held() > before {
-                collection.due.get_or_insert(late);
+                .for_each(|index| collection.holders.insert(index));
+            if collection.holders.held() > before {
+                collection.due.get_or_insert(resend_at(cx));
             }
         }
     }
 
     /// Decodes a set against the local table. Returns `None` if it refers to a different table.
-    fn read_set(&self, cx: &Context, who: &AckHolders) -> Result<Option<HolderSet>, Implausible> {
-        let mut bits = HolderSet::default();
+    fn decode_holders(
+        &self,
+        cx: &Context,
+        who: &AckHolders,
+    ) -> Result<Option<HolderSet>, Implausible> {
+        let mut holders = HolderSet::default();
         let own = cx.table.fingerprint();
-        bits.begin(own, cx.table.alive(), None);
+        holders.begin(own, cx.table.alive(), None);
         match who {
             AckHolders::Places { table, .. } if table.0 != own => return Ok(None),
-            AckHolders::Places { holders, .. } => bits.merge(holders)?,
+            AckHolders::Places {
+                holders: encoded, ..
+            } => holders.merge(encoded)?,
             AckHolders::Names(names) => {
                 for &(member, low) in names.iter() {
-                    let target = cx.target(member);
-                    let same = target.is_some_and(|it| GenerationLow::of(it.generation) == low);
-                    if let Some(index) = cx.index_of(member).filter(|_| same) {
-                        bits.insert(index);
+                    let is_current = cx
+                        .target(member)
+                        .is_some_and(|target| GenerationLow::of(target.generation) == low);
+                    if let Some(index) = cx.index_of(member).filter(|_| is_current) {
+                        holders.insert(index);
                     }
                 }
             }
         }
-        Ok(Some(bits))
+        Ok(Some(holders))
     }
 }
 
@@ -422,19 +471,52 @@ mod tests {
     fn a_collection_takes_only_acks_that_cover_its_event_and_refer_to_its_table() {
         let cx = &mut context(0, 4);
         let table = cx.table.fingerprint();
-        let mut bits = HolderSet::default();
-        bits.begin(table, 4, cx.index_of(member(2)));
-        for (upto, table, taken) in [(5, table, 1), (6, table, 1), (4, table, 0), (5, !table, 0)] {
+        let mut holders = HolderSet::default();
+        holders.begin(table, 4, cx.index_of(member(2)));
+
+        struct Case {
+            upto: u64,
+            table: u64,
+            merged: usize,
+        }
+        let cases = [
+            Case {
+                upto: 5,
+                table,
+                merged: 1,
+            },
+            Case {
+                upto: 6,
+                table,
+                merged: 1,
+            },
+            Case {
+                upto: 4,
+                table,
+                merged: 0,
+            },
+            Case {
+                upto: 5,
+                table: !table,
+                merged: 0,
+            },
+        ];
+        for Case {
+            upto,
+            table,
+            merged,
+        } in cases
+        {
             let mut state = UserEvents::new(&cx.config);
             state.join_collection(cx, &series(1).event(5), member(1), 1);
             let who = AckHolders::Places {
                 table: Fingerprint(table),
-                holders: bits.encode(cx.now, 100),
+                holders: holders.encode(cx.now, 100),
             };
             let head = series(1).head(upto);
             state.on_ack_set(cx, &AckSet { head, who });
             let collection = state.collections.get(&series(1)).unwrap();
-            assert_eq!(collection.bits.held(), taken, "up to {upto} in {table}");
+            assert_eq!(collection.holders.held(), merged, "up to {upto} in {table}");
         }
     }
 

@@ -1,7 +1,8 @@
 //! Lower bounds on the ages of a series' events.
 //!
 //! An origin knows when it published an event. A receiver knows that it existed on arrival, and
-//! learns more from the ages in fetch replies and retries. Every error makes an event look younger.
+//! learns more from the ages in fetch replies and retries. An age may be too low but never too high,
+//! so a new member that skips the events from before its first start skips none that it is owed.
 
 use std::time::Duration;
 
@@ -27,58 +28,86 @@ impl Moment {
     }
 }
 
-/// Checkpoints, each stating that the events up to a sequence number existed at a moment. Both
-/// ascend.
+/// States that the events up to `upto` existed at the moment `at`.
+#[derive(Clone, Copy, Debug)]
+struct Checkpoint {
+    upto: u64,
+    at: Moment,
+}
+
+/// What is known about the ages of one series' events.
 #[derive(Clone, Debug, Default)]
-pub struct Ages(Vec<(u64, Moment)>);
+pub struct Ages {
+    /// Ascending both in sequence number and in time.
+    checkpoints: Vec<Checkpoint>,
+}
 
 impl Ages {
     /// Records that the events up to `upto` are at least `age` old.
     pub fn note(&mut self, upto: u64, age: Duration, now: Instant) {
         let at = Moment::before(now, age);
-        let next = self.0.partition_point(|it| it.0 < upto);
-        if self.0.get(next).is_some_and(|it| it.1 <= at) {
+        let points = &mut self.checkpoints;
+
+        let next = points.partition_point(|point| point.upto < upto);
+        let is_implied = points.get(next).is_some_and(|point| point.at <= at);
+        if is_implied {
             return;
         }
-        let kept = self.0.partition_point(|it| it.1 < at);
-        let covered = self.0.partition_point(|it| it.0 <= upto);
-        self.0.splice(kept..covered, [(upto, at)]);
-        if self.0.len() > EVENT_AGES_MAX {
+
+        // The new checkpoint replaces those that cover no more events and are no older.
+        let start = points.partition_point(|point| point.at < at);
+        let end = points.partition_point(|point| point.upto <= upto);
+        points.splice(start..end, [Checkpoint { upto, at }]);
+
+        if points.len() > EVENT_AGES_MAX {
             self.thin_out(now);
         }
     }
 
     /// Drops the checkpoint whose events lose the smallest share of their age.
     fn thin_out(&mut self, now: Instant) {
-        let age = |index: usize| self.0[index].1.age_ms(now);
-        let error = |&index: &usize| age(index - 1).saturating_mul(1 << 16) / age(index + 1).max(1);
-        if let Some(index) = (1..self.0.len() - 1).min_by_key(error) {
-            self.0.remove(index);
+        const FIXED_POINT_ONE: u64 = 1 << 16;
+
+        // Without a checkpoint, its events get the age of the next one, although they may be nearly
+        // as old as the previous one.
+        let age = |index: usize| self.checkpoints[index].at.age_ms(now);
+        let age_ratio =
+            |&index: &usize| age(index - 1).saturating_mul(FIXED_POINT_ONE) / age(index + 1).max(1);
+        if let Some(index) = (1..self.checkpoints.len() - 1).min_by_key(age_ratio) {
+            self.checkpoints.remove(index);
         }
     }
 
-    /// The checkpoints that cover the events from `first` to `last`, with ages in milliseconds.
+    /// The checkpoints that cover the events from `first` to `last`, as they are sent to peers: a
+    /// sequence number and an age in milliseconds.
     pub fn covering(&self, first: u64, last: u64, now: Instant) -> Vec<(u64, u64)> {
-        let start = self.0.partition_point(|it| it.0 < first);
-        let end = self.0.partition_point(|it| it.0 < last) + 1;
-        let covering = self.0.iter().take(end).skip(start);
-        covering.map(|it| (it.0, it.1.age_ms(now))).collect()
+        let start = self.checkpoints.partition_point(|point| point.upto < first);
+        let end = self.checkpoints.partition_point(|point| point.upto < last) + 1;
+        let covering = self.checkpoints.iter().take(end).skip(start);
+        covering
+            .map(|point| (point.upto, point.at.age_ms(now)))
+            .collect()
     }
 
     /// Whether the event `sequence` has an age.
     pub fn covers(&self, sequence: u64) -> bool {
-        self.0.last().is_some_and(|&(upto, _)| sequence <= upto)
+        self.checkpoints
+            .last()
+            .is_some_and(|point| sequence <= point.upto)
     }
 
     /// The last event that is known to precede `moment`.
     pub fn last_before(&self, moment: Moment) -> Option<u64> {
-        let older = self.0.iter().take_while(|it| it.1 < moment);
-        older.last().map(|it| it.0)
+        let older = self
+            .checkpoints
+            .iter()
+            .take_while(|point| point.at < moment);
+        older.last().map(|point| point.upto)
     }
 
     /// Drops what is known about the events after `upto`.
     pub fn truncate(&mut self, upto: u64) {
-        self.0.retain(|it| it.0 <= upto);
+        self.checkpoints.retain(|point| point.upto <= upto);
     }
 }
 
@@ -92,10 +121,12 @@ mod tests {
 
     #[test]
     fn the_greatest_known_age_applies_and_keeps_running() {
-        let (mut ages, now) = (Ages::default(), Instant::ORIGIN + seconds(1));
+        let mut ages = Ages::default();
+        let now = Instant::ORIGIN + seconds(1);
         for (upto, age) in [(9, 0), (2, 50), (5, 20), (4, 10), (7, 30), (9, 0)] {
             ages.note(upto, seconds(age), now);
         }
+
         let later = now + seconds(1);
         let all = [(2, 51_000), (7, 31_000), (9, 1000)];
         assert_eq!(ages.covering(1, 20, later), all);
@@ -111,7 +142,7 @@ mod tests {
         for second in 1..=DAY {
             ages.note(second, Duration::ZERO, Instant::ORIGIN + seconds(second));
         }
-        assert_eq!(ages.0.len(), EVENT_AGES_MAX);
+        assert_eq!(ages.checkpoints.len(), EVENT_AGES_MAX);
         for event in 1..=DAY {
             let stated = ages.covering(event, event, Instant::ORIGIN + seconds(DAY))[0].1;
             let age = 1000 * (DAY - event);

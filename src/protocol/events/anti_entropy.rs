@@ -19,6 +19,7 @@ use crate::protocol::common::Comparison;
 use crate::protocol::context::{Context, Exchange, Life, RequestSource};
 use crate::protocol::outbox::ExchangeId;
 use crate::protocol::stats::{EventCount, Rejection};
+use crate::time::Instant;
 use crate::wire::{self, EVENT_HEADS_MAX, EventHead, EventHeads, Extension, Gossip, Message};
 
 /// Timeout for the reply to a comparison.
@@ -26,29 +27,55 @@ const COMPARE_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long after a table change the checksum is sent even with an empty cache, so that a returning
 /// member learns of events that have expired everywhere.
 const AFTER_CHANGE: Duration = Duration::from_secs(60);
+/// Maximum heads accepted from one join reply.
+const JOIN_HEADS_MAX: usize = 5 * EVENT_HEADS_MAX;
 const CHECKSUM_DOMAIN: u64 = 6;
 
 /// The checksums of a node's heads.
 #[derive(Clone, Copy, Debug)]
-pub struct Checksums {
-    /// Of the listed origins. It is comparable only between equal tables.
+struct Checksums {
+    /// Covers the origins that the table lists, so it is comparable only between equal tables.
     listed: u64,
-    /// Of the other origins with retained events, if there are any.
+    /// Covers the other origins with retained events, if there are any.
     departed: Option<u64>,
+}
+
+/// Checksums that stay valid until the table or a head changes.
+#[derive(Clone, Copy, Debug)]
+pub struct CachedChecksums {
+    table_fingerprint: u64,
+    sequencer_revision: u64,
+    checksums: Checksums,
+}
+
+/// An exchange of heads that awaits the peer's reply.
+#[derive(Clone, Copy, Debug)]
+pub struct HeadExchange {
+    peer: NameHash,
+    pub deadline: Instant,
+}
+
+/// The heads received so far in a join reply.
+#[derive(Clone, Debug)]
+pub struct JoinHeads {
+    exchange: ExchangeId,
+    heads: Vec<EventHead>,
 }
 
 impl UserEvents {
     /// The checksums to piggyback, as far as they are needed and fit into `room`.
     pub fn load_events(&mut self, cx: &Context, room: &mut usize) -> [Option<Extension>; 2] {
-        let echo = std::mem::take(&mut self.echo);
-        if self.sequencer.is_empty() && !echo {
+        let is_owed = std::mem::take(&mut self.owes_checksum);
+        if self.sequencer.is_empty() && !is_owed {
             return [None, None];
         }
-        let changed = cx.now.since(cx.table.changed_at()) < AFTER_CHANGE;
+
+        let table_has_changed = cx.now.since(cx.table.changed_at()) < AFTER_CHANGE;
         let Checksums { listed, departed } = self.checksums(cx);
-        if self.cache.is_empty() && !echo && !changed && departed.is_none() {
+        if self.cache.is_empty() && !is_owed && !table_has_changed && departed.is_none() {
             return [None, None];
         }
+
         let extensions = [
             Some(Extension::events(listed, self.is_quiet(cx))),
             departed.map(Extension::departed_events),
@@ -60,23 +87,34 @@ impl UserEvents {
     }
 
     fn checksums(&mut self, cx: &Context) -> Checksums {
-        let state = (cx.table.fingerprint(), self.sequencer.revision());
-        if let Some((_, sums)) = self.sums.filter(|cached| cached.0 == state) {
-            return sums;
+        let table_fingerprint = cx.table.fingerprint();
+        let sequencer_revision = self.sequencer.revision();
+        if let Some(cached) = self.cached_checksums
+            && cached.table_fingerprint == table_fingerprint
+            && cached.sequencer_revision == sequencer_revision
+        {
+            return cached.checksums;
         }
+
         let horizon = self.horizon(cx);
         let sum = |selects: &dyn Fn(NameHash) -> bool| {
             let heads = self.heads_of(horizon, selects);
             heads.iter().map(head_hash).reduce(u64::wrapping_add)
         };
-        let sums = Checksums {
+        let checksums = Checksums {
             listed: sum(&|origin| is_listed(cx, origin)).unwrap_or(0),
             departed: sum(&|origin| !is_listed(cx, origin) && self.origins.contains(origin)),
         };
-        self.sums = Some((state, sums));
-        sums
+
+        self.cached_checksums = Some(CachedChecksums {
+            table_fingerprint,
+            sequencer_revision,
+            checksums,
+        });
+        checksums
     }
 
+    /// Whether the heads have been stable for so long that a differing checksum means a missed event.
     fn is_quiet(&self, cx: &Context) -> bool {
         // A node with pending fetches already knows why its heads differ.
         self.fetches.is_empty() && cx.now.since(self.sequencer.changed_at()) >= cx.config.quiet
@@ -84,16 +122,20 @@ impl UserEvents {
 
     /// Notes whether a ping carries a checksum, in which case the ack carries one too.
     pub fn note_event_sum(&mut self, gossip: &Gossip) {
-        self.echo = gossip.extensions.iter().any(|it| it.as_events().is_some());
+        let mut extensions = gossip.extensions.iter();
+        self.owes_checksum = extensions.any(|extension| extension.as_events().is_some());
     }
 
     /// Compares the checksum in an ack, and starts an exchange of heads if needed.
     pub fn compare_events(&mut self, cx: &mut Context, member: NameHash, gossip: &Gossip) {
         let received = gossip.extensions.iter().find_map(Extension::as_events);
-        let Some((sum, quiet)) = received else { return };
+        let Some((sum, peer_is_quiet)) = received else {
+            return;
+        };
         if gossip.fingerprint.0 != cx.table.fingerprint() {
             return;
         }
+
         let own = self.checksums(cx);
         let mut extensions = gossip.extensions.iter();
         let departed = extensions
@@ -101,25 +143,26 @@ impl UserEvents {
             .filter(|&sum| Some(sum) != own.departed && !self.origins.has_compared(sum));
         let comparison = if sum == own.listed && departed.is_none() {
             Comparison::Equal
-        } else if quiet && self.is_quiet(cx) {
+        } else if peer_is_quiet && self.is_quiet(cx) {
             Comparison::Missed
         } else {
             Comparison::Unsettled
         };
+
         if self.repair.compared(cx.now, comparison) {
-            self.origins.comparing = departed;
+            self.origins.pending_checksum = departed;
             let heads = self.offered_heads(cx);
             self.send_heads(cx, member, heads);
         }
     }
 
-    /// Lets `member`, whose fetches fail, show whether it has the events. Returns `false` if the heads
-    /// do not fit into a datagram.
+    /// Exchanges heads with `member`, whose fetches over TCP fail, to learn whether it has the missing
+    /// events at all. Returns `false` if the heads do not fit into a datagram.
     pub(super) fn ask_heads_over_udp(&mut self, cx: &mut Context, member: NameHash) -> bool {
         let heads = self.offered_heads(cx);
         let fits = fit_datagram(cx, &heads);
         if fits && self.repair.begin() {
-            self.origins.comparing = None;
+            self.origins.pending_checksum = None;
             self.send_heads(cx, member, heads);
         }
         fits
@@ -130,6 +173,7 @@ impl UserEvents {
         let Some(to) = cx.address_of(member) else {
             return self.repair.ended(cx.now, 0);
         };
+
         cx.stats.events.add(EventCount::Compared, 1);
         let fits = fit_datagram(cx, &heads);
         let message = Message::EventHeads(EventHeads {
@@ -137,11 +181,17 @@ impl UserEvents {
             heads: heads.into(),
             asks: true,
         });
-        self.comparing = Some((member, cx.now + COMPARE_TIMEOUT));
-        // A reply over UDP may be cut short, and a departed origin is compared only once.
-        if fits && self.origins.comparing.is_none() && !cx.needs_tcp(member) {
+        self.head_exchange = Some(HeadExchange {
+            peer: member,
+            deadline: cx.now + COMPARE_TIMEOUT,
+        });
+
+        // A reply over UDP may be cut short. That is not acceptable for departed origins, because
+        // each of their checksums is compared only once.
+        if fits && self.origins.pending_checksum.is_none() && !cx.needs_tcp(member) {
             return self.send_datagram(cx, to, &message);
         }
+
         let exchange = cx.new_exchange_id();
         let purpose = Exchange::EventHeads { member };
         cx.open_exchange(exchange, purpose, to, &[message], COMPARE_TIMEOUT);
@@ -171,17 +221,20 @@ impl UserEvents {
     }
 
     /// Ends an exchange that has timed out.
-    pub(super) fn expire_comparison(&mut self, cx: &Context) {
-        if self.comparing.is_some_and(|(_, until)| until <= cx.now) {
-            self.comparing = None;
+    pub(super) fn expire_head_exchange(&mut self, cx: &Context) {
+        if self
+            .head_exchange
+            .is_some_and(|exchange| exchange.deadline <= cx.now)
+        {
+            self.head_exchange = None;
             self.repair.ended(cx.now, 0);
         }
     }
 
     /// Handles a peer's heads: fetches where the peer is ahead and replies where this node is.
-    pub fn on_event_heads(&mut self, cx: &mut Context, asked: RequestSource, heads: &EventHeads) {
+    pub fn on_event_heads(&mut self, cx: &mut Context, source: RequestSource, heads: &EventHeads) {
         if !accept_sender(cx, &heads.sender) {
-            if let RequestSource::Stream(stream) = asked {
+            if let RequestSource::Stream(stream) = source {
                 cx.answer(stream, &[]);
             }
             return;
@@ -193,34 +246,34 @@ impl UserEvents {
         }
         self.want_heads(cx, member, &heads.heads);
 
-        let theirs: BTreeMap<_, u64> = heads
+        let peer_heads: BTreeMap<_, u64> = heads
             .heads
             .iter()
             .map(|head| ((head.origin, head.generation), head.upto))
             .collect();
-        let ahead = |head: &EventHead| {
-            let known = theirs.get(&(head.origin, head.generation));
+        let is_ahead = |head: &EventHead| {
+            let known = peer_heads.get(&(head.origin, head.generation));
             known.is_none_or(|&upto| upto < head.upto)
         };
-        let mut mine = self.offered_heads(cx);
-        mine.retain(ahead);
+        let mut own_heads = self.offered_heads(cx);
+        own_heads.retain(is_ahead);
 
-        match asked {
+        match source {
             RequestSource::Stream(stream) => {
-                let answer = self.heads_answer(cx, mine);
+                let answer = self.heads_answer(cx, own_heads);
                 cx.answer(stream, &[answer]);
             }
             RequestSource::Datagram { from, bytes } => {
                 // Heads beyond the reply budget are found by the next comparison.
                 let mut room = cx.reply_budget(&heads.sender, from, bytes);
                 room = room.saturating_sub(EVENTS_FIXED_BYTES);
-                mine.retain(|head| {
+                own_heads.retain(|head| {
                     let bytes = wire::event_head_bytes(head);
                     let fits = bytes <= room;
                     room = room.saturating_sub(bytes);
                     fits
                 });
-                let answer = self.heads_answer(cx, mine);
+                let answer = self.heads_answer(cx, own_heads);
                 self.send_datagram(cx, from, &answer);
             }
         }
@@ -237,10 +290,13 @@ impl UserEvents {
     }
 
     fn on_heads_answer(&mut self, cx: &mut Context, member: NameHash, heads: &EventHeads) {
-        if self.comparing.is_none_or(|(asked, _)| asked != member) {
+        if self
+            .head_exchange
+            .is_none_or(|exchange| exchange.peer != member)
+        {
             return cx.reject(Rejection::Unsolicited);
         }
-        self.comparing = None;
+        self.head_exchange = None;
         let wanted = self.want_heads(cx, member, &heads.heads);
         if wanted == 0 {
             self.origins.finish_comparison();
@@ -262,7 +318,7 @@ impl UserEvents {
         let mut wanted = 0;
         for head in heads
             .iter()
-            .filter(|it| it.delivery == Delivery::AtLeastOnce)
+            .filter(|head| head.delivery == Delivery::AtLeastOnce)
         {
             let event = Series::of_head(head).event(head.upto);
             self.check_own_head(cx, &event);
@@ -293,23 +349,27 @@ impl UserEvents {
 
     /// Buffers the heads of a join reply.
     pub fn on_join_heads(&mut self, exchange: ExchangeId, heads: &EventHeads) {
-        let held = self.join_heads.take();
-        let mut held = held
-            .filter(|it| it.0 == exchange)
-            .unwrap_or((exchange, Vec::new()));
-        let room = (5 * EVENT_HEADS_MAX).saturating_sub(held.1.len());
-        held.1.extend(heads.heads.iter().take(room));
-        self.join_heads = Some(held);
+        let mut buffered = self.take_join_heads(exchange);
+        let room = JOIN_HEADS_MAX.saturating_sub(buffered.len());
+        buffered.extend(heads.heads.iter().take(room));
+        self.join_heads = Some(JoinHeads {
+            exchange,
+            heads: buffered,
+        });
+    }
+
+    /// Takes the heads buffered for `exchange`, and discards those of any other.
+    fn take_join_heads(&mut self, exchange: ExchangeId) -> Vec<EventHead> {
+        match self.join_heads.take() {
+            Some(buffered) if buffered.exchange == exchange => buffered.heads,
+            _ => Vec::new(),
+        }
     }
 
     /// Applies the heads of a complete join reply. A new member starts after them, and a returning
     /// one fetches up to them.
     pub fn begin_events(&mut self, cx: &mut Context, exchange: ExchangeId, member: NameHash) {
-        let received = self.join_heads.take();
-        let heads = received
-            .filter(|(id, _)| *id == exchange)
-            .map(|(_, heads)| heads)
-            .unwrap_or_default();
+        let heads = self.take_join_heads(exchange);
         if self.has_joined || cx.life != Life::Joining {
             self.want_heads(cx, member, &heads);
             return;
@@ -319,7 +379,8 @@ impl UserEvents {
         for head in heads {
             let series = Series::of_head(&head);
             if head.origin == cx.local.hash {
-                // This node has published nothing, so even its own generation was another run's.
+                // This node has published nothing yet. Events under its name are therefore from
+                // another run, even if they have its current generation.
                 cx.wall.trust(cx.now, head.generation);
                 self.reverts.note_other_run(head.generation);
             }

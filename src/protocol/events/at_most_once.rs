@@ -26,32 +26,35 @@ pub struct AtMostOnce {
     windows: BTreeMap<Series, Window>,
     /// The series with buffered events, and when those are released.
     waiting: SortedMap<Series, Instant>,
-    hold: Duration,
+    /// How long an event waits for its predecessors.
+    max_wait: Duration,
 }
 
 impl AtMostOnce {
-    /// Creates windows in which an event waits up to `hold` for its predecessors.
-    pub fn new(hold: Duration) -> Self {
+    /// Creates windows in which an event waits up to `max_wait` for its predecessors.
+    pub fn new(max_wait: Duration) -> Self {
         AtMostOnce {
             windows: BTreeMap::new(),
             waiting: SortedMap::new(),
-            hold,
+            max_wait,
         }
     }
 
-    /// Offers a received event. `ended` says whether its origin has restarted since.
-    pub fn offer(&mut self, event: &Arc<UserEvent>, ended: bool, now: Instant) -> Offered {
+    /// Offers a received event. `is_superseded` says whether its origin has restarted since.
+    pub fn offer(&mut self, event: &Arc<UserEvent>, is_superseded: bool, now: Instant) -> Offered {
         let reference = event.event_ref();
         let series = Series::of(&reference);
-        let hold = self.hold;
-        if ended && self.windows.range(series.later()).next().is_some() && !self.has(&reference) {
+        let max_wait = self.max_wait;
+
+        let has_later_series = self.windows.range(series.later()).next().is_some();
+        if is_superseded && has_later_series && !self.has(&reference) {
             return Offered::Late;
         }
 
         let Some(window) = self.track(series) else {
             return Offered::Obsolete;
         };
-        let offered = window.offer(event, now, hold);
+        let offered = window.offer(event, now, max_wait);
         match window.due {
             Some(due) => self.waiting.insert(series, due),
             None => self.waiting.remove(&series),
@@ -60,6 +63,7 @@ impl AtMostOnce {
         let Offered::New(ready) = offered else {
             return offered;
         };
+        // Events that are buffered in earlier series go first, to keep the origin's order.
         let mut released = self.release(|waiting, _| series.earlier().contains(&waiting));
         released.extend(ready);
         Offered::New(released)
@@ -73,7 +77,7 @@ impl AtMostOnce {
             let evicted = match of_origin.nth_back(SERIES_PER_ORIGIN_MAX) {
                 Some((oldest, _)) => Some(oldest),
                 None if self.windows.len() > SERIES_MAX => {
-                    self.windows.keys().min_by_key(|it| it.generation)
+                    self.windows.keys().min_by_key(|series| series.generation)
                 }
                 None => None,
             };
@@ -86,7 +90,7 @@ impl AtMostOnce {
 
     /// Treats the events of `series` up to `upto` as seen.
     pub fn start_after(&mut self, series: Series, upto: u64) {
-        if let Some(window) = self.track(series).filter(|it| it.next <= upto) {
+        if let Some(window) = self.track(series).filter(|window| window.next <= upto) {
             *window = Window::after(upto);
         }
     }
@@ -94,8 +98,9 @@ impl AtMostOnce {
     /// Whether `event` was delivered, skipped or buffered.
     pub fn has(&self, event: &EventRef) -> bool {
         let window = self.windows.get(&Series::of(event));
-        window
-            .is_some_and(|it| event.sequence < it.next || it.buffered.contains_key(&event.sequence))
+        window.is_some_and(|window| {
+            event.sequence < window.next || window.buffered.contains_key(&event.sequence)
+        })
     }
 
     /// Releases the events that have waited long enough.
@@ -139,10 +144,10 @@ impl AtMostOnce {
 
     /// The last delivered or skipped event of every series.
     pub fn marks(&self) -> impl Iterator<Item = EventRef> {
-        let started = self.windows.iter().filter(|(_, it)| it.next > 1);
-        started.map(|(series, it)| EventRef {
+        let started = self.windows.iter().filter(|(_, window)| window.next > 1);
+        started.map(|(series, window)| EventRef {
             delivery: Delivery::AtMostOnce,
-            ..series.event(it.next - 1)
+            ..series.event(window.next - 1)
         })
     }
 }
@@ -158,68 +163,69 @@ struct Window {
     /// When the buffer is released regardless of missing events.
     due: Option<Instant>,
     /// The last sequence number that was too far ahead.
-    jumped: Option<u64>,
+    unconfirmed_jump: Option<u64>,
 }
 
 impl Window {
-    fn after(number: u64) -> Self {
+    fn after(sequence: u64) -> Self {
         Window {
-            next: number + 1,
+            next: sequence + 1,
             seen: u64::MAX,
             ..Window::default()
         }
     }
 
-    fn offer(&mut self, event: &Arc<UserEvent>, now: Instant, hold: Duration) -> Offered {
-        let number = event.sequence;
-        let fresh = self.next == 0;
-        if fresh {
+    fn offer(&mut self, event: &Arc<UserEvent>, now: Instant, max_wait: Duration) -> Offered {
+        let sequence = event.sequence;
+        let is_first = self.next == 0;
+        if is_first {
             self.next = 1;
         }
 
-        if number < self.next {
-            return self.note_late(number);
+        if sequence < self.next {
+            return self.note_late(sequence);
         }
-        if self.buffered.contains_key(&number) {
+        if self.buffered.contains_key(&sequence) {
             return Offered::Duplicate;
         }
 
-        if !fresh && number - self.next > JUMP_MAX {
+        if !is_first && sequence - self.next > JUMP_MAX {
             // One bogus number must not silence the origin, but after a long absence a jump is
             // real.
-            let near = self.jumped.is_some_and(|before| {
-                before != number && before.abs_diff(number) < BUFFERED_MAX as u64
+            let is_confirmed = self.unconfirmed_jump.is_some_and(|before| {
+                before != sequence && before.abs_diff(sequence) < BUFFERED_MAX as u64
             });
-            self.jumped = Some(number);
-            if !near {
+            self.unconfirmed_jump = Some(sequence);
+            if !is_confirmed {
                 return Offered::Refused;
             }
         }
 
-        self.buffered.insert(number, Arc::clone(event));
-        let mut out = self.release_next();
+        self.buffered.insert(sequence, Arc::clone(event));
+        let mut released = self.release_next();
         while self.buffered.len() > BUFFERED_MAX {
             self.skip_missing();
-            out.extend(self.release_next());
+            released.extend(self.release_next());
         }
 
         self.due = match self.due {
             _ if self.buffered.is_empty() => None,
-            None => Some(now + hold),
+            None => Some(now + max_wait),
             due => due,
         };
-        Offered::New(out)
+        Offered::New(released)
     }
 
-    fn note_late(&mut self, number: u64) -> Offered {
-        let behind = self.next - 1 - number;
+    /// Classifies an event that precedes `next`. One that `seen` no longer covers counts as a duplicate.
+    fn note_late(&mut self, sequence: u64) -> Offered {
+        let behind = self.next - 1 - sequence;
         if behind >= 64 {
             return Offered::Duplicate;
         }
         let bit = 1 << behind;
-        let known = self.seen & bit != 0;
+        let was_seen = self.seen & bit != 0;
         self.seen |= bit;
-        if known {
+        if was_seen {
             Offered::Duplicate
         } else {
             Offered::Late
@@ -228,13 +234,13 @@ impl Window {
 
     /// Releases the buffered events that are next in order.
     fn release_next(&mut self) -> Vec<Arc<UserEvent>> {
-        let mut out = Vec::new();
+        let mut released = Vec::new();
         while let Some(event) = self.buffered.remove(&self.next) {
             self.next += 1;
             self.seen = self.seen << 1 | 1;
-            out.push(event);
+            released.push(event);
         }
-        out
+        released
     }
 
     /// Skips to the first buffered event.
@@ -251,13 +257,13 @@ impl Window {
     }
 
     fn release_all(&mut self) -> Vec<Arc<UserEvent>> {
-        let mut out = Vec::new();
+        let mut released = Vec::new();
         while !self.buffered.is_empty() {
             self.skip_missing();
-            out.extend(self.release_next());
+            released.extend(self.release_next());
         }
         self.due = None;
-        out
+        released
     }
 }
 
@@ -282,7 +288,7 @@ mod tests {
 
     fn offer(state: &mut AtMostOnce, event: &Arc<UserEvent>) -> Result<Vec<u64>, Offered> {
         match state.offer(event, true, NOW) {
-            Offered::New(out) => Ok(numbers(&out)),
+            Offered::New(released) => Ok(numbers(&released)),
             other => Err(other),
         }
     }
@@ -342,16 +348,18 @@ mod tests {
         fn events_never_repeat_or_go_back(
             order in proptest::collection::vec((1..200u64, 0..20u32), 1..200),
         ) {
-            let (mut state, mut now, mut out) = (AtMostOnce::new(50 * MS), NOW, Vec::new());
-            for (number, passed) in order {
-                now = now + passed * MS;
-                out.extend(numbers(&state.release_due(now)));
+            let mut state = AtMostOnce::new(50 * MS);
+            let mut now = NOW;
+            let mut released = Vec::new();
+            for (number, elapsed_ms) in order {
+                now = now + elapsed_ms * MS;
+                released.extend(numbers(&state.release_due(now)));
                 if let Offered::New(ready) = state.offer(&numbered(number), false, now) {
-                    out.extend(numbers(&ready));
+                    released.extend(numbers(&ready));
                 }
                 assert!(state.buffered() <= BUFFERED_MAX);
             }
-            assert!(out.windows(2).all(|pair| pair[0] < pair[1]), "{out:?}");
+            assert!(released.windows(2).all(|pair| pair[0] < pair[1]), "{released:?}");
         }
     }
 }

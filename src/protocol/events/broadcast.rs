@@ -58,15 +58,18 @@ impl UserEvents {
         });
         self.has_joined = true;
         self.start_after(cx, &event.event_ref());
-        let acknowledged = event.delivery == Delivery::AtLeastOnce;
-        if acknowledged {
+
+        let needs_acks = event.delivery == Delivery::AtLeastOnce;
+        if needs_acks {
             self.pending_acks.sent(event.generation, event.sequence);
             self.acks_revision += 1;
         }
-        if acknowledged || !fits_datagram(cx, event) {
+        // Peers fetch an event that they have missed, or that is too large to be more than announced.
+        if needs_acks || !fits_datagram(cx, event) {
             self.cache.insert_local(event, cx.now);
             self.trim_cache(cx);
         }
+
         cx.stats.events.add(EventCount::Published, 1);
         if !self.broadcasts.push(self.broadcast_of(cx, event, 1, None)) {
             cx.count_dropped(Queue::EventOwn);
@@ -82,21 +85,24 @@ impl UserEvents {
         source: Option<NameHash>,
     ) -> Broadcast {
         let fits = fits_datagram(cx, event);
-        let (what, link) = match fits {
-            true => (ToldWhat::Whole(Arc::clone(event)), self.link_before(event)),
-            false => (ToldWhat::Announced(event.event_ref()), None),
+        let (what, link) = if fits {
+            (ToldWhat::Whole(Arc::clone(event)), self.link_before(event))
+        } else {
+            (ToldWhat::Announced(event.event_ref()), None)
         };
+
         // Direct retries cover small at-least-once events. The others are repeated instead.
         let rounds = match event.delivery {
             Delivery::AtLeastOnce if fits => 1,
             _ => cx.push_rounds().len(),
         };
-        let told = ToldEvent {
+
+        let item = ToldEvent {
             hop,
             collects: false,
             what,
         };
-        Broadcast::new(told, source, rounds, cx.now + cx.config.push_delay).with_link(link)
+        Broadcast::new(item, source, rounds, cx.now + cx.config.push_delay).with_link(link)
     }
 
     /// The link that must precede `event` in a datagram. It is an ordinary announcement, so
@@ -115,7 +121,7 @@ impl UserEvents {
 
     /// Whether broadcasts wait for a join. They carry no age, so after a long wait they would reach
     /// members that are newer than the events.
-    pub(super) fn holds_broadcasts(&self, cx: &Context) -> bool {
+    pub(super) fn defers_broadcasts(&self, cx: &Context) -> bool {
         cx.life == Life::Joining && !self.is_alone
     }
 
@@ -123,27 +129,26 @@ impl UserEvents {
         let due = self
             .broadcasts
             .next_due()
-            .filter(|_| !self.holds_broadcasts(cx))?;
+            .filter(|_| !self.defers_broadcasts(cx))?;
         Some(
-            due.max(self.broadcast_at + cx.config.push_window)
+            due.max(self.last_broadcast_at + cx.config.push_window)
                 .max(self.budget_ready_at(cx)),
         )
     }
 
     /// Sends the broadcasts that are due, as far as the byte budget allows.
     pub(super) fn send_broadcasts(&mut self, cx: &mut Context) {
+        if self.broadcasts.next_due().is_none_or(|due| due > cx.now) {
+            return;
+        }
+        if cx.now < self.last_broadcast_at + cx.config.push_window {
+            return;
+        }
+
+        self.last_broadcast_at = cx.now;
         let until = cx.now + cx.config.push_window / 2;
-        let due = self.broadcasts.next_due();
-        if due.is_none_or(|due| due > cx.now) {
-            return;
-        }
-        let window = self.broadcast_at + cx.config.push_window;
-        if cx.now < window {
-            return;
-        }
-        self.broadcast_at = cx.now;
         for _ in 0..DATAGRAMS_PER_PUSH {
-            if !self.budget.wait(cx.now).is_zero() {
+            if !self.may_send(cx) {
                 return;
             }
             let room = datagram_room(cx).saturating_sub(AGES_FIXED_BYTES);
@@ -156,43 +161,47 @@ impl UserEvents {
     }
 
     fn send_batch(&mut self, cx: &mut Context, mut batch: Vec<Broadcast>) {
-        let alone = cx.life != Life::Ready || cx.table.active().is_empty();
-        self.start_collection(cx, &mut batch, alone);
-        if alone {
+        let has_no_peers = cx.life != Life::Ready || cx.table.active().is_empty();
+        let is_collecting = self.start_collection(cx, &mut batch);
+        if has_no_peers {
+            if is_collecting {
+                self.end_collection(cx);
+            }
             return;
         }
 
-        let number = batch.first().map_or(0, |broadcast| broadcast.round);
+        let round_index = batch.first().map_or(0, |broadcast| broadcast.round);
         let rounds = cx.push_rounds();
-        let Some(&round) = rounds.get(number).or(rounds.last()) else {
+        let Some(&round) = rounds.get(round_index).or(rounds.last()) else {
             return;
         };
 
-        let told: Vec<ToldEvent> = batch.iter().flat_map(Broadcast::items).cloned().collect();
+        let items: Vec<ToldEvent> = batch.iter().flat_map(Broadcast::items).cloned().collect();
         let count = batch.len() as u64;
         let events = Events {
             sender: cx.sender(),
             asked: List::default(),
-            told: told.into(),
+            told: items.into(),
         };
         let has_own = batch.iter().any(|broadcast| broadcast.own);
-        let has_own_reliable = batch.iter().any(|broadcast| {
-            broadcast.own && broadcast.told.what.event_ref().delivery == Delivery::AtLeastOnce
+        let has_own_at_least_once = batch.iter().any(|broadcast| {
+            broadcast.own && broadcast.item.what.event_ref().delivery == Delivery::AtLeastOnce
         });
 
         for peer in cx.push_peers(round, has_own) {
-            let knows = |broadcast: &Broadcast| {
-                let origin = broadcast.told.what.event_ref().origin;
+            let peer_has = |broadcast: &Broadcast| {
+                let origin = broadcast.item.what.event_ref().origin;
                 broadcast.source == Some(peer) || origin == peer
             };
-            if batch.iter().all(knows) {
+            if batch.iter().all(peer_has) {
                 continue;
             }
             if let Some(to) = cx.address_of(peer) {
                 cx.stats.events.add(EventCount::Told, count);
-                match has_own_reliable {
-                    true => self.send_own_events(cx, (peer, to), events.clone(), &[]),
-                    false => self.send_datagram(cx, to, &Message::Events(events.clone())),
+                if has_own_at_least_once {
+                    self.send_own_events(cx, peer, to, events.clone(), &[]);
+                } else {
+                    self.send_datagram(cx, to, &Message::Events(events.clone()));
                 }
             }
         }
@@ -201,12 +210,13 @@ impl UserEvents {
         self.broadcasts.requeue(batch, cx.now, gap);
     }
 
-    /// Sends this origin's `events` with samples and the ages of `spans`, if `member` understands
-    /// those. An event that leaves no room for the samples is only announced.
+    /// Sends this origin's `events` with the ages of `spans` and with [samples](super::revert::Sample),
+    /// if `member` understands those. An event that leaves no room for the samples is only announced.
     pub(super) fn send_own_events(
         &mut self,
         cx: &mut Context,
-        (member, to): (NameHash, SocketAddr),
+        member: NameHash,
+        to: SocketAddr,
         mut events: Events,
         spans: &[EventSpan],
     ) {
@@ -214,13 +224,13 @@ impl UserEvents {
             return self.send_datagram(cx, to, &Message::Events(events));
         }
 
-        let told = events.told.iter().map(|told| told.what.event_ref());
+        let carried = events.told.iter().map(|item| item.what.event_ref());
         let asked = events
             .asked
             .iter()
             .map(|head| Series::of_head(head).event(head.upto));
-        let named = told.chain(asked);
-        let whole = events.told.iter().filter_map(|told| match &told.what {
+        let named = carried.chain(asked);
+        let whole = events.told.iter().filter_map(|item| match &item.what {
             ToldWhat::Whole(event) => Some(event.event_ref()),
             ToldWhat::Announced(_) => None,
         });
@@ -229,15 +239,16 @@ impl UserEvents {
         ages.samples = self.samples_for(cx, named.clone(), whole);
         let mut frame = MessageV2::AgedEvents((ages.clone(), events.clone())).encode(cx.cluster);
         if frame.len() > cx.datagram_budget() {
-            // The first unacknowledged event is its own sample.
+            // A single sample can be left out: the first unacknowledged event serves as its own
+            // sample, because a receiver compares whole events with its cached ones.
             if ages.samples.len() <= 1 {
                 return self.send_datagram(cx, to, &Message::Events(events));
             }
 
             ages.samples = self.samples_for(cx, named, std::iter::empty());
-            let announce = |told: &ToldEvent| ToldEvent {
-                what: ToldWhat::Announced(told.what.event_ref()),
-                ..*told
+            let announce = |item: &ToldEvent| ToldEvent {
+                what: ToldWhat::Announced(item.what.event_ref()),
+                ..*item
             };
             events.told = Vec::from_iter(events.told.iter().map(announce)).into();
             frame = MessageV2::AgedEvents((ages, events)).encode(cx.cluster);

@@ -17,11 +17,11 @@ pub const OWN_MAX: usize = 16_384;
 /// A queued event.
 #[derive(Clone, Debug)]
 pub struct Broadcast {
-    /// The event or its announcement.
-    pub told: ToldEvent,
+    /// The event or its announcement, as it is put into a datagram.
+    pub item: ToldEvent,
     /// Whether this node is the origin.
     pub own: bool,
-    /// The peer that it came from, which is skipped.
+    /// The peer that it came from, which does not need it back.
     pub source: Option<NameHash>,
     /// The total number of rounds.
     pub rounds: usize,
@@ -34,13 +34,13 @@ pub struct Broadcast {
 }
 
 impl Broadcast {
-    /// Creates a broadcast of `rounds` rounds, the first at `due`.
+    /// Creates a broadcast of `rounds` rounds, the first at `due`. A local event has no `source`.
     #[must_use]
-    pub fn new(told: ToldEvent, source: Option<NameHash>, rounds: usize, due: Instant) -> Self {
+    pub fn new(item: ToldEvent, source: Option<NameHash>, rounds: usize, due: Instant) -> Self {
         Broadcast {
-            bytes: wire::told_event_bytes(&told),
+            bytes: wire::told_event_bytes(&item),
             own: source.is_none(),
-            told,
+            item,
             source,
             rounds,
             round: 0,
@@ -57,11 +57,11 @@ impl Broadcast {
 
     /// The items to put into a datagram.
     pub fn items(&self) -> impl Iterator<Item = &ToldEvent> {
-        self.link.iter().chain([&self.told])
+        self.link.iter().chain([&self.item])
     }
 
-    fn payload(&self) -> usize {
-        match &self.told.what {
+    fn payload_bytes(&self) -> usize {
+        match &self.item.what {
             ToldWhat::Whole(event) => event.payload.len(),
             ToldWhat::Announced(_) => 0,
         }
@@ -71,81 +71,87 @@ impl Broadcast {
 /// The events that await broadcast.
 #[derive(Clone, Debug, Default)]
 pub struct BroadcastQueue {
-    /// Events waiting for their first round.
-    first: VecDeque<Broadcast>,
+    /// Events waiting for their first round. The counters below cover only these.
+    unsent: VecDeque<Broadcast>,
     /// Events waiting for a repeat, by due time.
-    later: VecDeque<Broadcast>,
+    repeats: VecDeque<Broadcast>,
+    /// The number of local events.
     own: usize,
+    /// The payload size of the local events.
     own_bytes: usize,
+    /// The encoded size of the other members' events.
     forwarded_bytes: usize,
 }
 
 impl BroadcastQueue {
     /// Queues an event. Returns false if the queue is full.
-    pub fn push(&mut self, item: Broadcast) -> bool {
-        let forwarded = self.first.len() - self.own;
-        let room = if item.own {
+    pub fn push(&mut self, broadcast: Broadcast) -> bool {
+        let forwarded = self.unsent.len() - self.own;
+        let has_room = if broadcast.own {
             self.own < OWN_MAX
         } else {
             forwarded < FORWARDED_MAX && self.forwarded_bytes < FORWARDED_BYTES_MAX
         };
-        if room {
-            self.count_in(&item);
-            self.first.push_back(item);
+        if has_room {
+            self.count_in(&broadcast);
+            self.unsent.push_back(broadcast);
         }
-        room
+        has_room
     }
 
-    fn count_in(&mut self, item: &Broadcast) {
-        if item.own {
+    fn count_in(&mut self, broadcast: &Broadcast) {
+        if broadcast.own {
             self.own += 1;
-            self.own_bytes += item.payload();
+            self.own_bytes += broadcast.payload_bytes();
         } else {
-            self.forwarded_bytes += item.bytes;
+            self.forwarded_bytes += broadcast.bytes;
         }
     }
 
-    fn count_out(&mut self, item: &Broadcast) {
-        if item.own {
+    fn count_out(&mut self, broadcast: &Broadcast) {
+        if broadcast.own {
             self.own -= 1;
-            self.own_bytes -= item.payload();
+            self.own_bytes -= broadcast.payload_bytes();
         } else {
-            self.forwarded_bytes -= item.bytes;
+            self.forwarded_bytes -= broadcast.bytes;
         }
     }
 
     /// The time of the next broadcast.
     #[must_use]
     pub fn next_due(&self) -> Option<Instant> {
-        let due = |queue: &VecDeque<Broadcast>| queue.front().map(|item| item.due);
-        due(&self.first).into_iter().chain(due(&self.later)).min()
+        let due = |queue: &VecDeque<Broadcast>| queue.front().map(|broadcast| broadcast.due);
+        due(&self.unsent)
+            .into_iter()
+            .chain(due(&self.repeats))
+            .min()
     }
 
     /// Takes up to `max` events of one round that are due by `until` and fit into `room` bytes. The
     /// first is taken even if it does not fit.
     pub fn take(&mut self, until: Instant, room: usize, max: usize) -> Vec<Broadcast> {
-        let due = |queue: &VecDeque<Broadcast>| queue.front().is_some_and(|it| it.due <= until);
-        let is_first = due(&self.first);
+        let is_first_round = self.unsent.front().is_some_and(|next| next.due <= until);
         let mut taken: Vec<Broadcast> = Vec::new();
         let mut bytes = 0;
         loop {
-            let queue = if is_first {
-                &mut self.first
+            let queue = if is_first_round {
+                &mut self.unsent
             } else {
-                &mut self.later
+                &mut self.repeats
             };
-            let fits = queue.front().is_some_and(|next| {
-                let same = taken.first().is_none_or(|it| it.round == next.round);
-                let small = taken.is_empty() || bytes + next.bytes <= room;
-                next.due <= until && same && small && taken.len() < max
+            let joins_batch = queue.front().is_some_and(|next| {
+                let is_same_round = taken.first().is_none_or(|first| first.round == next.round);
+                let fits = taken.is_empty() || bytes + next.bytes <= room;
+                next.due <= until && is_same_round && fits && taken.len() < max
             });
-            if !fits {
+            if !joins_batch {
                 return taken;
             }
+
             let Some(next) = queue.pop_front() else {
                 return taken;
             };
-            if is_first {
+            if is_first_round {
                 self.count_out(&next);
             }
             bytes += next.bytes;
@@ -154,14 +160,14 @@ impl BroadcastQueue {
     }
 
     /// Requeues sent events that have rounds left, due after `gap`.
-    pub fn requeue(&mut self, items: Vec<Broadcast>, now: Instant, gap: Duration) {
-        for mut item in items {
-            item.round += 1;
-            item.due = now + gap;
+    pub fn requeue(&mut self, batch: Vec<Broadcast>, now: Instant, gap: Duration) {
+        for mut broadcast in batch {
+            broadcast.round += 1;
+            broadcast.due = now + gap;
             // Only the first round collects acknowledgements.
-            item.told.collects = false;
-            if item.round < item.rounds && self.later.len() < FORWARDED_MAX {
-                self.later.push_back(item);
+            broadcast.item.collects = false;
+            if broadcast.round < broadcast.rounds && self.repeats.len() < FORWARDED_MAX {
+                self.repeats.push_back(broadcast);
             }
         }
     }
@@ -176,30 +182,32 @@ impl BroadcastQueue {
     #[must_use]
     pub fn has_local_at_least_once(&self) -> bool {
         self.own > 0
-            && self.first.iter().any(|item| {
-                item.own && item.told.what.event_ref().delivery == Delivery::AtLeastOnce
+            && self.unsent.iter().any(|broadcast| {
+                broadcast.own && broadcast.item.what.event_ref().delivery == Delivery::AtLeastOnce
             })
     }
 
     /// The number of queued events.
     #[must_use]
     pub fn len(&self) -> usize {
-        self.first.len() + self.later.len()
+        self.unsent.len() + self.repeats.len()
     }
 
     /// Drops the events that `selects` accepts.
     pub fn remove(&mut self, selects: impl Fn(&EventRef) -> bool) {
-        let stays = |item: &Broadcast| !selects(&item.told.what.event_ref());
-        self.later.retain(stays);
-        let (kept, removed): (_, VecDeque<_>) = self.first.drain(..).partition(stays);
-        self.first = kept;
-        removed.iter().for_each(|item| self.count_out(item));
+        let stays = |broadcast: &Broadcast| !selects(&broadcast.item.what.event_ref());
+        self.repeats.retain(stays);
+        let (kept, removed): (_, VecDeque<_>) = self.unsent.drain(..).partition(stays);
+        self.unsent = kept;
+        for broadcast in &removed {
+            self.count_out(broadcast);
+        }
     }
 
     /// Drops all forwarded events and repeats.
     pub fn drop_forwarded(&mut self) {
-        self.later.clear();
-        self.first.retain(|item| item.own);
+        self.repeats.clear();
+        self.unsent.retain(|broadcast| broadcast.own);
         self.forwarded_bytes = 0;
     }
 }
@@ -224,43 +232,54 @@ mod tests {
         }
     }
 
-    fn numbers(taken: &[Broadcast]) -> Vec<(usize, u64)> {
-        let number = |it: &Broadcast| (it.round, it.told.what.event_ref().sequence);
-        taken.iter().map(number).collect()
+    fn rounds_and_sequences(taken: &[Broadcast]) -> Vec<(usize, u64)> {
+        taken
+            .iter()
+            .map(|broadcast| (broadcast.round, broadcast.item.what.event_ref().sequence))
+            .collect()
     }
 
     #[test]
     fn events_are_batched_in_order_and_repeated() {
-        let (mut queue, now) = (BroadcastQueue::default(), Instant::ORIGIN);
+        let mut queue = BroadcastQueue::default();
+        let now = Instant::ORIGIN;
         for number in 1..=3 {
             assert!(queue.push(Broadcast::new(announced(number), None, 2, now)));
         }
         assert_eq!(queue.backlog(), (3, 0));
+
         let bytes = wire::told_event_bytes(&announced(1));
         let first = queue.take(now, 2 * bytes, 9);
-        assert_eq!(numbers(&first), [(0, 1), (0, 2)]);
+        assert_eq!(rounds_and_sequences(&first), [(0, 1), (0, 2)]);
         queue.requeue(first, now, 100 * MS);
+
         let rest = queue.take(now, 0, 9);
-        assert_eq!(numbers(&rest), [(0, 3)], "even if it does not fit");
+        assert_eq!(
+            rounds_and_sequences(&rest),
+            [(0, 3)],
+            "even if it does not fit"
+        );
         queue.requeue(rest, now + MS, 100 * MS);
         assert_eq!((queue.backlog().0, queue.len()), (0, 3));
         assert_eq!(queue.next_due(), Some(now + 100 * MS));
+
         let again = queue.take(now + 101 * MS, 9000, 9);
-        assert_eq!(numbers(&again), [(1, 1), (1, 2), (1, 3)]);
-        assert!(again.iter().all(|it| !it.told.collects));
+        assert_eq!(rounds_and_sequences(&again), [(1, 1), (1, 2), (1, 3)]);
+        assert!(again.iter().all(|repeat| !repeat.item.collects));
         queue.requeue(again, now, MS);
         assert_eq!(queue.len(), 0);
     }
 
     #[test]
     fn forwarded_events_are_bounded_and_cause_no_backpressure() {
-        let (mut queue, now) = (BroadcastQueue::default(), Instant::ORIGIN);
+        let mut queue = BroadcastQueue::default();
+        let now = Instant::ORIGIN;
         let from = Some(NameHash::from_wire([2; 8]));
-        let passed = |queue: &mut BroadcastQueue, number: u64| {
+        let forward = |queue: &mut BroadcastQueue, number: u64| {
             queue.push(Broadcast::new(announced(number), from, 1, now))
         };
-        let taken = (0..2 * FORWARDED_MAX as u64).filter(|&number| passed(&mut queue, number));
-        assert_eq!(taken.count(), FORWARDED_MAX);
+        let accepted = (0..2 * FORWARDED_MAX as u64).filter(|&number| forward(&mut queue, number));
+        assert_eq!(accepted.count(), FORWARDED_MAX);
         assert_eq!(queue.backlog(), (0, 0));
         assert!(queue.push(Broadcast::new(announced(1), None, 1, now)));
         queue.drop_forwarded();

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::series::Series;
-use crate::member::{Delivery, EventRef, Generation, NameHash, UserEvent};
+use crate::member::{Delivery, EventRef, UserEvent};
 use crate::time::Instant;
 use crate::wire::EventSpan;
 
@@ -19,36 +19,43 @@ pub const CACHE_BYTES_MAX: usize = 32 << 20;
 const UNACKED_MAX: usize = CACHE_MAX / 4 * 3;
 const UNACKED_BYTES_MAX: usize = CACHE_BYTES_MAX / 4 * 3;
 /// Approximate memory per event besides its payload.
-const EVENT_BYTES: usize = 256;
+const OVERHEAD_BYTES: usize = 256;
 /// Maximum cached at-most-once events.
 const TRANSIENT_MAX: usize = 64;
 /// How long an at-most-once event is cached.
 const TRANSIENT_TIME: Duration = Duration::from_secs(30);
 
-type Key = (NameHash, Generation, u64);
+/// A series and a sequence number in it.
+type Key = (Series, u64);
 
 #[derive(Clone, Debug)]
-struct Entry {
+struct CachedEvent {
     event: Arc<UserEvent>,
+    /// The position in the order of insertion.
     number: u64,
     since: Instant,
 }
 
 /// Events indexed by identity and by age.
+///
+/// An at-least-once event is *settled*, a *copy* or *unacknowledged*. A full cache evicts them in
+/// that order.
 #[derive(Clone, Debug)]
 pub struct EventCache {
     retention: Duration,
-    events: BTreeMap<Key, Entry>,
+    events: BTreeMap<Key, CachedEvent>,
     /// Keys by insertion number.
     order: BTreeMap<u64, Key>,
-    /// Local events that all alive members have acknowledged.
+    /// The insertion numbers of the local events that all alive members have acknowledged.
     settled: BTreeSet<u64>,
-    /// Events of other members and of earlier runs, unless settled.
+    /// The insertion numbers of the events of other members and of earlier runs, unless settled.
     copies: BTreeSet<u64>,
     /// Size of the remaining events: those that this run sent and that are unacknowledged.
     unacked_bytes: usize,
-    next: u64,
+    next_number: u64,
+    /// Size of all at-least-once events.
     bytes: usize,
+    /// The at-most-once events with their times of insertion, oldest first.
     transient: VecDeque<(Instant, Arc<UserEvent>)>,
 }
 
@@ -63,7 +70,7 @@ impl EventCache {
             settled: BTreeSet::new(),
             copies: BTreeSet::new(),
             unacked_bytes: 0,
-            next: 0,
+            next_number: 0,
             bytes: 0,
             transient: VecDeque::new(),
         }
@@ -78,16 +85,18 @@ impl EventCache {
             }
             return;
         }
+
         let key = key_of(event);
         if self.events.contains_key(&key) {
             return;
         }
-        let number = self.next;
-        self.next += 1;
-        self.bytes += cost(event);
+
+        let number = self.next_number;
+        self.next_number += 1;
+        self.bytes += memory_bytes(event);
         self.copies.insert(number);
         self.order.insert(number, key);
-        let entry = Entry {
+        let entry = CachedEvent {
             event: Arc::clone(event),
             number,
             since: now,
@@ -102,7 +111,7 @@ impl EventCache {
             && let Some(entry) = self.events.get(&key_of(event))
             && self.copies.remove(&entry.number)
         {
-            self.unacked_bytes += cost(event);
+            self.unacked_bytes += memory_bytes(event);
         }
     }
 
@@ -110,32 +119,38 @@ impl EventCache {
     /// unacknowledged local ones last.
     pub fn trim(&mut self, now: Instant) -> usize {
         let before = self.events.len();
+
         while let Some((_, key)) = self.order.first_key_value()
             && let Some(entry) = self.events.get(key)
             && now.since(entry.since) >= self.retention
         {
             self.drop_event(*key);
         }
+
         while self.events.len() > CACHE_MAX || self.bytes > CACHE_BYTES_MAX {
-            let first = self.settled.first().or_else(|| self.copies.first());
-            let first = first.or_else(|| self.order.keys().next());
-            let Some(&key) = first.and_then(|number| self.order.get(number)) else {
+            let victim = self
+                .settled
+                .first()
+                .or_else(|| self.copies.first())
+                .or_else(|| self.order.keys().next());
+            let Some(&key) = victim.and_then(|number| self.order.get(number)) else {
                 break;
             };
             self.drop_event(key);
         }
-        let fresh = |&(since, _): &(Instant, _)| now.since(since) < TRANSIENT_TIME;
-        self.transient.retain(fresh);
+
+        self.transient
+            .retain(|&(since, _)| now.since(since) < TRANSIENT_TIME);
         before - self.events.len()
     }
 
     fn drop_event(&mut self, key: Key) {
         if let Some(entry) = self.events.remove(&key) {
-            self.bytes -= cost(&entry.event);
+            self.bytes -= memory_bytes(&entry.event);
             self.order.remove(&entry.number);
             let settled = self.settled.remove(&entry.number);
             if !settled && !self.copies.remove(&entry.number) {
-                self.unacked_bytes -= cost(&entry.event);
+                self.unacked_bytes -= memory_bytes(&entry.event);
             }
         }
     }
@@ -143,13 +158,15 @@ impl EventCache {
     /// Removes and returns the events of `span`.
     pub fn take(&mut self, span: &EventSpan) -> Vec<Arc<UserEvent>> {
         let events: Vec<_> = self.span(span).cloned().collect();
-        events.iter().for_each(|it| self.drop_event(key_of(it)));
+        for event in &events {
+            self.drop_event(key_of(event));
+        }
         events
     }
 
     /// Records that all alive members have acknowledged a series up to `upto`.
-    pub fn settle(&mut self, Series { origin, generation }: Series, upto: u64) {
-        let range = (origin, generation, 0)..=(origin, generation, upto);
+    pub fn settle(&mut self, series: Series, upto: u64) {
+        let range = (series, 0)..=(series, upto);
         let newest_first = self.events.range(range).rev();
         for (_, entry) in newest_first {
             // Earlier events are settled already.
@@ -157,7 +174,7 @@ impl EventCache {
                 break;
             }
             if !self.copies.remove(&entry.number) {
-                self.unacked_bytes -= cost(&entry.event);
+                self.unacked_bytes -= memory_bytes(&entry.event);
             }
         }
     }
@@ -184,7 +201,7 @@ impl EventCache {
     pub fn get(&self, event: &EventRef) -> Option<&Arc<UserEvent>> {
         match event.delivery {
             Delivery::AtLeastOnce => {
-                let key = (event.origin, event.generation, event.sequence);
+                let key = (Series::of(event), event.sequence);
                 self.events.get(&key).map(|entry| &entry.event)
             }
             Delivery::AtMostOnce => {
@@ -196,7 +213,7 @@ impl EventCache {
 
     /// The cached events of `span`, in order.
     pub fn span(&self, span: &EventSpan) -> impl Iterator<Item = &Arc<UserEvent>> + use<'_> {
-        let key = |number: u64| (span.origin, span.generation, number);
+        let key = |sequence: u64| (Series::of_span(span), sequence);
         // An empty range would panic.
         let range = key(span.first)..=key(span.last.max(span.first));
         self.events.range(range).map(|(_, entry)| &entry.event)
@@ -204,9 +221,12 @@ impl EventCache {
 
     /// The first cached sequence number of a series.
     #[must_use]
-    pub fn first_of(&self, Series { origin, generation }: Series) -> Option<u64> {
-        let of_series = (origin, generation, 0)..=(origin, generation, u64::MAX);
-        self.events.range(of_series).next().map(|(key, _)| key.2)
+    pub fn first_of(&self, series: Series) -> Option<u64> {
+        let of_series = (series, 0)..=(series, u64::MAX);
+        self.events
+            .range(of_series)
+            .next()
+            .map(|(&(_, sequence), _)| sequence)
     }
 
     /// Whether no at-least-once event is cached.
@@ -229,17 +249,20 @@ impl EventCache {
 }
 
 fn key_of(event: &UserEvent) -> Key {
-    (event.origin.hash(), event.generation, event.sequence)
+    (
+        Series::new(event.origin.hash(), event.generation),
+        event.sequence,
+    )
 }
 
-fn cost(event: &UserEvent) -> usize {
-    event.payload.len() + EVENT_BYTES
+fn memory_bytes(event: &UserEvent) -> usize {
+    event.payload.len() + OVERHEAD_BYTES
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::member::EventName;
+    use crate::member::{EventName, Generation};
 
     fn event(origin: &str, sequence: u64, bytes: usize) -> Arc<UserEvent> {
         UserEvent {
@@ -262,7 +285,8 @@ mod tests {
 
     #[test]
     fn events_expire_by_age() {
-        let (mut cache, now) = (EventCache::new(Duration::from_secs(10)), Instant::ORIGIN);
+        let mut cache = EventCache::new(Duration::from_secs(10));
+        let now = Instant::ORIGIN;
         cache.insert(&event("n1", 1, 5), now);
         cache.insert(&event("n1", 2, 5), now + Duration::from_secs(1));
         assert_eq!(cache.trim(now + Duration::from_secs(10)), 1);
@@ -273,7 +297,8 @@ mod tests {
 
     #[test]
     fn settled_events_are_evicted_first() {
-        let (mut cache, now) = (EventCache::new(Duration::from_secs(10)), Instant::ORIGIN);
+        let mut cache = EventCache::new(Duration::from_secs(10));
+        let now = Instant::ORIGIN;
         let large = CACHE_BYTES_MAX / 4;
         cache.insert(&event("n2", 1, large), now);
         for number in 1..=3 {
@@ -294,7 +319,8 @@ mod tests {
 
     #[test]
     fn unacknowledged_events_are_evicted_last_and_cause_backpressure() {
-        let (mut cache, now) = (EventCache::new(Duration::from_secs(10)), Instant::ORIGIN);
+        let mut cache = EventCache::new(Duration::from_secs(10));
+        let now = Instant::ORIGIN;
         for number in 1..=UNACKED_MAX as u64 {
             assert!(!cache.is_full(), "{number}");
             cache.insert_local(&event("n1", number, 0), now);
@@ -316,7 +342,8 @@ mod tests {
 
     #[test]
     fn the_event_count_is_bounded() {
-        let (mut cache, now) = (EventCache::new(Duration::from_secs(10)), Instant::ORIGIN);
+        let mut cache = EventCache::new(Duration::from_secs(10));
+        let now = Instant::ORIGIN;
         for number in 1..=CACHE_MAX as u64 + 7 {
             cache.insert(&event("n1", number, 0), now);
         }
@@ -328,7 +355,8 @@ mod tests {
 
     #[test]
     fn at_most_once_events_are_cached_briefly() {
-        let (mut cache, now) = (EventCache::new(Duration::from_secs(100)), Instant::ORIGIN);
+        let mut cache = EventCache::new(Duration::from_secs(100));
+        let now = Instant::ORIGIN;
         let transient = |sequence| {
             let event = UserEvent::clone(&event("n1", sequence, 9000));
             Arc::new(UserEvent {

@@ -1,8 +1,8 @@
 //! Offers the retained events of origins that the table no longer lists.
 //!
 //! The main checksum covers only listed origins, because nodes stop retaining the others at
-//! different times. These have a second checksum. It need not become equal: a node compares heads
-//! once for each value that it sees.
+//! different times. Departed origins have a second checksum, which may differ between nodes for
+//! good. A node therefore compares heads only once for each value of it that it sees.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -18,12 +18,18 @@ const COMPARED_MAX: usize = 64;
 /// The origins of the retained events.
 #[derive(Clone, Debug, Default)]
 pub struct Origins {
-    /// Each one's name, and the time at which its last event expires.
-    retained: BTreeMap<NameHash, (NodeName, Instant)>,
-    /// Peers' checksums behind which this node lacks nothing, oldest first.
+    retained: BTreeMap<NameHash, RetainedOrigin>,
+    /// Peers' checksums for which an exchange of heads found nothing to fetch, oldest first.
     compared: VecDeque<u64>,
-    /// The peer's checksum in the running comparison.
-    pub comparing: Option<u64>,
+    /// The peer's checksum that started the running exchange of heads.
+    pub pending_checksum: Option<u64>,
+}
+
+#[derive(Clone, Debug)]
+struct RetainedOrigin {
+    name: NodeName,
+    /// When the origin's last event expires.
+    expires: Instant,
 }
 
 impl Origins {
@@ -37,7 +43,7 @@ impl Origins {
 
     /// Records that the running comparison found nothing to fetch.
     pub fn finish_comparison(&mut self) {
-        self.compared.extend(self.comparing.take());
+        self.compared.extend(self.pending_checksum.take());
         if self.compared.len() > COMPARED_MAX {
             self.compared.pop_front();
         }
@@ -52,33 +58,34 @@ pub fn is_listed(cx: &Context, origin: NameHash) -> bool {
 impl UserEvents {
     /// Records that this node retains an event of `origin` from now on.
     pub fn retain_origin(&mut self, cx: &Context, origin: &NodeName) {
-        let until = cx.now + cx.config.event_retention;
+        let expires = cx.now + cx.config.event_retention;
         let retained = &mut self.origins.retained;
-        if let Some((_, expires)) = retained.get_mut(&origin.hash()) {
-            *expires = until;
+        if let Some(known) = retained.get_mut(&origin.hash()) {
+            known.expires = expires;
         } else if retained.len() < SERIES_MAX {
-            retained.insert(origin.hash(), (origin.clone(), until));
-            self.sums = None;
+            let name = origin.clone();
+            retained.insert(origin.hash(), RetainedOrigin { name, expires });
+            self.cached_checksums = None;
         }
     }
 
     pub(super) fn expire_origins(&mut self, cx: &Context) {
         let retained = &mut self.origins.retained;
         let count = retained.len();
-        retained.retain(|_, (_, until)| *until > cx.now);
+        retained.retain(|_, origin| origin.expires > cx.now);
         if retained.len() < count {
-            self.sums = None;
+            self.cached_checksums = None;
         }
     }
 
-    /// Whether peers are told of the events of `origin`.
+    /// Whether the heads that this node sends to peers include those of `origin`.
     pub(super) fn is_offered(&self, cx: &Context, origin: NameHash) -> bool {
         is_listed(cx, origin) || self.origins.contains(origin)
     }
 
     /// The name of an origin that is in the table or has retained events.
     pub fn origin_name(&self, cx: &Context, origin: NameHash) -> Option<NodeName> {
-        let retained = || Some(self.origins.retained.get(&origin)?.0.clone());
+        let retained = || Some(self.origins.retained.get(&origin)?.name.clone());
         cx.name_of(origin).or_else(retained)
     }
 }

@@ -1,4 +1,7 @@
 //! Fetches missing events over TCP, oldest series first.
+//!
+//! A series is *blocked* while an earlier series of its origin is incomplete, and *blocking* while
+//! later events wait for it. A blocked series is not fetched until its turn comes.
 
 use std::time::Duration;
 
@@ -43,7 +46,8 @@ impl UserEvents {
             if upto <= self.sequencer.head(series) || self.is_obsolete(cx, series) {
                 return false;
             }
-            // The origin's own copies go down with the earlier events, and return with them.
+            // Only propose_peer peer's copy counts as waiting. The origin's copy becomes unavailable and
+            // available again together with the earlier events, so skipping those would gain nothing.
             if source != series.origin && self.sequencer.is_blocked(series) {
                 situation::note("peer-offers-a-blocked-series");
                 self.sequencer.note_waiting(series, upto);
@@ -75,8 +79,8 @@ impl UserEvents {
             return;
         };
         let event = series.event(upto);
-        let useful = cx.table.is_active(source) || self.sequencer.is_blocking(series);
-        if useful && self.fetches.wanted(&FetchKey::of(&event)).is_none() {
+        let is_worthwhile = cx.table.is_active(source) || self.sequencer.is_blocking(series);
+        if is_worthwhile && self.fetches.wanted(&FetchKey::of(&event)).is_none() {
             self.want(cx, &event, source, Duration::ZERO);
         }
     }
@@ -91,7 +95,7 @@ impl UserEvents {
     fn may_fetch(&self, cx: &Context) -> bool {
         let running = cx
             .open_exchanges()
-            .filter(|it| matches!(it, Exchange::EventPull { .. }));
+            .filter(|exchange| matches!(exchange, Exchange::EventPull { .. }));
         !self.fetches.is_empty() && !self.is_throttled() && running.count() < FETCHES_MAX
     }
 
@@ -102,6 +106,7 @@ impl UserEvents {
 
     /// Starts the fetches that are due.
     pub(super) fn start_fetches(&mut self, cx: &mut Context) {
+        // Events may have arrived by propose_peer path since they were queued.
         let sequencer = &self.sequencer;
         let at_most_once = &self.at_most_once;
         self.fetches.retain(|key, upto| match key.single_event() {
@@ -119,14 +124,14 @@ impl UserEvents {
                 .iter()
                 .map(|(key, upto)| self.span_of(key, *upto))
                 .collect();
-            let from: Vec<_> = wanted
+            let starts: Vec<_> = wanted
                 .iter()
                 .zip(&spans)
                 .map(|(&(key, _), span)| (key, span.first))
                 .collect();
 
             let exchange = cx.new_exchange_id();
-            self.fetches.started(&from, source, exchange);
+            self.fetches.started(&starts, source, exchange);
             let Some(to) = cx.address_of(source) else {
                 self.on_event_pull_failed(cx, exchange, source);
                 continue;
@@ -144,9 +149,10 @@ impl UserEvents {
     /// Chooses a peer and the ranges to request from it. Known holders come first, then the origin,
     /// then random members.
     fn next_fetch(&mut self, cx: &mut Context) -> Option<(NameHash, Vec<(FetchKey, u64)>)> {
-        let (table, rng) = (&cx.table, &mut cx.rngs.exchange);
+        let table = &cx.table;
+        let rng = &mut cx.rngs.exchange;
         let usable = |member: NameHash| table.is_active(member);
-        let another = |key: &FetchKey, asked: &[NameHash]| {
+        let propose_peer = |key: &FetchKey, asked: &[NameHash]| {
             let origin = key.series.origin;
             if usable(origin) && !asked.contains(&origin) {
                 return Some(origin);
@@ -157,9 +163,10 @@ impl UserEvents {
                 .copied()
                 .find(|member| !asked.contains(member))
         };
+
         let blocked = |series| self.sequencer.is_blocked(series);
         self.fetches
-            .take_due(cx.now, EVENT_SPANS_MAX, blocked, usable, another)
+            .take_due(cx.now, EVENT_SPANS_MAX, blocked, usable, propose_peer)
     }
 
     fn span_of(&self, key: &FetchKey, upto: u64) -> EventSpan {
@@ -183,15 +190,17 @@ impl UserEvents {
         for key in self.fetches.running(exchange) {
             self.fetches.note_claim(&key, member);
         }
+
         if self.check_reuse(cx, &ages.samples) {
             cx.close_exchange(exchange);
             return self.on_event_pull_failed(cx, exchange, member);
         }
+
         if let Some(generation) = ages.renumbered {
             self.sequencer
                 .note_renumbering(Series::new(member, generation));
         }
-        self.take_ages(cx, ages);
+        self.apply_ages(cx, ages);
     }
 
     /// Handles one frame of events in the reply to a fetch.
@@ -228,10 +237,12 @@ impl UserEvents {
         if !values.last {
             return;
         }
+
         cx.close_exchange(exchange);
         for key in running {
             let mut outcome = self.outcome_of(&key, &values.kept);
-            // Only a real answer brings the link to earlier series.
+            // An overtaken series is given up only after an answer, because that brings its link,
+            // which may reveal that earlier series are missing too. A busy peer sends no link.
             let is_answered = key.single.is_none() && outcome != FetchOutcome::Busy;
             if is_answered && self.skip_overtaken(cx, key.series, 0) {
                 outcome = FetchOutcome::Complete;
@@ -255,10 +266,13 @@ impl UserEvents {
         if self.fetches.wanted(key).is_none_or(|wanted| wanted <= head) {
             return FetchOutcome::Complete;
         }
+
         // Learning of an earlier series is progress too.
-        if self.fetches.from(key).is_some_and(|from| from <= head)
-            || self.sequencer.is_blocked(key.series)
-        {
+        let has_advanced = self
+            .fetches
+            .requested_from(key)
+            .is_some_and(|from| from <= head);
+        if has_advanced || self.sequencer.is_blocked(key.series) {
             return FetchOutcome::Partial;
         }
 
@@ -275,6 +289,7 @@ impl UserEvents {
         }
     }
 
+    /// Records the outcome of a fetch from `member`, and gives up the events if they are lost.
     fn finish_fetch(
         &mut self,
         cx: &mut Context,
@@ -282,6 +297,7 @@ impl UserEvents {
         member: NameHash,
         outcome: FetchOutcome,
     ) {
+        // The denials of members that have died since must not count towards a gap.
         self.fetches
             .retain_peers(key, |peer| cx.table.is_active(peer));
         let denials = self.fetches.ended(key, member, outcome, cx.now);
@@ -299,6 +315,8 @@ impl UserEvents {
             FetchOutcome::Denied(_) => {}
         }
 
+        // Others deny the events, so the search now waits for this peer, but only if it claims them.
+        // If it cannot be asked for its heads, it is assumed to claim them.
         let is_awaited =
             outcome == FetchOutcome::Failed && denials.is_some_and(|denials| denials.members > 0);
         if is_awaited && !self.ask_heads_over_udp(cx, member) {

@@ -1,4 +1,8 @@
-//! Tracks the missing events, the peers to ask for them, and the peers' denials.
+//! Tracks the missing events and the peers to ask for them.
+//!
+//! The peers are asked one after another, in rounds. A peer *claims* events when it announces them
+//! or has a head beyond them, and *denies* them when it answers a fetch without having them.
+//! [`gaps`](super::gaps) decides from the denials when the events are lost.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -51,16 +55,19 @@ impl FetchKey {
     }
 }
 
-/// A queue entry.
+/// The state of the search for the events of one [`FetchKey`].
 #[derive(Clone, Debug)]
 struct Wanted {
     /// The last sequence number wanted.
     upto: u64,
     /// The first sequence number of the latest request.
-    from: u64,
+    requested_from: u64,
     not_before: Instant,
+    /// The peers to ask next, in order.
     sources: VecDeque<NameHash>,
+    /// The peers that were asked in this round.
     asked: Vec<NameHash>,
+    /// The fetch in progress.
     running: Option<ExchangeId>,
     /// Whether a later event proves that these exist.
     certain: bool,
@@ -135,7 +142,7 @@ impl FetchQueue {
 
         let wanted = self.wanted.entry(key).or_insert_with(|| Wanted {
             upto,
-            from: 0,
+            requested_from: 0,
             not_before,
             sources: VecDeque::new(),
             asked: Vec::new(),
@@ -170,14 +177,14 @@ impl FetchQueue {
 
     /// The first sequence number of the latest request.
     #[must_use]
-    pub fn from(&self, key: &FetchKey) -> Option<u64> {
-        self.wanted.get(key).map(|wanted| wanted.from)
+    pub fn requested_from(&self, key: &FetchKey) -> Option<u64> {
+        self.wanted.get(key).map(|wanted| wanted.requested_from)
     }
 
-    /// Keeps the running entries and those for which `holds` is true.
-    pub fn retain(&mut self, holds: impl Fn(&FetchKey, u64) -> bool) {
+    /// Keeps the running entries and those for which `is_missing` is true.
+    pub fn retain(&mut self, is_missing: impl Fn(&FetchKey, u64) -> bool) {
         self.wanted
-            .retain(|key, wanted| wanted.running.is_some() || holds(key, wanted.upto));
+            .retain(|key, wanted| wanted.running.is_some() || is_missing(key, wanted.upto));
     }
 
     /// Whether any event of `origin` is wanted.
@@ -210,19 +217,19 @@ impl FetchQueue {
         let waiting = self
             .wanted
             .iter()
-            .filter(|(key, it)| it.is_ready(key, &blocked));
+            .filter(|(key, wanted)| wanted.is_ready(key, &blocked));
         waiting.map(|(_, wanted)| wanted.not_before).min()
     }
 
     /// Chooses a peer and up to `max` due entries to request from it. `usable` says whether a peer
-    /// can be asked, and `another` proposes one when no holder is known.
+    /// can be asked, and `propose_peer` proposes one when no holder is known.
     pub fn take_due(
         &mut self,
         now: Instant,
         max: usize,
         blocked: impl Fn(Series) -> bool,
         usable: impl Fn(NameHash) -> bool,
-        mut another: impl FnMut(&FetchKey, &[NameHash]) -> Option<NameHash>,
+        mut propose_peer: impl FnMut(&FetchKey, &[NameHash]) -> Option<NameHash>,
     ) -> Option<(NameHash, Vec<(FetchKey, u64)>)> {
         let mut source = None;
         let mut requested = Vec::new();
@@ -235,7 +242,7 @@ impl FetchQueue {
 
             wanted.sources.retain(|&member| usable(member));
             if wanted.sources.is_empty() && wanted.asked.len() < ASKED_MAX {
-                let found = another(&key, &wanted.asked);
+                let found = propose_peer(&key, &wanted.asked);
                 wanted.sources.extend(found);
             }
 
@@ -255,21 +262,27 @@ impl FetchQueue {
         Some((source?, requested))
     }
 
-    /// Ends a fruitless round. Events known to exist are retried later; mere claims are dropped.
+    /// Ends a fruitless round. Events that are known to exist are retried later. Events that a peer
+    /// has only claimed are dropped from the queue.
     fn end_round(&mut self, key: &FetchKey, now: Instant) {
-        let exists = |it: &Wanted| it.certain || it.denials.values().any(Option::is_some);
-        match self.wanted.get_mut(key).filter(|it| exists(it)) {
-            Some(wanted) => {
-                wanted.asked.clear();
-                wanted.not_before = now + ROUND_PAUSE;
-            }
-            None => _ = self.wanted.remove(key),
+        let Some(wanted) = self.wanted.get_mut(key) else {
+            return;
+        };
+
+        let peer_retains_later_events = wanted.denials.values().any(Option::is_some);
+        if wanted.certain || peer_retains_later_events {
+            wanted.asked.clear();
+            wanted.not_before = now + ROUND_PAUSE;
+        } else {
+            self.wanted.remove(key);
         }
     }
 
     /// Whether a fetch from the origin has failed or was denied.
     pub fn has_tried_origin(&self, key: &FetchKey) -> bool {
-        self.wanted.get(key).is_some_and(|it| it.tried_origin)
+        self.wanted
+            .get(key)
+            .is_some_and(|wanted| wanted.tried_origin)
     }
 
     /// Records that the wanted events certainly exist.
@@ -288,7 +301,7 @@ impl FetchQueue {
     ) {
         for (key, from) in requested {
             if let Some(wanted) = self.wanted.get_mut(key) {
-                wanted.from = *from;
+                wanted.requested_from = *from;
                 wanted.running = Some(exchange);
                 wanted.sources.retain(|&member| member != source);
                 wanted.asked.push(source);
@@ -302,7 +315,7 @@ impl FetchQueue {
         let running = self
             .wanted
             .iter()
-            .filter(|(_, it)| it.running == Some(exchange));
+            .filter(|(_, wanted)| wanted.running == Some(exchange));
         running.map(|(&key, _)| key).collect()
     }
 
@@ -339,7 +352,7 @@ impl FetchQueue {
                 wanted.sources.push_back(source);
                 return None;
             }
-            // The fault may be this node's.
+            // As long as no peer has answered, the fault may be this node's, so no failure counts.
             FetchOutcome::Failed if wanted.denials.is_empty() => wanted.failing.clear(),
             FetchOutcome::Failed => {
                 failing.fetches = failing.fetches.saturating_add(1);
@@ -375,24 +388,24 @@ impl FetchQueue {
         if let Some(failing) = self
             .wanted
             .get_mut(key)
-            .and_then(|it| it.failing.get_mut(&member))
+            .and_then(|wanted| wanted.failing.get_mut(&member))
         {
             failing.has_claimed = true;
         }
     }
 
-    /// The number of failing peers that need not be awaited. They never outweigh those that deny.
+    /// The number of failing peers whose answer need not be awaited: all of them if the events have
+    /// expired, and otherwise those that keep failing and claim nothing. The result is capped at the
+    /// number of denials.
     pub fn count_silent(&self, key: &FetchKey, has_expired: bool) -> usize {
-        let is_silent =
-            |it: &&Failing| has_expired || (it.fetches >= SILENT_FETCHES && !it.has_claimed);
-        let count = |it: &Wanted| {
-            it.failing
-                .values()
-                .filter(is_silent)
-                .count()
-                .min(it.denials.len())
+        let Some(wanted) = self.wanted.get(key) else {
+            return 0;
         };
-        self.wanted.get(key).map_or(0, count)
+
+        let is_silent =
+            |peer: &&Failing| has_expired || (peer.fetches >= SILENT_FETCHES && !peer.has_claimed);
+        let silent = wanted.failing.values().filter(is_silent).count();
+        silent.min(wanted.denials.len())
     }
 
     /// Clears the denials after a skip, because those peers may have the remaining events.
@@ -424,40 +437,48 @@ mod tests {
         }
     }
 
-    fn asked(fetches: &mut FetchQueue, now: Instant) -> Option<(NameHash, Vec<(FetchKey, u64)>)> {
+    fn next_request(
+        fetches: &mut FetchQueue,
+        now: Instant,
+    ) -> Option<(NameHash, Vec<(FetchKey, u64)>)> {
         fetches.take_due(now, 64, |_| false, |_| true, |_, _| None)
     }
 
     #[test]
     fn one_member_is_asked_for_all_that_it_has() {
-        let (mut fetches, now) = (FetchQueue::default(), Instant::ORIGIN);
+        let mut fetches = FetchQueue::default();
+        let now = Instant::ORIGIN;
         fetches.want(key(1), 5, peer(8), now);
         fetches.want(key(2), 6, peer(9), now);
         fetches.want(key(3), 7, peer(8), now);
-        let (source, requested) = asked(&mut fetches, now).expect("due");
+        let (source, requested) = next_request(&mut fetches, now).expect("due");
         assert_eq!(
             (source, &requested[..]),
             (peer(8), &[(key(1), 5), (key(3), 7)][..])
         );
         fetches.started(&requested, source, ExchangeId(1));
         assert_eq!(fetches.running(ExchangeId(1)), [key(1), key(3)]);
-        assert_eq!(asked(&mut fetches, now), Some((peer(9), vec![(key(2), 6)])));
+        assert_eq!(
+            next_request(&mut fetches, now),
+            Some((peer(9), vec![(key(2), 6)]))
+        );
         assert_eq!(
             fetches.ended(&key(1), peer(8), FetchOutcome::Complete, now),
             None
         );
         assert_eq!(fetches.wanted(&key(1)), None);
         fetches.ended(&key(3), peer(8), FetchOutcome::Partial, now);
-        let (source, _) = asked(&mut fetches, now).expect("goes on");
+        let (source, _) = next_request(&mut fetches, now).expect("goes on");
         assert_eq!(source, peer(9), "in the order of what is lacked");
     }
 
     #[test]
     fn fetches_wait_until_due_and_skip_unusable_peers() {
-        let (mut fetches, now) = (FetchQueue::default(), Instant::ORIGIN + PAUSE);
+        let mut fetches = FetchQueue::default();
+        let now = Instant::ORIGIN + PAUSE;
         fetches.want(key(1), 5, peer(8), now + PAUSE);
         assert_eq!(
-            (asked(&mut fetches, now), fetches.next_due(|_| false)),
+            (next_request(&mut fetches, now), fetches.next_due(|_| false)),
             (None, Some(now + PAUSE))
         );
         let later = now + PAUSE;
@@ -471,8 +492,8 @@ mod tests {
         assert_eq!(found, Some((peer(7), vec![(key(1), 5)])));
         fetches.started(&[(key(1), 5)], peer(7), ExchangeId(1));
         fetches.ended(&key(1), peer(7), FetchOutcome::Failed, later);
-        assert_eq!(asked(&mut fetches, later), None, "a pause");
-        assert_eq!(asked(&mut fetches, later + PAUSE), None);
+        assert_eq!(next_request(&mut fetches, later), None, "a pause");
+        assert_eq!(next_request(&mut fetches, later + PAUSE), None);
         assert!(fetches.is_empty(), "given up");
     }
 
@@ -485,7 +506,8 @@ mod tests {
 
     #[test]
     fn denials_accumulate() {
-        let (mut fetches, now) = (FetchQueue::default(), Instant::ORIGIN);
+        let mut fetches = FetchQueue::default();
+        let now = Instant::ORIGIN;
         denied(&mut fetches, 2, None, now);
         denied(&mut fetches, 3, Some(7), now);
         let denials = denied(&mut fetches, 1, Some(8), now + PAUSE);
@@ -501,19 +523,20 @@ mod tests {
 
     #[test]
     fn only_events_known_to_exist_get_another_round() {
-        let (mut fetches, now) = (FetchQueue::default(), Instant::ORIGIN);
+        let mut fetches = FetchQueue::default();
+        let now = Instant::ORIGIN;
         for (n, certain) in [(1, false), (2, true)] {
             fetches.want(key(n), 9, peer(8), now);
             if certain {
                 fetches.mark_certain(&key(n));
             }
         }
-        let (source, requested) = asked(&mut fetches, now).expect("due");
+        let (source, requested) = next_request(&mut fetches, now).expect("due");
         fetches.started(&requested, source, ExchangeId(1));
         for n in [1, 2] {
             fetches.ended(&key(n), source, FetchOutcome::Failed, now);
         }
-        assert_eq!(asked(&mut fetches, now + PAUSE), None);
+        assert_eq!(next_request(&mut fetches, now + PAUSE), None);
         assert_eq!(
             (fetches.wanted(&key(1)), fetches.wanted(&key(2))),
             (None, Some(9))

@@ -1,14 +1,14 @@
-//! Keeps events from before a member's first start away from it.
+//! Lets a new member skip the events that were published before its first start.
 //!
 //! A joiner starts after the heads of its seed, but those are incomplete if the seed is itself new
-//! or behind, and a node that others contact gets none. Fetch replies and retries therefore state
-//! the [ages](super::ages) of their events, and a member skips an event only if it is known to be
-//! older than the member. An event without an age is delivered.
+//! or behind. A node that joins because others contact it gets no heads at all. Fetch replies and
+//! retries therefore state the [ages](super::ages) of their events, and a member skips an event only
+//! if it is known to be older than the member. An event without an age is delivered.
 //!
 //! A virtual machine's clock stands still while it is paused, so a member may be older than it
-//! thinks. The sender of the ages therefore adds for how long it has known the member. Order needs
-//! no clock: no event is skipped after an earlier one of its series was delivered, or after an
-//! earlier run of its origin has answered the member.
+//! thinks. The sender of the ages therefore also states for how long it has known the member. Two
+//! further rules need no clock: a member skips no event once it has delivered an earlier one of the
+//! same series, or once an earlier run of the event's origin has answered it.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -18,9 +18,9 @@ use super::ages::Moment;
 use super::fetch_queue::FetchKey;
 use super::receive::{is_local, may_exist};
 use super::series::{SEQUENCE_MAX, Series};
-use crate::member::{Generation, NameHash, NodeName, Remembered};
+use crate::member::{Generation, NameHash, NodeId, NodeName, Remembered};
 use crate::protocol::command::Notification;
-use crate::protocol::context::{Context, ProcessKey};
+use crate::protocol::context::Context;
 use crate::protocol::table::MEMBERS_MAX;
 use crate::situation;
 use crate::time::Instant;
@@ -34,45 +34,47 @@ const ROUNDING_MS: u64 = 5;
 /// The first starts of this member and of its peers.
 #[derive(Clone, Debug, Default)]
 pub struct FirstStarts {
-    /// The local one, if it is known.
+    /// This member's first start, if it is known.
     pub local: Option<Moment>,
     /// For some origins, a generation after which the caller wants every event.
     pub owed_after: BTreeMap<NameHash, Generation>,
-    met: BTreeMap<NameHash, Met>,
+    peers: BTreeMap<NameHash, KnownPeer>,
     /// The time at which the members of an earlier run were restored.
     remembered_at: Option<Moment>,
 }
 
 /// A lower bound on the age of one member, and the generation that first answered this node.
 #[derive(Clone, Copy, Debug)]
-struct Met {
-    /// The member's latest process.
-    process: ProcessKey,
+struct KnownPeer {
+    /// The generation of the member's latest process.
+    generation: Generation,
+    node_id: NodeId,
     /// The earliest time at which the member is known to have had its node id.
     since: Moment,
     /// The first generation with that node id that has answered this process.
     answered: Option<Generation>,
 }
 
-impl Met {
-    fn new(process: ProcessKey, since: Moment) -> Self {
-        Met {
-            process,
+impl KnownPeer {
+    fn new(generation: Generation, node_id: NodeId, since: Moment) -> Self {
+        KnownPeer {
+            generation,
+            node_id,
             since,
             answered: None,
         }
     }
 
-    /// Whether the member took `generation` after it had answered this process.
-    fn took_later(&self, generation: Generation) -> bool {
-        self.answered.is_some_and(|it| it < generation) && generation == self.process.0
+    /// Whether the member began `generation` after it had answered this process.
+    fn began_after_answer(&self, generation: Generation) -> bool {
+        self.answered.is_some_and(|answered| answered < generation) && generation == self.generation
     }
 }
 
 impl FirstStarts {
     /// Drops what is known about `member`.
     pub fn forget(&mut self, member: NameHash) {
-        self.met.remove(&member);
+        self.peers.remove(&member);
     }
 }
 
@@ -89,23 +91,28 @@ impl UserEvents {
         let Some(entry) = cx.table.get(member) else {
             return;
         };
-        let process @ (generation, node_id) = entry.record.standing.instance();
-        let met = match self.first_starts.met.get(&member) {
-            Some(&met) if met.process.1 == node_id => Met { process, ..met },
-            // A process from before the one that replaced it may have any age.
-            Some(met) if generation < met.process.0 => {
-                Met::new(process, Moment::before(cx.now, Duration::MAX))
+
+        let (generation, node_id) = entry.record.standing.instance();
+        let peer = match self.first_starts.peers.get(&member) {
+            Some(&peer) if peer.node_id == node_id => KnownPeer { generation, ..peer },
+            // This process started before the one that is known, so it may have any age.
+            Some(peer) if generation < peer.generation => {
+                KnownPeer::new(generation, node_id, Moment::before(cx.now, Duration::MAX))
             }
-            _ => Met::new(process, Moment::before(entry.since, Duration::ZERO)),
+            _ => KnownPeer::new(
+                generation,
+                node_id,
+                Moment::before(entry.since, Duration::ZERO),
+            ),
         };
-        self.first_starts.met.insert(member, met);
+        self.first_starts.peers.insert(member, peer);
     }
 
     /// Records that `sender` has answered this process.
     pub fn note_answer(&mut self, sender: &Sender) {
-        let met = self.first_starts.met.get_mut(&sender.member);
-        if let Some(met) = met.filter(|it| it.process.0 == sender.generation) {
-            met.answered.get_or_insert(sender.generation);
+        let peer = self.first_starts.peers.get_mut(&sender.member);
+        if let Some(peer) = peer.filter(|peer| peer.generation == sender.generation) {
+            peer.answered.get_or_insert(sender.generation);
         }
     }
 
@@ -113,32 +120,34 @@ impl UserEvents {
     pub fn note_remembered(&mut self, cx: &Context, members: &[Remembered]) {
         let now = Moment::before(cx.now, Duration::ZERO);
         self.first_starts.remembered_at = Some(now);
-        let members = members.iter().take(MEMBERS_MAX);
-        self.first_starts
-            .met
-            .extend(members.map(|it| (it.name.hash(), Met::new((it.generation, it.node_id), now))));
+
+        for member in members.iter().take(MEMBERS_MAX) {
+            let peer = KnownPeer::new(member.generation, member.node_id, now);
+            self.first_starts.peers.insert(member.name.hash(), peer);
+        }
     }
 
-    /// Restores for how long those members have been known.
+    /// Restores for how long the members of an earlier run have been known.
     pub fn restore_peer_ages(&mut self, cx: &Context, ages: &[(NodeName, Duration)]) {
         for (name, age) in ages {
-            if let Some(met) = self.first_starts.met.get_mut(&name.hash()) {
-                met.since = Moment::before(cx.now, *age).min(met.since);
+            if let Some(peer) = self.first_starts.peers.get_mut(&name.hash()) {
+                peer.since = Moment::before(cx.now, *age).min(peer.since);
             }
         }
     }
 
     /// The time for which `member` has been known under its current node id.
     pub fn peer_age(&self, member: NameHash, now: Instant) -> Option<Duration> {
-        let met = self.first_starts.met.get(&member)?;
-        Some(Duration::from_millis(met.since.age_ms(now)))
+        let peer = self.first_starts.peers.get(&member)?;
+        Some(Duration::from_millis(peer.since.age_ms(now)))
     }
 
-    /// The last event of `series` from before this node met `member`, unless an earlier run did.
+    /// The last event of `series` from before this node learnt of `member`. `None` if an earlier run
+    /// already knew the member.
     pub(super) fn last_before_meeting(&self, series: Series, member: NameHash) -> Option<u64> {
-        let met = self.first_starts.met.get(&member);
-        let met = met.filter(|it| Some(it.since) > self.first_starts.remembered_at)?;
-        self.sequencer.ages(series)?.last_before(met.since)
+        let peer = self.first_starts.peers.get(&member);
+        let peer = peer.filter(|peer| Some(peer.since) > self.first_starts.remembered_at)?;
+        self.sequencer.ages(series)?.last_before(peer.since)
     }
 
     /// The ages of the events in `spans`, for `member`.
@@ -148,7 +157,7 @@ impl UserEvents {
         member: NameHash,
         spans: &[EventSpan],
     ) -> EventAges {
-        let met = self.first_starts.met.get(&member);
+        let peer = self.first_starts.peers.get(&member);
         let series = spans.iter().filter_map(|span| {
             let ages = self.sequencer.ages(Series::of_span(span))?;
             Some(SeriesAges {
@@ -158,7 +167,7 @@ impl UserEvents {
             })
         });
         EventAges {
-            recipient: met.map(|it| (it.process.1, it.since.age_ms(cx.now))),
+            recipient: peer.map(|peer| (peer.node_id, peer.since.age_ms(cx.now))),
             series: series.collect::<Vec<_>>().into(),
             samples: EventSamples::default(),
             renumbered: None,
@@ -166,13 +175,16 @@ impl UserEvents {
     }
 
     /// Records ages from a peer, and skips the events that precede the first start.
-    pub(super) fn take_ages(&mut self, cx: &mut Context, stated: &EventAges) {
-        if let Some((_, age)) = stated.recipient.filter(|it| it.0 == cx.local.node_id) {
-            let known_since = Moment::before(cx.now, Duration::from_millis(age));
-            self.first_starts.local = self.first_starts.local.map(|it| it.min(known_since));
+    pub(super) fn apply_ages(&mut self, cx: &mut Context, stated: &EventAges) {
+        if let Some((node_id, age_ms)) = stated.recipient
+            && node_id == cx.local.node_id
+        {
+            let known_since = Moment::before(cx.now, Duration::from_millis(age_ms));
+            self.first_starts.local = self.first_starts.local.map(|start| start.min(known_since));
         }
-        for it in stated.series.iter() {
-            let series = Series::new(it.origin.hash(), it.generation);
+
+        for series_ages in stated.series.iter() {
+            let series = Series::new(series_ages.origin.hash(), series_ages.generation);
             // Requested events are accepted whatever the table says by now, and so are their ages.
             let key = FetchKey::of(&series.event(0));
             let is_known = may_exist(cx, series) || self.fetches.wanted(&key).is_some();
@@ -182,22 +194,27 @@ impl UserEvents {
             situation::note_if("ages-beyond-the-listed-generation", || {
                 !may_exist(cx, series)
             });
-            for &(upto, age) in it.ages.iter().filter(|it| it.0 <= SEQUENCE_MAX) {
-                let age = Duration::from_millis(age);
+
+            let checkpoints = series_ages.ages.iter();
+            for &(upto, age_ms) in checkpoints.filter(|&&(upto, _)| upto <= SEQUENCE_MAX) {
+                let age = Duration::from_millis(age_ms);
                 self.sequencer.note_age(&series.event(upto), age, cx.now);
             }
-            self.skip_before_start(cx, &it.origin, series);
+            self.skip_before_start(cx, &series_ages.origin, series);
         }
     }
 
+    /// Skips the events of `series` that precede the first start, and all earlier series, without a
+    /// gap. A series that has an event in the cache has begun to be delivered, and is left alone.
     fn skip_before_start(&mut self, cx: &mut Context, origin: &NodeName, series: Series) {
         let head = self.sequencer.head(series);
         let Some(upto) = self
             .last_before_start(cx, series)
-            .filter(|&it| it > head && self.cache.first_of(series).is_none())
+            .filter(|&upto| upto > head && self.cache.first_of(series).is_none())
         else {
             return;
         };
+
         cx.notify(Notification::EarlierEventsSkipped(origin.clone()));
         while let Some((earlier, known)) = self.sequencer.first_incomplete(series.origin)
             && earlier < series
@@ -211,13 +228,16 @@ impl UserEvents {
     /// The last event of `series` that is known to precede the first start.
     fn last_before_start(&self, cx: &Context, series: Series) -> Option<u64> {
         let owed_after = self.first_starts.owed_after.get(&series.origin);
-        let origin = self.first_starts.met.get(&series.origin);
-        let is_owed = owed_after.is_some_and(|&it| it < series.generation)
-            || origin.is_some_and(|it| it.took_later(series.generation));
-        let age = self.first_starts.local?.age_ms(cx.now);
-        let at_most = Duration::from_millis(age + age / DRIFT_PARTS + ROUNDING_MS);
+        let origin = self.first_starts.peers.get(&series.origin);
+        let is_owed = owed_after.is_some_and(|&generation| generation < series.generation)
+            || origin.is_some_and(|peer| peer.began_after_answer(series.generation));
+
+        let own_age_ms = self.first_starts.local?.age_ms(cx.now);
+        let own_age_max =
+            Duration::from_millis(own_age_ms + own_age_ms / DRIFT_PARTS + ROUNDING_MS);
         let ages = self.sequencer.ages(series)?;
-        let last = ages.last_before(Moment::before(cx.now, at_most))?;
+        let last = ages.last_before(Moment::before(cx.now, own_age_max))?;
+
         situation::note_if("owed-events-seem-older-than-the-member", || is_owed);
         (!is_owed).then_some(last)
     }
@@ -230,9 +250,10 @@ impl UserEvents {
             return false;
         }
 
-        let later = self.sequencer.started_after(series);
-        let mut later = later.map(|generation| Series::new(series.origin, generation));
-        later.any(|it| may_exist(cx, it) && self.last_before_start(cx, it).is_some())
+        self.sequencer
+            .started_after(series)
+            .map(|generation| Series::new(series.origin, generation))
+            .any(|later| may_exist(cx, later) && self.last_before_start(cx, later).is_some())
     }
 }
 
@@ -251,7 +272,8 @@ mod tests {
         (state, cx)
     }
 
-    /// States the age of the first event of the origin's `generation`.
+    /// States the `age` of the first event of the origin's `generation`, as a peer that has known this
+    /// member for `known_for` would. Both are in seconds.
     fn state_age(
         state: &mut UserEvents,
         cx: &mut Context,
@@ -270,7 +292,7 @@ mod tests {
             samples: EventSamples::default(),
             renumbered: None,
         };
-        state.take_ages(cx, &stated);
+        state.apply_ages(cx, &stated);
     }
 
     /// States the age of the origin's first event, and returns whether it is then delivered.
@@ -282,7 +304,35 @@ mod tests {
 
     #[test]
     fn only_an_event_that_is_older_than_the_member_is_skipped() {
-        for (age, known_for, expected) in [(59, 0, true), (61, 0, false), (600, 601, true)] {
+        struct Case {
+            age: u64,
+            known_for: u64,
+            expected: bool,
+        }
+        let cases = [
+            Case {
+                age: 59,
+                known_for: 0,
+                expected: true,
+            },
+            Case {
+                age: 61,
+                known_for: 0,
+                expected: false,
+            },
+            // The member's clock stood still, so it is older than it thinks.
+            Case {
+                age: 600,
+                known_for: 601,
+                expected: true,
+            },
+        ];
+        for Case {
+            age,
+            known_for,
+            expected,
+        } in cases
+        {
             let (mut state, mut cx) = newcomer(&[]);
             let delivered = is_delivered(&mut state, &mut cx, age, known_for);
             assert_eq!(delivered, expected, "{age} s");
@@ -308,8 +358,9 @@ mod tests {
         for (answered, expected) in [(Some(8), true), (Some(9), false), (None, false)] {
             let (mut state, mut cx) = newcomer(&[]);
             state.note_member(&cx, series(9).origin);
-            let met = state.first_starts.met.get_mut(&series(9).origin).unwrap();
-            (met.process.0, met.answered) = (Generation(9), answered.map(Generation));
+            let peer = state.first_starts.peers.get_mut(&series(9).origin).unwrap();
+            peer.generation = Generation(9);
+            peer.answered = answered.map(Generation);
             assert_eq!(is_delivered(&mut state, &mut cx, 600, 0), expected);
         }
     }
@@ -336,14 +387,40 @@ mod tests {
 
     #[test]
     fn a_lower_generation_leaves_a_gap_only_if_a_holder_says_that_it_is_young() {
-        // A peer that has skipped the event itself counts the age from that moment.
-        for (age, is_held, is_missed) in [(10, true, true), (700, true, false), (10, false, false)]
+        struct Case {
+            age: u64,
+            peer_has_event: bool,
+            is_missed: bool,
+        }
+        let cases = [
+            Case {
+                age: 10,
+                peer_has_event: true,
+                is_missed: true,
+            },
+            Case {
+                age: 700,
+                peer_has_event: true,
+                is_missed: false,
+            },
+            // A peer that has skipped the event itself counts the age from that moment.
+            Case {
+                age: 10,
+                peer_has_event: false,
+                is_missed: false,
+            },
+        ];
+        for Case {
+            age,
+            peer_has_event,
+            is_missed,
+        } in cases
         {
             let (mut state, mut cx) = newcomer(&[]);
             assert!(!is_delivered(&mut state, &mut cx, 600, 0));
 
             state_age(&mut state, &mut cx, 8, age, 0);
-            if is_held {
+            if peer_has_event {
                 state.accept(&mut cx, &event(8, 1), member(1));
             }
             state.skip_overtaken(&mut cx, series(8), 1);
@@ -351,7 +428,11 @@ mod tests {
             let first = series(8).event(1);
             let gap = is_missed.then_some(Event::UserMissed { first, last: 1 });
             assert!(state.has(&first));
-            assert_eq!(cx.take_events(), Vec::from_iter(gap), "{age} s, {is_held}");
+            assert_eq!(
+                cx.take_events(),
+                Vec::from_iter(gap),
+                "{age} s, {peer_has_event}"
+            );
         }
     }
 }

@@ -4,13 +4,20 @@
 //! receiver withholds its acknowledgements, so the origin's retries also drive the retransmission of
 //! the report. A restarted origin has forgotten the reports and receives them again.
 //!
-//! Events are lost at once if the origin and every other member deny having them; five members
-//! suffice if the origin has not restarted. They are lost 30 s after the first denial if an origin
-//! that has not restarted denies it, or else all alive members, up to 32 and including an alive
-//! origin. A fetch that times out is no denial: it is the holders whose replies are large and slow.
-//! Such a peer is awaited only while it claims the events and they have not expired.
-//! An event that was overtaken after its origin lost its data directory is lost once a member has
-//! answered a fetch.
+//! A peer *denies* an event when it answers a fetch without having it. An origin is *running* if it
+//! is alive and has not restarted since the event. Missing events count as lost:
+//!
+//! - at once, if the origin and every other member deny them. If the origin is running, five
+//!   denials including its own suffice.
+//! - 30 s after the first denial, if a running origin denies them, or else all alive members do, up
+//!   to 32 and including the origin if it is alive.
+//! - after they have blocked later events for 10 minutes while fetches failed.
+//! - as soon as a member has answered a fetch, if a later series has overtaken them because their
+//!   origin lost its data directory.
+//!
+//! A fetch that times out is no denial, because the peers that have the events are the ones whose
+//! replies are large and slow. Such a peer is awaited only while it claims the events and they have
+//! not expired.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -47,12 +54,14 @@ pub struct Gaps {
     /// Gaps that other members reported in this node's events.
     reported: BTreeSet<(EventSpan, NameHash)>,
     /// The origins whose fetches are failing.
-    stalls: BTreeMap<NameHash, Stall>,
+    searches: BTreeMap<NameHash, Search>,
 }
 
-/// The timeouts of one origin. They carry over a skip, so a run of expired series times out together.
+/// The timers of the search for one origin's missing events. They carry over a skip, so that
+/// consecutive expired series time out together.
 #[derive(Clone, Copy, Debug)]
-struct Stall {
+struct Search {
+    /// A delivery in this or an earlier generation ends the search.
     generation: Generation,
     /// The first denial. Earlier failures do not count, because no peer was searched.
     denied_at: Option<Instant>,
@@ -63,12 +72,13 @@ struct Stall {
 }
 
 impl Gaps {
+    /// Records a gap of this node. At the limit, the oldest gap is dropped, a confirmed one if possible.
     pub fn insert_local(&mut self, gap: EventSpan) {
         if self.local.len() >= LOCAL_MAX {
             let oldest = self
                 .local
                 .iter()
-                .min_by_key(|(gap, by)| (by.is_none(), gap.generation));
+                .min_by_key(|(gap, confirmed_by)| (confirmed_by.is_none(), gap.generation));
             if let Some((&oldest, _)) = oldest {
                 self.local.remove(&oldest);
             }
@@ -110,11 +120,11 @@ impl Gaps {
         covering.map(|&(_, member)| member).collect()
     }
 
-    /// Stops the origin's clock after an event of `series` was delivered.
+    /// Ends the search for the origin's events after an event of `series` was delivered.
     pub fn note_progress(&mut self, series: Series) {
-        let stall = self.stalls.get(&series.origin);
-        if stall.is_some_and(|it| series.generation <= it.generation) {
-            self.stalls.remove(&series.origin);
+        let search = self.searches.get(&series.origin);
+        if search.is_some_and(|search| series.generation <= search.generation) {
+            self.searches.remove(&series.origin);
         }
     }
 
@@ -122,38 +132,37 @@ impl Gaps {
     fn note_failure(
         &mut self,
         series: Series,
-        denied: bool,
-        blocking: bool,
+        is_denied: bool,
+        is_blocking: bool,
         now: Instant,
-    ) -> Stall {
-        let earlier = self.stalls.get(&series.origin);
+    ) -> Search {
+        let earlier = self.searches.get(&series.origin);
         situation::note_if("first-denial-follows-failed-fetches", || {
-            denied && earlier.is_some_and(|it| it.denied_at.is_none())
+            is_denied && earlier.is_some_and(|search| search.denied_at.is_none())
         });
-        let stall = Stall {
+
+        let denied_now = is_denied.then_some(now);
+        let blocked_at = earlier.and_then(|search| search.blocked_at).unwrap_or(now);
+        let search = Search {
             generation: series.generation,
-            denied_at: earlier
-                .and_then(|it| it.denied_at)
-                .or(denied.then_some(now)),
-            searched_at: earlier
-                .and_then(|it| it.searched_at)
-                .or(denied.then_some(now)),
-            blocked_at: blocking.then(|| earlier.and_then(|it| it.blocked_at).unwrap_or(now)),
+            denied_at: earlier.and_then(|search| search.denied_at).or(denied_now),
+            searched_at: earlier.and_then(|search| search.searched_at).or(denied_now),
+            blocked_at: is_blocking.then_some(blocked_at),
         };
-        self.stalls.insert(series.origin, stall);
-        stall
+        self.searches.insert(series.origin, search);
+        search
     }
 
-    /// Moves the origin's clock on from a skipped series, so that any delivery stops it.
+    /// Carries the search over to the events after a skip. A delivery in any generation then ends it.
     fn note_skip(&mut self, origin: NameHash) {
-        if let Some(stall) = self.stalls.get_mut(&origin) {
-            stall.generation = Generation(u64::MAX);
-            stall.searched_at = None;
+        if let Some(search) = self.searches.get_mut(&origin) {
+            search.generation = Generation(u64::MAX);
+            search.searched_at = None;
         }
     }
 
-    pub fn clear_stalls(&mut self) {
-        self.stalls.clear();
+    pub fn clear_searches(&mut self) {
+        self.searches.clear();
     }
 }
 
@@ -172,11 +181,11 @@ impl UserEvents {
         let active = cx.table.active().len();
         let dead = cx.table.dead().len();
         let origin_is_up = cx.table.is_active(series.origin);
-        let running = origin_is_up && !has_ended(cx, series);
-        let blocking = self.sequencer.is_blocking(series);
-        let stall = self
+        let origin_is_running = origin_is_up && !has_ended(cx, series);
+        let is_blocking = self.sequencer.is_blocking(series);
+        let search = self
             .gaps
-            .note_failure(series, denials.members > 0, blocking, cx.now);
+            .note_failure(series, denials.members > 0, is_blocking, cx.now);
         let elapsed = |since: Option<Instant>, timeout: Duration| {
             since.is_some_and(|at| cx.now.since(at) >= timeout)
         };
@@ -184,52 +193,57 @@ impl UserEvents {
         let upto = match denials.first {
             Some(first) => first - 1,
             // The origin has not sent these events; skipping them would drop its future ones.
-            None if running && denials.by_origin => return None,
-            None if blocking || denials.by_origin => self.sequencer.known(series),
+            None if origin_is_running && denials.by_origin => return None,
+            None if is_blocking || denials.by_origin => self.sequencer.known(series),
             // The origin may yet return with them, and waiting delays nothing.
             None => return None,
         };
 
         // A running origin retains its events for as long as a typical member does. A restarted one
-        // may have lost them, so only the word of every member ends the search early.
-        let certain = denials.by_origin
-            && (denials.members >= active + dead || (running && denials.members >= DENIALS_MIN));
+        // may have lost them, so only a denial by every member ends the search early.
+        let is_certain = denials.by_origin
+            && (denials.members >= active + dead
+                || (origin_is_running && denials.members >= DENIALS_MIN));
 
         let cutoff = Moment::before(cx.now, cx.config.event_retention);
-        let expired = self
+        let expired_upto = self
             .sequencer
             .ages(series)
             .and_then(|ages| ages.last_before(cutoff));
         let silent = self
             .fetches
-            .count_silent(&FetchKey::of(&series.event(0)), expired >= Some(upto));
-        // A timeout that was carried over says nothing about who holds these events.
-        let searched = denials.members + silent >= ASKED_MAX.min(active).max(1)
-            || (running && elapsed(stall.searched_at, DENIED_TIMEOUT));
-        let denied = searched && (denials.by_origin || !origin_is_up);
+            .count_silent(&FetchKey::of(&series.event(0)), expired_upto >= Some(upto));
+
+        // `denied_at` may date from before a skip, and then says nothing about who has these events.
+        // They need a search of their own.
+        let is_searched = denials.members + silent >= ASKED_MAX.min(active).max(1)
+            || (origin_is_running && elapsed(search.searched_at, DENIED_TIMEOUT));
+        let is_denied = is_searched && (denials.by_origin || !origin_is_up);
         situation::note_if("search-outlasts-its-timeout", || {
-            !searched && elapsed(stall.denied_at, DENIED_TIMEOUT)
+            !is_searched && elapsed(search.denied_at, DENIED_TIMEOUT)
         });
 
-        let lost = certain
-            || (denied && elapsed(stall.denied_at, DENIED_TIMEOUT))
-            || elapsed(stall.blocked_at, BLOCKED_TIMEOUT);
+        let is_lost = is_certain
+            || (is_denied && elapsed(search.denied_at, DENIED_TIMEOUT))
+            || elapsed(search.blocked_at, BLOCKED_TIMEOUT);
+        // The gap ends before the first event that has arrived.
         let buffered = self.sequencer.first_buffered(series);
-        lost.then(|| buffered.map_or(upto, |next| upto.min(next - 1)))
+        is_lost.then(|| buffered.map_or(upto, |next| upto.min(next - 1)))
     }
 
-    /// Stops the clocks that no fetch is running for. Time spent isolated or waiting for the local
-    /// disk says nothing about whether an event is obtainable.
-    pub(super) fn expire_stalls(&mut self, cx: &Context) {
+    /// Ends the searches for which nothing is being fetched. Time spent isolated or waiting for the
+    /// local disk says nothing about whether an event is obtainable.
+    pub(super) fn expire_searches(&mut self, cx: &Context) {
         let fetching = !cx.table.active().is_empty() && !self.is_throttled();
         self.gaps
-            .stalls
+            .searches
             .retain(|&origin, _| fetching && self.fetches.wants_from(origin));
     }
 
     /// Whether a later series has started, so that `series` can no longer be delivered in order.
     /// This happens when an origin restarts without its store and links to too early an event.
-    /// The origin itself takes its lost events late, since it has logged the later ones first anyway.
+    /// This node's own series are never overtaken. It has logged its later events first in any case, so
+    /// it delivers the earlier ones late.
     pub(super) fn is_overtaken(&mut self, cx: &Context, series: Series) -> bool {
         let later = self.sequencer.started_after(series).next();
         let Some(later) = later.filter(|_| series.origin != cx.local.hash) else {
@@ -263,15 +277,14 @@ impl UserEvents {
         let Some(skipped) = self.sequencer.skip_to(series, upto, cx.now) else {
             return;
         };
+
         self.gaps.note_skip(series.origin);
         self.stalls.note_progress(series.origin);
         if is_loss {
             let (first, last) = skipped.gap.into_inner();
-            let counted = cx.stats.events.get(EventCount::Missed);
-            cx.stats.events.add(
-                EventCount::Missed,
-                (last - first + 1).min(u64::MAX - counted),
-            );
+            let counter_room = u64::MAX - cx.stats.events.get(EventCount::Missed);
+            let missed = (last - first + 1).min(counter_room);
+            cx.stats.events.add(EventCount::Missed, missed);
             cx.emit(Event::UserMissed {
                 first: series.event(first),
                 last,
@@ -279,6 +292,7 @@ impl UserEvents {
             self.gaps.insert_local(series.span(first, last));
             self.send_gap_report(cx, series.origin);
         }
+
         self.deliver(cx, skipped.released);
         self.answer_ack_requests(cx);
     }
@@ -287,12 +301,12 @@ impl UserEvents {
     pub fn reject_events(&mut self, cx: &mut Context, events: &[EventRef]) {
         for event in events
             .iter()
-            .filter(|it| it.delivery == Delivery::AtLeastOnce)
+            .filter(|event| event.delivery == Delivery::AtLeastOnce)
         {
             self.gaps
                 .insert_local(Series::of(event).span(event.sequence, event.sequence));
         }
-        for origin in BTreeSet::from_iter(events.iter().map(|it| it.origin)) {
+        for origin in BTreeSet::from_iter(events.iter().map(|event| event.origin)) {
             self.send_gap_report(cx, origin);
         }
     }
@@ -327,9 +341,10 @@ impl UserEvents {
         let member = news.sender.member;
         let generation = news.sender.generation;
         let mut echo = Vec::new();
-        let mut confirmed = false;
+        let mut is_newly_confirmed = false;
         for gap in gaps {
             if gap.origin == cx.local.hash {
+                // A report of a gap in this node's events.
                 self.gaps.reported.insert((gap, member));
                 if self.gaps.reported.len() > REPORTED_MAX {
                     self.gaps.reported.pop_first();
@@ -341,12 +356,13 @@ impl UserEvents {
                 .get_mut(&gap)
                 .filter(|_| gap.origin == member)
             {
-                confirmed |= by.replace(generation) != Some(generation);
+                // The origin's echo of this node's report.
+                is_newly_confirmed |= by.replace(generation) != Some(generation);
             }
         }
 
         self.send_gaps(cx, member, echo);
-        if confirmed {
+        if is_newly_confirmed {
             self.send_gap_report(cx, member);
             self.answer_ack_requests(cx);
         }

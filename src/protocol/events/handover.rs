@@ -1,13 +1,21 @@
 //! Finds the local events that could be lost if this node stopped now.
 //!
-//! Any one holder may be stopping too. An event is therefore handed over only once every active member
-//! that is owed it has stored it. If it is owed only to absent members, it needs one of those.
+//! Any single member that has stored an event may be stopping too. An event therefore counts as handed
+//! over only once every active member that is owed it has stored it. If it is owed only to absent
+//! members, one of those must have stored it.
 
 use super::UserEvents;
 use super::series::{SEQUENCE_MAX, Series};
 use crate::member::{EventRef, Generation, NameHash, NodeName, Status};
 use crate::protocol::context::Context;
 use crate::wire::EventSpan;
+
+/// The events of a series that one member has stored: those after `after`, up to `upto`.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct StoredRange {
+    after: u64,
+    upto: u64,
+}
 
 /// The members that have not left, and those that are `awaited` after a restart.
 fn recipients(cx: &Context, awaited: &[NodeName]) -> Vec<NameHash> {
@@ -21,13 +29,14 @@ fn recipients(cx: &Context, awaited: &[NodeName]) -> Vec<NameHash> {
 impl UserEvents {
     /// Sets the number of local events that the caller's store has yet to publish.
     pub fn expect_events(&mut self, count: usize) {
-        self.expected = count;
+        self.unpublished = count;
     }
 
     /// Restores the result of [`Self::last_handed_over`] in an earlier run.
     pub fn restore_handover(&mut self, cx: &Context, upto: EventRef) {
-        self.handed_over = Some(upto)
-            .filter(|it| it.origin == cx.local.hash && it.generation < cx.local.generation);
+        self.handed_over = Some(upto).filter(|event| {
+            event.origin == cx.local.hash && event.generation < cx.local.generation
+        });
     }
 
     /// The number of local events that a `required` member lacks, or that no member has.
@@ -42,13 +51,14 @@ impl UserEvents {
             return 0;
         }
         let remaining = self.remaining(cx, &members, required);
-        remaining.count().saturating_add(self.expected)
+        remaining.count().saturating_add(self.unpublished)
     }
 
     /// The local event up to which nothing remains to be handed over.
     pub fn last_handed_over(&self, cx: &Context, awaited: &[NodeName]) -> Option<EventRef> {
         let (generation, head) = self.pending_acks.newest()?;
-        let (members, is_active) = (recipients(cx, awaited), |it| cx.table.is_active(it));
+        let members = recipients(cx, awaited);
+        let is_active = |member| cx.table.is_active(member);
         Some(match self.remaining(cx, &members, &is_active).next() {
             Some(first) => Series::of(&first).event(first.sequence - 1),
             None => Series::new(cx.local.hash, generation).event(head),
@@ -70,9 +80,10 @@ impl UserEvents {
             .filter(|&event| Some(event) > self.handed_over)
     }
 
-    /// A member acknowledges the events from before it joined without having them, so each one
-    /// vouches only for a range. Returns the spans between those ranges, and after the end of a
-    /// `required` member's.
+    /// The spans of `generation` that no member has stored, or that a `required` member lacks.
+    ///
+    /// A member acknowledges the events from before it joined without having them. Its ack therefore
+    /// proves only that it has stored the range from its join to that ack.
     fn uncovered(
         &self,
         cx: &Context,
@@ -82,26 +93,36 @@ impl UserEvents {
     ) -> Vec<EventSpan> {
         let series = Series::new(cx.local.hash, generation);
         let mut ranges = Vec::new();
+        // Some required member lacks the events after `end`.
         let mut end = SEQUENCE_MAX;
         for &member in members {
             let after = self.last_before_meeting(series, member).unwrap_or(0);
             let acked = self.pending_acks.last_ack(generation, member);
-            // Until it answers, a member may be older than this node knows.
-            ranges.push((after.min(acked), acked));
+            // Until it answers, a member may be older than this node knows, and so be owed more.
+            ranges.push(StoredRange {
+                after: after.min(acked),
+                upto: acked,
+            });
             if required(member) {
                 end = end.min(after.max(acked));
             }
         }
 
-        for (after, upto) in &mut ranges {
-            (*after, *upto) = (end.min(*after), end.min(*upto));
+        for range in &mut ranges {
+            range.after = range.after.min(end);
+            range.upto = range.upto.min(end);
         }
-        ranges.push((SEQUENCE_MAX, SEQUENCE_MAX));
+        // This empty range makes the loop below emit the span after the last real one.
+        ranges.push(StoredRange {
+            after: SEQUENCE_MAX,
+            upto: SEQUENCE_MAX,
+        });
         ranges.sort_unstable();
 
-        let mut covered = ranges[0].0;
+        // No member is owed the events before the first range.
+        let mut covered = ranges[0].after;
         let mut spans = Vec::new();
-        for (after, upto) in ranges {
+        for StoredRange { after, upto } in ranges {
             if covered < after {
                 spans.push(series.span(covered + 1, after));
             }
@@ -112,7 +133,8 @@ impl UserEvents {
 
     /// Whether local events await their first broadcast.
     pub fn is_broadcasting(&self) -> bool {
-        self.broadcasts.backlog().0 > 0
+        let (events, _bytes) = self.broadcasts.backlog();
+        events > 0
     }
 
     /// Ends the backoff of all retries.

@@ -16,6 +16,30 @@ const FAST_RETRIES: u32 = 16;
 /// Unanswered retries, about 40 s of them, after which a member no longer causes backpressure.
 const BACKPRESSURE_RETRIES: u32 = 26;
 
+/// One run of a member. Its acknowledgements do not count for its later runs.
+#[derive(Clone, Copy, Debug)]
+pub struct Peer {
+    member: NameHash,
+    generation: Generation,
+}
+
+impl Peer {
+    pub fn new(member: NameHash, generation: Generation) -> Self {
+        Peer { member, generation }
+    }
+}
+
+/// The result of recording an acknowledgement.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum AckOutcome {
+    /// It covers events that the peer had not acknowledged before.
+    New,
+    /// It adds nothing, or comes from an earlier run of the member.
+    Stale,
+    /// It covers events that this node never sent, or a generation that is not tracked.
+    NeverSent,
+}
+
 /// One member's acknowledgement of one series.
 #[derive(Clone, Copy, Debug)]
 struct Acked {
@@ -66,7 +90,7 @@ pub struct Unacked {
     /// The member has acknowledged the events up to here.
     pub acked: u64,
     /// The member probably has the events up to here as well.
-    pub before: u64,
+    pub probably_has: u64,
     /// The member must acknowledge the events up to here.
     pub upto: u64,
 }
@@ -82,23 +106,23 @@ pub struct PendingAcks {
 
 impl PendingAcks {
     /// Records a published event.
-    pub fn sent(&mut self, generation: Generation, number: u64) {
+    pub fn sent(&mut self, generation: Generation, sequence: u64) {
         let series = self
             .generations
             .get_or_insert_with(generation, Default::default);
-        series.head = series.head.max(number);
+        series.head = series.head.max(sequence);
         while self.generations.len() > GENERATIONS_MAX {
             self.generations.pop_first();
         }
     }
 
     /// Records events of an earlier run, which all members must acknowledge again.
-    pub fn restore(&mut self, generation: Generation, number: u64) {
-        self.sent(generation, number);
-        self.ask_all(generation, number);
+    pub fn restore(&mut self, generation: Generation, sequence: u64) {
+        self.sent(generation, sequence);
+        self.enable_retries(generation, sequence);
     }
 
-    fn ask_all(&mut self, generation: Generation, upto: u64) {
+    fn enable_retries(&mut self, generation: Generation, upto: u64) {
         if let Some(series) = self.generations.get_mut(&generation) {
             series.asked_before = series.asked_upto;
             series.asked_upto = series.asked_upto.max(upto.min(series.head));
@@ -108,7 +132,7 @@ impl PendingAcks {
     /// Ends the collection and makes its events due for retries.
     pub fn end_collection(&mut self) {
         if let Some(ended) = self.collecting.take() {
-            self.ask_all(ended.generation, ended.upto);
+            self.enable_retries(ended.generation, ended.upto);
         }
     }
 
@@ -121,59 +145,55 @@ impl PendingAcks {
 
     /// Whether there are events that need a new collection.
     #[must_use]
-    pub fn is_ahead(&self) -> bool {
+    pub fn needs_collection(&self) -> bool {
         let newest = self.generations.iter().next_back();
         self.collecting.is_none()
             && newest.is_some_and(|(_, series)| series.head > series.asked_upto)
     }
 
-    /// Records an acknowledgement. Returns whether it is new, or `None` if it covers events that
-    /// were never sent.
-    pub fn acknowledged(
-        &mut self,
-        (generation, upto): (Generation, u64),
-        (member, peer_generation): (NameHash, Generation),
-    ) -> Option<bool> {
-        let series = self.generations.get_mut(&generation)?;
+    /// Records that a peer has acknowledged the events of `generation` up to `upto`.
+    pub fn record_ack(&mut self, generation: Generation, upto: u64, by: Peer) -> AckOutcome {
+        let Some(series) = self.generations.get_mut(&generation) else {
+            return AckOutcome::NeverSent;
+        };
         if upto > series.head {
-            return None;
+            return AckOutcome::NeverSent;
         }
         series.acked_by_any = series.acked_by_any.max(upto);
-        let fresh = Acked {
-            generation: peer_generation,
+
+        let nothing_acked = Acked {
+            generation: by.generation,
             upto: 0,
         };
-        let acked = series.acked.get_or_insert_with(member, || fresh);
-        if acked.generation > peer_generation {
-            return Some(false);
+        let acked = series.acked.get_or_insert_with(by.member, || nothing_acked);
+        if acked.generation > by.generation {
+            return AckOutcome::Stale;
         }
-        if acked.generation < peer_generation {
-            *acked = fresh;
+        if acked.generation < by.generation {
+            *acked = nothing_acked;
         }
-        let new = upto > acked.upto;
-        acked.upto = acked.upto.max(upto);
-        if new && self.owed(member, peer_generation).next().is_none() {
-            self.retries.remove(&member);
-        } else if new && let Some(retries) = self.retries.get_mut(&member) {
-            retries.attempts = 0;
+        if upto <= acked.upto {
+            return AckOutcome::Stale;
         }
-        Some(new)
+        acked.upto = upto;
+
+        if self.owed(by).next().is_none() {
+            self.retries.remove(&by.member);
+        } else if let Some(retry) = self.retries.get_mut(&by.member) {
+            // The member is making progress, so it does not count as unresponsive.
+            retry.attempts = 0;
+        }
+        AckOutcome::New
     }
 
-    /// The sequence number that a member has acknowledged in `generation`.
+    /// The sequence number that `peer` has acknowledged in `generation`.
     #[must_use]
-    pub fn acked(
-        &self,
-        generation: Generation,
-        (member, peer_generation): (NameHash, Generation),
-    ) -> u64 {
-        let acked = self
-            .generations
+    pub fn acked(&self, generation: Generation, peer: Peer) -> u64 {
+        self.generations
             .get(&generation)
-            .and_then(|it| it.acked.get(&member));
-        acked
-            .filter(|it| it.generation == peer_generation)
-            .map_or(0, |it| it.upto)
+            .and_then(|series| series.acked.get(&peer.member))
+            .filter(|acked| acked.generation == peer.generation)
+            .map_or(0, |acked| acked.upto)
     }
 
     /// The sequence number that a member has last acknowledged in `generation`, in any of its runs.
@@ -181,15 +201,15 @@ impl PendingAcks {
     pub fn last_ack(&self, generation: Generation, member: NameHash) -> u64 {
         let series = self.generations.get(&generation);
         series
-            .and_then(|it| it.acked.get(&member))
-            .map_or(0, |it| it.upto)
+            .and_then(|series| series.acked.get(&member))
+            .map_or(0, |acked| acked.upto)
     }
 
     /// The highest sequence number that any member has ever acknowledged in `generation`.
     #[must_use]
     pub fn acked_by_any(&self, generation: Generation) -> u64 {
         let series = self.generations.get(&generation);
-        series.map_or(0, |it| it.acked_by_any)
+        series.map_or(0, |series| series.acked_by_any)
     }
 
     /// The sequence number that all `members` have acknowledged in `generation`.
@@ -197,7 +217,7 @@ impl PendingAcks {
     pub fn acked_by_all(
         &self,
         generation: Generation,
-        mut members: impl Iterator<Item = (NameHash, Generation)>,
+        mut members: impl Iterator<Item = Peer>,
     ) -> u64 {
         let Some(series) = self.generations.get(&generation) else {
             return 0;
@@ -210,19 +230,15 @@ impl PendingAcks {
     }
 
     /// The ranges for which a member needs retries, oldest first.
-    pub fn owed(
-        &self,
-        member: NameHash,
-        peer_generation: Generation,
-    ) -> impl Iterator<Item = Unacked> + '_ {
+    pub fn owed(&self, peer: Peer) -> impl Iterator<Item = Unacked> + '_ {
         self.generations
             .iter()
             .filter_map(move |(&generation, series)| {
-                let acked = self.acked(generation, (member, peer_generation));
+                let acked = self.acked(generation, peer);
                 (acked < series.asked_upto).then_some(Unacked {
                     generation,
                     acked,
-                    before: series.asked_before,
+                    probably_has: series.asked_before,
                     upto: series.asked_upto,
                 })
             })
@@ -230,11 +246,7 @@ impl PendingAcks {
 
     /// Whether a member has acknowledged an event of any generation. An untracked generation is
     /// covered by any acknowledgement in the next tracked one. `None` if there is no such generation.
-    pub fn covers(
-        &self,
-        (generation, sequence): (Generation, u64),
-        by: (NameHash, Generation),
-    ) -> Option<bool> {
+    pub fn covers(&self, generation: Generation, sequence: u64, by: Peer) -> Option<bool> {
         let tracked = self.generations().find(|&tracked| tracked >= generation)?;
         let needed = if tracked == generation { sequence } else { 1 };
         Some(self.acked(tracked, by) >= needed)
@@ -259,7 +271,7 @@ impl PendingAcks {
 
     /// Withdraws the events of `generation` after `upto`.
     pub fn rewind(&mut self, generation: Generation, upto: u64) {
-        self.collecting.take_if(|it| it.generation == generation);
+        self.collecting.take_if(|own| own.generation == generation);
         self.remove_generation(generation);
         if upto > 0 {
             self.restore(generation, upto);
@@ -285,23 +297,23 @@ impl PendingAcks {
     /// Takes up to `max` due members, most overdue first, and reschedules each after `pause` with
     /// backoff.
     pub fn take_due(&mut self, now: Instant, max: usize, pause: Duration) -> Vec<NameHash> {
-        let due = self
+        let mut due: Vec<_> = self
             .retries
             .iter()
-            .filter(|(_, retries)| retries.due <= now);
-        let mut due: Vec<_> = due
-            .map(|(&member, retries)| (retries.due, member))
+            .filter(|(_, retry)| retry.due <= now)
+            .map(|(&member, retry)| (retry.due, member))
             .collect();
         due.sort_unstable();
         due.truncate(max);
+
         for (_, member) in &due {
-            if let Some(retries) = self.retries.get_mut(member) {
-                if retries.attempts == 0 {
-                    retries.since = now;
+            if let Some(retry) = self.retries.get_mut(member) {
+                if retry.attempts == 0 {
+                    retry.since = now;
                 }
-                retries.attempts += 1;
-                let doublings = retries.attempts.saturating_sub(FAST_RETRIES);
-                retries.due = now + doubled(pause, doublings, PAUSE_MAX);
+                retry.attempts += 1;
+                let doublings = retry.attempts.saturating_sub(FAST_RETRIES);
+                retry.due = now + doubled(pause, doublings, PAUSE_MAX);
             }
         }
         due.into_iter().map(|(_, member)| member).collect()
@@ -310,8 +322,8 @@ impl PendingAcks {
     /// Whether a member has been unresponsive for so long that publishers no longer wait for it.
     #[must_use]
     pub fn is_unresponsive(&self, member: NameHash) -> bool {
-        let retries = self.retries.get(&member);
-        retries.is_some_and(|retries| retries.attempts >= BACKPRESSURE_RETRIES)
+        let retry = self.retries.get(&member);
+        retry.is_some_and(|retry| retry.attempts >= BACKPRESSURE_RETRIES)
     }
 
     /// The members with unanswered retries, and the time of the first.
@@ -328,7 +340,7 @@ impl PendingAcks {
     /// The time of the next retry.
     #[must_use]
     pub fn next_due(&self) -> Option<Instant> {
-        self.retries.values().map(|retries| retries.due).min()
+        self.retries.values().map(|retry| retry.due).min()
     }
 
     /// The number of members with scheduled retries.
@@ -353,10 +365,11 @@ mod tests {
     const MS: Duration = Duration::from_millis(1);
     const GENERATION: Generation = Generation(5);
 
-    fn peer(n: u64) -> (NameHash, Generation) {
-        (NameHash::from_wire(n.to_be_bytes()), Generation(1))
+    fn peer(n: u64) -> Peer {
+        Peer::new(NameHash::from_wire(n.to_be_bytes()), Generation(1))
     }
 
+    /// The state after the collection for the events up to `upto` has ended without any ack.
     fn collected(upto: u64) -> PendingAcks {
         let mut pending_acks = PendingAcks::default();
         pending_acks.sent(GENERATION, upto);
@@ -365,7 +378,7 @@ mod tests {
             upto,
             until: Instant::ORIGIN,
         });
-        assert!(!pending_acks.is_ahead());
+        assert!(!pending_acks.needs_collection());
         pending_acks.end_collection();
         pending_acks
     }
@@ -373,54 +386,59 @@ mod tests {
     #[test]
     fn acknowledgements_are_cumulative_and_reset_by_a_restart() {
         let mut pending_acks = collected(7);
-        let (member, peer_generation) = peer(2);
-        assert_eq!(pending_acks.owed(member, peer_generation).count(), 1);
+        assert_eq!(pending_acks.owed(peer(2)).count(), 1);
         assert_eq!(
-            pending_acks.acknowledged((GENERATION, 5), peer(2)),
-            Some(true)
+            pending_acks.record_ack(GENERATION, 5, peer(2)),
+            AckOutcome::New
         );
         assert_eq!(
-            pending_acks.acknowledged((GENERATION, 3), peer(2)),
-            Some(false)
+            pending_acks.record_ack(GENERATION, 3, peer(2)),
+            AckOutcome::Stale
         );
         assert_eq!(pending_acks.acked(GENERATION, peer(2)), 5);
+
         assert_eq!(
-            pending_acks.acknowledged((GENERATION, 8), peer(2)),
-            None,
+            pending_acks.record_ack(GENERATION, 8, peer(2)),
+            AckOutcome::NeverSent,
             "never sent"
         );
-        assert_eq!(pending_acks.acknowledged((Generation(6), 1), peer(2)), None);
         assert_eq!(
-            pending_acks.acknowledged((GENERATION, 7), peer(2)),
-            Some(true)
-        );
-        assert_eq!(pending_acks.owed(member, peer_generation).count(), 0);
-        let later = (member, Generation(2));
-        assert_eq!(pending_acks.acked(GENERATION, later), 0);
-        assert_eq!(
-            pending_acks.acknowledged((GENERATION, 2), later),
-            Some(true)
+            pending_acks.record_ack(Generation(6), 1, peer(2)),
+            AckOutcome::NeverSent
         );
         assert_eq!(
-            pending_acks.acknowledged((GENERATION, 7), peer(2)),
-            Some(false),
+            pending_acks.record_ack(GENERATION, 7, peer(2)),
+            AckOutcome::New
+        );
+        assert_eq!(pending_acks.owed(peer(2)).count(), 0);
+
+        let restarted = Peer::new(peer(2).member, Generation(2));
+        assert_eq!(pending_acks.acked(GENERATION, restarted), 0);
+        assert_eq!(
+            pending_acks.record_ack(GENERATION, 2, restarted),
+            AckOutcome::New
+        );
+        assert_eq!(
+            pending_acks.record_ack(GENERATION, 7, peer(2)),
+            AckOutcome::Stale,
             "an earlier generation"
         );
-        assert_eq!(pending_acks.acked(GENERATION, later), 2);
+        assert_eq!(pending_acks.acked(GENERATION, restarted), 2);
         assert_eq!(
-            pending_acks.acked_by_all(GENERATION, [later].into_iter()),
+            pending_acks.acked_by_all(GENERATION, [restarted].into_iter()),
             2
         );
         assert_eq!(
-            pending_acks.acked_by_all(GENERATION, [later, peer(3)].into_iter()),
+            pending_acks.acked_by_all(GENERATION, [restarted, peer(3)].into_iter()),
             0
         );
     }
 
     #[test]
     fn retries_back_off() {
-        let (mut pending_acks, mut now) = (collected(1), Instant::ORIGIN);
-        let (member, peer_generation) = peer(2);
+        let mut pending_acks = collected(1);
+        let mut now = Instant::ORIGIN;
+        let member = peer(2).member;
         pending_acks.schedule_retry(member, now);
         pending_acks.schedule_retry(member, now + MS);
         let mut pauses = Vec::new();
@@ -436,15 +454,16 @@ mod tests {
             pauses[16..],
             [200, 400, 800, 1600, 3200, 6400, 10_000, 10_000]
         );
-        pending_acks.acknowledged((GENERATION, 1), (member, peer_generation));
+        pending_acks.record_ack(GENERATION, 1, peer(2));
         assert_eq!(pending_acks.next_due(), None);
     }
 
     /// One member's failing store must not block publishers for ever.
     #[test]
     fn an_unresponsive_member_stops_causing_backpressure() {
-        let (mut pending_acks, mut now) = (collected(9), Instant::ORIGIN);
-        let (member, _) = peer(2);
+        let mut pending_acks = collected(9);
+        let mut now = Instant::ORIGIN;
+        let member = peer(2).member;
         pending_acks.schedule_retry(member, now);
         while !pending_acks.is_unresponsive(member) {
             now = pending_acks.next_due().expect("asked again");
@@ -452,7 +471,7 @@ mod tests {
         }
         let waited = now.since(Instant::ORIGIN).as_secs();
         assert!((30..60).contains(&waited), "{waited} s");
-        pending_acks.acknowledged((GENERATION, 5), peer(2));
+        pending_acks.record_ack(GENERATION, 5, peer(2));
         assert!(
             !pending_acks.is_unresponsive(member),
             "it is making progress"
@@ -468,23 +487,17 @@ mod tests {
         assert_eq!(
             pending_acks
                 .generations()
-                .map(|it| it.0)
+                .map(|generation| generation.0)
                 .collect::<Vec<_>>(),
             [3, 4, 5, 6]
         );
-        let (member, peer_generation) = peer(2);
-        assert_eq!(pending_acks.owed(member, peer_generation).count(), 4);
-        assert_eq!(
-            pending_acks.covers((Generation(1), 3), peer(2)),
-            Some(false)
-        );
-        pending_acks.acknowledged((Generation(3), 1), peer(2));
-        assert_eq!(pending_acks.covers((Generation(1), 3), peer(2)), Some(true));
-        assert_eq!(
-            pending_acks.covers((Generation(3), 2), peer(2)),
-            Some(false)
-        );
+
+        assert_eq!(pending_acks.owed(peer(2)).count(), 4);
+        assert_eq!(pending_acks.covers(Generation(1), 3, peer(2)), Some(false));
+        pending_acks.record_ack(Generation(3), 1, peer(2));
+        assert_eq!(pending_acks.covers(Generation(1), 3, peer(2)), Some(true));
+        assert_eq!(pending_acks.covers(Generation(3), 2, peer(2)), Some(false));
         pending_acks.remove_generation(Generation(3));
-        assert_eq!(pending_acks.owed(member, peer_generation).count(), 3);
+        assert_eq!(pending_acks.owed(peer(2)).count(), 3);
     }
 }

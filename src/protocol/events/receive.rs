@@ -17,8 +17,8 @@ use crate::wire::{EventAges, Events, Sender, ToldEvent, ToldWhat};
 
 /// Maximum announced events waiting to be forwarded.
 pub const ANNOUNCED_MAX: usize = 256;
-/// How long to wait for reordered datagrams before fetching, in units of `event_link`.
-const REORDER_LINKS: u32 = 50;
+/// How long to wait for reordered datagrams before fetching, in hop latencies (`event_link`).
+const FETCH_DELAY_HOPS: u32 = 50;
 
 /// The path by which an event reached this node.
 #[derive(Clone, Copy, Debug)]
@@ -46,7 +46,7 @@ pub fn accept_sender(cx: &mut Context, sender: &Sender) -> bool {
 /// Whether the origin of `series` is a listed member that has reached that generation.
 pub fn is_plausible(cx: &Context, series: Series) -> bool {
     let entry = cx.table.get(series.origin);
-    entry.is_some_and(|it| it.listed && series.generation <= it.record.standing.generation)
+    entry.is_some_and(|entry| entry.listed && series.generation <= entry.record.standing.generation)
 }
 
 /// Whether a peer may retain events of `series`, whose origin need not be listed.
@@ -63,26 +63,27 @@ pub fn is_local(cx: &Context, series: Series) -> bool {
 impl UserEvents {
     /// Handles a datagram of events, with `ages` if it comes from their origin.
     pub fn on_events(&mut self, cx: &mut Context, events: &Events, ages: Option<&EventAges>) {
-        if !self.continues_while_dead(cx, events) && !accept_sender(cx, &events.sender) {
+        if !self.is_in_order_from_dead_origin(cx, events) && !accept_sender(cx, &events.sender) {
             return;
         }
 
         let reverted = self.find_reverted(cx, events, ages);
-        // The answer to such a retry would acknowledge the discarded run's events as the new ones.
+        // A reverted origin's retry gets no answer. This node has the events of the discarded run,
+        // and the origin would take their acknowledgement for that of its new events.
         if reverted.is_some() && !events.asked.is_empty() {
             return;
         }
         if let Some(ages) = ages {
-            self.take_ages(cx, ages);
+            self.apply_ages(cx, ages);
         }
 
         // Requests come first because they name earlier series, which a version 1 origin does not
         // link to.
         self.on_ack_requests(cx, events);
-        for told in events.told.iter() {
-            let event = told.what.event_ref();
+        for item in events.told.iter() {
+            let event = item.what.event_ref();
             if reverted != Some(Series::of(&event)) || event.delivery == Delivery::AtMostOnce {
-                self.on_event(cx, events.sender.member, told);
+                self.on_event(cx, events.sender.member, item);
             }
         }
 
@@ -94,7 +95,7 @@ impl UserEvents {
 
     /// Whether a dead member has sent its own next events. An agent behind NAT stays dead but can still
     /// publish, as long as nothing has to be fetched from it.
-    fn continues_while_dead(&self, cx: &Context, events: &Events) -> bool {
+    fn is_in_order_from_dead_origin(&self, cx: &Context, events: &Events) -> bool {
         let sender = &events.sender;
         let is_dead =
             !cx.table.is_active(sender.member) && cx.table.dead().contains(&sender.member);
@@ -104,12 +105,12 @@ impl UserEvents {
 
         let series = Series::new(sender.member, sender.generation);
         let mut head = self.sequencer.head(series);
-        for told in events.told.iter() {
-            let event = told.what.event_ref();
+        for item in events.told.iter() {
+            let event = item.what.event_ref();
             let is_in_order = event.delivery == Delivery::AtMostOnce || event.sequence <= head + 1;
             if !is_in_order
                 || Series::of(&event) != series
-                || !matches!(told.what, ToldWhat::Whole(_))
+                || !matches!(item.what, ToldWhat::Whole(_))
             {
                 return false;
             }
@@ -120,23 +121,24 @@ impl UserEvents {
         events.asked.is_empty()
     }
 
-    fn on_event(&mut self, cx: &mut Context, sender: NameHash, told: &ToldEvent) {
-        let event = told.what.event_ref();
+    fn on_event(&mut self, cx: &mut Context, sender: NameHash, item: &ToldEvent) {
+        let event = item.what.event_ref();
         if !is_plausible(cx, Series::of(&event)) || event.sequence == 0 {
             return cx.reject(Rejection::Event);
         }
         if is_local(cx, Series::of(&event)) {
             return cx.stats.events.add(EventCount::Duplicate, 1);
         }
+
         let route = Route {
             sender,
-            hop: told.hop,
-            collects: told.collects,
+            hop: item.hop,
+            collects: item.collects,
         };
-        match &told.what {
+        match &item.what {
             ToldWhat::Whole(whole) => {
-                let new = self.accept(cx, whole, sender);
-                self.forward(cx, &event, new.then_some(whole), route);
+                let is_new = self.accept(cx, whole, sender);
+                self.forward(cx, &event, is_new.then_some(whole), route);
             }
             ToldWhat::Announced(_) if self.has(&event) => self.forward(cx, &event, None, route),
             ToldWhat::Announced(_) => self.on_announcement(cx, &event, route),
@@ -151,6 +153,7 @@ impl UserEvents {
         }
     }
 
+    /// Schedules the fetch of an announced event, and remembers the route for forwarding it.
     fn on_announcement(&mut self, cx: &mut Context, event: &EventRef, route: Route) {
         let delay = cx.config.event_link;
         if !self.want(cx, event, route.sender, delay) || route.hop == HOP_LAST {
@@ -171,7 +174,8 @@ impl UserEvents {
         }
     }
 
-    /// Forwards an event if it is `new`, or if its collection is new to this node.
+    /// Forwards `event` if it or its collection is new to this node. `new` is the whole event, if this
+    /// node has not seen it before.
     fn forward(
         &mut self,
         cx: &mut Context,
@@ -184,9 +188,9 @@ impl UserEvents {
             hop,
             collects,
         } = route;
-        let joined = collects && self.join_collection(cx, event, sender, hop);
-        let has_news = joined || new.is_some();
-        if !has_news || hop >= HOP_LAST - 1 {
+        let is_new_collection = collects && self.join_collection(cx, event, sender, hop);
+        let is_anything_new = is_new_collection || new.is_some();
+        if !is_anything_new || hop >= HOP_LAST - 1 {
             return;
         }
 
@@ -195,15 +199,15 @@ impl UserEvents {
             Some(whole) => self.broadcast_of(cx, whole, hop, Some(sender)),
             // Most members have the event already, so only the collection is forwarded.
             None => {
-                let told = ToldEvent {
+                let item = ToldEvent {
                     hop,
                     collects,
                     what: ToldWhat::Announced(*event),
                 };
-                Broadcast::new(told, Some(sender), 1, cx.now + cx.config.push_delay)
+                Broadcast::new(item, Some(sender), 1, cx.now + cx.config.push_delay)
             }
         };
-        broadcast.told.collects = collects;
+        broadcast.item.collects = collects;
 
         if !self.broadcasts.push(broadcast) {
             cx.count_dropped(Queue::EventToldOn);
@@ -219,8 +223,8 @@ impl UserEvents {
     ) -> bool {
         self.has_joined = true;
         let reference = event.event_ref();
-        let reliable = event.delivery == Delivery::AtLeastOnce;
-        if reliable && self.needs_link(cx, &reference, sender) {
+        let is_at_least_once = event.delivery == Delivery::AtLeastOnce;
+        if is_at_least_once && self.needs_link(cx, &reference, sender) {
             let delay = cx.config.event_link;
             self.want(cx, &reference, reference.origin, delay);
             self.fetches.mark_certain(&FetchKey::of(&reference));
@@ -228,7 +232,8 @@ impl UserEvents {
         }
 
         let offered = self.offer(cx, event, &reference);
-        let count = match &offered {
+        // The counter for an event that is not delivered at once.
+        let undelivered = match &offered {
             Offered::New(ready) if ready.is_empty() => Some(EventCount::Held),
             Offered::New(_) => None,
             Offered::Duplicate => Some(EventCount::Duplicate),
@@ -236,25 +241,27 @@ impl UserEvents {
             Offered::Refused => Some(EventCount::Beyond),
             Offered::Obsolete => Some(EventCount::Old),
         };
-        if let Some(count) = count {
-            cx.stats.events.add(count, 1);
-            if reliable && count == EventCount::Late && event.sequence == 1 {
+        if let Some(reason) = undelivered {
+            cx.stats.events.add(reason, 1);
+            // The first event of a series arrives with its link, so earlier losses are known by now.
+            if is_at_least_once && reason == EventCount::Late && event.sequence == 1 {
                 self.skip_overtaken(cx, Series::of(&reference), 1);
             }
-            if reliable && count != EventCount::Duplicate {
-                let delay = cx.config.event_link * REORDER_LINKS;
+            if is_at_least_once && reason != EventCount::Duplicate {
+                let delay = cx.config.event_link * FETCH_DELAY_HOPS;
                 self.want(cx, &reference, sender, delay);
             }
-        } else if reliable {
+        } else if is_at_least_once {
             self.gaps.note_progress(Series::of(&reference));
         }
 
         let Offered::New(ready) = offered else {
             return false;
         };
-        if reliable {
+        if is_at_least_once {
             self.retain_origin(cx, &event.origin);
         } else if !fits_datagram(cx, event) {
+            // This node will only announce the event, so its peers must be able to fetch it.
             self.cache.insert(event, cx.now);
         }
         self.deliver(cx, ready);

@@ -1,4 +1,5 @@
-//! State that outlives a process or a membership.
+//! Restores the heads, cached events, ages and gaps that an earlier run has stored, and lists the
+//! heads to store for a later run.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,7 +21,7 @@ impl UserEvents {
     ) {
         self.has_joined = true;
         for EventMark { upto } in marks {
-            // Release 0.3.0 marked the origins that a new member knew in this way.
+            // Release 0.3.0 stored a mark with sequence number 0 for each origin that a new member knew.
             if upto.sequence == 0 && upto.delivery == Delivery::AtLeastOnce {
                 let owed_after = &mut self.first_starts.owed_after;
                 owed_after.entry(upto.origin).or_insert(upto.generation);
@@ -28,9 +29,10 @@ impl UserEvents {
             }
             self.restore_head(cx, upto);
         }
+
         for event in events
             .iter()
-            .filter(|it| it.delivery == Delivery::AtLeastOnce)
+            .filter(|event| event.delivery == Delivery::AtLeastOnce)
         {
             self.restore_head(cx, &event.event_ref());
             self.cache.insert(event, cx.now);
@@ -39,8 +41,10 @@ impl UserEvents {
         self.trim_cache(cx);
     }
 
+    /// Moves a head to `event`. If it is a local event, all members must acknowledge it again.
     pub(super) fn restore_head(&mut self, cx: &mut Context, event: &EventRef) {
         self.start_after(cx, event);
+
         // Generations from a clock that was ahead must not displace those that peers accept.
         let has_room = event.generation <= cx.local.generation
             || self.pending_acks.generations().count() < GENERATIONS_MAX;
@@ -71,7 +75,8 @@ impl UserEvents {
     /// Moves a head to `event` without reporting a gap: the node has those events or is not owed
     /// them.
     pub(super) fn start_after(&mut self, cx: &mut Context, event: &EventRef) {
-        let (series, sequence) = (Series::of(event), event.sequence.min(SEQUENCE_MAX));
+        let series = Series::of(event);
+        let sequence = event.sequence.min(SEQUENCE_MAX);
         if event.delivery == Delivery::AtMostOnce {
             self.at_most_once.start_after(series, sequence);
         } else if let Some(skipped) = self.sequencer.skip_to(series, sequence, cx.now) {

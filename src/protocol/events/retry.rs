@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use super::broadcast::AGES_FIXED_BYTES;
 use super::broadcast_queue::Broadcast;
-use super::pending_acks::{Collecting, Unacked};
+use super::pending_acks::{Collecting, Peer, Unacked};
 use super::series::Series;
 use super::{DeliveryState, HOP_LAST, UserEvents, datagram_room};
 use crate::member::{Capability, Delivery, EventRef, Generation, NameHash, NodeName, Status};
@@ -38,44 +38,49 @@ pub struct AckRequest {
     obsolete: bool,
 }
 
+/// The revisions of the state that decides which members need retries.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Revisions {
+    table: u64,
+    acks: u64,
+}
+
 /// The events that a member probably lacks, if they are few.
 fn attached_span(cx: &Context, owed: &Unacked) -> Option<EventSpan> {
-    let first = owed.acked.max(owed.before) + 1;
+    let first = owed.acked.max(owed.probably_has) + 1;
     let count = (owed.upto + 1).saturating_sub(first);
     let span = Series::new(cx.local.hash, owed.generation).span(first, owed.upto);
     (1..=ATTACHED_MAX).contains(&count).then_some(span)
 }
 
 impl UserEvents {
-    /// Starts a collection for the last local event in `batch`, unless one is running.
-    pub(super) fn start_collection(&mut self, cx: &Context, batch: &mut [Broadcast], alone: bool) {
+    /// Starts a collection for the last local event in `batch`, unless one is running. Returns
+    /// whether it started one.
+    pub(super) fn start_collection(&mut self, cx: &Context, batch: &mut [Broadcast]) -> bool {
         let newest = self.pending_acks.newest();
-        if self.pending_acks.collecting.is_some() || !self.pending_acks.is_ahead() {
-            return;
+        if self.pending_acks.collecting.is_some() || !self.pending_acks.needs_collection() {
+            return false;
         }
 
-        let of_newest = |broadcast: &&mut Broadcast| {
-            let event = broadcast.told.what.event_ref();
+        let is_of_newest_series = |broadcast: &&mut Broadcast| {
+            let event = broadcast.item.what.event_ref();
             let is_newest = newest.is_some_and(|(generation, _)| generation == event.generation);
             broadcast.own && event.delivery == Delivery::AtLeastOnce && is_newest
         };
-        let Some(last) = batch.iter_mut().rfind(of_newest) else {
-            return;
+        let Some(last) = batch.iter_mut().rfind(is_of_newest_series) else {
+            return false;
         };
 
-        let event = last.told.what.event_ref();
-        last.told.collects = true;
-        let links = cx.config.event_link * self.tree_depth(cx);
+        let event = last.item.what.event_ref();
+        last.item.collects = true;
+        let tree_latency = cx.config.event_link * self.tree_depth(cx);
         self.collected = 0;
         self.pending_acks.collecting = Some(Collecting {
             generation: event.generation,
             upto: event.sequence,
-            until: cx.now + links + cx.config.event_patience,
+            until: cx.now + tree_latency + cx.config.event_patience,
         });
-
-        if alone {
-            self.end_collection(cx);
-        }
+        true
     }
 
     /// Ends the collection, enables retries for it, and queues the next one if events were sent
@@ -83,26 +88,25 @@ impl UserEvents {
     pub(super) fn end_collection(&mut self, cx: &Context) {
         self.pending_acks.end_collection();
         self.acks_revision += 1;
-        if !self.pending_acks.is_ahead() || self.broadcasts.has_local_at_least_once() {
+        if !self.pending_acks.needs_collection() || self.broadcasts.has_local_at_least_once() {
             return;
         }
+
+        // Events were broadcast during the collection, and no queued one will start the next. An
+        // announcement of the last event starts it instead.
         if let Some((generation, sequence)) = self.pending_acks.newest() {
-            let event = EventRef {
-                origin: cx.local.hash,
-                generation,
-                delivery: Delivery::AtLeastOnce,
-                sequence,
-            };
-            let told = ToldEvent {
+            let event = Series::new(cx.local.hash, generation).event(sequence);
+            let item = ToldEvent {
                 hop: 1,
                 collects: false,
                 what: ToldWhat::Announced(event),
             };
             let due = cx.now + cx.config.event_link;
-            self.broadcasts.push(Broadcast::new(told, None, 1, due));
+            self.broadcasts.push(Broadcast::new(item, None, 1, due));
         }
     }
 
+    /// Ends the collection early if every active member has acknowledged its event.
     pub(super) fn end_if_collected(&mut self, cx: &Context) {
         let Some(collecting) = self.pending_acks.collecting else {
             return;
@@ -121,11 +125,14 @@ impl UserEvents {
         generation: Generation,
         awaited: impl Fn(NameHash) -> bool,
     ) -> u64 {
-        let members = cx.table.active().iter().copied();
-        let awaited = members.filter(|&member| awaited(member));
-        let generations = awaited.filter_map(|member| cx.target(member));
-        let generations = generations.map(|it| (it.member, it.generation));
-        self.pending_acks.acked_by_all(generation, generations)
+        let peers = cx
+            .table
+            .active()
+            .iter()
+            .filter(|&&member| awaited(member))
+            .filter_map(|&member| cx.target(member))
+            .map(|target| Peer::new(target.member, target.generation));
+        self.pending_acks.acked_by_all(generation, peers)
     }
 
     /// Marks fully acknowledged events for early eviction, which releases backpressure.
@@ -149,21 +156,25 @@ impl UserEvents {
 
     /// Schedules retries after a change to the table or to the local events.
     pub fn review_owed(&mut self, cx: &Context) {
-        let state = (cx.table.revision(), self.acks_revision);
-        if cx.life != Life::Ready || self.reviewed == Some(state) {
+        let revisions = Revisions {
+            table: cx.table.revision(),
+            acks: self.acks_revision,
+        };
+        if cx.life != Life::Ready || self.reviewed == Some(revisions) {
             return;
         }
-        self.reviewed = Some(state);
+        self.reviewed = Some(revisions);
         if self.pending_acks.newest().is_none() {
             return;
         }
+
         let members: Vec<NameHash> = cx.table.active().to_vec();
         for member in members {
             let Some(target) = cx.target(member) else {
                 continue;
             };
-            let owed = self.pending_acks.owed(member, target.generation).next();
-            if owed.is_some() {
+            let peer = Peer::new(member, target.generation);
+            if self.pending_acks.owed(peer).next().is_some() {
                 self.pending_acks.schedule_retry(member, cx.now);
             }
         }
@@ -191,7 +202,8 @@ impl UserEvents {
             let target = cx.target(member).filter(|_| cx.table.is_active(member));
             let to = cx.address_of(member);
             let owed: Vec<Unacked> = target
-                .map(|target| self.pending_acks.owed(member, target.generation).collect())
+                .map(|target| Peer::new(member, target.generation))
+                .map(|peer| self.pending_acks.owed(peer).collect())
                 .unwrap_or_default();
             match to {
                 Some(to) if !owed.is_empty() && cx.life == Life::Ready => {
@@ -208,28 +220,24 @@ impl UserEvents {
         let mut room = datagram_room(cx).saturating_sub(AGES_FIXED_BYTES);
         let mut asked = Vec::new();
         for unacked in owed.iter().rev().take(List::<EventHead, 4>::MAX) {
-            let head = EventHead {
-                origin: cx.local.hash,
-                generation: unacked.generation,
-                delivery: Delivery::AtLeastOnce,
-                upto: unacked.upto,
-            };
+            let head = Series::new(cx.local.hash, unacked.generation).head(unacked.upto);
             room = room.saturating_sub(wire::event_head_bytes(&head));
             asked.push(head);
         }
 
-        let mut told = Vec::new();
+        // Events are attached only once the member's version is known. An old member would drop a
+        // message with ages, and without ages a new member could deliver events from before its start.
+        let is_version_known = cx.supports(member, Capability::EventAges).is_some();
+        let owed = owed.iter().filter(|_| is_version_known);
+        let mut attached = Vec::new();
         let mut spans = Vec::new();
-        let takes_ages = cx.supports(member, Capability::EventAges);
-        // Neither form of an event is safe before the member's version is known.
-        let owed = owed.iter().filter(|_| takes_ages.is_some());
         for span in owed.filter_map(|unacked| attached_span(cx, unacked)) {
             let events = self.attached_events(&span);
-            let ages = wire::event_ages_bytes(&self.ages_for(cx, member, &[span]));
-            let bytes = ages + events.iter().map(wire::told_event_bytes).sum::<usize>();
+            let ages_bytes = wire::event_ages_bytes(&self.ages_for(cx, member, &[span]));
+            let bytes = ages_bytes + events.iter().map(wire::told_event_bytes).sum::<usize>();
             if bytes <= room {
                 room -= bytes;
-                told.extend(events);
+                attached.extend(events);
                 spans.push(span);
             }
         }
@@ -237,9 +245,9 @@ impl UserEvents {
         let events = Events {
             sender: cx.sender(),
             asked: asked.into(),
-            told: told.into(),
+            told: attached.into(),
         };
-        self.send_own_events(cx, (member, to), events, &spans);
+        self.send_own_events(cx, member, to, events, &spans);
     }
 
     fn attached_events(&self, span: &EventSpan) -> Vec<ToldEvent> {
@@ -259,8 +267,9 @@ impl UserEvents {
     pub(super) fn on_ack_requests(&mut self, cx: &mut Context, events: &Events) {
         let sender = &events.sender;
         for head in events.asked.iter() {
-            let own = head.origin == sender.member && head.generation <= sender.generation;
-            if !own || head.delivery != Delivery::AtLeastOnce || head.origin == cx.local.hash {
+            let is_senders = head.origin == sender.member && head.generation <= sender.generation;
+            if !is_senders || head.delivery != Delivery::AtLeastOnce || head.origin == cx.local.hash
+            {
                 cx.reject(Rejection::Event);
                 continue;
             }
@@ -296,9 +305,10 @@ impl UserEvents {
             } else {
                 self.sequencer.stored(series)
             };
-            let partial = upto < request.upto;
-            let wait = partial && (request.answered || upto < self.sequencer.head(series));
-            if wait || !self.gaps.may_acknowledge(cx, series.origin) {
+            let is_partial = upto < request.upto;
+            // A partial answer is sent only once, after the store has caught up with the deliveries.
+            let must_wait = is_partial && (request.answered || upto < self.sequencer.head(series));
+            if must_wait || !self.gaps.may_acknowledge(cx, series.origin) {
                 return true;
             }
 
@@ -306,7 +316,7 @@ impl UserEvents {
             answers
                 .get_or_insert_with(series.origin, Vec::new)
                 .push(series.head(upto));
-            partial
+            is_partial
         });
 
         for (origin, mut heads) in answers {
@@ -318,8 +328,8 @@ impl UserEvents {
     /// The delivery progress of an event that this node sent, in this or an earlier generation.
     pub fn delivery(&self, cx: &Context, event: &EventRef) -> Option<DeliveryState> {
         let event = &self.reverts.resolve(event);
-        let own = event.origin == cx.local.hash && event.delivery == Delivery::AtLeastOnce;
-        if !own || !self.sequencer.has(event) {
+        let is_own = event.origin == cx.local.hash && event.delivery == Delivery::AtLeastOnce;
+        if !is_own || !self.sequencer.has(event) {
             return None;
         }
 
@@ -335,11 +345,11 @@ impl UserEvents {
                 continue;
             }
 
-            let by = (member, standing.generation);
+            let by = Peer::new(member, standing.generation);
             let name = entry.record.name.clone();
             let is_acknowledged = self
                 .pending_acks
-                .covers((event.generation, event.sequence), by)?;
+                .covers(event.generation, event.sequence, by)?;
             if !is_acknowledged {
                 owed.push(name);
             } else if standing.status.is_active() {

@@ -35,6 +35,10 @@ use crate::wire::{Ahead, EventAges, EventSamples, Events, Extension, News, Sende
 const RENUMBERINGS_MAX: usize = 16;
 const CONTENT_DOMAIN: u64 = 8;
 
+/// An event's identity and the hash of its content. Two samples of one identity with different hashes
+/// show that the origin has reused a sequence number.
+pub type Sample = (EventRef, u64);
+
 /// The local node's knowledge of its own reverts.
 #[derive(Clone, Debug, Default)]
 pub struct Reverts {
@@ -48,8 +52,9 @@ pub struct Reverts {
 impl Reverts {
     /// The current identity of a local `event`.
     pub fn resolve(&self, event: &EventRef) -> EventRef {
-        let apply = |event, it: &Renumbering| it.apply(&event).unwrap_or(event);
-        self.renumberings.iter().fold(*event, apply)
+        self.renumberings.iter().fold(*event, |event, renumbering| {
+            renumbering.apply(&event).unwrap_or(event)
+        })
     }
 
     /// Records that another run of this name has published in `generation`.
@@ -61,7 +66,7 @@ impl Reverts {
     pub fn has_renumbered(&self, series: Series) -> bool {
         self.renumberings
             .iter()
-            .any(|it| Series::of(&it.first) == series)
+            .any(|renumbering| Series::of(&renumbering.first) == series)
     }
 
     /// A local `event` under its current identity.
@@ -77,7 +82,8 @@ impl Reverts {
     }
 }
 
-/// Whether `series` has this node's name and a later generation that it could pass.
+/// Whether `series` was published under this node's name in a later generation. A generation that is
+/// ahead of the wall clock does not count, because this node could not take a higher one.
 pub fn is_of_later_run(cx: &Context, series: Series) -> bool {
     series.origin == cx.local.hash
         && series.generation > cx.local.generation
@@ -89,23 +95,31 @@ fn content_hash(event: &UserEvent) -> u64 {
 }
 
 impl UserEvents {
-    /// Whether this node knows a later heartbeat of `sender`, which is then told. Reordering has the
-    /// same effect, so only the sender can conclude that it was reverted.
+    /// Informs `sender` if this node knows a later heartbeat of it, and returns whether it did. A
+    /// reordered datagram looks the same, so only the sender can conclude that it was reverted.
     pub fn check_heartbeat(&mut self, cx: &mut Context, sender: &Sender) -> bool {
-        let known = cx.table.get(sender.member).map(|it| it.heartbeat());
-        known.is_some_and(|it| it.generation == sender.generation && it.version > sender.version)
-            && self.send_ahead(cx, sender.member, None)
+        let known = cx.table.get(sender.member).map(|entry| entry.heartbeat());
+        let knows_later = known.is_some_and(|known| {
+            known.generation == sender.generation && known.version > sender.version
+        });
+        knows_later && self.send_ahead(cx, sender.member, None)
     }
 
     /// A sample of `event`, if it is in the cache.
-    pub(super) fn sample(&self, event: EventRef) -> Option<(EventRef, u64)> {
+    pub(super) fn sample(&self, event: EventRef) -> Option<Sample> {
         Some((event, content_hash(self.cache.get(&event)?)))
     }
 
-    /// Samples for a message that names some events and carries the `whole` ones: the first that
-    /// no member has acknowledged, the last, and the predecessors of the first and of each run of
-    /// whole events. Whatever a receiver's head, it can then compare an event before it delivers
-    /// or acknowledges the message, or it has to fetch.
+    /// The samples for a message that refers to the `named` events and carries the `whole` ones.
+    ///
+    /// Of the local events that no member has acknowledged, these are sampled:
+    ///
+    /// - the first one,
+    /// - the last named one,
+    /// - the predecessor of the first named one, and of each stretch of consecutive whole ones.
+    ///
+    /// Whatever a receiver's head is, it then either has an event to compare before it delivers or
+    /// acknowledges the message, or it has to fetch.
     pub(super) fn samples_for(
         &self,
         cx: &Context,
@@ -114,10 +128,10 @@ impl UserEvents {
     ) -> EventSamples {
         let series = Series::new(cx.local.hash, cx.local.generation);
         let acked = self.pending_acks.acked_by_any(series.generation);
-        let own =
+        let own_sequence =
             |event: EventRef| (event == series.event(event.sequence)).then_some(event.sequence);
-        let named: BTreeSet<u64> = named.filter_map(own).collect();
-        let whole: BTreeSet<u64> = whole.filter_map(own).collect();
+        let named: BTreeSet<u64> = named.filter_map(own_sequence).collect();
+        let whole: BTreeSet<u64> = whole.filter_map(own_sequence).collect();
 
         let starts = named.first().into_iter().chain(&whole);
         let numbers: BTreeSet<u64> = starts
@@ -133,12 +147,17 @@ impl UserEvents {
         Vec::from_iter(unacknowledged.filter_map(|event| self.sample(event))).into()
     }
 
-    /// Whether this node has another event under the number of a sample. Its origin is then told.
-    pub(super) fn check_reuse(&mut self, cx: &mut Context, samples: &[(EventRef, u64)]) -> bool {
-        let differs = |it: &&(EventRef, u64)| self.sample(it.0).is_some_and(|own| own != **it);
-        let Some((event, _)) = samples.iter().find(differs) else {
+    /// Whether this node has a different event under the number of a sample. If so, it informs the
+    /// event's origin, or records the revert if it is the origin itself.
+    pub(super) fn check_reuse(&mut self, cx: &mut Context, samples: &[Sample]) -> bool {
+        let conflict = samples.iter().find(|&&(event, hash)| {
+            self.sample(event)
+                .is_some_and(|(_, own_hash)| own_hash != hash)
+        });
+        let Some((event, _)) = conflict else {
             return false;
         };
+
         if is_local(cx, Series::of(event)) {
             self.note_revert(cx, Some(event.sequence));
         } else {
@@ -154,14 +173,15 @@ impl UserEvents {
         events: &Events,
         ages: Option<&EventAges>,
     ) -> Option<Series> {
-        let conflict = events.told.iter().find_map(|told| match &told.what {
+        let conflict = events.told.iter().find_map(|item| match &item.what {
             ToldWhat::Whole(event) if event.delivery == Delivery::AtLeastOnce => {
-                let held = self.cache.get(&event.event_ref())?;
-                (held != event).then(|| event.event_ref())
+                let cached = self.cache.get(&event.event_ref())?;
+                (cached != event).then(|| event.event_ref())
             }
             _ => None,
         });
-        if let Some(event) = conflict.filter(|event| self.send_ahead(cx, event.origin, Some(event)))
+        if let Some(event) = conflict
+            && self.send_ahead(cx, event.origin, Some(&event))
         {
             return Some(Series::of(&event));
         }
@@ -172,8 +192,8 @@ impl UserEvents {
         is_reverted.then_some(Series::new(sender.member, sender.generation))
     }
 
-    /// Tells `member` its latest known heartbeat, and the event whose number it has reused. Returns
-    /// whether it understands that.
+    /// Sends `member` the latest heartbeat that this node knows of it, and the event whose number it
+    /// has reused. Returns whether the message was sent, which needs a member that understands it.
     fn send_ahead(
         &mut self,
         cx: &mut Context,
@@ -201,7 +221,7 @@ impl UserEvents {
     /// Handles a peer's statement that it is ahead, if `news` carries one.
     pub fn on_ahead(&mut self, cx: &Context, news: &News) {
         let ahead = news.gossip.extensions.iter().find_map(Extension::as_ahead);
-        if let Some(ahead) = ahead.filter(|it| it.generation == cx.local.generation)
+        if let Some(ahead) = ahead.filter(|ahead| ahead.generation == cx.local.generation)
             && (ahead.version > Version(cx.local.version) || ahead.reused.is_some())
             && cx.is_current(&news.sender)
         {
@@ -222,22 +242,28 @@ impl UserEvents {
         }
     }
 
-    /// Records that the local state is from the past. Later acknowledgements prove nothing.
+    /// Records that this node was reverted, and fixes the first event to renumber. Acknowledgements
+    /// that arrive later may be for the discarded run's events, so they cannot move it forward.
     pub fn note_revert(&mut self, cx: &Context, reused: Option<u64>) {
         let series = Series::new(cx.local.hash, cx.local.generation);
         if cx.life == Life::Joining && self.sequencer.head(series) == 0 {
             return;
         }
-        let unstored = self.pending_acks.acked_by_any(cx.local.generation) + 1;
-        let earlier = self.reverts.first_reused.map(|it| it.sequence);
-        let known = reused.into_iter().chain(earlier).filter(|&it| it > 0);
-        self.reverts.first_reused = Some(series.event(known.fold(unstored, u64::min)));
+
+        let first_unacked = self.pending_acks.acked_by_any(cx.local.generation) + 1;
+        let noted_before = self.reverts.first_reused.map(|event| event.sequence);
+        let first = reused
+            .into_iter()
+            .chain(noted_before)
+            .filter(|&sequence| sequence > 0)
+            .fold(first_unacked, u64::min);
+        self.reverts.first_reused = Some(series.event(first));
     }
 
-    /// The generation that this node must pass for the sake of its events, if any.
+    /// The generation that this node must exceed so that members accept its events, if any.
     pub fn generation_to_pass(&self, cx: &Context) -> Option<Generation> {
         let is_in_the_way =
-            |&it: &Generation| it >= cx.local.generation && !cx.wall.is_ahead(cx.now, it);
+            |&other: &Generation| other >= cx.local.generation && !cx.wall.is_ahead(cx.now, other);
         let other = self.reverts.other_run.filter(is_in_the_way);
         other.or(self.is_reverted().then_some(cx.local.generation))
     }
@@ -262,6 +288,7 @@ impl UserEvents {
             to: reserved,
         };
 
+        // The events keep their ages under their new numbers.
         let ages = self
             .sequencer
             .ages(series)

@@ -44,7 +44,10 @@ impl Horizon {
         let (Some(next), Some(newest)) = (later.next(), later.next_back()) else {
             return true;
         };
-        later.take(V1_SERIES).count() + 2 < V1_SERIES
+
+        // `next` and `newest` have been taken from the iterator, so they are added to its count.
+        let later_count = later.take(V1_SERIES).count() + 2;
+        later_count < V1_SERIES
             || (self == Horizon::Full && newest.0 - next.0 <= HISTORY_GENERATIONS)
     }
 }
@@ -58,6 +61,16 @@ pub struct Skipped {
     pub released: Vec<Arc<UserEvent>>,
 }
 
+/// The order in which series are evicted at the limit.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum EvictionOrder {
+    /// A later series of the same origin has started.
+    Superseded,
+    NewestOfDeparted,
+    NewestOfMember,
+}
+
+/// The delivery position in one series.
 #[derive(Clone, Debug, Default)]
 struct Progress {
     /// Events up to here were delivered or skipped.
@@ -91,7 +104,7 @@ pub struct Sequencer {
     series: BTreeMap<Series, Progress>,
     /// Series known to extend beyond their head, with the highest known sequence number.
     incomplete: BTreeMap<Series, u64>,
-    /// Series whose events are at hand, in the buffer or at a peer, but wait for earlier ones.
+    /// Series whose events are available, in the buffer or at a peer, but wait for earlier ones.
     waiting: BTreeSet<Series>,
     buffered: usize,
     buffered_bytes: usize,
@@ -136,11 +149,11 @@ impl Sequencer {
         }
 
         let bytes = event.payload.len();
-        let full =
+        let is_full =
             self.buffered >= BUFFERED_MAX || self.buffered_bytes + bytes > BUFFERED_BYTES_MAX;
-        if full || distance > WINDOW || self.track(series).is_renumbered {
+        if is_full || distance > WINDOW || self.track(series).is_renumbered {
             situation::note_if("copy-of-a-renumbered-series", || {
-                !full && distance <= WINDOW
+                !is_full && distance <= WINDOW
             });
             return Offered::Refused;
         }
@@ -164,7 +177,7 @@ impl Sequencer {
         }
     }
 
-    /// Records that event `sequence` of `series` is at hand, and waits only for earlier ones.
+    /// Records that event `sequence` of `series` is available, and waits only for earlier ones.
     pub fn note_waiting(&mut self, series: Series, sequence: u64) {
         self.expect(series, sequence);
         self.waiting.insert(series);
@@ -177,10 +190,13 @@ impl Sequencer {
         if upto <= head {
             return None;
         }
+
         let progress = self.track(series);
         progress.head = upto;
+        // Nothing new is durable, but `stored` follows the head unless a write is outstanding.
         progress.confirm(0);
         progress.ages.note(upto, Duration::ZERO, now);
+
         let mut released = Vec::new();
         self.release(series, &mut released, now);
         Some(Skipped {
@@ -199,8 +215,8 @@ impl Sequencer {
         }
     }
 
-    /// Records that the origin of `series` has renumbered its last events. Buffered events had
-    /// nothing to be compared with, so they are dropped. Those that are still valid come again.
+    /// Records that the origin of `series` has renumbered its last events. The buffered events
+    /// could not be checked for reused numbers, so they are dropped. The valid ones are fetched again.
     pub fn note_renumbering(&mut self, series: Series) {
         if let Some(progress) = self.series.get_mut(&series) {
             progress.is_renumbered = true;
@@ -235,7 +251,7 @@ impl Sequencer {
 
     /// The known ages of the events of `series`.
     pub fn ages(&self, series: Series) -> Option<&Ages> {
-        self.series.get(&series).map(|it| &it.ages)
+        self.series.get(&series).map(|progress| &progress.ages)
     }
 
     /// Releases the events that follow the head of `series`, continuing into the origin's later
@@ -275,6 +291,7 @@ impl Sequencer {
         }
     }
 
+    /// The progress of `series`, which is created if necessary.
     fn track(&mut self, series: Series) -> &mut Progress {
         if self.series.len() >= SERIES_MAX && !self.series.contains_key(&series) {
             self.evict(|_| false);
@@ -282,22 +299,33 @@ impl Sequencer {
         self.series.entry(series).or_default()
     }
 
-    /// Evicts series shortly before the limit forces it, while those of members can be spared.
+    /// Evicts series shortly before the limit is reached. Unlike the eviction at the limit, this one
+    /// knows which origins are members, and spares their newest series.
     pub fn make_room(&mut self, is_member: impl Fn(NameHash) -> bool) {
         if self.series.len() > SERIES_MAX - SERIES_MAX / 64 {
             self.evict(is_member);
         }
     }
 
-    /// Evicts a batch of the oldest series. Each origin's newest goes later, and a member's newest last.
+    /// Evicts a batch of series, by [`EvictionOrder`] and then oldest first.
     fn evict(&mut self, is_member: impl Fn(NameHash) -> bool) {
         let mut newest = BTreeMap::new();
-        for (series, _) in self.series.iter().filter(|(_, it)| it.head > 0) {
+        for (series, _) in self.series.iter().filter(|(_, progress)| progress.head > 0) {
             newest.insert(series.origin, series.generation);
         }
-        let in_use = |series: &Series| newest.get(&series.origin) <= Some(&series.generation);
+
+        let order = |series: &Series| {
+            if newest.get(&series.origin) > Some(&series.generation) {
+                EvictionOrder::Superseded
+            } else if is_member(series.origin) {
+                EvictionOrder::NewestOfMember
+            } else {
+                EvictionOrder::NewestOfDeparted
+            }
+        };
         let mut all: Vec<Series> = self.series.keys().copied().collect();
-        all.sort_by_cached_key(|it| (in_use(it).then(|| is_member(it.origin)), it.generation));
+        all.sort_by_cached_key(|series| (order(series), series.generation));
+
         for series in all.into_iter().take(SERIES_MAX / 16) {
             self.clear_pending(series.origin);
             self.series.remove(&series);
@@ -312,7 +340,7 @@ impl Sequencer {
             self.incomplete.remove(&series);
             self.waiting.remove(&series);
             let progress = self.series.get_mut(&series);
-            let dropped = progress.map(|it| std::mem::take(&mut it.buffered));
+            let dropped = progress.map(|progress| std::mem::take(&mut progress.buffered));
             for event in dropped.unwrap_or_default().values() {
                 self.buffered -= 1;
                 self.buffered_bytes -= event.payload.len();
@@ -329,12 +357,14 @@ impl Sequencer {
 
     /// The sequence number up to which `series` was delivered or skipped.
     pub fn head(&self, series: Series) -> u64 {
-        self.series.get(&series).map_or(0, |it| it.head)
+        self.series.get(&series).map_or(0, |progress| progress.head)
     }
 
     /// The sequence number up to which `series` may be acknowledged.
     pub fn stored(&self, series: Series) -> u64 {
-        self.series.get(&series).map_or(0, |it| it.stored)
+        self.series
+            .get(&series)
+            .map_or(0, |progress| progress.stored)
     }
 
     /// The highest sequence number known to exist in `series`.
@@ -346,8 +376,8 @@ impl Sequencer {
     /// Whether `event` was delivered, skipped or buffered.
     pub fn has(&self, event: &EventRef) -> bool {
         let progress = self.series.get(&Series::of(event));
-        progress.is_some_and(|it| {
-            event.sequence <= it.head || it.buffered.contains_key(&event.sequence)
+        progress.is_some_and(|progress| {
+            event.sequence <= progress.head || progress.buffered.contains_key(&event.sequence)
         })
     }
 
@@ -387,7 +417,7 @@ impl Sequencer {
     pub fn started_after(&self, series: Series) -> impl DoubleEndedIterator<Item = Generation> {
         let later = self.series.range(series.later());
         later
-            .filter(|(_, it)| it.head > 0)
+            .filter(|(_, progress)| progress.head > 0)
             .map(|(series, _)| series.generation)
     }
 
@@ -410,16 +440,19 @@ impl Sequencer {
         let started = self
             .series
             .iter()
-            .filter(move |(series, it)| it.head > 0 && selects(series.origin));
+            .filter(move |(series, progress)| progress.head > 0 && selects(series.origin));
         started
             .filter(move |&(&series, _)| horizon.includes(self.started_after(series)))
-            .map(|(series, it)| series.head(it.head))
+            .map(|(series, progress)| series.head(progress.head))
     }
 
     /// The last durable or skipped event of every series.
     pub fn marks(&self) -> impl Iterator<Item = EventRef> {
-        let stored = self.series.iter().filter(|(_, it)| it.stored > 0);
-        stored.map(|(series, it)| series.event(it.stored))
+        let stored = self
+            .series
+            .iter()
+            .filter(|(_, progress)| progress.stored > 0);
+        stored.map(|(series, progress)| series.event(progress.stored))
     }
 
     pub fn is_empty(&self) -> bool {

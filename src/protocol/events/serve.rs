@@ -32,14 +32,16 @@ impl UserEvents {
         if !accept_sender(cx, &request.sender) {
             return cx.answer(stream, &[]);
         }
+
         // A version 1 peer has no flow control. More than a cache's worth would overrun its store.
         let use_store = self.write_window.is_some() && !is_v1(cx, request.sender.member);
         let spans = request.wanted.iter().filter(|_| use_store);
         let ranges: Vec<_> = spans.filter_map(|span| self.uncached(cx, span)).collect();
+
         let store_busy = !ranges.is_empty() && self.reads.len() >= READS_MAX;
         if store_busy || !self.serve_budget.wait(cx.now).is_zero() {
             cx.drop_for_limit(Queue::EventPull);
-            let busy = frames(cx, Vec::new(), Vec::new(), Vec::new());
+            let busy = reply_frames(cx, Vec::new(), Vec::new(), Vec::new());
             cx.answer(stream, &busy);
         } else if ranges.is_empty() {
             self.reply(cx, stream, request, &[]);
@@ -64,7 +66,7 @@ impl UserEvents {
         ))
     }
 
-    /// Completes a fetch with the result of its read from the store.
+    /// Completes a fetch with the `events` read from the store, which are `None` if the read failed.
     pub fn on_events_read(
         &mut self,
         cx: &mut Context,
@@ -116,7 +118,7 @@ impl UserEvents {
 
         self.serve_budget.take(cx.now, bytes);
         let mut encoded = Vec::from_iter(self.ages_frame(cx, request));
-        encoded.extend(cx.encode_stream(&frames(cx, links, events, retained)));
+        encoded.extend(cx.encode_stream(&reply_frames(cx, links, events, retained)));
         cx.answer_frames(stream, encoded);
     }
 
@@ -126,17 +128,21 @@ impl UserEvents {
         let mut spans = request.wanted.to_vec();
         spans.retain(|span| span.delivery == Delivery::AtLeastOnce);
         let is_understood = cx.supports(member, Capability::EventAges) != Some(false);
-        (is_understood && !spans.is_empty()).then(|| {
-            let firsts = spans.iter().map(|it| Series::of_span(it).event(it.first));
-            let mut ages = self.ages_for(cx, member, &spans);
-            ages.samples = self.samples_for(cx, firsts, std::iter::empty());
-            ages.renumbered = spans
-                .iter()
-                .map(Series::of_span)
-                .find(|&it| self.reverts.has_renumbered(it))
-                .map(|it| it.generation);
-            MessageV2::EventAges(ages).encode(cx.cluster)
-        })
+        if !is_understood || spans.is_empty() {
+            return None;
+        }
+
+        let first_events = spans
+            .iter()
+            .map(|span| Series::of_span(span).event(span.first));
+        let mut ages = self.ages_for(cx, member, &spans);
+        ages.samples = self.samples_for(cx, first_events, std::iter::empty());
+        ages.renumbered = spans
+            .iter()
+            .map(Series::of_span)
+            .find(|&series| self.reverts.has_renumbered(series))
+            .map(|series| series.generation);
+        Some(MessageV2::EventAges(ages).encode(cx.cluster))
     }
 
     /// The events of `span` from the cache or from `stored`, whichever starts earlier.
@@ -153,6 +159,7 @@ impl UserEvents {
             };
             return self.cache.get(&event).into_iter().collect();
         }
+
         let wanted = series.event(span.first)..=series.event(span.last);
         let stored = stored
             .iter()
@@ -166,7 +173,8 @@ impl UserEvents {
     }
 }
 
-fn frames(
+/// Splits a reply into frames: the `links`, then the `events`, with `retained` in the last frame.
+fn reply_frames(
     cx: &Context,
     links: Vec<EventSpan>,
     events: Vec<Arc<UserEvent>>,

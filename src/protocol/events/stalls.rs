@@ -18,14 +18,25 @@ const ABANDONED: Duration = Duration::from_secs(30);
 /// The failing fetches, and the latest report.
 #[derive(Clone, Debug, Default)]
 pub struct Stalls {
-    /// The first and the latest failure since the origin's last progress.
-    failures: BTreeMap<NameHash, (Instant, Instant)>,
+    /// The origins whose fetches have failed since their last progress.
+    failures: BTreeMap<NameHash, Failures>,
     reported: Vec<EventStall>,
+}
+
+/// The times of an origin's consecutive failed fetches.
+#[derive(Clone, Copy, Debug)]
+struct Failures {
+    first: Instant,
+    latest: Instant,
 }
 
 impl Stalls {
     pub fn note_failure(&mut self, origin: NameHash, now: Instant) {
-        self.failures.entry(origin).or_insert((now, now)).1 = now;
+        let failures = self.failures.entry(origin).or_insert(Failures {
+            first: now,
+            latest: now,
+        });
+        failures.latest = now;
     }
 
     pub fn note_progress(&mut self, origin: NameHash) {
@@ -36,27 +47,33 @@ impl Stalls {
 impl UserEvents {
     /// Notifies the caller if the set of stalled transfers has changed.
     pub(super) fn report_stalls(&mut self, cx: &mut Context) {
-        let patience = STALLED_TOLERANCES * cx.config.pause_tolerance;
-        let failures = &mut self.stalls.failures;
-        failures.retain(|_, (_, latest)| cx.now.since(*latest) < ABANDONED);
+        let timeout = STALLED_TOLERANCES * cx.config.pause_tolerance;
+        self.stalls
+            .failures
+            .retain(|_, failures| cx.now.since(failures.latest) < ABANDONED);
+
         let deliveries = self
             .pending_acks
             .waiting_since()
             .filter(|&(member, since)| {
-                cx.now.since(since) >= patience
+                cx.now.since(since) >= timeout
                     && cx.table.is_active(member)
                     && !cx.is_suspect(member)
             })
             .filter_map(|(member, _)| cx.name_of(member).map(EventStall::Delivery));
-        let failing = self.stalls.failures.iter();
-        let fetches = failing
-            .filter(|&(_, &(first, latest))| latest.since(first) >= patience)
+
+        let fetches = self
+            .stalls
+            .failures
+            .iter()
+            .filter(|(_, failures)| failures.latest.since(failures.first) >= timeout)
             .filter_map(|(&origin, _)| {
-                // A departed origin's name arrives with its first event.
+                // A departed origin's name arrives with its first event. Until then its hash stands in.
                 let name = self.origin_name(cx, origin);
                 name.or_else(|| format!("{origin:?}").parse().ok())
             })
             .map(EventStall::Fetch);
+
         let mut stalled: Vec<_> = deliveries.chain(fetches).collect();
         stalled.sort_unstable();
         if stalled != self.stalls.reported {

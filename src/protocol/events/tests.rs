@@ -100,7 +100,8 @@ fn a_failed_fetch_does_not_end_the_search_for_an_overtaken_series() {
     let (mut state, mut cx) = receiver(WireRange::CURRENT);
     state.accept(&mut cx, &event(9, 1), member(1));
     state.want(&mut cx, &series(8).event(2), member(1), Duration::ZERO);
-    let (key, exchange) = (FetchKey::of(&series(8).event(2)), cx.new_exchange_id());
+    let key = FetchKey::of(&series(8).event(2));
+    let exchange = cx.new_exchange_id();
     state.fetches.started(&[(key, 1)], member(1), exchange);
     state.on_event_pull_failed(&mut cx, exchange, member(1));
     assert_eq!(cx.take_events(), [Event::User(event(9, 1))]);
