@@ -183,7 +183,9 @@ pub fn scripts() -> Vec<Vec<u8>> {
         // The join, with an empty argument, opens a stream for the reply.
         script.extend([Step::Operate as u8, JOIN, 0, 0]);
         put_frame(&mut script, Step::Reply, 0, &frame);
-        put_frame(&mut script, Step::AnswerPing, 0, &frame);
+        // This step reads no message kind, because the body is always an ack's gossip.
+        script.extend([Step::AnswerPing as u8, 0]);
+        put_chunk(&mut script, &frame[HEADER_BYTES..]);
         script.extend([Step::Store as u8, Step::Run as u8, 255]);
         scripts.push(script);
     }
