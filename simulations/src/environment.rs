@@ -120,14 +120,16 @@ impl Environment {
     /// The zone of each of `nodes` members. Zones are contiguous and keep their proportions.
     pub fn zones(&self, nodes: usize) -> Vec<usize> {
         let total: usize = self.spec.zones.iter().map(Zone::weight).sum();
-        let (mut zones, mut weight) = (Vec::new(), 0);
+        let mut zones = Vec::new();
+        let mut cumulative_weight = 0;
         for (index, zone) in self.spec.zones.iter().enumerate() {
-            weight += zone.weight();
-            zones.resize((nodes * weight).div_ceil(total), index);
+            cumulative_weight += zone.weight();
+            zones.resize((nodes * cumulative_weight).div_ceil(total), index);
         }
         zones
     }
 
+    /// The zones and latencies of a network of `nodes` hosts.
     pub fn topology(&self, nodes: usize) -> Topology {
         Topology {
             zones: self.zones(nodes),
@@ -140,6 +142,7 @@ impl Environment {
     pub fn typical_latency(&self) -> Duration {
         let weight = |zone: usize| self.spec.zones.get(zone).map_or(1, Zone::weight) as f64;
         let total: f64 = (0..self.latencies.len()).map(weight).sum();
+
         let mut sum = Duration::ZERO;
         for (from, row) in self.latencies.iter().enumerate() {
             for (to, latency) in row.iter().enumerate() {
@@ -153,14 +156,22 @@ impl Environment {
 
     /// The median one-way latency of the slowest link.
     pub(crate) fn highest_latency(&self) -> Duration {
-        let medians = self.latencies.iter().flatten().map(|it| it.median);
+        let medians = self
+            .latencies
+            .iter()
+            .flatten()
+            .map(|latency| latency.median);
         medians.max().unwrap_or_default()
     }
 
     /// The mean size of a member's tags and services.
     pub fn metadata_bytes(&self) -> usize {
         let members = &self.spec.members;
-        members.iter().map(|it| it.metadata_bytes).sum::<usize>() / members.len().max(1)
+        members
+            .iter()
+            .map(|member| member.metadata_bytes)
+            .sum::<usize>()
+            / members.len().max(1)
     }
 
     /// Engine options with this environment's configuration and default link.
@@ -184,13 +195,17 @@ impl Environment {
         if self.exit_detection() {
             world.enable_watches();
         }
+
         world.network.topology = self.topology(nodes);
         if self.spec.zone_tags {
             for (zone, number) in self.zones(nodes).into_iter().zip(1..) {
                 world.set_zone(&format!("n{number}"), &self.spec.zones[zone].name);
             }
         }
+
         world.presets.fanout = self.spec.fanout;
+
+        // The member list may have another size than the cluster, so it is sampled evenly.
         let members = &self.spec.members;
         let size = |index: usize| {
             let model = members.get(index * members.len() / nodes)?;
@@ -205,7 +220,7 @@ impl Environment {
         let Environment { spec, config, .. } = self;
         let fanout = spec
             .fanout
-            .map_or("adaptive".to_owned(), |it| it.to_string());
+            .map_or("adaptive".to_owned(), |fanout| fanout.to_string());
         let protocol = format!(
             "profile {}, probe period {:?}, pause tolerance {:?}, fanout {fanout}, exit detection {}",
             spec.profile(),
@@ -213,6 +228,7 @@ impl Environment {
             config.pause_tolerance,
             if self.exit_detection() { "on" } else { "off" }
         );
+
         let mut lines = vec![("protocol", protocol)];
         let mut list = |topic, items: Vec<String>| {
             if !items.is_empty() {
@@ -235,6 +251,7 @@ impl Environment {
             "tags",
             Vec::from_iter(spec.zone_tags.then(|| "zone".into())),
         );
+
         if let Some(source) = &spec.source {
             let bytes = self.metadata_bytes();
             lines.push((
@@ -246,6 +263,7 @@ impl Environment {
             ));
             lines.push(("latency", source.latency_method.clone()));
         }
+
         for (from, row) in self.latencies.iter().enumerate() {
             for (to, Latency { median, sigma }) in row.iter().enumerate().skip(from) {
                 let pair = spec.zones.get(from).zip(spec.zones.get(to));
@@ -258,19 +276,54 @@ impl Environment {
                 ));
             }
         }
+
         lines.push(("hosts", "no processing time; TCP at 1 Gbit/s".to_owned()));
         lines
     }
 }
 
-/// Builds the latency matrix. Later entries of `zone_latency` override earlier ones.
+/// Builds the latency matrix, by source and destination zone.
 fn latencies(spec: &Spec) -> Result<Vec<Vec<Latency>>, String> {
-    let count = spec.zones.len().max(1);
+    validate_zones(spec)?;
+    let medians = median_latencies(spec)?;
+
+    let slowest = medians.iter().flatten().max().copied().unwrap_or_default();
+    let jitter = spec.jitter.map(|jitter| match jitter {
+        Jitter::Percent(percent) => percent / 100.0,
+        Jitter::Absolute(length) => length.div_duration_f64(slowest),
+    });
+    if jitter.is_some_and(|share| share > JITTER_MAX) {
+        return Err(format!(
+            "the jitter exceeds {JITTER_MAX} times the latency of {slowest:?}; give less jitter \
+             or more latency"
+        ));
+    }
+
+    let latency = |&median: &Duration| {
+        let preset = if median >= WAN_FROM {
+            Latency::WAN
+        } else {
+            Latency::LAN
+        };
+        Latency {
+            median,
+            sigma: jitter.map_or(preset.sigma, libm::log1p),
+        }
+    };
+    Ok(medians
+        .iter()
+        .map(|row| row.iter().map(latency).collect())
+        .collect())
+}
+
+fn validate_zones(spec: &Spec) -> Result<(), String> {
+    let count = spec.zones.len();
     if count > ZONES_MAX {
         return Err(format!(
             "{count} zones are too many; the limit is {ZONES_MAX}"
         ));
     }
+
     for (index, zone) in spec.zones.iter().enumerate() {
         if spec.zone(&zone.name)? != index {
             return Err(format!("zone {:?} is listed twice; remove one", zone.name));
@@ -279,25 +332,36 @@ fn latencies(spec: &Spec) -> Result<Vec<Vec<Latency>>, String> {
             return Err("give a size to every zone, as in a=10,b=20, or to none".to_owned());
         }
     }
-    let between = if spec.profile() == "wan" {
+    Ok(())
+}
+
+/// The median latency between each pair of zones. Later entries of `zone_latency` override earlier ones.
+fn median_latencies(spec: &Spec) -> Result<Vec<Vec<Duration>>, String> {
+    let count = spec.zones.len().max(1);
+    let between_zones = if spec.profile() == "wan" {
         Latency::WAN
     } else {
         Latency::LAN
     };
-    let within = if spec.zones.is_empty() {
-        between
+    // Without zones, the only entry stands for every link of the profile.
+    let within_zone = if spec.zones.is_empty() {
+        between_zones
     } else {
         Latency::LAN
     };
-    let mut medians = vec![vec![spec.latency.unwrap_or(between.median); count]; count];
+
+    let mut medians = vec![vec![spec.latency.unwrap_or(between_zones.median); count]; count];
     for (zone, row) in medians.iter_mut().enumerate() {
-        row[zone] = spec.latency.unwrap_or(within.median);
+        row[zone] = spec.latency.unwrap_or(within_zone.median);
     }
+
     for entry in &spec.zone_latency {
         match &entry.zones {
             Some((one, other)) => {
-                let (one, other) = (spec.zone(one)?, spec.zone(other)?);
-                (medians[one][other], medians[other][one]) = (entry.latency, entry.latency);
+                let one = spec.zone(one)?;
+                let other = spec.zone(other)?;
+                medians[one][other] = entry.latency;
+                medians[other][one] = entry.latency;
             }
             None if count == 1 => {
                 return Err("latency between zones needs at least two; give --zones a,b".to_owned());
@@ -310,30 +374,5 @@ fn latencies(spec: &Spec) -> Result<Vec<Vec<Latency>>, String> {
             }
         }
     }
-    let slowest = medians.iter().flatten().max().copied().unwrap_or_default();
-    let jitter = spec.jitter.map(|jitter| match jitter {
-        Jitter::Percent(percent) => percent / 100.0,
-        Jitter::Absolute(length) => length.div_duration_f64(slowest),
-    });
-    if jitter.is_some_and(|share| share > JITTER_MAX) {
-        return Err(format!(
-            "the jitter exceeds {JITTER_MAX} times the latency of {slowest:?}; give less jitter \
-             or more latency"
-        ));
-    }
-    let latency = |&median: &Duration| {
-        let usual = if median >= WAN_FROM {
-            Latency::WAN
-        } else {
-            Latency::LAN
-        };
-        Latency {
-            median,
-            sigma: jitter.map_or(usual.sigma, libm::log1p),
-        }
-    };
-    Ok(medians
-        .iter()
-        .map(|row| row.iter().map(latency).collect())
-        .collect())
+    Ok(medians)
 }

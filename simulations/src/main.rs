@@ -1,4 +1,4 @@
-//! The `rumord-sim` binary.
+//! The `rumord-sim` binary. It exits with 1 if a check fails, and with 2 after any other error.
 
 use std::io::Write;
 use std::process::ExitCode;
@@ -12,12 +12,12 @@ fn main() -> ExitCode {
     let result = run(&command_line, &mut out).and_then(|()| Ok(out.flush()?));
     match result {
         Ok(()) => ExitCode::SUCCESS,
-        Err(CommandError::Broken(what)) => {
-            eprintln!("rumord-sim: {what}");
+        Err(CommandError::Broken(reason)) => {
+            eprintln!("rumord-sim: {reason}");
             ExitCode::FAILURE
         }
-        Err(trouble) => {
-            eprintln!("rumord-sim: {trouble}");
+        Err(error) => {
+            eprintln!("rumord-sim: {error}");
             ExitCode::from(2)
         }
     }

@@ -1,4 +1,4 @@
-//! Independent runs on several threads, their results in the order of the runs.
+//! Runs independent jobs on several threads, and returns their results in the order of the jobs.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -18,24 +18,29 @@ pub fn in_order<J: Sync, R: Send>(
     mut take: impl FnMut(&J, R) -> ControlFlow<()>,
 ) {
     let next = AtomicUsize::new(0);
-    let (done, results) = mpsc::channel();
+    let (sender, results) = mpsc::channel();
     thread::scope(|scope| {
         for _ in 0..threads.clamp(1, THREADS_MAX).min(jobs.len()) {
-            let (done, next, work) = (done.clone(), &next, &work);
+            let sender = sender.clone();
+            let next = &next;
+            let work = &work;
             scope.spawn(move || {
-                while let Some((number, job)) = take_job(jobs, next) {
-                    if done.send((number, work(job))).is_err() {
+                while let Some((index, job)) = claim_job(jobs, next) {
+                    if sender.send((index, work(job))).is_err() {
                         return;
                     }
                 }
             });
         }
-        drop(done);
-        let mut early = BTreeMap::new();
+
+        // The results end only once every sender is gone.
+        drop(sender);
+
+        let mut out_of_order = BTreeMap::new();
         let mut expected = 0;
-        for (number, result) in results {
-            early.insert(number, result);
-            while let Some(result) = early.remove(&expected) {
+        for (index, result) in results {
+            out_of_order.insert(index, result);
+            while let Some(result) = out_of_order.remove(&expected) {
                 if take(&jobs[expected], result).is_break() {
                     next.store(jobs.len(), Ordering::Relaxed);
                     return;
@@ -46,9 +51,9 @@ pub fn in_order<J: Sync, R: Send>(
     });
 }
 
-fn take_job<'a, J>(jobs: &'a [J], next: &AtomicUsize) -> Option<(usize, &'a J)> {
-    let number = next.fetch_add(1, Ordering::Relaxed);
-    jobs.get(number).map(|job| (number, job))
+fn claim_job<'a, J>(jobs: &'a [J], next: &AtomicUsize) -> Option<(usize, &'a J)> {
+    let index = next.fetch_add(1, Ordering::Relaxed);
+    jobs.get(index).map(|job| (index, job))
 }
 
 #[cfg(test)]
@@ -75,11 +80,11 @@ mod tests {
     }
 
     #[test]
-    fn no_job_is_begun_when_no_more_results_are_wanted() {
+    fn no_job_starts_after_the_caller_stops() {
         let jobs: Vec<u64> = (0..1_000_000).collect();
-        let begun = AtomicUsize::new(0);
-        let work = |_: &u64| begun.fetch_add(1, Ordering::Relaxed);
+        let started = AtomicUsize::new(0);
+        let work = |_: &u64| started.fetch_add(1, Ordering::Relaxed);
         in_order(&jobs, 3, work, |_, _| ControlFlow::Break(()));
-        assert!(begun.into_inner() < jobs.len());
+        assert!(started.into_inner() < jobs.len());
     }
 }

@@ -13,7 +13,7 @@ use rumord::wire::{Carrier, Sealer, SealingMode};
 pub(crate) struct Cipher {
     pub(super) sealer: Sealer,
     /// The key used by the request on each incoming stream.
-    pub(super) streams: BTreeMap<StreamId, KeyId>,
+    pub(super) request_keys: BTreeMap<StreamId, KeyId>,
     /// Frames that failed to decrypt.
     pub(crate) unopened: u64,
 }
@@ -23,7 +23,7 @@ impl Cipher {
     pub(crate) fn new(cluster: &str, ring: Arc<Keyring>, mode: SealingMode) -> Self {
         Cipher {
             sealer: Sealer::new(cluster, Some(ring), mode),
-            streams: BTreeMap::new(),
+            request_keys: BTreeMap::new(),
             unopened: 0,
         }
     }

@@ -1,4 +1,4 @@
-//! The next deadline of every process, and which of them is the first.
+//! Tracks the next timer deadline of every process, and finds the earliest.
 
 use rumord::time::Instant;
 
@@ -12,20 +12,23 @@ pub struct Deadlines {
 }
 
 impl Deadlines {
-    /// Sets the deadline of the process of this number.
+    /// Sets the deadline of the process with this index.
     pub fn set(&mut self, process: usize, at: Instant) {
         while process >= self.matches.len() {
             self.grow();
         }
-        let (mut place, mut at) = (self.matches.len() + process, at);
-        while place > 1 {
-            let pair = &mut self.matches[place / 2];
-            if pair[place % 2] == at {
+
+        // Replay the matches from the leaf towards the root, until one is unaffected.
+        let mut index = self.matches.len() + process;
+        let mut winner = at;
+        while index > 1 {
+            let pair = &mut self.matches[index / 2];
+            if pair[index % 2] == winner {
                 break;
             }
-            pair[place % 2] = at;
-            at = pair[0].min(pair[1]);
-            place /= 2;
+            pair[index % 2] = winner;
+            winner = pair[0].min(pair[1]);
+            index /= 2;
         }
     }
 
@@ -37,27 +40,27 @@ impl Deadlines {
     /// The earliest deadline, or [`Instant::FAR_FUTURE`] if there is none.
     #[must_use]
     pub fn first_at(&self) -> Instant {
-        let last = self.matches.get(1);
-        last.map_or(Instant::FAR_FUTURE, |pair| pair[0].min(pair[1]))
+        let root = self.matches.get(1);
+        root.map_or(Instant::FAR_FUTURE, |pair| pair[0].min(pair[1]))
     }
 
     /// The process with the earliest deadline. The lowest index wins ties.
     #[must_use]
     pub fn first(&self) -> usize {
-        let mut place = 1;
-        while place < self.matches.len() {
-            let [one, other] = self.matches[place];
-            place = 2 * place + usize::from(other < one);
+        let mut index = 1;
+        while index < self.matches.len() {
+            let [left, right] = self.matches[index];
+            index = 2 * index + usize::from(right < left);
         }
-        place - self.matches.len()
+        index - self.matches.len()
     }
 
     /// Makes room for twice as many processes.
     fn grow(&mut self) {
-        let before = std::mem::take(&mut self.matches);
-        let width = before.len().max(1);
+        let old = std::mem::take(&mut self.matches);
+        let width = old.len().max(1);
         self.matches = vec![[Instant::FAR_FUTURE; 2]; 2 * width];
-        let deadlines = before[before.len() / 2..].iter().flatten();
+        let deadlines = old[old.len() / 2..].iter().flatten();
         for (process, &at) in deadlines.enumerate() {
             self.set(process, at);
         }
@@ -72,10 +75,11 @@ mod tests {
 
     proptest::proptest! {
         #[test]
-        fn the_first_is_as_in_a_plain_map(
+        fn the_earliest_deadline_matches_a_plain_map(
             steps in proptest::collection::vec((0..40usize, 0..9u64), 1..200),
         ) {
-            let (mut deadlines, mut map) = (Deadlines::default(), BTreeMap::new());
+            let mut deadlines = Deadlines::default();
+            let mut map = BTreeMap::new();
             for (process, nanos) in steps {
                 match nanos {
                     0 => {
@@ -86,7 +90,7 @@ mod tests {
                         let first = map.iter().map(|(&process, &at)| (at, process)).min();
                         assert_eq!(Some((deadlines.first_at(), deadlines.first())), first);
                         deadlines.clear(deadlines.first());
-                        map.retain(|&process, _| Some(process) != first.map(|it| it.1));
+                        map.retain(|&process, _| Some(process) != first.map(|(_, id)| id));
                     }
                     _ => {
                         deadlines.set(process, Instant::from_nanos(nanos));

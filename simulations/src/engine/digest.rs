@@ -10,6 +10,9 @@ use rumord::member::keyed_hash;
 use rumord::protocol::{Event, Node, Outbox, Transmit};
 use rumord::time::Instant;
 
+/// The number of members per node whose explanations enter the digest.
+const EXPLAINED_MEMBERS: usize = 8;
+
 /// The hash of a run so far.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub struct Digest(u64);
@@ -58,7 +61,7 @@ impl Digest {
     /// Adds the counters, state and explanations that `node` shows at the end of a run.
     pub(crate) fn add_views(&mut self, node: &Node, now: Instant) {
         self.add_debug(&(node.stats(), node.state(), node.unreached()));
-        for member in node.members(now).take(8) {
+        for member in node.members(now).take(EXPLAINED_MEMBERS) {
             self.add_debug(&(member.phi, member.since, node.explain(&member.name, now)));
         }
     }

@@ -13,8 +13,9 @@ use crate::engine::store::sequence;
 #[derive(Clone, Debug)]
 pub(crate) struct Write {
     pub event: Event,
-    /// The first event that it is about, and the sequence number of the last.
+    /// The event, or the first event of the gap.
     pub first: EventRef,
+    /// The sequence number of the last event that the write covers.
     pub last: u64,
     /// The generation in which the origin was listed as running when its event arrived.
     pub running_origin: Option<Generation>,
@@ -23,9 +24,11 @@ pub(crate) struct Write {
 /// A disk that syncs its writes in order.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Disk {
+    /// No write completes before this time.
     pub stalled_until: Instant,
     /// Whether a sync is scheduled.
     pub is_syncing: bool,
+    /// The writes, oldest first, each with the time at which it becomes durable unless the disk stalls.
     unsynced: VecDeque<(Instant, Write)>,
 }
 
@@ -36,12 +39,15 @@ impl Disk {
 
     /// The time at which the oldest write becomes durable.
     pub fn next_sync(&self) -> Option<Instant> {
-        Some(self.unsynced.front()?.0.max(self.stalled_until))
+        let &(durable_at, _) = self.unsynced.front()?;
+        Some(durable_at.max(self.stalled_until))
     }
 
     /// Takes the oldest write if it is durable.
     pub fn pop_durable(&mut self, now: Instant) -> Option<Write> {
-        self.next_sync().filter(|&at| at <= now)?;
+        if self.next_sync()? > now {
+            return None;
+        }
         self.unsynced.pop_front().map(|(_, write)| write)
     }
 
@@ -51,17 +57,18 @@ impl Disk {
 
     /// The unsynced write of `event`, or of a gap that covers it.
     pub fn write_of(&self, event: &EventRef) -> Option<&Event> {
-        let is_about = |it: &&Write| {
-            (it.first.sequence..=it.last).contains(&event.sequence)
-                && sequence(&it.first) == sequence(event)
+        let covers_event = |write: &&Write| {
+            (write.first.sequence..=write.last).contains(&event.sequence)
+                && sequence(&write.first) == sequence(event)
         };
-        self.unsynced().find(is_about).map(|it| &it.event)
+        self.unsynced().find(covers_event).map(|write| &write.event)
     }
 
     /// The part of a high-water mark that a crash leaves. A mark is written with its events.
-    pub fn durable_part(&self, EventMark { mut upto }: EventMark) -> Option<EventMark> {
-        let is_alike = |it: &&Write| sequence(&it.first) == sequence(&upto);
-        if let Some(lost) = self.unsynced().find(is_alike) {
+    pub fn durable_part(&self, mark: EventMark) -> Option<EventMark> {
+        let EventMark { mut upto } = mark;
+        let is_same_sequence = |write: &&Write| sequence(&write.first) == sequence(&upto);
+        if let Some(lost) = self.unsynced().find(is_same_sequence) {
             upto.sequence = upto.sequence.min(lost.first.sequence - 1);
         }
         (upto.sequence > 0).then_some(EventMark { upto })

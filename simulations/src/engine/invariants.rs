@@ -1,4 +1,4 @@
-//! Invariants that hold after every event, each a function with its reason.
+//! The invariants that must hold after every event. Each is a function whose comment gives its reason.
 //!
 //! The checker compares successive observations of each process. It does not depend on the core's
 //! internals.
@@ -23,7 +23,7 @@ use crate::net::network::Tally;
 /// Tables up to this size are checked after every change.
 const SMALL_TABLE: usize = 128;
 /// Minimum interval between checks of larger tables.
-const LARGE_TABLE_PAUSE: Duration = Duration::from_millis(100);
+const LARGE_TABLE_INTERVAL: Duration = Duration::from_millis(100);
 
 /// An invariant that does not hold.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -45,9 +45,9 @@ impl fmt::Display for Violation {
     }
 }
 
-/// What was last seen of one process's table.
+/// The table of one process at its last check.
 #[derive(Debug)]
-struct Seen {
+struct TableSnapshot {
     revision: u64,
     at: Instant,
     standings: BTreeMap<NameHash, Standing>,
@@ -61,17 +61,39 @@ pub(crate) struct ProbeMeter {
     drained_at: Instant,
 }
 
-type Life = (NameHash, u64, NodeId);
+/// One run of a member. Its clones and snapshots have the same identity.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+struct Instance {
+    member: NameHash,
+    generation: Generation,
+    node_id: NodeId,
+}
+
+impl Instance {
+    fn of(record: &Record) -> Self {
+        let (generation, node_id) = record.standing.instance();
+        Instance {
+            member: record.name.hash(),
+            generation,
+            node_id,
+        }
+    }
+}
 
 /// Everything that the invariants need to remember.
 #[derive(Debug, Default)]
 pub struct Checker {
-    seen: BTreeMap<ProcessId, Seen>,
-    owners: BTreeMap<Life, Standing>,
-    tables: BTreeMap<u64, u64>,
-    held: BTreeMap<(NameHash, Generation), BTreeSet<u64>>,
+    snapshots: BTreeMap<ProcessId, TableSnapshot>,
+    /// The highest standing that each instance has given itself.
+    own_standings: BTreeMap<Instance, Standing>,
+    /// The [`digest`] of the first table that had each fingerprint.
+    table_digests: BTreeMap<u64, u64>,
+    /// Every fingerprint that each generation of a member has had.
+    past_fingerprints: BTreeMap<(NameHash, Generation), BTreeSet<u64>>,
+    /// The fingerprint of each process and the number of members that agreed with it, at the last check.
     agreeing: BTreeMap<ProcessId, (u64, usize)>,
     probes: BTreeMap<ProcessId, ProbeMeter>,
+    /// The number of corrupted or injected packets that were delivered.
     damaged: u64,
     violations: Vec<Violation>,
 }
@@ -82,28 +104,29 @@ impl Checker {
     /// # Errors
     /// The first invariant that does not hold.
     pub fn inspect(&mut self, now: Instant, process: &Process) -> Result<(), Violation> {
-        self.note_table(process);
+        self.note_fingerprint(process, process.node.fingerprint());
         self.invariant_probes_stay_within_budget(now, process)?;
         self.invariant_who_agrees_has_held_the_table(now, process)?;
 
         let revision = process.node.revision();
-        let seen = self.seen.get(&process.id);
-        if seen.is_some_and(|seen| seen.revision == revision) {
+        let snapshot = self.snapshots.get(&process.id);
+        if snapshot.is_some_and(|snapshot| snapshot.revision == revision) {
             return Ok(());
         }
 
         if let Some(record) = process.node.record_of(&process.name) {
-            let (generation, node_id) = record.standing.instance();
-            let life = (process.name.hash(), generation.0, node_id);
             // Clones of one identity share a generation, and each may have refuted.
-            let own = self.owners.entry(life).or_insert(record.standing);
+            let own = self
+                .own_standings
+                .entry(Instance::of(record))
+                .or_insert(record.standing);
             *own = record.standing.max(*own);
         }
 
-        let is_paused = |seen: &Seen| {
-            seen.standings.len() > SMALL_TABLE && now.since(seen.at) < LARGE_TABLE_PAUSE
+        let is_too_soon = |snapshot: &TableSnapshot| {
+            snapshot.standings.len() > SMALL_TABLE && now.since(snapshot.at) < LARGE_TABLE_INTERVAL
         };
-        if seen.is_some_and(is_paused) {
+        if snapshot.is_some_and(is_too_soon) {
             return Ok(());
         }
 
@@ -115,19 +138,21 @@ impl Checker {
             .node
             .records()
             .map(|record| (record.name.hash(), record.standing));
-        let seen = Seen {
+        let snapshot = TableSnapshot {
             revision,
             at: now,
             standings: standings.collect(),
         };
-        self.seen.insert(process.id, seen);
+        self.snapshots.insert(process.id, snapshot);
         Ok(())
     }
 
-    fn note_table(&mut self, process: &Process) {
-        let life = (process.name.hash(), process.node.state().generation);
-        let tables = self.held.entry(life).or_default();
-        tables.insert(process.node.fingerprint());
+    fn note_fingerprint(&mut self, process: &Process, fingerprint: u64) {
+        let key = (process.name.hash(), process.node.state().generation);
+        self.past_fingerprints
+            .entry(key)
+            .or_default()
+            .insert(fingerprint);
     }
 
     /// Records the fingerprints that a node sends, including intermediate ones within one input.
@@ -139,9 +164,7 @@ impl Checker {
             | Message::News(News { gossip, .. }) => gossip,
             _ => return,
         };
-        let life = (process.name.hash(), process.node.state().generation);
-        let tables = self.held.entry(life).or_default();
-        tables.insert(gossip.fingerprint.0);
+        self.note_fingerprint(process, gossip.fingerprint.0);
     }
 
     /// Checks an emitted event.
@@ -171,11 +194,11 @@ impl Checker {
         &self,
         now: Instant,
         process: &Process,
-        taken: Result<(), (&'static str, String)>,
+        store_result: Result<(), (&'static str, String)>,
     ) -> Result<(), Violation> {
-        match taken {
+        match store_result {
             Err((invariant, detail)) if self.damaged == 0 => {
-                broken(invariant, now, process, detail)
+                violation(invariant, now, process, detail)
             }
             _ => Ok(()),
         }
@@ -229,7 +252,7 @@ impl Checker {
         let ahead = meter.drained_at.since(local);
         if ahead > load.interval * load.burst {
             let detail = format!("probes are {ahead:?} ahead of the sustained rate");
-            return broken("probes-stay-within-budget", now, process, detail);
+            return violation("probes-stay-within-budget", now, process, detail);
         }
         Ok(())
     }
@@ -241,14 +264,14 @@ impl Checker {
         now: Instant,
         process: &Process,
     ) -> Result<(), Violation> {
-        let Some(seen) = self.seen.get(&process.id) else {
+        let Some(snapshot) = self.snapshots.get(&process.id) else {
             return Ok(());
         };
         for record in process.node.records() {
-            let before = seen.standings.get(&record.name.hash());
+            let before = snapshot.standings.get(&record.name.hash());
             if before.is_some_and(|before| *before > record.standing) {
                 let detail = format!("{}: {before:?} became {:?}", record.name, record.standing);
-                return broken("view-never-moves-back", now, process, detail);
+                return violation("view-never-moves-back", now, process, detail);
             }
         }
         Ok(())
@@ -265,19 +288,17 @@ impl Checker {
             return Ok(());
         }
         for record in process.node.records() {
-            let (generation, node_id) = record.standing.instance();
-            let life = (record.name.hash(), generation.0, node_id);
-            let own = self.owners.get(&life);
+            let own = self.own_standings.get(&Instance::of(record));
             if own.is_none_or(|own| own.incarnation < record.standing.incarnation) {
                 let detail = format!("{}: {:?}, owner {own:?}", record.name, record.standing);
-                return broken("only-the-owner-refutes", now, process, detail);
+                return violation("only-the-owner-refutes", now, process, detail);
             }
         }
         Ok(())
     }
 
-    /// Two nodes with equal fingerprints hold equal tables, suspect counted as alive. Agreement is
-    /// read off the fingerprints, and a difference they hide would never be repaired.
+    /// Two nodes with equal fingerprints have equal tables, if suspect counts as alive. Nodes compare only
+    /// fingerprints, so a difference that they hide would never be repaired.
     fn invariant_equal_fingerprints_mean_equal_tables(
         &mut self,
         now: Instant,
@@ -285,10 +306,10 @@ impl Checker {
     ) -> Result<(), Violation> {
         let fingerprint = process.node.fingerprint();
         let table = digest(process.node.records().map(Arc::as_ref));
-        let known = *self.tables.entry(fingerprint).or_insert(table);
+        let known = *self.table_digests.entry(fingerprint).or_insert(table);
         if known != table {
             let detail = format!("fingerprint {fingerprint:016x} stands for two tables");
-            return broken("equal-fingerprints-mean-equal-tables", now, process, detail);
+            return violation("equal-fingerprints-mean-equal-tables", now, process, detail);
         }
         Ok(())
     }
@@ -300,17 +321,19 @@ impl Checker {
         now: Instant,
         process: &Process,
     ) -> Result<(), Violation> {
-        let table = process.node.fingerprint();
-        let agreeing = (table, process.node.agreeing());
-        if self.agreeing.insert(process.id, agreeing) == Some(agreeing) || self.damaged > 0 {
+        let fingerprint = process.node.fingerprint();
+        let agreeing = (fingerprint, process.node.agreeing());
+        let is_unchanged = self.agreeing.insert(process.id, agreeing) == Some(agreeing);
+        if is_unchanged || self.damaged > 0 {
             return Ok(());
         }
+
         for record in process.node.known_holders() {
-            let life = (record.name.hash(), record.standing.generation);
-            let held = self.held.get(&life);
-            if !held.is_some_and(|held| held.contains(&table)) {
-                let detail = format!("{} never held {table:016x}", record.name);
-                return broken("who-agrees-has-held-the-table", now, process, detail);
+            let key = (record.name.hash(), record.standing.generation);
+            let past = self.past_fingerprints.get(&key);
+            if !past.is_some_and(|past| past.contains(&fingerprint)) {
+                let detail = format!("{} never held {fingerprint:016x}", record.name);
+                return violation("who-agrees-has-held-the-table", now, process, detail);
             }
         }
         Ok(())
@@ -324,14 +347,14 @@ impl Checker {
         process: &Process,
         event: &MemberEvent,
     ) -> Result<(), Violation> {
-        let accuses = matches!(event.kind, EventKind::MemberSuspect | EventKind::MemberDead);
+        let is_accusation = matches!(event.kind, EventKind::MemberSuspect | EventKind::MemberDead);
         let evicted = event
             .evidence
             .as_ref()
-            .is_some_and(|it| it.rule == "degraded");
-        if accuses && !evicted && event.member.hash() == process.name.hash() {
+            .is_some_and(|evidence| evidence.rule == "degraded");
+        if is_accusation && !evicted && event.member.hash() == process.name.hash() {
             let detail = format!("{event:?}");
-            return broken("nobody-accuses-itself", now, process, detail);
+            return violation("nobody-accuses-itself", now, process, detail);
         }
         Ok(())
     }
@@ -351,7 +374,7 @@ impl Checker {
         let verdict = event.kind == EventKind::MemberDead && evidence.rule == "own";
         if verdict && evidence.silence < config.pause_tolerance {
             let detail = format!("{event:?}");
-            return broken("no-verdict-within-the-tolerance", now, process, detail);
+            return violation("no-verdict-within-the-tolerance", now, process, detail);
         }
         Ok(())
     }
@@ -380,7 +403,7 @@ impl Checker {
             }
             decoded => {
                 let detail = format!("{} bytes, {:?}", payload.len(), decoded.err());
-                broken("datagram-fits-and-decodes", now, process, detail)
+                violation("datagram-fits-and-decodes", now, process, detail)
             }
         }
     }
@@ -399,7 +422,7 @@ impl Checker {
         let decoded = wire::validate(tag(process), frame, Carrier::Stream);
         if frame.len() > STREAM_FRAME_BYTES_MAX || decoded.is_err() {
             let detail = format!("{} bytes, {:?}", frame.len(), decoded.err());
-            return broken("frame-fits-and-decodes", now, process, detail);
+            return violation("frame-fits-and-decodes", now, process, detail);
         }
         Ok(())
     }
@@ -413,10 +436,11 @@ impl Checker {
         now: Instant,
         process: &Process,
     ) -> Result<(), Violation> {
-        let (local, next) = (process.clock.local(now), process.node.next_deadline());
+        let local = process.clock.local(now);
+        let next = process.node.next_deadline();
         if next <= local {
             let detail = format!("{next:?} at {local:?}");
-            return broken("deadline-moves-on", now, process, detail);
+            return violation("deadline-moves-on", now, process, detail);
         }
         Ok(())
     }
@@ -443,7 +467,7 @@ impl Checker {
     }
 }
 
-fn broken(
+fn violation(
     invariant: &'static str,
     at: Instant,
     process: &Process,
@@ -465,13 +489,13 @@ fn tag(process: &Process) -> ClusterTag {
 pub(crate) fn digest<'a>(records: impl Iterator<Item = &'a Record>) -> u64 {
     let mut hasher = DefaultHasher::new();
     for record in records {
-        let mut told = record.standing;
-        if told.status == Status::Suspect {
-            told.status = Status::Alive;
+        let mut standing = record.standing;
+        if standing.status == Status::Suspect {
+            standing.status = Status::Alive;
         }
         let metadata = record.current_metadata();
-        let place = metadata.map(|metadata| (metadata.version, metadata.address));
-        (record.name.hash(), told, place).hash(&mut hasher);
+        let version_and_address = metadata.map(|metadata| (metadata.version, metadata.address));
+        (record.name.hash(), standing, version_and_address).hash(&mut hasher);
     }
     hasher.finish()
 }

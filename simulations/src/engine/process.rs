@@ -1,4 +1,4 @@
-//! A simulated process and its fault state.
+//! A simulated process: its protocol core, its clock, its queues and the faults that affect it.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
@@ -45,7 +45,7 @@ pub enum Lateness {
     None,
     /// Timers fire only at multiples of this interval, as with a coarse system timer.
     Grid(Duration),
-    /// By a random time with this mean, exponentially distributed, for each deadline.
+    /// Each timer is late by an exponentially distributed time with this mean.
     Mean(Duration),
 }
 
@@ -107,28 +107,49 @@ impl Clock {
     /// Converts world time to this clock.
     #[must_use]
     pub fn local(&self, at: Instant) -> Instant {
-        let passed = at.since(self.started);
+        let elapsed = at.since(self.started);
         if self.drift_ppm == 0 {
-            return self.origin + passed;
+            return self.origin + elapsed;
         }
-        let passed = passed.as_nanos();
-        self.origin + Duration::from_nanos((passed * self.rate() / 1_000_000) as u64)
+        let elapsed = elapsed.as_nanos();
+        self.origin + Duration::from_nanos((elapsed * self.rate() / 1_000_000) as u64)
     }
 
-    /// The first instant of the world's time at which it shows `local` or later.
+    /// The earliest world time at which this clock shows `local` or later.
     #[must_use]
     pub fn reaches(&self, local: Instant) -> Instant {
-        let passed = local.since(self.origin);
+        let elapsed = local.since(self.origin);
         if self.drift_ppm == 0 {
-            return self.started + passed;
+            return self.started + elapsed;
         }
-        let nanos = (passed.as_nanos() * 1_000_000).div_ceil(self.rate());
+        let nanos = (elapsed.as_nanos() * 1_000_000).div_ceil(self.rate());
         self.started + Duration::from_nanos(u64::try_from(nanos).unwrap_or(u64::MAX))
     }
 
+    /// The ticks of this clock per million ticks of world time.
     fn rate(&self) -> u128 {
         (1_000_000 + i64::from(self.drift_ppm)).max(1) as u128
     }
+}
+
+/// Counts the changes of a process's [`Condition`]. A scheduled resume or stall carries the count,
+/// and is ignored if the condition has changed since.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(crate) struct ConditionEpoch(u64);
+
+impl ConditionEpoch {
+    pub(crate) fn advance(&mut self) {
+        self.0 += 1;
+    }
+}
+
+/// A deadline for which a random delay has been drawn.
+#[derive(Clone, Copy)]
+pub(crate) struct DelayedDeadline {
+    /// The deadline, by the process's clock.
+    deadline: Instant,
+    /// The world time at which it fires.
+    fires_at: Instant,
 }
 
 /// One run of a node.
@@ -170,15 +191,16 @@ pub struct Process {
     pub(crate) ended_at: Option<Instant>,
     /// The process whose data directory this one started with.
     pub(crate) restored_from: Option<ProcessId>,
-    /// Counts condition changes, to invalidate outdated resume events.
-    pub(crate) changes: u64,
+    pub(crate) epoch: ConditionEpoch,
     /// The end of its CPU starvation.
     pub(crate) starved_until: Option<Instant>,
-    /// The deadline whose lateness was drawn last, by its own clock, and when it fires.
-    pub(crate) late: Option<(Instant, Instant)>,
+    /// The last draw under [`Lateness::Mean`].
+    pub(crate) delayed_deadline: Option<DelayedDeadline>,
     /// Encrypts and decrypts the process's frames.
     pub(crate) cipher: Cipher,
+    /// The input that waits while the process is stalled or queued for a CPU.
     pub(crate) inbox: VecDeque<Arrival>,
+    /// The output that waits while its IO is blocked.
     pub(crate) unsent: Vec<Transmit>,
 }
 
@@ -198,32 +220,36 @@ impl Process {
     pub(crate) fn fires_at(&mut self, rng: &mut Xoshiro256PlusPlus) -> Instant {
         let deadline = self.node.next_deadline();
         let reached = self.clock.reaches(deadline);
-        match (self.lateness, self.late) {
+        match (self.lateness, self.delayed_deadline) {
             (Lateness::None, _) => reached,
             (Lateness::Grid(grid), _) => next_multiple(reached, grid),
-            (Lateness::Mean(_), Some((drawn_for, at))) if drawn_for == deadline => at,
+            (Lateness::Mean(_), Some(delayed)) if delayed.deadline == deadline => delayed.fires_at,
             (Lateness::Mean(mean), _) => {
-                let at = reached + exponential(mean, rng);
-                self.late = Some((deadline, at));
-                at
+                let fires_at = reached + exponential(mean, rng);
+                self.delayed_deadline = Some(DelayedDeadline { deadline, fires_at });
+                fires_at
             }
         }
     }
 
-    /// Keeps what is to be sent once its IO is no longer blocked; a datagram is dropped when too
-    /// many wait.
+    /// Queues a message until IO is unblocked. A datagram is dropped if the send buffer is full.
     pub(crate) fn send_later(&mut self, transmit: Transmit) {
-        let datagram = |transmit: &Transmit| matches!(transmit, Transmit::Datagram { .. });
-        let waiting = || self.unsent.iter().filter(|unsent| datagram(unsent)).count();
-        if !datagram(&transmit) || waiting() < UNSENT_PACKETS_MAX {
+        let is_datagram = |transmit: &Transmit| matches!(transmit, Transmit::Datagram { .. });
+        let waiting = || {
+            self.unsent
+                .iter()
+                .filter(|unsent| is_datagram(unsent))
+                .count()
+        };
+        if !is_datagram(&transmit) || waiting() < UNSENT_PACKETS_MAX {
             self.unsent.push(transmit);
         }
     }
 
     /// Datagrams that have arrived and were not handled yet.
     pub(crate) fn waiting_datagrams(&self) -> usize {
-        let datagram = |arrival: &&Arrival| matches!(arrival, Arrival::Datagram(_));
-        self.inbox.iter().filter(datagram).count()
+        let is_datagram = |arrival: &&Arrival| matches!(arrival, Arrival::Datagram(_));
+        self.inbox.iter().filter(is_datagram).count()
     }
 }
 

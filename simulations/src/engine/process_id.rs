@@ -1,4 +1,6 @@
 //! The identifier of a simulated process.
+//!
+//! It has its own module because the event store and the streams need it, and `process` imports both.
 
 use std::fmt;
 

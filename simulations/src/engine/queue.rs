@@ -1,4 +1,4 @@
-//! The global event queue.
+//! The queue of scheduled events, which fixes the order of simultaneous ones.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -7,8 +7,8 @@ use rumord::time::Instant;
 
 /// The order of simultaneous events.
 ///
-/// Deliveries come before deadlines, because a node hands over everything received before it lets
-/// time pass; faults come between, so that a pause that ends now ends before the deadlines.
+/// Deliveries come before deadlines, because a node handles all received input before its timers.
+/// Faults come between them, so that a pause that ends now ends before the deadlines.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Class {
     /// A delivery to a node.
@@ -19,25 +19,25 @@ pub enum Class {
     Deadline,
 }
 
-/// A queue ordered by (instant, class, sequence): things of one class that are due at one instant
-/// come out in the order in which they went in.
+/// A queue ordered by (instant, class, sequence): items of one class that are due at one instant
+/// are first in, first out.
 ///
 /// The heap holds only keys, because moving whole packets would cost more than comparing them.
 #[derive(Debug)]
 pub struct Queue<T> {
     heap: BinaryHeap<Reverse<Key>>,
     items: Vec<Option<T>>,
-    free: Vec<usize>,
+    free_slots: Vec<usize>,
     sequence: u64,
 }
 
-/// The order, and where the item is.
+/// The sort key of an item, and its index in `items`.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 struct Key {
     at: Instant,
     class: Class,
     sequence: u64,
-    place: usize,
+    slot: usize,
 }
 
 impl<T> Queue<T> {
@@ -47,17 +47,17 @@ impl<T> Queue<T> {
         Queue {
             heap: BinaryHeap::new(),
             items: Vec::new(),
-            free: Vec::new(),
+            free_slots: Vec::new(),
             sequence: 0,
         }
     }
 
-    /// Puts `item` in, due `at`.
+    /// Schedules `item` for the time `at`.
     pub fn push(&mut self, at: Instant, class: Class, item: T) {
-        let place = match self.free.pop() {
-            Some(place) => {
-                self.items[place] = Some(item);
-                place
+        let slot = match self.free_slots.pop() {
+            Some(slot) => {
+                self.items[slot] = Some(item);
+                slot
             }
             None => {
                 self.items.push(Some(item));
@@ -68,7 +68,7 @@ impl<T> Queue<T> {
             at,
             class,
             sequence: self.sequence,
-            place,
+            slot,
         }));
         self.sequence += 1;
     }
@@ -81,9 +81,9 @@ impl<T> Queue<T> {
 
     /// Takes the next item, with the instant it is due.
     pub fn pop(&mut self) -> Option<(Instant, T)> {
-        let Reverse(Key { at, place, .. }) = self.heap.pop()?;
-        let item = self.items[place].take()?;
-        self.free.push(place);
+        let Reverse(Key { at, slot, .. }) = self.heap.pop()?;
+        let item = self.items[slot].take()?;
+        self.free_slots.push(slot);
         Some((at, item))
     }
 
@@ -114,16 +114,19 @@ mod tests {
     #[test]
     fn deliveries_come_before_faults_before_deadlines_then_first_in_first_out() {
         let mut queue = Queue::new();
-        let (early, late) = (Instant::from_nanos(1), Instant::from_nanos(2));
+        let early = Instant::from_nanos(1);
+        let late = Instant::from_nanos(2);
         queue.push(late, Class::Delivery, "late");
         queue.push(early, Class::Deadline, "deadline");
         queue.push(early, Class::Fault, "fault");
         queue.push(early, Class::Delivery, "first");
         queue.push(early, Class::Delivery, "second");
+
         let order: Vec<_> = std::iter::from_fn(|| queue.pop())
             .map(|(_, item)| item)
             .collect();
         assert_eq!(order, ["first", "second", "fault", "deadline", "late"]);
+
         queue.push(late, Class::Fault, "again");
         assert_eq!(queue.iter().collect::<Vec<_>>(), [&"again"]);
         assert_eq!(queue.pop(), Some((late, "again")));

@@ -1,4 +1,6 @@
-//! A simulated event store that checks delivery guarantees.
+//! The user events in the data directory of a simulated process.
+//!
+//! The store also checks the delivery guarantees for each event and gap that it records.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -25,22 +27,25 @@ pub type Sequence = (NameHash, Generation, Delivery);
 /// Every published event.
 pub type Published = BTreeMap<EventRef, Arc<UserEvent>>;
 
+/// The name of a violated invariant, and the details.
+type StoreViolation = (&'static str, String);
+
 /// The events delivered to a node, including in earlier runs with the same data directory.
 #[derive(Clone, Debug, Default)]
 pub struct EventStore {
     /// All events in arrival order, including the process's own.
     events: Vec<Arc<UserEvent>>,
-    /// The delivery position of each event.
-    at: BTreeMap<EventRef, usize>,
+    /// The index of each event in `events`.
+    indices: BTreeMap<EventRef, usize>,
     /// The number of the last event of each sequence.
-    last: BTreeMap<Sequence, u64>,
+    last_numbers: BTreeMap<Sequence, u64>,
     /// The generation and send time of the last event from each origin.
     newest: BTreeMap<(NameHash, Delivery), (Generation, u64)>,
     /// The ranges reported as lost.
     gaps: Vec<EventRange>,
     /// The winner of each idempotency key, and the earliest precedence under that key.
     pub(crate) winners: BTreeMap<EventKey, (Arc<UserEvent>, Precedence)>,
-    /// The events that were stored for peers but not delivered, because they lost their key.
+    /// The events that were stored for peers but not delivered, because another event won their key.
     pub(crate) rejected: BTreeSet<EventRef>,
     /// Lost events that no member alive in this node's table retained when it gave up.
     pub(crate) unobtainable: BTreeSet<EventRef>,
@@ -52,8 +57,9 @@ pub struct EventStore {
     pub(crate) hidden_time: Duration,
     /// The latest time at which each event may have been stored, in milliseconds.
     pub(crate) stored_ms: BTreeMap<EventRef, u64>,
-    /// The local events that the last departure reported as not handed over, and as partly so.
+    /// The number of local events that the last departure reported as not handed over.
     pub(crate) not_handed_over: usize,
+    /// The number that it reported as partly handed over.
     pub(crate) partly_handed_over: usize,
     /// The member's name, once it has published.
     local: Option<NameHash>,
@@ -62,15 +68,15 @@ pub struct EventStore {
 }
 
 impl EventStore {
-    /// Hands `store` to a new `process`.
-    pub(crate) fn of(process: ProcessId, mut store: EventStore) -> Self {
-        store.lineage.push(process);
-        store.not_handed_over = 0;
-        store.partly_handed_over = 0;
-        store
+    /// Hands the store to a new `process`.
+    pub(crate) fn inherited_by(mut self, process: ProcessId) -> Self {
+        self.lineage.push(process);
+        self.not_handed_over = 0;
+        self.partly_handed_over = 0;
+        self
     }
 
-    /// The process itself sent `event`.
+    /// Stores an event that the process itself has published.
     pub(crate) fn put_own(&mut self, event: &Arc<UserEvent>, now_ms: u64) {
         self.local = Some(event.origin.hash());
         self.stored_ms.insert(event.event_ref(), now_ms);
@@ -91,12 +97,14 @@ impl EventStore {
             };
 
             let copy = Arc::make_mut(event);
-            (copy.generation, copy.sequence) = (new.generation, new.sequence);
+            copy.generation = new.generation;
+            copy.sequence = new.sequence;
 
-            self.at.remove(&old);
-            self.at.insert(new, index);
-            self.last.insert(sequence(&first), first.sequence - 1);
-            self.last.insert(sequence(&new), new.sequence);
+            self.indices.remove(&old);
+            self.indices.insert(new, index);
+            self.last_numbers
+                .insert(sequence(&first), first.sequence - 1);
+            self.last_numbers.insert(sequence(&new), new.sequence);
             let stored = self.stored_ms.remove(&old);
             self.stored_ms.extend(stored.map(|at| (new, at)));
             renumbered.push((old, Arc::clone(event)));
@@ -118,6 +126,7 @@ impl EventStore {
             (reference.origin, event.delivery),
             (event.generation, event.unix_ms),
         );
+
         if let Some(key) = event.key {
             let first = (Arc::clone(event), event.precedence());
             let (winner, earliest) = self.winners.entry(key).or_insert(first);
@@ -127,9 +136,11 @@ impl EventStore {
                 KeyContest::Loses => _ = self.rejected.insert(reference),
             }
         }
-        self.at.insert(reference, self.events.len());
+
+        self.indices.insert(reference, self.events.len());
         self.events.push(Arc::clone(event));
-        self.last.insert(sequence(&reference), reference.sequence);
+        self.last_numbers
+            .insert(sequence(&reference), reference.sequence);
     }
 
     /// Records that the origin of `event` is running with the `listed` generation. If that precedes
@@ -137,7 +148,11 @@ impl EventStore {
     /// corrected, and must deliver.
     pub(crate) fn note_running_origin(&mut self, event: &UserEvent, listed: Generation) {
         let key = (event.origin.hash(), event.delivery);
-        if self.newest.get(&key).is_some_and(|it| it.0 > listed) {
+        if self
+            .newest
+            .get(&key)
+            .is_some_and(|&(generation, _)| generation > listed)
+        {
             situation::note("origin-is-listed-below-its-events");
             self.newest.remove(&key);
         }
@@ -150,86 +165,103 @@ impl EventStore {
     ///
     /// # Errors
     /// The invariant that does not hold, and what was found.
-    pub(crate) fn take(
+    pub(crate) fn record(
         &mut self,
         event: &Event,
         published: &Published,
-    ) -> Result<(), (&'static str, String)> {
+    ) -> Result<(), StoreViolation> {
         match event {
-            Event::User(event) => {
-                let reference = event.event_ref();
-                let last = self.last.get(&sequence(&reference)).copied();
-                let known = self.at.contains_key(&reference);
-                let newest = self
-                    .newest
-                    .get(&(reference.origin, event.delivery))
-                    .copied();
-                self.put(event);
-
-                if known {
-                    return Err(("an-event-comes-once", format!("{reference:?}")));
-                }
-                if last >= Some(reference.sequence) {
-                    let detail = format!("{reference:?} after {last:?}");
-                    return Err(("events-come-in-order", detail));
-                }
-
-                // A lower generation that was sent later follows a clock correction. An origin takes
-                // back the events of a discarded run after its own later ones.
-                let newest = newest.filter(|_| self.local != Some(reference.origin));
-                let is_overtaken = newest.is_some_and(|(generation, sent)| {
-                    generation > event.generation && sent >= event.unix_ms
-                });
-                if is_overtaken {
-                    return Err((
-                        "generations-come-in-order",
-                        format!("{reference:?} after {newest:?}"),
-                    ));
-                }
-
-                let gap = last.is_some_and(|last| last + 1 < reference.sequence);
-                if gap && reference.delivery == Delivery::AtLeastOnce {
-                    let detail = format!("{reference:?} after {last:?}");
-                    return Err(("no-event-is-left-out-silently", detail));
-                }
-
-                if published.get(&reference) != Some(event) {
-                    return Err(("only-what-was-sent-comes", format!("{reference:?}")));
-                }
-                Ok(())
-            }
-            Event::UserMissed { first, last } => {
-                let before = self.last.insert(sequence(first), *last).unwrap_or_default();
-                let Some(end) = published.get(&EventRef {
-                    sequence: *last,
-                    ..*first
-                }) else {
-                    return Err(("only-what-was-sent-is-lost", format!("{first:?} to {last}")));
-                };
-                self.gaps.push(EventRange::new(
-                    end.origin.clone(),
-                    first.generation,
-                    first.sequence..=*last,
-                ));
-
-                if before >= first.sequence {
-                    let detail = format!("{first:?} missed after {before}");
-                    return Err(("events-come-in-order", detail));
-                }
-                Ok(())
-            }
+            Event::User(event) => self.record_event(event, published),
+            Event::UserMissed { first, last } => self.record_gap(first, *last, published),
             _ => Ok(()),
         }
+    }
+
+    fn record_event(
+        &mut self,
+        event: &Arc<UserEvent>,
+        published: &Published,
+    ) -> Result<(), StoreViolation> {
+        let reference = event.event_ref();
+        let last = self.last_numbers.get(&sequence(&reference)).copied();
+        let is_duplicate = self.indices.contains_key(&reference);
+        let newest = self
+            .newest
+            .get(&(reference.origin, event.delivery))
+            .copied();
+        self.put(event);
+
+        if is_duplicate {
+            return Err(("an-event-comes-once", format!("{reference:?}")));
+        }
+        if last >= Some(reference.sequence) {
+            let detail = format!("{reference:?} after {last:?}");
+            return Err(("events-come-in-order", detail));
+        }
+
+        // A lower generation may follow a higher one in two cases: it was sent later, after a clock
+        // correction, or its origin is fetching the events of its own discarded run.
+        let newest = newest.filter(|_| self.local != Some(reference.origin));
+        let is_overtaken = newest.is_some_and(|(generation, sent_ms)| {
+            generation > event.generation && sent_ms >= event.unix_ms
+        });
+        if is_overtaken {
+            let detail = format!("{reference:?} after {newest:?}");
+            return Err(("generations-come-in-order", detail));
+        }
+
+        let skips_events = last.is_some_and(|last| last + 1 < reference.sequence);
+        if skips_events && reference.delivery == Delivery::AtLeastOnce {
+            let detail = format!("{reference:?} after {last:?}");
+            return Err(("no-event-is-left-out-silently", detail));
+        }
+
+        if published.get(&reference) != Some(event) {
+            return Err(("only-what-was-sent-comes", format!("{reference:?}")));
+        }
+        Ok(())
+    }
+
+    /// Records that the events from `first` to the sequence number `last` were reported as lost.
+    fn record_gap(
+        &mut self,
+        first: &EventRef,
+        last: u64,
+        published: &Published,
+    ) -> Result<(), StoreViolation> {
+        let before = self
+            .last_numbers
+            .insert(sequence(first), last)
+            .unwrap_or_default();
+
+        let last_ref = EventRef {
+            sequence: last,
+            ..*first
+        };
+        let Some(last_event) = published.get(&last_ref) else {
+            return Err(("only-what-was-sent-is-lost", format!("{first:?} to {last}")));
+        };
+        self.gaps.push(EventRange::new(
+            last_event.origin.clone(),
+            first.generation,
+            first.sequence..=last,
+        ));
+
+        if before >= first.sequence {
+            let detail = format!("{first:?} missed after {before}");
+            return Err(("events-come-in-order", detail));
+        }
+        Ok(())
     }
 
     pub(crate) fn has_published(&self) -> bool {
         self.local.is_some()
     }
 
-    /// Whether `event` has come.
+    /// Whether `event` is stored.
     #[must_use]
     pub fn has(&self, event: &EventRef) -> bool {
-        self.at.contains_key(event)
+        self.indices.contains_key(event)
     }
 
     /// All events in arrival order.
@@ -256,34 +288,42 @@ impl EventStore {
 
     /// The ranges that were lost or rejected.
     pub(crate) fn undelivered(&self) -> Vec<EventRange> {
-        let rejected = self.rejected.iter().filter_map(|it| self.at.get(it));
+        let rejected = self
+            .rejected
+            .iter()
+            .filter_map(|event| self.indices.get(event));
         let rejected = rejected
             .map(|&index| &self.events[index])
-            .filter(|it| it.delivery == Delivery::AtLeastOnce)
-            .map(|it| EventRange::new(it.origin.clone(), it.generation, it.sequence..=it.sequence));
+            .filter(|event| event.delivery == Delivery::AtLeastOnce)
+            .map(|event| {
+                EventRange::new(
+                    event.origin.clone(),
+                    event.generation,
+                    event.sequence..=event.sequence,
+                )
+            });
         self.gaps.iter().cloned().chain(rejected).collect()
     }
 
     /// The origins of the at-least-once events that were sent at or after `cutoff_ms`.
     pub(crate) fn origins(&self, cutoff_ms: u64) -> Vec<NodeName> {
         let events = self.events.iter();
-        let retained =
-            events.filter(|it| it.delivery == Delivery::AtLeastOnce && it.unix_ms >= cutoff_ms);
+        let retained = events
+            .filter(|event| event.delivery == Delivery::AtLeastOnce && event.unix_ms >= cutoff_ms);
         retained.map(|event| event.origin.clone()).collect()
     }
 
     /// The events of `range` that were sent at or after `cutoff_ms`.
     pub(crate) fn read(&self, range: &EventRange, cutoff_ms: u64) -> Vec<Arc<UserEvent>> {
         let last = range.last_event();
-        let stored = self.at.range(
-            EventRef {
-                sequence: range.first,
-                ..last
-            }..=last,
-        );
+        let first = EventRef {
+            sequence: range.first,
+            ..last
+        };
+        let stored = self.indices.range(first..=last);
         let events = stored.map(|(_, &index)| &self.events[index]);
         situation::note_if("stored-event-has-expired", || {
-            events.clone().any(|it| it.unix_ms < cutoff_ms)
+            events.clone().any(|event| event.unix_ms < cutoff_ms)
         });
         events
             .filter(|event| event.unix_ms >= cutoff_ms)
@@ -308,6 +348,7 @@ impl EventStore {
     }
 }
 
+/// The sequence to which `event` belongs.
 pub(crate) fn sequence(event: &EventRef) -> Sequence {
     (event.origin, event.generation, event.delivery)
 }
@@ -331,13 +372,13 @@ mod tests {
         .into()
     }
 
-    fn took(numbers: &[u64], delivery: Delivery) -> Result<(), &'static str> {
+    fn record_all(numbers: &[u64], delivery: Delivery) -> Result<(), &'static str> {
         let all = (1..=9).map(|number| event(number, delivery));
         let published: Published = all.map(|event| (event.event_ref(), event)).collect();
         let mut store = EventStore::default();
         numbers.iter().try_for_each(|&number| {
-            let taken = store.take(&Event::User(event(number, delivery)), &published);
-            taken.map_err(|(invariant, _)| invariant)
+            let result = store.record(&Event::User(event(number, delivery)), &published);
+            result.map_err(|(invariant, _)| invariant)
         })
     }
 
@@ -348,10 +389,12 @@ mod tests {
             generation: Generation(2),
             ..UserEvent::clone(&old)
         });
-        let published = [&old, &new].map(|it| (it.event_ref(), it.clone())).into();
+        let published = [&old, &new]
+            .map(|event| (event.event_ref(), event.clone()))
+            .into();
         let mut store = EventStore::default();
-        assert_eq!(store.take(&Event::User(new), &published), Ok(()));
-        let late = store.take(&Event::User(old), &published);
+        assert_eq!(store.record(&Event::User(new), &published), Ok(()));
+        let late = store.record(&Event::User(old), &published);
         assert_eq!(
             late.map_err(|error| error.0),
             Err("generations-come-in-order")
@@ -361,12 +404,15 @@ mod tests {
     #[test]
     fn every_kind_of_violation_is_detected() {
         let durable = Delivery::AtLeastOnce;
-        assert_eq!(took(&[4, 5, 6], durable), Ok(()), "after a join");
-        assert_eq!(took(&[4, 5, 5], durable), Err("an-event-comes-once"));
-        assert_eq!(took(&[5, 4], durable), Err("events-come-in-order"));
-        assert_eq!(took(&[5, 7], durable), Err("no-event-is-left-out-silently"));
-        assert_eq!(took(&[10], durable), Err("only-what-was-sent-comes"));
-        assert_eq!(took(&[5, 7], Delivery::AtMostOnce), Ok(()));
+        assert_eq!(record_all(&[4, 5, 6], durable), Ok(()), "after a join");
+        assert_eq!(record_all(&[4, 5, 5], durable), Err("an-event-comes-once"));
+        assert_eq!(record_all(&[5, 4], durable), Err("events-come-in-order"));
+        assert_eq!(
+            record_all(&[5, 7], durable),
+            Err("no-event-is-left-out-silently")
+        );
+        assert_eq!(record_all(&[10], durable), Err("only-what-was-sent-comes"));
+        assert_eq!(record_all(&[5, 7], Delivery::AtMostOnce), Ok(()));
     }
 
     #[test]
@@ -384,10 +430,13 @@ mod tests {
             Event::User(all[1].clone()),
             missed.clone(),
         ] {
-            assert_eq!(store.take(&event, &published), Ok(()));
+            assert_eq!(store.record(&event, &published), Ok(()));
         }
-        assert_eq!(store.take(&Event::User(all[2].clone()), &published), Ok(()));
+        assert_eq!(
+            store.record(&Event::User(all[2].clone()), &published),
+            Ok(())
+        );
         assert_eq!(store.missed(), 2);
-        assert!(store.take(&missed, &published).is_err(), "it has come");
+        assert!(store.record(&missed, &published).is_err(), "it has come");
     }
 }

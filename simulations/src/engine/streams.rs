@@ -2,9 +2,9 @@
 //!
 //! ```text
 //!  caller            callee
-//!    |---- connect ---->|   one trip; nobody listens: refused, one trip back
+//!    |---- connect ---->|   one trip; if nobody listens, a refusal comes back
 //!    |<-----------------|   one trip
-//!    |---- request ---->|   one trip, the frames' length, and stalls
+//!    |---- request ---->|   one trip, plus transfer time and retransmissions
 //!    |<----- answer ----|   the same; then the connection ends
 //! ```
 //!
@@ -38,7 +38,7 @@ impl ConnectionId {
 /// Frames of a stream, in order.
 pub type Frames = Vec<Vec<u8>>;
 
-/// The next thing that happens to a connection.
+/// The next step of a connection.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Step {
     /// The request to connect reaches the callee's host.
@@ -72,14 +72,14 @@ pub struct Connection {
 #[derive(Debug, Default)]
 pub struct Connections {
     open: BTreeMap<ConnectionId, Connection>,
-    opened: u64,
+    next_id: u64,
 }
 
 impl Connections {
-    /// Opens one.
+    /// Registers a new connection and returns its id.
     pub fn open(&mut self, connection: Connection) -> ConnectionId {
-        let id = ConnectionId(self.opened);
-        self.opened += 1;
+        let id = ConnectionId(self.next_id);
+        self.next_id += 1;
         self.open.insert(id, connection);
         id
     }
@@ -97,7 +97,7 @@ impl Connections {
         }
     }
 
-    /// Ends one; `None` when it had ended already.
+    /// Ends a connection. Returns `None` if it had ended already.
     pub fn close(&mut self, id: ConnectionId) -> Option<Connection> {
         self.open.remove(&id)
     }

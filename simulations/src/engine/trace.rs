@@ -3,21 +3,25 @@
 //! ```text
 //! 12.003417 n3/p2 hear ping 137 10.0.0.1:7480
 //! |         |     |    |
-//! |         |     |    what it is about, see below
+//! |         |     |    the details, see below
 //! |         |     what happened
 //! |         name and process; `-` for the network
 //! seconds since the run began
 //! ```
 //!
-//! | verb | then |
+//! | Verb | Details |
 //! |---|---|
 //! | `start` | address, generation, node id |
 //! | `stop` `pause` `outage` `block` `resume` `leave` `join` `move` | nothing, or the addresses |
 //! | `starve` `timers` `clock` | for how long; how late they are from now on; the step in seconds |
-//! | `lay` `lift` | a rule of the network |
-//! | `send` `hear` | kind of message, bytes, the other's address |
+//! | `lay` `lift` | the network rule that is added or removed |
+//! | `send` `hear` | kind of message, bytes, the peer's address |
 //! | `lose` | reason, receiver's address |
-//! | `connect` `request` `answer` `refused` `timeout` | connection, frames, the other's address |
+//! | `connect` `request` `answer` `refused` `timeout` | connection, frames, the peer's address |
+//! | `announce-restart` `forget` `revert` | the timeout; the member; the process that was copied |
+//! | `describe` `keys` `publish` `report` | what the application changed, published or reported |
+//! | `stall-disk` `sync` | for how long; the number of events that became durable, and the last one |
+//! | `unwatch` | how a watch connection ended, the peer's address |
 //! | `wake` | how late the deadline was handled, in seconds |
 //! | `event` | an emitted event |
 //! | `violation` | the invariant that does not hold |
@@ -77,8 +81,11 @@ impl Trace {
         if !self.is_on() {
             return;
         }
-        let micros = at.as_nanos() / 1000;
-        let (seconds, micros) = (micros / 1_000_000, micros % 1_000_000);
+
+        let total_micros = at.as_nanos() / 1000;
+        let seconds = total_micros / 1_000_000;
+        let micros = total_micros % 1_000_000;
+
         // Writing to a string cannot fail.
         let _ = match process {
             Some(Process { name, id, .. }) => {

@@ -1,4 +1,9 @@
-//! The simulation's event loop and control interface.
+//! The event loop of the simulation.
+//!
+//! A [`World`] owns the processes, the network and a queue of scheduled events. Each step advances
+//! virtual time to the earliest event or deadline, passes it to the protocol core of one process,
+//! and carries out what the core asks for: it sends messages, stores events and moves the deadline.
+//! The submodules add the methods with which a scenario starts nodes, injects faults and reads results.
 
 mod commands;
 mod copies;
@@ -13,14 +18,12 @@ mod faults;
 mod hosts;
 mod injected_bugs;
 mod lifecycle;
-mod metadata;
 mod presets;
 mod queries;
-mod reports;
 mod restart;
+mod spread;
 mod streams;
 mod versions;
-mod watch;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -41,14 +44,14 @@ pub use injected_bugs::{INJECTED_BUG_NAMES, InjectedBug};
 pub use lifecycle::Start;
 pub use queries::ObservedEvent;
 pub use restart::{AddressChoice, GenerationChoice, NodeIdChoice, Restart};
-pub use watch::WatchId;
+pub use spread::WatchId;
 
 pub use crate::compat::world::*;
 use crate::engine::deadlines::Deadlines;
 use crate::engine::digest::Digest;
 use crate::engine::invariants::{Checker, Violation};
 use crate::engine::odometer;
-use crate::engine::process::{Process, ProcessId};
+use crate::engine::process::{ConditionEpoch, Process, ProcessId};
 use crate::engine::queue::Queue;
 use crate::engine::store::Published;
 use crate::engine::streams::{ConnectionId, Connections, Step};
@@ -137,12 +140,12 @@ enum Scheduled {
     Datagram(Packet),
     /// A connection advances by one step.
     Stream(ConnectionId, Step),
-    /// Something happens to a connection for exit detection.
+    /// A watch connection, which serves exit detection, advances by one step.
     Exit(exits::Step),
     /// A process resumes, unless its condition has changed since.
-    Resume(ProcessId, u64),
+    Resume(ProcessId, ConditionEpoch),
     /// A starved process stalls again, unless its condition has changed since.
-    Stall(ProcessId, u64),
+    Stall(ProcessId, ConditionEpoch),
     /// A process rereads its wall clock.
     ReadWallClock(ProcessId),
     /// A shared CPU is free for the next process.
@@ -151,7 +154,7 @@ enum Scheduled {
     Sync(ProcessId),
 }
 
-/// Real cores in virtual time.
+/// A simulated cluster, which runs the daemon's protocol cores in virtual time.
 pub struct World {
     options: Options,
     now: Instant,
@@ -165,22 +168,24 @@ pub struct World {
     exits: exits::Sockets,
     processes: Vec<Process>,
     disk_latency: Duration,
+    /// The process that is reachable at each address.
     listeners: BTreeMap<SocketAddr, ProcessId>,
     /// Addresses that answer no TCP segment until a process starts there again.
     failed_hosts: BTreeSet<SocketAddr>,
-    /// The hosts whose firewall rejects connections, each with one of its rules.
-    rejecting: Vec<(SocketAddr, crate::net::rules::RuleId)>,
+    rejecting_hosts: Vec<faults::RejectingHost>,
+    /// The output of the core that ran last. Its buffers are reused.
     effects: Effects,
-    /// Set once a scenario runs commands of its own.
+    /// The notifications for the scenario. `None` until it runs a command or asks for them.
     notifications: Option<Vec<(ProcessId, Notification)>>,
     checker: Checker,
     /// Every event that clients sent.
     published: Published,
-    /// Events whose number their origin has used again.
+    /// Events that were displaced from `published`, because their origin reused their sequence number.
     shadowed: Published,
     /// The new identities of renumbered events.
     renumbered: BTreeMap<EventRef, EventRef>,
-    watches: Vec<watch::Watch>,
+    /// The claims whose spread is being timed.
+    claim_watches: Vec<spread::ClaimWatch>,
     pub(crate) versions: versions::Versions,
     trace: Trace,
     /// Set while a digest is being recorded.
@@ -191,7 +196,7 @@ pub struct World {
     /// Counts state changes that could affect a `run_until` condition.
     changes: u64,
     /// Events handled at the current instant.
-    handled: u64,
+    events_at_instant: u64,
     /// Total events handled.
     events: u64,
 }
@@ -213,14 +218,14 @@ impl World {
             disk_latency: Duration::ZERO,
             listeners: BTreeMap::new(),
             failed_hosts: BTreeSet::new(),
-            rejecting: Vec::new(),
+            rejecting_hosts: Vec::new(),
             effects: Effects::new(),
             notifications: None,
             checker: Checker::default(),
             published: Published::new(),
             shadowed: Published::new(),
             renumbered: BTreeMap::new(),
-            watches: Vec::new(),
+            claim_watches: Vec::new(),
             versions: versions::Versions::default(),
             trace: Trace::new(options.tracing),
             digest: None,
@@ -228,7 +233,7 @@ impl World {
             nonces_rng: fork(options.seed, Consumer::Nonces),
             hosts_rng: fork(options.seed, Consumer::Hosts),
             changes: 0,
-            handled: 0,
+            events_at_instant: 0,
             events: 0,
             options,
         }
@@ -250,10 +255,10 @@ impl World {
     ) -> Option<Duration> {
         let start = self.now;
         let end = start + bound;
-        let mut asked = None;
+        let mut checked_changes = None;
         loop {
-            if asked != Some(self.changes) {
-                asked = Some(self.changes);
+            if checked_changes != Some(self.changes) {
+                checked_changes = Some(self.changes);
                 if holds(self) {
                     self.check_packet_conservation();
                     return Some(self.now.since(start));
@@ -274,19 +279,24 @@ impl World {
         odometer::advance(self.now, at.min(end));
         if at > end {
             self.now = end;
-            self.handled = 0;
+            self.events_at_instant = 0;
             return false;
         }
 
-        self.handled = if at == self.now { self.handled + 1 } else { 0 };
+        self.events_at_instant = if at == self.now {
+            self.events_at_instant + 1
+        } else {
+            0
+        };
         assert!(
-            self.handled as usize <= STEPS_PER_INSTANT_MAX,
+            self.events_at_instant as usize <= STEPS_PER_INSTANT_MAX,
             "time stands still at {at:?}"
         );
         self.now = at;
         self.events += 1;
 
         let Some((_, scheduled_event)) = next else {
+            // No queued event is due before the earliest deadline.
             let id = ProcessId(self.deadlines.first());
             if self.wait_for_cpu(id) {
                 self.deadlines.clear(id.0);
@@ -295,12 +305,13 @@ impl World {
             }
             return true;
         };
+
         match scheduled_event {
-            Scheduled::Datagram(packet) => self.arrive(packet),
+            Scheduled::Datagram(packet) => self.on_datagram(packet),
             Scheduled::Stream(id, step) => self.on_stream(id, step),
             Scheduled::Exit(step) => self.on_watch_step(step),
-            Scheduled::Resume(id, change) => self.on_resume(id, change),
-            Scheduled::Stall(id, change) => self.on_stall(id, change),
+            Scheduled::Resume(id, epoch) => self.on_resume(id, epoch),
+            Scheduled::Stall(id, epoch) => self.on_stall(id, epoch),
             Scheduled::ReadWallClock(id) => self.read_wall_clock(id),
             Scheduled::Turn(cpu) => self.on_turn(cpu),
             Scheduled::Sync(id) => self.on_sync(id),
@@ -308,28 +319,30 @@ impl World {
         true
     }
 
+    /// Runs the timers of a process if they are due by its own clock, and otherwise reschedules them.
     fn on_deadline(&mut self, id: ProcessId) {
         let process = &self.processes[id.0];
         if !process.runs() {
             return self.deadlines.clear(id.0);
         }
+
         let local = process.clock.local(self.now);
         let due = process.node.next_deadline();
-        if due <= local {
-            if self.trace.is_on() {
-                let late = local.since(due).as_secs_f64();
-                let process = Some(&self.processes[id.0]);
-                self.trace
-                    .note(self.now, process, "wake", format_args!("{late:.6}"));
-            }
-            self.feed(id, Input::Deadline);
-            let moved_on = self
-                .checker
-                .invariant_deadline_moves_on(self.now, &self.processes[id.0]);
-            self.report(moved_on);
-        } else {
-            self.arm(id);
+        if due > local {
+            return self.schedule_deadline(id);
         }
+
+        if self.trace.is_on() {
+            let late = local.since(due).as_secs_f64();
+            self.trace
+                .note(self.now, Some(process), "wake", format_args!("{late:.6}"));
+        }
+        self.feed(id, Input::Deadline);
+
+        let result = self
+            .checker
+            .invariant_deadline_moves_on(self.now, &self.processes[id.0]);
+        self.report(result);
     }
 
     /// The digest of the run, including what the nodes show now. `None` unless one is recorded.
@@ -349,10 +362,10 @@ impl World {
     /// Passes one command to a core and applies the effects.
     pub(crate) fn execute(&mut self, id: ProcessId, command: Command<'_>) {
         let process = &mut self.processes[id.0];
-        let source = watch::Source::of(&command);
-        let revision = process.node.revision();
+        let source = spread::Source::of(&command);
+        let revision_before = process.node.revision();
         let cursor = process.node.table_cursor();
-        let acks = acks_of(&process.node);
+        let acks_before = event_acks_received(&process.node);
 
         let local = process.clock.local(self.now);
         process
@@ -364,7 +377,7 @@ impl World {
         }
 
         let has_events = !self.effects.outbox.events.is_empty();
-        let stored = self.take_events(id);
+        let stored = self.record_events(id);
         for notification in &notifications {
             match notification {
                 Notification::Watch(action) => self.apply_watch_action(id, action.clone()),
@@ -378,30 +391,31 @@ impl World {
                 _ => {}
             }
         }
-        self.take_transmits(id);
+        self.send_transmits(id);
 
         let node = &self.processes[id.0].node;
-        let changed = node.revision() != revision;
-        if has_events || changed || acks_of(node) != acks {
+        let table_changed = node.revision() != revision_before;
+        if has_events || table_changed || event_acks_received(node) != acks_before {
             self.changes += 1;
         }
-        if changed {
-            self.update_watches(id, source);
+        if table_changed {
+            self.update_claim_watches(id, source);
             self.versions
                 .update(&mut self.processes[id.0], cursor, self.now);
         }
 
         self.inspect(id);
-        self.arm(id);
+        self.schedule_deadline(id);
 
+        // These steps call the core again, so they wait until all of its output has been applied.
         if !stored.is_empty() {
             self.confirm_stored(id, &stored);
         }
         for notification in notifications {
             if let Notification::ReadEvents { stream, ranges } = notification {
                 self.read_events(id, stream, &ranges);
-            } else if let Some(kept) = &mut self.notifications {
-                kept.push((id, notification));
+            } else if let Some(recorded) = &mut self.notifications {
+                recorded.push((id, notification));
             }
         }
     }
@@ -409,56 +423,61 @@ impl World {
     /// Checks the invariants of a process.
     fn inspect(&mut self, id: ProcessId) {
         if self.options.checking == Checking::Everything {
-            let sound = self.checker.inspect(self.now, &self.processes[id.0]);
-            self.report(sound);
+            let result = self.checker.inspect(self.now, &self.processes[id.0]);
+            self.report(result);
         }
     }
 
     /// Records a core's events and writes its user events. Returns those that are durable.
-    fn take_events(&mut self, id: ProcessId) -> Vec<EventRef> {
-        if self.effects.outbox.events.iter().all(is_noise) {
+    fn record_events(&mut self, id: ProcessId) -> Vec<EventRef> {
+        if self.effects.outbox.events.iter().all(is_per_probe_event) {
             self.effects.outbox.events.clear();
             return Vec::new();
         }
+
         let mut events = std::mem::take(&mut self.effects.outbox.events);
-        events.retain(|event| !is_noise(event));
+        events.retain(|event| !is_per_probe_event(event));
         for event in events.drain(..) {
             self.on_event(id, event);
         }
         self.effects.outbox.events = events;
-        self.sync(id)
+
+        self.store_durable_writes(id)
     }
 
-    /// Sends what a core wants sent, in its order.
-    fn take_transmits(&mut self, id: ProcessId) {
+    /// Sends a core's outgoing messages in order.
+    fn send_transmits(&mut self, id: ProcessId) {
         self.effects.outbox.transmits.reverse();
         while let Some(transmit) = self.effects.outbox.transmits.pop() {
             self.transmit(id, transmit);
         }
     }
 
+    /// Stores, checks and traces one event of a core.
     fn on_event(&mut self, id: ProcessId, event: Event) {
         if let Event::UserMissed { first, last } = &event {
             self.note_unobtainable(id, first, *last);
         }
-        self.write(id, &event);
+        self.start_write(id, &event);
+
         let process = &mut self.processes[id.0];
-        let sound = self
+        let result = self
             .checker
             .inspect_event(self.now, process, &event, &process.config);
         if let Event::KeyringChanged(ring) = &event {
             process.cipher.set_ring(ring);
         }
+
         self.trace
             .note(self.now, Some(process), "event", format_args!("{event:?}"));
         if self.options.keeping == Recording::Events {
             process.events.push((self.now, event));
         }
-        self.report(sound);
+        self.report(result);
     }
 
     /// Schedules the next wake-up of a process.
-    fn arm(&mut self, id: ProcessId) {
+    fn schedule_deadline(&mut self, id: ProcessId) {
         let process = &mut self.processes[id.0];
         if process.runs() {
             let due = process.fires_at(&mut self.hosts_rng).max(self.now);
@@ -481,28 +500,29 @@ impl World {
         self.checker.keep(violation);
     }
 
-    /// Checks packet conservation.
+    /// Checks that every datagram was delivered, was dropped, or is still on its way.
     fn check_packet_conservation(&mut self) {
-        let flying = self
+        let in_flight = self
             .queue
             .iter()
             .filter(|scheduled_event| matches!(scheduled_event, Scheduled::Datagram(_)))
             .count();
         let waiting: usize = self.processes.iter().map(Process::waiting_datagrams).sum();
-        let open = (flying + waiting + self.network.held()) as u64;
-        let sound =
+        let open = (in_flight + waiting + self.network.held()) as u64;
+
+        let result =
             self.checker
                 .invariant_packets_are_conserved(self.now, self.network.tally(), open);
-        self.report(sound);
+        self.report(result);
     }
 }
 
-/// The number of event acknowledgement messages received.
-fn acks_of(node: &Node) -> u64 {
+/// The number of acknowledgements of user events that a node has received.
+fn event_acks_received(node: &Node) -> u64 {
     node.stats().events.get(EventCount::Acks)
 }
 
 /// Whether an event is about a single probe or deadline.
-fn is_noise(event: &Event) -> bool {
+fn is_per_probe_event(event: &Event) -> bool {
     matches!(event, Event::ProbeAnswered(_) | Event::Late(_))
 }

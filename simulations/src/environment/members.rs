@@ -14,19 +14,24 @@ use crate::report::fit::Sample;
 /// The zone of members without the zone tag.
 const UNTAGGED: &str = "default";
 /// Members per zone whose coordinates are compared.
-const SAMPLED: usize = 32;
+const SAMPLED_MEMBERS: usize = 32;
 /// The largest simulated metadata, which leaves room for its encoding within the protocol's limit.
 const METADATA_BYTES_MAX: usize = 62_000;
+/// Converts a round-trip time in milliseconds to a one-way latency in microseconds.
+const ONE_WAY_MICROS_PER_RTT_MS: f64 = 500.0;
 
+/// The part of the command's output that the simulator reads.
 #[derive(Deserialize)]
 struct List {
     members: Vec<Row>,
 }
 
+/// One member of the list.
 #[derive(Deserialize)]
 struct Row {
     name: String,
     status: String,
+    /// Whether this is the agent that produced the list.
     #[serde(default)]
     local: bool,
     #[serde(default)]
@@ -53,12 +58,14 @@ pub fn read(path: &Path, zone_tag: Option<&str>) -> Result<Spec, String> {
             error.line()
         )
     })?;
+
     let tag = zone_tag.unwrap_or("zone");
     if zone_tag.is_some() && list.members.iter().all(|row| row.tags.get(tag).is_none()) {
         return Err(format!(
             "{path}: no member has the tag {tag:?}; give another --zone-tag"
         ));
     }
+
     let mut zones: BTreeMap<String, Vec<Row>> = BTreeMap::new();
     for row in list.members {
         match &*row.status {
@@ -84,6 +91,7 @@ pub fn read(path: &Path, zone_tag: Option<&str>) -> Result<Spec, String> {
             "{path}: more than {ZONES_MAX} zones; give another --zone-tag"
         ));
     }
+
     let (zone_latency, latency_method) = latencies(&zones);
     let member = |row: &Row| Member {
         name: row.name.clone(),
@@ -123,6 +131,7 @@ impl Row {
     }
 }
 
+/// Approximates the encoded size of a JSON value.
 fn content_bytes(value: &Value) -> usize {
     match value {
         Value::Null => 0,
@@ -138,29 +147,34 @@ fn content_bytes(value: &Value) -> usize {
 
 /// Estimates the latency between each pair of zones, and describes the methods used.
 fn latencies(zones: &BTreeMap<String, Vec<Row>>) -> (Vec<ZoneLatency>, String) {
-    let home = zones
+    let local_zone = zones
         .values()
         .position(|rows| rows.iter().any(|row| row.local));
-    let from_agent = |rows: &Vec<Row>| {
+    let median_rtt = |rows: &Vec<Row>| {
         median(
             rows.iter()
                 .filter(|row| !row.local)
                 .filter_map(|row| row.rtt_ms),
         )
     };
-    let measured: Vec<Option<f64>> = zones.values().map(from_agent).collect();
-    let (mut entries, mut methods) = (Vec::new(), BTreeMap::<&str, usize>::new());
+    let measured: Vec<Option<f64>> = zones.values().map(median_rtt).collect();
+
+    let mut entries = Vec::new();
+    let mut methods = BTreeMap::<&str, usize>::new();
     for (i, (one, here)) in zones.iter().enumerate() {
         for (j, (other, there)) in zones.iter().enumerate().skip(i) {
             let direct = [(i, j), (j, i)]
                 .into_iter()
-                .find(|&(from, _)| Some(from) == home);
+                .find(|&(from, _)| Some(from) == local_zone);
             // The agent measures only its own links. Other zones are assumed to resemble its zone,
             // and to be as far apart as the more distant one is from the agent.
-            let inferred = match i == j {
-                true => home.and_then(|home| measured[home]),
-                false => measured[i].zip(measured[j]).map(|(a, b)| a.max(b)),
+            let inferred = if i == j {
+                local_zone.and_then(|zone| measured[zone])
+            } else {
+                measured[i].zip(measured[j]).map(|(a, b)| a.max(b))
             };
+
+            // The first available estimate is used.
             let estimates = [
                 ("measured", direct.and_then(|(_, to)| measured[to])),
                 ("from coordinates", predicted_rtt(here, there)),
@@ -168,16 +182,20 @@ fn latencies(zones: &BTreeMap<String, Vec<Row>>) -> (Vec<ZoneLatency>, String) {
             ];
             let best = estimates.into_iter().find(|(_, rtt)| rtt.is_some());
             let (method, rtt_ms) = best.unwrap_or(("unknown (default latency)", None));
+
             *methods.entry(method).or_default() += 1;
             entries.extend(rtt_ms.map(|rtt_ms| {
                 ZoneLatency {
                     zones: Some((one.clone(), other.clone())),
-                    latency: Duration::from_micros((rtt_ms * 500.0).round() as u64)
-                        .clamp(LATENCY_MIN, LATENCY_MAX),
+                    latency: Duration::from_micros(
+                        (rtt_ms * ONE_WAY_MICROS_PER_RTT_MS).round() as u64
+                    )
+                    .clamp(LATENCY_MIN, LATENCY_MAX),
                 }
             }));
         }
     }
+
     let methods: Vec<String> = methods
         .iter()
         .map(|(method, count)| format!("{count} {method}"))
@@ -187,13 +205,14 @@ fn latencies(zones: &BTreeMap<String, Vec<Row>>) -> (Vec<ZoneLatency>, String) {
 
 /// The median round-trip time in milliseconds that coordinates predict between two zones.
 fn predicted_rtt(here: &[Row], there: &[Row]) -> Option<f64> {
-    fn located(rows: &[Row]) -> impl Iterator<Item = (&str, &Coordinate)> {
+    fn with_coordinates(rows: &[Row]) -> impl Iterator<Item = (&str, &Coordinate)> {
         rows.iter()
             .filter_map(|row| Some((&*row.name, row.coordinate.as_ref()?)))
-            .take(SAMPLED)
+            .take(SAMPLED_MEMBERS)
     }
-    median(located(here).flat_map(|(name, from)| {
-        located(there)
+
+    median(with_coordinates(here).flat_map(|(name, from)| {
+        with_coordinates(there)
             .filter(move |(other, _)| *other != name)
             .map(move |(_, to)| {
                 let squares = from
@@ -206,6 +225,7 @@ fn predicted_rtt(here: &[Row], there: &[Row]) -> Option<f64> {
     }))
 }
 
+/// The median of the values that are not negative.
 fn median(values: impl Iterator<Item = f64>) -> Option<f64> {
     let sample = Sample::new(values.filter(|&value| value >= 0.0).collect());
     (!sample.is_empty()).then(|| sample.quantile(0.5))

@@ -1,4 +1,4 @@
-//! Refuses runs that cannot fit in memory.
+//! Estimates the memory that a run needs, to limit parallel runs and to refuse one that cannot fit.
 
 use std::fs::read_to_string;
 use std::path::Path;
@@ -32,9 +32,11 @@ impl Footprint {
 
     fn concurrency_in(self, available: u64) -> Result<usize, String> {
         let nodes = self.nodes as u64;
-        let changes = nodes.min(self.changing as u64) * (CHANGE_BYTES + self.metadata_bytes as u64);
-        let entry = ENTRY_BYTES + u64::from(self.has_zone_tags) * ZONE_ENTRY_BYTES;
-        let need = nodes * (nodes * entry + MEMBER_BYTES + changes);
+        let change_bytes =
+            nodes.min(self.changing as u64) * (CHANGE_BYTES + self.metadata_bytes as u64);
+        let entry_bytes = ENTRY_BYTES + u64::from(self.has_zone_tags) * ZONE_ENTRY_BYTES;
+        let need = nodes * (nodes * entry_bytes + MEMBER_BYTES + change_bytes);
+
         if need > available {
             return Err(format!(
                 "{nodes} members need about {:.1} GiB of memory, but {:.1} GiB is available; give \
@@ -58,6 +60,7 @@ fn available() -> Option<u64> {
     let limits = Path::new(group)
         .ancestors()
         .map(|group| number(root.join(group).join("memory.max"), ""));
+
     let others = [
         number(root.join("memory/memory.limit_in_bytes"), ""),
         number("/proc/meminfo", "MemAvailable:").map(|kib| kib * 1024),

@@ -30,6 +30,7 @@ pub fn resolve(profile: &str, settings: &BTreeMap<String, String>) -> Result<Con
 pub fn set(spec: &mut Spec, key: &str, value: &str) -> Result<(), String> {
     let key = key.trim().replace('-', "_");
     let defaults = json!(Config::lan());
+
     if key == "profile" {
         resolve(value, &BTreeMap::new())?;
         spec.profile = Some(value.trim().to_ascii_lowercase());
@@ -62,7 +63,9 @@ pub fn set(spec: &mut Spec, key: &str, value: &str) -> Result<(), String> {
 /// Reads the agent's files in order and applies `overrides`. A directory stands for its `*.toml`
 /// files.
 pub fn read(paths: &[PathBuf], overrides: Spec) -> Result<Spec, String> {
-    let (mut spec, mut locations) = (Spec::default(), BTreeMap::new());
+    let mut spec = Spec::default();
+    // The position of each key in its file, as the prefix of an error message.
+    let mut locations = BTreeMap::new();
     for path in paths {
         for file in expand(path)? {
             let input = Input::read(&file)?;
@@ -76,9 +79,11 @@ pub fn read(paths: &[PathBuf], overrides: Spec) -> Result<Spec, String> {
             }
         }
     }
+
     locations
         .retain(|key, _| spec.settings.contains_key(key) && !overrides.settings.contains_key(key));
     spec.overlay(overrides);
+
     // Ranges depend on other settings, so values can only be validated now.
     if let Err(problem) = resolve(spec.profile(), &spec.settings)
         && let Some(location) = problem.split(' ').find_map(|word| locations.get(word))
@@ -88,6 +93,7 @@ pub fn read(paths: &[PathBuf], overrides: Spec) -> Result<Spec, String> {
     Ok(spec)
 }
 
+/// The file at `path`, or the visible `*.toml` files of that directory in order of their names.
 fn expand(path: &Path) -> Result<Vec<PathBuf>, String> {
     if !path.is_dir() {
         return Ok(vec![path.into()]);
@@ -98,6 +104,7 @@ fn expand(path: &Path) -> Result<Vec<PathBuf>, String> {
             path.display()
         )
     };
+
     let mut files = Vec::new();
     for entry in path.read_dir().map_err(unreadable)? {
         let entry = entry.map_err(unreadable)?;

@@ -22,8 +22,10 @@ pub struct Spec {
     pub settings: BTreeMap<String, String>,
     /// Keys in the input that have no effect on a simulation.
     pub ignored: BTreeSet<String>,
+    /// The median one-way latency of every link that `zone_latency` does not cover.
     pub latency: Option<Duration>,
     pub jitter: Option<Jitter>,
+    /// The number of peers in the first push round; adaptive if absent.
     pub fanout: Option<NonZeroU8>,
     pub zones: Vec<Zone>,
     /// Whether each member has the tag `zone`.
@@ -67,8 +69,11 @@ impl Spec {
         self.latency = other.latency.or(self.latency);
         self.jitter = other.jitter.or(self.jitter);
         self.fanout = other.fanout.or(self.fanout);
+
         if !other.zones.is_empty() {
-            (self.zones, self.members, self.source) = (other.zones, other.members, other.source);
+            self.zones = other.zones;
+            self.members = other.members;
+            self.source = other.source;
             self.zone_tags = other.zone_tags;
             self.zone_latency.clear();
         }
@@ -100,6 +105,7 @@ pub struct Zone {
 }
 
 impl Zone {
+    /// The zone's share of the cluster, relative to the other zones.
     pub fn weight(&self) -> usize {
         self.members.unwrap_or(1).max(1)
     }
@@ -115,6 +121,7 @@ impl FromStr for Zone {
             Some((name, count)) => (name, Some(count.trim().parse().map_err(|_| invalid())?)),
             None => (text, None),
         };
+
         let name = name.trim().to_owned();
         if name.is_empty() || name.contains(':') || !matches!(members, None | Some(1..=MEMBERS_MAX))
         {
@@ -186,7 +193,7 @@ impl FromStr for Jitter {
                 .trim()
                 .parse()
                 .ok()
-                .filter(|it| *it >= 0.0)
+                .filter(|percent| *percent >= 0.0)
                 .map(Jitter::Percent),
             None => rumord_scenario::parse_duration(text).map(Jitter::Absolute),
         };

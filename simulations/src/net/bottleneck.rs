@@ -14,6 +14,7 @@ pub struct Bottleneck {
     to: Hosts,
     packet_time: Duration,
     capacity: u32,
+    /// The time at which the last queued datagram departs.
     empty_at: Instant,
 }
 

@@ -42,7 +42,7 @@ impl Latency {
 pub enum Loss {
     /// Each packet is lost independently with this probability.
     Independent(f64),
-    /// In bursts.
+    /// Packets are lost in bursts.
     Bursty(Bursts),
 }
 
@@ -78,7 +78,8 @@ impl Bursts {
         ((self.share - LOSS_GOOD) / (LOSS_BAD - LOSS_GOOD)).clamp(0.0, 0.999)
     }
 
-    fn mean_of(&self, quality: Quality) -> Duration {
+    /// The mean time that a link stays in one state.
+    fn mean_duration(&self, quality: Quality) -> Duration {
         match quality {
             Quality::Bad => self.bad_mean,
             Quality::Good => {
@@ -103,7 +104,7 @@ pub struct BurstState {
 }
 
 impl BurstState {
-    /// A link in its long-run state.
+    /// Draws the initial state from the long-run distribution.
     pub fn new(bursts: &Bursts, now: Instant, rng: &mut Xoshiro256PlusPlus) -> Self {
         let quality = if rng.random_bool(bursts.bad_share()) {
             Quality::Bad
@@ -112,7 +113,7 @@ impl BurstState {
         };
         BurstState {
             quality,
-            until: now + exponential(bursts.mean_of(quality), rng),
+            until: now + exponential(bursts.mean_duration(quality), rng),
         }
     }
 
@@ -123,7 +124,7 @@ impl BurstState {
                 Quality::Good => Quality::Bad,
                 Quality::Bad => Quality::Good,
             };
-            let length = exponential(bursts.mean_of(self.quality), rng);
+            let length = exponential(bursts.mean_duration(self.quality), rng);
             self.until = self.until + length.max(Duration::from_micros(1));
         }
         match self.quality {
@@ -133,6 +134,7 @@ impl BurstState {
     }
 }
 
+/// Draws an exponentially distributed duration.
 pub(crate) fn exponential(mean: Duration, rng: &mut Xoshiro256PlusPlus) -> Duration {
     mean.mul_f64(-libm::log(1.0 - rng.random::<f64>()))
 }
@@ -209,14 +211,18 @@ mod tests {
         let mut rng = fork(2, Consumer::Bursts);
         let mut state = BurstState::new(&bursts, Instant::ORIGIN, &mut rng);
         let mut now = Instant::ORIGIN;
-        let (mut lost, mut bad, mut changes) = (0.0, 0, 0);
+        let mut lost = 0.0;
+        let mut was_bad = false;
+        let mut changes = 0;
         for _ in 0..1_000_000 {
             now = now + Duration::from_millis(10);
             let loss = state.loss(&bursts, now, &mut rng);
-            changes += usize::from((loss > 0.5) != (bad > 0));
-            bad = usize::from(loss > 0.5);
+            let is_bad = loss > 0.5;
+            changes += usize::from(is_bad != was_bad);
+            was_bad = is_bad;
             lost += loss;
         }
+
         let share = lost / 1e6;
         assert!((share - 0.1).abs() < 0.01, "{share}");
         // 10,000 s with one bad and one good time every 9.9 s.

@@ -1,4 +1,5 @@
-//! Datagram delivery and packet accounting.
+//! Decides the fate of each datagram (lost, held, delayed, duplicated or corrupted), computes the
+//! transfer times of streams, and counts packets.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -15,13 +16,13 @@ use crate::net::topology::Topology;
 use crate::rng::{Consumer, fork};
 
 /// The retransmission timeout of a stream.
-const RETRANSMISSION: Duration = Duration::from_millis(200);
+const RETRANSMISSION_TIMEOUT: Duration = Duration::from_millis(200);
 /// The send window of a stream. A loss stalls the whole window.
-const FLIGHT_BYTES: usize = 14_600;
-/// Segments of a full flight.
-const FLIGHT_SEGMENTS: f64 = 10.0;
-/// Retransmissions of one flight after which it is let through: 30 % loss needs five at most.
-const STALLS_MAX: u32 = 16;
+const WINDOW_BYTES: usize = 14_600;
+/// The number of segments in a full window.
+const WINDOW_SEGMENTS: f64 = 10.0;
+/// A window gets through after this many retransmissions. At 30 % loss it rarely needs more than five.
+const RETRANSMISSIONS_MAX: u32 = 16;
 /// Time for one byte at 1 Gbit/s.
 const NANOS_PER_BYTE: u64 = 8;
 
@@ -93,11 +94,11 @@ pub enum Sending {
 impl Sending {
     /// The resulting packets and their arrival times.
     pub fn arrivals(self) -> impl Iterator<Item = (Instant, Packet)> {
-        let (arrival, again) = match self {
-            Sending::UnderWay(arrival, again) => (Some(arrival), again),
+        let (arrival, duplicate) = match self {
+            Sending::UnderWay(arrival, duplicate) => (Some(arrival), duplicate),
             Sending::Dropped(_) | Sending::Held => (None, None),
         };
-        arrival.into_iter().chain(again.map(|copy| *copy))
+        arrival.into_iter().chain(duplicate.map(|copy| *copy))
     }
 }
 
@@ -129,11 +130,18 @@ impl Tally {
     }
 }
 
+/// A link that replaces the default in one direction between two sets of hosts.
+struct LinkOverride {
+    from: Hosts,
+    to: Hosts,
+    link: Link,
+}
+
 /// The network between all addresses.
 pub struct Network {
-    usual: Link,
+    default_link: Link,
     pub(crate) topology: Topology,
-    special: Vec<(Hosts, Hosts, Link)>,
+    overrides: Vec<LinkOverride>,
     bottlenecks: Vec<Bottleneck>,
     rules: Rules,
     bursts: BTreeMap<(SocketAddr, SocketAddr), BurstState>,
@@ -142,10 +150,12 @@ pub struct Network {
     rngs: Rngs,
 }
 
+/// One random stream per purpose, so that one kind of fault does not shift the draws of another.
 struct Rngs {
     latency: Xoshiro256PlusPlus,
     loss: Xoshiro256PlusPlus,
     bursts: Xoshiro256PlusPlus,
+    /// Duplication, reordering and corruption.
     mischief: Xoshiro256PlusPlus,
     streams: Xoshiro256PlusPlus,
 }
@@ -155,9 +165,9 @@ impl Network {
     #[must_use]
     pub fn new(seed: u64, usual: Link) -> Self {
         Network {
-            usual,
+            default_link: usual,
             topology: Topology::default(),
-            special: Vec::new(),
+            overrides: Vec::new(),
             bottlenecks: Vec::new(),
             rules: Rules::default(),
             bursts: BTreeMap::new(),
@@ -175,12 +185,12 @@ impl Network {
 
     /// Overrides the link from `from` to `to` in that direction. The latest override wins.
     pub fn set_link(&mut self, from: Hosts, to: Hosts, link: Link) {
-        self.special.push((from, to, link));
+        self.overrides.push(LinkOverride { from, to, link });
     }
 
     /// Replaces the default link.
     pub fn set_usual_link(&mut self, link: Link) {
-        self.usual = link;
+        self.default_link = link;
     }
 
     /// Replaces the links of limited capacity.
@@ -218,13 +228,13 @@ impl Network {
         &self.tally
     }
 
-    /// Datagrams kept back by rules.
+    /// The number of datagrams that rules are holding back.
     #[must_use]
     pub fn held(&self) -> usize {
         self.held.len()
     }
 
-    /// A node sends `packet`.
+    /// Counts `packet` as sent and routes it.
     pub fn send(&mut self, now: Instant, packet: Packet) -> Sending {
         self.tally.sent += 1;
         self.tally.bytes += packet.payload.len() as u64;
@@ -237,6 +247,7 @@ impl Network {
         if packet.payload.len() > link.datagram_bytes_max {
             return Sending::Dropped(self.drop(Dropped::TooLong));
         }
+
         match self
             .rules
             .ruling(packet.from, packet.to, TransportFilter::Datagrams)
@@ -254,15 +265,18 @@ impl Network {
         if self.is_lost(&link, &packet, now) {
             return Sending::Dropped(self.drop(Dropped::Loss));
         }
+
         let mut bottlenecks = self.bottlenecks.iter_mut();
-        let bottleneck = bottlenecks.find(|it| it.carries(packet.from, packet.to));
-        let Some(departure) = bottleneck.map_or(Some(now), |it| it.enqueue(now)) else {
+        let bottleneck = bottlenecks.find(|bottleneck| bottleneck.carries(packet.from, packet.to));
+        let Some(departure) = bottleneck.map_or(Some(now), |bottleneck| bottleneck.enqueue(now))
+        else {
             return Sending::Dropped(self.drop(Dropped::Loss));
         };
+
         let copy = self.duplicate(&link, &packet);
-        let arrival = self.dispatch(&link, packet, departure);
-        let again = copy.map(|packet| Box::new(self.dispatch(&link, packet, departure)));
-        Sending::UnderWay(arrival, again)
+        let arrival = self.transmit(&link, packet, departure);
+        let duplicate = copy.map(|packet| Box::new(self.transmit(&link, packet, departure)));
+        Sending::UnderWay(arrival, duplicate)
     }
 
     /// Counts a dropped datagram and returns the reason.
@@ -276,13 +290,11 @@ impl Network {
         self.tally.delivered += 1;
     }
 
+    /// The link from one address to another, after overrides and the topology.
     fn link(&self, from: SocketAddr, to: SocketAddr) -> Link {
-        let special = self
-            .special
-            .iter()
-            .rev()
-            .find(|(sender, receiver, _)| sender.contain(from) && receiver.contain(to));
-        let link = special.map_or(self.usual, |(_, _, link)| *link);
+        let applies = |entry: &&LinkOverride| entry.from.contain(from) && entry.to.contain(to);
+        let latest = self.overrides.iter().rfind(applies);
+        let link = latest.map_or(self.default_link, |entry| entry.link);
         self.topology.adjust(link, from, to)
     }
 
@@ -299,12 +311,14 @@ impl Network {
     }
 
     fn duplicate(&mut self, link: &Link, packet: &Packet) -> Option<Packet> {
-        let again = link.duplicated > 0.0 && self.rngs.mischief.random_bool(link.duplicated);
-        self.tally.duplicated += u64::from(again);
-        again.then(|| packet.clone())
+        let is_duplicated =
+            link.duplicated > 0.0 && self.rngs.mischief.random_bool(link.duplicated);
+        self.tally.duplicated += u64::from(is_duplicated);
+        is_duplicated.then(|| packet.clone())
     }
 
-    fn dispatch(&mut self, link: &Link, mut packet: Packet, now: Instant) -> (Instant, Packet) {
+    /// Draws the arrival time of a datagram, and may corrupt it.
+    fn transmit(&mut self, link: &Link, mut packet: Packet, now: Instant) -> (Instant, Packet) {
         let mut delay = link.latency.draw(&mut self.rngs.latency);
         if link.reordered > 0.0 && self.rngs.mischief.random_bool(link.reordered) {
             let part = self.rngs.mischief.random::<f64>();
@@ -312,7 +326,7 @@ impl Network {
             self.tally.delayed += 1;
         }
         if link.corrupted > 0.0 && self.rngs.mischief.random_bool(link.corrupted) {
-            damage(&mut packet.payload, &mut self.rngs.mischief);
+            corrupt(&mut packet.payload, &mut self.rngs.mischief);
             packet.content = Content::Damaged;
             self.tally.damaged += 1;
         }
@@ -322,47 +336,54 @@ impl Network {
     /// The one-way transfer time of `bytes` over TCP, including retransmissions.
     pub fn stream_delay(&mut self, from: SocketAddr, to: SocketAddr, bytes: usize) -> Duration {
         self.topology.count(from, to, bytes, false);
+
         let link = self.link(from, to);
-        let ruled = match self.rules.ruling(from, to, TransportFilter::Streams) {
+        let rule_loss = match self.rules.ruling(from, to, TransportFilter::Streams) {
             Ruling::Lose(share) => share,
             Ruling::Hold => 0.0,
         };
-        let loss = 1.0 - (1.0 - link.loss.share()) * (1.0 - ruled);
+        let loss = 1.0 - (1.0 - link.loss.share()) * (1.0 - rule_loss);
+
         let mut delay = link.latency.draw(&mut self.rngs.streams);
         delay += Duration::from_nanos(bytes as u64 * NANOS_PER_BYTE);
-        let full = bytes / FLIGHT_BYTES;
-        let rest = (bytes % FLIGHT_BYTES) as f64 / FLIGHT_BYTES as f64 * FLIGHT_SEGMENTS;
-        let segments = std::iter::repeat_n(FLIGHT_SEGMENTS, full).chain([rest.max(1.0)]);
-        for flight in segments {
-            delay += RETRANSMISSION * self.stalls(loss, flight);
+
+        let full_windows = bytes / WINDOW_BYTES;
+        let last_segments = (bytes % WINDOW_BYTES) as f64 / WINDOW_BYTES as f64 * WINDOW_SEGMENTS;
+        let windows =
+            std::iter::repeat_n(WINDOW_SEGMENTS, full_windows).chain([last_segments.max(1.0)]);
+        for segments in windows {
+            delay += RETRANSMISSION_TIMEOUT * self.draw_retransmissions(loss, segments);
         }
         delay
     }
 
     /// The number of retransmission timeouts for a window of `segments`.
-    fn stalls(&mut self, loss: f64, segments: f64) -> u32 {
-        let mut stalls = 0;
-        let mut share = loss;
-        // After k stalls all is through with probability (1 - loss^(k+1))^segments.
+    fn draw_retransmissions(&mut self, loss: f64, segments: f64) -> u32 {
         let drawn = if loss > 0.0 {
             self.rngs.streams.random::<f64>()
         } else {
             0.0
         };
-        while stalls < STALLS_MAX && drawn > libm::pow(1.0 - share, segments) {
-            stalls += 1;
-            share *= loss;
+
+        // After k retransmissions, every segment has arrived with probability (1 - loss^(k+1))^segments.
+        let mut retransmissions = 0;
+        let mut still_lost = loss;
+        while retransmissions < RETRANSMISSIONS_MAX && drawn > libm::pow(1.0 - still_lost, segments)
+        {
+            retransmissions += 1;
+            still_lost *= loss;
         }
-        stalls
+        retransmissions
     }
 }
 
-fn damage(payload: &mut [u8], rng: &mut Xoshiro256PlusPlus) {
+/// Changes one random byte.
+fn corrupt(payload: &mut [u8], rng: &mut Xoshiro256PlusPlus) {
     if payload.is_empty() {
         return;
     }
-    let place = rng.random_range(0..payload.len());
-    payload[place] ^= rng.random_range(1..=u8::MAX);
+    let index = rng.random_range(0..payload.len());
+    payload[index] ^= rng.random_range(1..=u8::MAX);
 }
 
 #[cfg(test)]
@@ -392,8 +413,8 @@ mod tests {
         let mut network = Network::new(1, link);
         let mut arrived = 0;
         for _ in 0..10_000 {
-            if let Sending::UnderWay(_, again) = network.send(Instant::ORIGIN, packet(100)) {
-                arrived += 1 + u64::from(again.is_some());
+            if let Sending::UnderWay(_, duplicate) = network.send(Instant::ORIGIN, packet(100)) {
+                arrived += 1 + u64::from(duplicate.is_some());
             }
         }
         let tally = network.tally();
@@ -434,10 +455,10 @@ mod tests {
                 .sum();
             total / 2000
         };
-        let mut calm = Network::new(1, Link::LAN);
-        assert!(mean(&mut calm, 100) < Duration::from_millis(1));
+        let mut lossless = Network::new(1, Link::LAN);
+        assert!(mean(&mut lossless, 100) < Duration::from_millis(1));
         let mut lossy = Network::new(1, Link::LAN.losing(0.1));
-        // One segment: 0.1 / 0.9 stalls in the mean.
+        // One segment needs 0.1 / 0.9 retransmissions on average.
         let short = mean(&mut lossy, 100);
         assert!((15..30).contains(&short.as_millis()), "{short:?}");
         assert!(mean(&mut lossy, 146_000) > 20 * short);

@@ -22,13 +22,13 @@ impl Hosts {
         Hosts::Only(BTreeSet::from([address]))
     }
 
-    /// Whether `address` is among them.
+    /// Whether `address` is one of these hosts.
     #[must_use]
     pub fn contain(&self, address: SocketAddr) -> bool {
         match self {
             Hosts::All => true,
-            Hosts::Only(some) => some.contains(&address),
-            Hosts::AllBut(some) => !some.contains(&address),
+            Hosts::Only(addresses) => addresses.contains(&address),
+            Hosts::AllBut(addresses) => !addresses.contains(&address),
         }
     }
 }
@@ -95,14 +95,14 @@ pub enum Ruling {
 #[derive(Debug, Default)]
 pub struct Rules {
     rules: BTreeMap<RuleId, Rule>,
-    laid: u64,
+    next_id: u64,
 }
 
 impl Rules {
     /// Adds a rule.
     pub fn add_rule(&mut self, rule: Rule) -> RuleId {
-        let id = RuleId(self.laid);
-        self.laid += 1;
+        let id = RuleId(self.next_id);
+        self.next_id += 1;
         self.rules.insert(id, rule);
         id
     }
@@ -120,23 +120,25 @@ impl Rules {
     /// independent.
     #[must_use]
     pub fn ruling(&self, from: SocketAddr, to: SocketAddr, carried: TransportFilter) -> Ruling {
-        let (mut passes, mut held) = (1.0, false);
+        let mut pass_rate = 1.0;
+        let mut is_held = false;
         for rule in self.rules.values() {
             if rule.carried.covers(carried) && rule.from.contain(from) && rule.to.contain(to) {
                 match rule.effect {
-                    Effect::Lose(share) => passes *= 1.0 - share,
-                    Effect::Hold => held = true,
+                    Effect::Lose(share) => pass_rate *= 1.0 - share,
+                    Effect::Hold => is_held = true,
                 }
             }
         }
-        if held && passes > 0.0 {
+
+        if is_held && pass_rate > 0.0 {
             Ruling::Hold
         } else {
-            Ruling::Lose(1.0 - passes)
+            Ruling::Lose(1.0 - pass_rate)
         }
     }
 
-    /// Whether nothing `carried` passes from one address to the other at present.
+    /// Whether the rules drop all traffic of the transport `carried` from one address to the other.
     #[must_use]
     pub fn is_cut(&self, from: SocketAddr, to: SocketAddr, carried: TransportFilter) -> bool {
         self.ruling(from, to, carried) == Ruling::Lose(1.0)
@@ -148,7 +150,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_rule_has_a_direction_and_a_carrier() {
+    fn a_rule_applies_to_one_direction_and_transport() {
         let [a, b]: [SocketAddr; 2] = [1, 2].map(|port| ([10, 0, 0, 1], port).into());
         let mut rules = Rules::default();
         let cut = rules.add_rule(Rule {

@@ -50,12 +50,14 @@ impl Topology {
         if let (Some(from), Some(to)) = (self.zone(from), self.zone(to)) {
             link.latency = self.latencies[from][to];
         }
+
         for ([one, other], delay) in self.detours.values() {
             if (one.contain(from) && other.contain(to)) || (other.contain(from) && one.contain(to))
             {
                 lengthen(&mut link.latency, *delay);
             }
         }
+
         for (_, impairment) in self
             .impairments
             .values()
@@ -64,6 +66,7 @@ impl Topology {
             match *impairment {
                 Impairment::Delay { fixed, jitter } => {
                     lengthen(&mut link.latency, fixed);
+                    // The jitter reuses the uniform delay of reordering, applied to every datagram.
                     link.reordered = 1.0;
                     link.reordered_by += jitter;
                 }
@@ -83,6 +86,7 @@ impl Topology {
         }
     }
 
+    /// The zone of a host, from the last three bytes of its address. `None` without zones, or for IPv6.
     pub fn zone(&self, address: SocketAddr) -> Option<usize> {
         let IpAddr::V4(ip) = address.ip() else {
             return None;

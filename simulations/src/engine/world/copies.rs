@@ -1,4 +1,5 @@
-//! Copies of a host: a clone of its disk, and a snapshot of its memory.
+//! Copies a host, as virtual machines allow: boots a clone of its disk, or resumes a snapshot of its
+//! memory.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -10,13 +11,12 @@ use super::{AddressChoice, Restart, World};
 use crate::engine::cipher::Cipher;
 use crate::engine::invariants::ProbeMeter;
 use crate::engine::process::{Clock, Condition, Lateness, Process, ProcessId};
-use crate::engine::store::EventStore;
 
 /// The memory and disk of a process at one time.
 pub struct Snapshot {
     process: Process,
-    taken: Instant,
-    probes: ProbeMeter,
+    taken_at: Instant,
+    probe_meter: ProbeMeter,
 }
 
 impl World {
@@ -40,10 +40,10 @@ impl World {
     #[must_use]
     pub fn snapshot(&self, id: ProcessId) -> Option<Snapshot> {
         let old = &self.processes[id.0];
-        let ring = old
-            .cipher
-            .ring()
-            .filter(|_| old.node.state().streams == 0)?;
+        let ring = old.cipher.ring()?;
+        if old.node.state().streams > 0 {
+            return None;
+        }
 
         let process = Process {
             name: old.name.clone(),
@@ -60,18 +60,18 @@ impl World {
             ended_at: None,
             restored_from: None,
             starved_until: None,
-            late: None,
+            delayed_deadline: None,
             cipher: Cipher::new(&old.cluster, Arc::clone(ring), self.options.sealing),
             inbox: Default::default(),
             unsent: Vec::new(),
             ..*old
         };
 
-        let taken = old.ended_at.unwrap_or(self.now);
+        let taken_at = old.ended_at.unwrap_or(self.now);
         Some(Snapshot {
-            probes: self.checker.probe_meter(id),
+            probe_meter: self.checker.probe_meter(id),
             process,
-            taken,
+            taken_at,
         })
     }
 
@@ -80,8 +80,8 @@ impl World {
     pub fn resume_snapshot(&mut self, snapshot: Snapshot) -> Option<ProcessId> {
         let Snapshot {
             mut process,
-            taken,
-            probes,
+            taken_at,
+            probe_meter,
         } = snapshot;
         let id = process.id;
         let copy = ProcessId(self.processes.len());
@@ -93,29 +93,32 @@ impl World {
         process.disk.is_syncing = false;
         process.clock = Clock {
             started: self.now,
-            origin: process.clock.local(taken),
+            origin: process.clock.local(taken_at),
             ..process.clock
         };
 
-        process.store = EventStore::of(copy, process.store);
-        process.store.hidden_time += self.now.since(taken);
-        let stood_still = self.now.since(taken).as_millis() as u64;
-        let stored = process.store.stored_ms.values_mut();
-        stored.for_each(|at| *at += stood_still);
+        process.store = process.store.inherited_by(copy);
+
+        // The copy's clock has missed the time since the snapshot, so its events seem that much younger.
+        let hidden_time = self.now.since(taken_at);
+        process.store.hidden_time += hidden_time;
+        for stored_ms in process.store.stored_ms.values_mut() {
+            *stored_ms += hidden_time.as_millis() as u64;
+        }
 
         self.trace
             .note(self.now, Some(&process), "revert", format_args!("{id}"));
         situation::note_if("discarded-run-has-probed", || {
-            self.checker.probe_meter(id) != probes
+            self.checker.probe_meter(id) != probe_meter
         });
 
-        self.checker.inherit_probes(copy, probes);
+        self.checker.inherit_probes(copy, probe_meter);
         self.listeners.insert(process.address, copy);
         self.failed_hosts.remove(&process.address);
         self.processes.push(process);
         self.changes += 1;
 
-        self.arm(copy);
+        self.schedule_deadline(copy);
         self.schedule_sync(copy);
         self.read_wall_clock(copy);
         Some(copy)

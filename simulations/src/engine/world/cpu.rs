@@ -33,6 +33,7 @@ struct Cpu {
 pub(super) struct Scheduler {
     cpus: Vec<Cpu>,
     assigned: BTreeMap<ProcessId, CpuId>,
+    /// The processes that are in a run queue.
     runnable: BTreeSet<ProcessId>,
 }
 
@@ -87,17 +88,21 @@ impl World {
             state.busy = false;
             return;
         };
+
         let message_cost = state.message_cost;
         self.scheduler.runnable.remove(&id);
+
         let process = &mut self.processes[id.0];
-        let before = work_done(process);
+        let work_before = work_done(process);
         if process.condition == Condition::Running {
             for arrival in std::mem::take(&mut process.inbox) {
-                self.take(id, arrival);
+                self.handle_arrival(id, arrival);
             }
         }
         self.on_deadline(id);
-        let work = 1 + work_done(&self.processes[id.0]) - before;
+
+        // Waking the process costs as much as one datagram.
+        let work = 1 + work_done(&self.processes[id.0]) - work_before;
         let end = self.now + message_cost * work as u32;
         self.queue.push(end, Class::Deadline, Scheduled::Turn(cpu));
     }

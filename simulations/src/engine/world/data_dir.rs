@@ -1,4 +1,5 @@
-//! The data directory from which a process starts.
+//! Builds the data directory that a restarted process finds: the saved state of its core, and its
+//! event store.
 
 use std::time::Duration;
 
@@ -19,31 +20,37 @@ pub(super) struct DataDir {
 }
 
 impl World {
-    /// Reads the data directory of `last`. Another address means another host, whose clock says nothing
+    /// Reads the data directory of `writer`. Another address means another host, whose clock says nothing
     /// about the stored ages.
-    pub(super) fn read_data_dir(&self, last: ProcessId, address: AddressChoice) -> DataDir {
-        let (process, now_ms) = (&self.processes[last.0], self.now_ms());
-        let (mut saved, mut store) = (self.saved_by(last), process.store.clone());
+    pub(super) fn read_data_dir(&self, writer: ProcessId, address: AddressChoice) -> DataDir {
+        let process = &self.processes[writer.0];
+        let now_ms = self.now_ms();
+        let mut saved = self.saved_by(writer);
+        let mut store = process.store.clone();
+
         if address != AddressChoice::Kept {
             saved.ages.peers.clear();
             store.has_lost_age = true;
             store.stored_ms.values_mut().for_each(|at| *at = now_ms);
         }
+
         situation::note_if("unsynced-writes-are-lost", || {
             process.disk.next_sync().is_some()
         });
         let marks = saved.marks.into_iter();
         saved.marks = marks
-            .filter_map(|it| process.disk.durable_part(it))
+            .filter_map(|mark| process.disk.durable_part(mark))
             .collect();
+
         saved.events = store.restored();
         saved.gaps = store.undelivered();
         saved.origins = store.origins(self.retention_cutoff_ms());
         saved.ages.events = store.ages(now_ms);
         saved.ages.member =
             (!store.has_lost_age).then(|| Duration::from_millis(now_ms - store.first_start_ms));
+
         DataDir {
-            writer: Some(last),
+            writer: Some(writer),
             saved,
             store,
         }
@@ -59,9 +66,14 @@ impl World {
             .last_run
             .join
             .extend(process.joins.iter().map(ToString::to_string));
-        if let (None, Some(earlier)) = (&saved.last_run.view, process.restored_from) {
+
+        // A process that never became a member leaves the membership of the run before it in place.
+        if saved.last_run.view.is_none()
+            && let Some(earlier) = process.restored_from
+        {
             let earlier = self.saved_by(earlier);
-            (saved.members, saved.last_run) = (earlier.members, earlier.last_run);
+            saved.members = earlier.members;
+            saved.last_run = earlier.last_run;
         }
         saved
     }

@@ -1,4 +1,7 @@
-//! Sending and delivery of datagrams.
+//! Sends the outgoing messages of a core, and delivers datagrams and stream frames to it.
+//!
+//! A running process handles an arrival at once. A stalled one, or one that shares a CPU, finds it in
+//! its inbox later.
 
 use std::net::SocketAddr;
 
@@ -23,7 +26,7 @@ impl World {
         match transmit {
             Transmit::Datagram { to, payload } => {
                 let from = process.address;
-                self.note_datagram(id, "send", &payload, to);
+                self.trace_datagram(id, "send", &payload, to);
                 self.check_datagram(id, &payload);
                 let is_push = kind_of(&payload) == MessageKind::News.as_str();
                 self.network
@@ -37,7 +40,7 @@ impl World {
                     content: Content::Intact,
                 };
                 let sending = self.network.send(self.now, packet);
-                self.dispatch(sending, to);
+                self.schedule_arrivals(sending, to);
             }
             Transmit::Open {
                 exchange,
@@ -57,10 +60,11 @@ impl World {
         }
     }
 
-    fn note_datagram(&mut self, id: ProcessId, verb: &str, payload: &[u8], other: SocketAddr) {
+    fn trace_datagram(&mut self, id: ProcessId, verb: &str, payload: &[u8], peer: SocketAddr) {
         if self.trace.is_on() {
-            let (kind, bytes) = (kind_of(payload), payload.len());
-            let rest = format_args!("{kind} {bytes} {other}");
+            let kind = kind_of(payload);
+            let bytes = payload.len();
+            let rest = format_args!("{kind} {bytes} {peer}");
             let process = Some(&self.processes[id.0]);
             self.trace.note(self.now, process, verb, rest);
         }
@@ -68,20 +72,20 @@ impl World {
 
     fn check_datagram(&mut self, id: ProcessId, payload: &[u8]) {
         if self.options.checking == Checking::Everything {
-            let sound = self.checker.invariant_datagram_fits_and_decodes(
+            let result = self.checker.invariant_datagram_fits_and_decodes(
                 self.now,
                 &self.processes[id.0],
                 payload,
                 self.options.config.datagram_bytes_max,
             );
-            self.report(sound);
+            self.report(result);
         }
     }
 
-    /// Puts a datagram that was sent into the queue.
-    pub(super) fn dispatch(&mut self, sending: Sending, to: SocketAddr) {
+    /// Schedules the arrival of a datagram and of its duplicate, or traces its loss.
+    pub(super) fn schedule_arrivals(&mut self, sending: Sending, to: SocketAddr) {
         if let Sending::Dropped(reason) = sending {
-            self.note_lost(reason, to);
+            self.trace_loss(reason, to);
         }
         for (at, packet) in sending.arrivals() {
             self.queue
@@ -89,35 +93,37 @@ impl World {
         }
     }
 
-    fn note_lost(&mut self, reason: Dropped, to: SocketAddr) {
+    fn trace_loss(&mut self, reason: Dropped, to: SocketAddr) {
         let reason = reason.as_str();
         self.trace
             .note(self.now, None, "lose", format_args!("{reason} {to}"));
     }
 
-    /// A datagram reaches an address.
-    pub(super) fn arrive(&mut self, packet: Packet) {
+    /// Handles a datagram that has reached its destination address.
+    pub(super) fn on_datagram(&mut self, packet: Packet) {
         let to = packet.to;
         let Some(id) = self.listener(to) else {
             let reason = self.network.drop(Dropped::NoListener);
-            return self.note_lost(reason, to);
+            return self.trace_loss(reason, to);
         };
+
         let process = &self.processes[id.0];
-        let lost = match process.condition {
+        let drop_reason = match process.condition {
             Condition::Running if !self.scheduler.manages(id) => {
-                return self.take_datagram(id, &packet);
+                return self.handle_datagram(id, &packet);
             }
             Condition::Outage => Some(Dropped::Outage),
             _ => (process.waiting_datagrams() >= SOCKET_PACKETS_MAX).then_some(Dropped::SocketFull),
         };
-        if let Some(reason) = lost {
+        if let Some(reason) = drop_reason {
             let reason = self.network.drop(reason);
-            return self.note_lost(reason, to);
+            return self.trace_loss(reason, to);
         }
+
         self.deliver(id, Arrival::Datagram(packet));
     }
 
-    /// Hands something to a process, or lets it wait there.
+    /// Passes an arrival to the core of a process, or queues it in the inbox if the core cannot run now.
     pub(super) fn deliver(&mut self, id: ProcessId, arrival: Arrival) {
         let process = &mut self.processes[id.0];
         match process.condition {
@@ -125,12 +131,12 @@ impl World {
                 process.inbox.push_back(arrival);
                 self.wait_for_cpu(id);
             }
-            Condition::Running => self.take(id, arrival),
-            // The end of a stream is a timer's work, and timers run while IO is blocked.
+            Condition::Running => self.handle_arrival(id, arrival),
+            // A timeout can end a stream, and timers keep running while IO is blocked.
             Condition::IoBlocked
                 if matches!(arrival, Arrival::Ended { .. } | Arrival::Closed { .. }) =>
             {
-                self.take(id, arrival);
+                self.handle_arrival(id, arrival);
             }
             Condition::Stopped => {}
             Condition::Paused | Condition::Outage | Condition::IoBlocked => {
@@ -139,17 +145,17 @@ impl World {
         }
     }
 
-    /// The core handles something that has arrived.
-    pub(super) fn take(&mut self, id: ProcessId, arrival: Arrival) {
+    /// Decrypts an arrival and passes it to the core.
+    pub(super) fn handle_arrival(&mut self, id: ProcessId, arrival: Arrival) {
         match arrival {
-            Arrival::Datagram(packet) => self.take_datagram(id, &packet),
+            Arrival::Datagram(packet) => self.handle_datagram(id, &packet),
             Arrival::Request {
                 stream,
                 from,
                 frames,
             } => {
                 let frames = self.decrypt_frames(id, Some(stream), frames);
-                for frame in &self.tampered(id, frames) {
+                for frame in &self.rewrite_frames(id, frames) {
                     let request = Input::Request {
                         stream,
                         from,
@@ -160,7 +166,7 @@ impl World {
             }
             Arrival::Answer { exchange, frames } => {
                 let frames = self.decrypt_frames(id, None, frames);
-                for frame in &self.tampered(id, frames) {
+                for frame in &self.rewrite_frames(id, frames) {
                     self.feed(id, Input::Reply { exchange, frame });
                 }
                 self.feed(id, Input::ExchangeEnded { exchange });
@@ -171,33 +177,35 @@ impl World {
     }
 
     /// Rewrites `frame` to simulate the injected bug.
-    fn tamper(&self, id: ProcessId, frame: &[u8], carrier: Carrier) -> Option<Vec<u8>> {
+    fn rewrite_frame(&self, id: ProcessId, frame: &[u8], carrier: Carrier) -> Option<Vec<u8>> {
         let Process { node, cluster, .. } = &self.processes[id.0];
         self.options
             .tampering
             .rewrite(node, cluster, frame, carrier)
     }
 
-    fn tampered(&self, id: ProcessId, mut frames: Frames) -> Frames {
+    fn rewrite_frames(&self, id: ProcessId, mut frames: Frames) -> Frames {
         for frame in &mut frames {
-            if let Some(rewritten) = self.tamper(id, frame, Carrier::Stream) {
+            if let Some(rewritten) = self.rewrite_frame(id, frame, Carrier::Stream) {
                 *frame = rewritten;
             }
         }
         frames
     }
 
-    fn take_datagram(&mut self, id: ProcessId, packet: &Packet) {
+    fn handle_datagram(&mut self, id: ProcessId, packet: &Packet) {
         self.network.note_delivered();
         if packet.content == Content::Damaged {
             self.checker.note_damaged();
         }
+
         let from = packet.from;
-        self.note_datagram(id, "hear", &packet.payload, from);
+        self.trace_datagram(id, "hear", &packet.payload, from);
         let Some(opened) = self.decrypt_datagram(id, from, &packet.payload) else {
             return;
         };
-        let rewritten = self.tamper(id, &opened, Carrier::Datagram);
+
+        let rewritten = self.rewrite_frame(id, &opened, Carrier::Datagram);
         let payload = rewritten.as_deref().unwrap_or(&opened);
         self.feed(id, Input::Datagram { from, payload });
     }

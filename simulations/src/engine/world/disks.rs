@@ -33,37 +33,42 @@ impl World {
     /// Ends a stall of the disk of a process.
     pub fn resume_disk(&mut self, id: ProcessId) {
         let disk = &mut self.processes[id.0].disk;
-        (disk.stalled_until, disk.is_syncing) = (self.now, false);
+        disk.stalled_until = self.now;
+        disk.is_syncing = false;
         self.schedule_sync(id);
     }
 
     /// Starts to write `event`, if it is a user event or a gap.
-    pub(super) fn write(&mut self, id: ProcessId, event: &Event) {
+    pub(super) fn start_write(&mut self, id: ProcessId, event: &Event) {
         let process = &mut self.processes[id.0];
-        let (first, last, origin) = match event {
-            Event::User(it) => (
-                it.event_ref(),
-                it.sequence,
-                process.node.record_of(&it.origin),
-            ),
-            Event::UserMissed { first, last } => (*first, *last, None),
+        let write = match event {
+            Event::User(user_event) => {
+                let origin = process.node.record_of(&user_event.origin);
+                let running_origin = origin
+                    .filter(|record| record.standing.status.is_active())
+                    .map(|record| record.standing.generation);
+                Write {
+                    event: event.clone(),
+                    first: user_event.event_ref(),
+                    last: user_event.sequence,
+                    running_origin,
+                }
+            }
+            Event::UserMissed { first, last } => Write {
+                event: event.clone(),
+                first: *first,
+                last: *last,
+                running_origin: None,
+            },
             _ => return,
-        };
-        let running = origin
-            .map(|it| it.standing)
-            .filter(|it| it.status.is_active());
-        let write = Write {
-            event: event.clone(),
-            first,
-            last,
-            running_origin: running.map(|it| it.generation),
         };
         process.disk.write(self.now, self.disk_latency, write);
     }
 
     /// Moves the durable writes into the store, which checks them. Returns their events.
-    pub(super) fn sync(&mut self, id: ProcessId) -> Vec<EventRef> {
-        let (now_ms, mut stored) = (self.now_ms(), Vec::new());
+    pub(super) fn store_durable_writes(&mut self, id: ProcessId) -> Vec<EventRef> {
+        let now_ms = self.now_ms();
+        let mut stored = Vec::new();
         while let Some(write) = self.processes[id.0].disk.pop_durable(self.now) {
             let process = &mut self.processes[id.0];
             if let Event::User(event) = &write.event {
@@ -73,32 +78,34 @@ impl World {
                     process.store.note_running_origin(event, generation);
                 }
             }
-            let taken = process.store.take(&write.event, &self.published);
-            let kept = self.checker.invariant_events(self.now, process, taken);
-            self.report(kept);
+
+            let checked = process.store.record(&write.event, &self.published);
+            let result = self.checker.invariant_events(self.now, process, checked);
+            self.report(result);
         }
+
         self.schedule_sync(id);
         stored
     }
 
-    /// Tells a core that `events` are durable, and which of them have lost their key.
+    /// Tells a core that `events` are durable, and which of them lost to another event with the
+    /// same idempotency key.
     pub(super) fn confirm_stored(&mut self, id: ProcessId, events: &[EventRef]) {
         let store = &self.processes[id.0].store;
-        let rejected = Vec::from_iter(
-            events
-                .iter()
-                .copied()
-                .filter(|it| store.rejected.contains(it)),
-        );
+        let is_rejected = |event: &EventRef| store.rejected.contains(event);
+        let rejected: Vec<EventRef> = events.iter().copied().filter(is_rejected).collect();
         if !rejected.is_empty() {
             self.execute(id, Command::RejectEvents(&rejected));
         }
         self.feed(id, Input::Stored { events });
     }
 
+    /// Schedules a sync for the oldest write, unless one is scheduled already.
     pub(super) fn schedule_sync(&mut self, id: ProcessId) {
         let disk = &mut self.processes[id.0].disk;
-        if let Some(at) = disk.next_sync().filter(|_| !disk.is_syncing) {
+        if !disk.is_syncing
+            && let Some(at) = disk.next_sync()
+        {
             disk.is_syncing = true;
             self.queue
                 .push(at.max(self.now), Class::Delivery, Scheduled::Sync(id));
@@ -110,8 +117,9 @@ impl World {
         let process = &mut self.processes[id.0];
         process.disk.is_syncing = false;
         if process.runs() {
-            let events = self.sync(id);
-            let (process, last) = (Some(&self.processes[id.0]), events.last());
+            let events = self.store_durable_writes(id);
+            let process = Some(&self.processes[id.0]);
+            let last = events.last();
             self.trace.note(
                 self.now,
                 process,

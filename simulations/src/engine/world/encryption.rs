@@ -1,4 +1,4 @@
-//! Keyrings and frame encryption.
+//! Changes keyrings, and encrypts and decrypts the frames that pass between the cores and the network.
 
 use std::borrow::Cow;
 use std::net::SocketAddr;
@@ -69,13 +69,14 @@ impl World {
         self.encrypt_frames(id, key, frames)
     }
 
+    /// Encrypts a reply with the key that its request used.
     pub(super) fn encrypt_reply(
         &mut self,
         id: ProcessId,
         stream: StreamId,
         frames: Frames,
     ) -> Frames {
-        let key = self.processes[id.0].cipher.streams.remove(&stream);
+        let key = self.processes[id.0].cipher.request_keys.remove(&stream);
         self.encrypt_frames(id, key, frames)
     }
 
@@ -83,6 +84,7 @@ impl World {
         if !self.processes[id.0].cipher.sealer.seals() {
             return frames;
         }
+
         let seal = |frame| {
             let nonce = self.nonce();
             let sealer = &self.processes[id.0].cipher.sealer;
@@ -91,7 +93,7 @@ impl World {
         frames.into_iter().map(seal).collect()
     }
 
-    /// Decrypts a datagram.
+    /// Decrypts a datagram. Returns `None` if it must be dropped.
     pub(super) fn decrypt_datagram<'a>(
         &mut self,
         id: ProcessId,
@@ -106,7 +108,8 @@ impl World {
         opened.map(|(frame, _)| Cow::Owned(frame))
     }
 
-    /// Decrypts stream frames and remembers their key for the reply.
+    /// Decrypts stream frames and drops those that fail. For a request on `stream`, it remembers the key
+    /// for the reply.
     pub(super) fn decrypt_frames(
         &mut self,
         id: ProcessId,
@@ -116,6 +119,7 @@ impl World {
         if self.options.sealing == SealingMode::Accept {
             return frames;
         }
+
         let cipher = &mut self.processes[id.0].cipher;
         let mut opened = Frames::new();
         for frame in frames {
@@ -123,7 +127,7 @@ impl World {
                 continue;
             };
             if let (Some(stream), Some(key)) = (stream, key) {
-                cipher.streams.insert(stream, key);
+                cipher.request_keys.insert(stream, key);
             }
             opened.push(frame);
         }

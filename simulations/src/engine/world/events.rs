@@ -1,4 +1,4 @@
-//! Publishing and storing user events.
+//! Publishes user events, answers reads from the event stores, and tells how far an event has spread.
 
 use std::sync::Arc;
 
@@ -23,6 +23,7 @@ impl World {
         self.publish_keyed(id, delivery, None, bodies)
     }
 
+    /// Like [`publish`](Self::publish), with an optional idempotency key.
     pub(crate) fn publish_keyed(
         &mut self,
         id: ProcessId,
@@ -38,16 +39,16 @@ impl World {
         };
 
         let generation = process.node.state().generation;
-        let sent = process.sent.entry((generation, delivery)).or_insert(0);
+        let last_sequence = process.sent.entry((generation, delivery)).or_insert(0);
         let events: Vec<Arc<UserEvent>> = bodies
             .into_iter()
             .map(|payload| {
-                *sent += 1;
+                *last_sequence += 1;
                 Arc::new(UserEvent {
                     origin: process.name.clone(),
                     generation,
                     delivery,
-                    sequence: *sent,
+                    sequence: *last_sequence,
                     key,
                     unix_ms,
                     name: name.clone(),
@@ -65,10 +66,14 @@ impl World {
         }
 
         let count = events.len();
-        let word = delivery.as_str();
+        let guarantee = delivery.as_str();
         let process = Some(&self.processes[id.0]);
-        self.trace
-            .note(self.now, process, "publish", format_args!("{count} {word}"));
+        self.trace.note(
+            self.now,
+            process,
+            "publish",
+            format_args!("{count} {guarantee}"),
+        );
         self.feed(id, Input::Publish { events: &events });
         references
     }
@@ -84,15 +89,16 @@ impl World {
 
     /// `event`, followed by the identities that renumberings gave it.
     pub(crate) fn identities(&self, event: EventRef) -> impl Iterator<Item = EventRef> {
-        std::iter::successors(Some(event), |it| self.renumbered.get(it).copied())
+        std::iter::successors(Some(event), |event| self.renumbered.get(event).copied())
     }
 
     /// Answers a core's read from its store.
     pub(super) fn read_events(&mut self, id: ProcessId, stream: StreamId, ranges: &[EventRange]) {
-        let (store, cutoff) = (&self.processes[id.0].store, self.retention_cutoff_ms());
+        let store = &self.processes[id.0].store;
+        let cutoff_ms = self.retention_cutoff_ms();
         let events: Vec<_> = ranges
             .iter()
-            .flat_map(|range| store.read(range, cutoff))
+            .flat_map(|range| store.read(range, cutoff_ms))
             .collect();
         self.execute(
             id,
@@ -106,23 +112,24 @@ impl World {
     /// Records which events of a gap the process could not have fetched from any member.
     pub(super) fn note_unobtainable(&mut self, id: ProcessId, first: &EventRef, last: u64) {
         let node = &self.processes[id.0].node;
-        let alive = |peer: &Process| {
+        let is_listed_active = |peer: &Process| {
             node.record_of(&peer.name).is_some_and(|record| {
                 record.standing.status.is_active() && record.standing.node_id == peer.node_id
             })
         };
 
-        let gap = self.published.range(
-            *first..=EventRef {
-                sequence: last,
-                ..*first
-            },
-        );
+        let last = EventRef {
+            sequence: last,
+            ..*first
+        };
+        let gap = self.published.range(*first..=last);
         let unobtainable: Vec<EventRef> = gap
             .map(|(&event, _)| event)
             .filter(|event| {
                 self.has_expired(event)
-                    || !self.up().any(|peer| peer.store.has(event) && alive(peer))
+                    || !self
+                        .up()
+                        .any(|peer| peer.store.has(event) && is_listed_active(peer))
             })
             .collect();
 
@@ -130,7 +137,7 @@ impl World {
         situation::note_if("holder-has-lost-its-name", || {
             self.up().any(|peer| {
                 peer.store.has(first)
-                    && !alive(peer)
+                    && !is_listed_active(peer)
                     && node.status_of(&peer.name).is_some_and(Status::is_active)
             })
         });
@@ -142,9 +149,10 @@ impl World {
     pub(crate) fn has_expired(&self, event: &EventRef) -> bool {
         self.published
             .get(event)
-            .is_some_and(|it| it.unix_ms < self.retention_cutoff_ms())
+            .is_some_and(|event| event.unix_ms < self.retention_cutoff_ms())
     }
 
+    /// The send time before which events have expired, in milliseconds of world time.
     pub(super) fn retention_cutoff_ms(&self) -> u64 {
         let retention = self.options.config.event_retention.as_millis() as u64;
         self.now_ms().saturating_sub(retention)
@@ -159,10 +167,11 @@ impl World {
     pub fn everyone_has(&self, event: &EventRef) -> bool {
         let origin = self.published.get(event).map(|event| &event.origin);
         let origin = origin.and_then(|name| self.up().find(|process| process.name == *name));
-        let of_cluster =
+        let is_in_cluster =
             |process: &&Process| origin.is_none_or(|origin| origin.cluster == process.cluster);
-        let mut all = self.up().filter(of_cluster);
-        all.all(|process| process.store.has(event))
+
+        let mut members = self.up().filter(is_in_cluster);
+        members.all(|process| process.store.has(event))
     }
 
     /// Whether `sender` has acks for `event` from every running member and none are pending.
@@ -172,9 +181,10 @@ impl World {
         let Some(state) = sender.node.delivery(event) else {
             return false;
         };
-        let mut all = self
+
+        let mut members = self
             .up()
             .filter(|process| process.cluster == sender.cluster);
-        state.owed.is_empty() && all.all(|process| state.delivered.contains(&process.name))
+        state.owed.is_empty() && members.all(|process| state.delivered.contains(&process.name))
     }
 }

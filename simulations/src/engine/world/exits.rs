@@ -19,31 +19,51 @@ use crate::engine::streams::{Connection, Frames};
 use crate::net::link::exponential;
 use crate::rng::{Consumer, fork};
 
-/// The interval between attempts to deliver a segment, and the time after which a cut is fatal.
-const RETRANSMIT: Duration = Duration::from_millis(200);
-const GIVE_UP: Duration = Duration::from_secs(60);
+/// The interval between attempts to deliver a segment.
+const RETRANSMIT_INTERVAL: Duration = Duration::from_millis(200);
+/// The time after which an undelivered segment fails the connection.
+const RETRANSMIT_TIMEOUT: Duration = Duration::from_secs(60);
+/// The share of random forgeries that also refuse the watcher's next connection.
+const FORGED_REFUSAL_SHARE: f64 = 0.8;
+/// The share of random forgeries that are a FIN. The others are a reset.
+const FORGED_FIN_SHARE: f64 = 0.8;
 
-/// A scheduled event.
+/// A scheduled event of the watch connections.
 #[derive(Debug)]
 pub(super) enum Step {
     /// The oldest segment for one end of a connection is due.
     Deliver(StreamId, End),
+    /// The end of a random watch is forged.
     Forge,
 }
 
+/// One end of a watch connection.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum End {
+    /// The process that opened the connection.
     Watcher,
+    /// The process that is watched.
     Member,
 }
 
+/// A TCP segment on a watch connection.
 #[derive(Debug)]
 enum Segment {
+    /// Opens the connection and carries its first request.
     Syn(Frames),
     Data(Frames),
+    /// Ends the connection: a FIN, a reset or a refusal.
     Last(WatchEnd),
 }
 
+/// How the watcher's attempt to reconnect fares after a forged end.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Reconnect {
+    Allowed,
+    Refused,
+}
+
+/// One watch connection.
 #[derive(Debug)]
 struct Socket {
     connection: Connection,
@@ -54,11 +74,13 @@ struct Socket {
 /// All watch connections.
 #[derive(Debug)]
 pub(super) struct Sockets {
+    /// Whether processes start with exit detection.
     pub(super) enabled: bool,
+    /// The mean time between random forgeries, if there are any.
     forge_interval: Option<Duration>,
     open: BTreeMap<StreamId, Socket>,
     /// The connections that their watcher still holds.
-    held: BTreeMap<(ProcessId, ExchangeId), StreamId>,
+    by_watcher: BTreeMap<(ProcessId, ExchangeId), StreamId>,
     /// Whether connection attempts get a forged refusal.
     refusing: bool,
     rng: Xoshiro256PlusPlus,
@@ -70,7 +92,7 @@ impl Sockets {
             enabled: false,
             forge_interval: None,
             open: BTreeMap::new(),
-            held: BTreeMap::new(),
+            by_watcher: BTreeMap::new(),
             refusing: false,
             rng: fork(!seed, Consumer::Streams),
         }
@@ -99,8 +121,12 @@ impl World {
         for stream in self.exits.accepted_by(id) {
             self.send_segment(stream, End::Watcher, Segment::Last(WatchEnd::Closed));
         }
-        let held = self.exits.held.keys().filter(|(watcher, _)| *watcher == id);
-        for (_, exchange) in held.copied().collect::<Vec<_>>() {
+        let opened = self
+            .exits
+            .by_watcher
+            .keys()
+            .filter(|(watcher, _)| *watcher == id);
+        for (_, exchange) in opened.copied().collect::<Vec<_>>() {
             self.close_watch(id, exchange);
         }
     }
@@ -108,21 +134,21 @@ impl World {
     /// Shows the running watchers of a process a FIN and a refusal, as a killed proxy would.
     pub fn forge_exit(&mut self, id: ProcessId) {
         for stream in self.exits.accepted_by(id) {
-            self.forge_end(stream, WatchEnd::Closed, true);
+            self.forge_end(stream, WatchEnd::Closed, Reconnect::Refused);
         }
     }
 
     /// Shows the running watchers of a process only a FIN, as a proxy that keeps running would.
     pub fn forge_close(&mut self, id: ProcessId) {
         for stream in self.exits.accepted_by(id) {
-            self.forge_end(stream, WatchEnd::Closed, false);
+            self.forge_end(stream, WatchEnd::Closed, Reconnect::Allowed);
         }
     }
 
     /// Forges FINs, resets and refusals on random watches from now on, once per `mean` on average.
     pub fn forge_exits(&mut self, mean: Duration) {
         if self.exits.forge_interval.replace(mean).is_none() {
-            self.plan_watch_step(mean, Step::Forge);
+            self.schedule_watch_step(mean, Step::Forge);
         }
     }
 
@@ -132,12 +158,14 @@ impl World {
         self.exits.open.len()
     }
 
+    /// Forges exits at the same rate as `other` does.
     pub(crate) fn inherit_forged_exits(&mut self, other: &World) {
         if let Some(mean) = other.exits.forge_interval {
             self.forge_exits(mean);
         }
     }
 
+    /// Carries out what a core asks of one of its watch connections.
     pub(super) fn apply_watch_action(&mut self, id: ProcessId, action: WatchAction) {
         match action {
             WatchAction::Connect {
@@ -158,7 +186,7 @@ impl World {
                     queues: Default::default(),
                 };
                 self.exits.open.insert(stream, socket);
-                self.exits.held.insert((id, exchange), stream);
+                self.exits.by_watcher.insert((id, exchange), stream);
 
                 if self.exits.refusing || self.is_rejected(from, to) {
                     self.send_segment(stream, End::Watcher, Segment::Last(WatchEnd::Refused));
@@ -172,7 +200,7 @@ impl World {
                 to,
                 frame,
             } => {
-                if let Some(&stream) = self.exits.held.get(&(id, exchange)) {
+                if let Some(&stream) = self.exits.by_watcher.get(&(id, exchange)) {
                     let frames = self.encrypt_request(id, to, vec![frame]);
                     self.send_segment(stream, End::Member, Segment::Data(frames));
                 }
@@ -204,7 +232,7 @@ impl World {
 
     fn forge_at_random(&mut self) {
         let Sockets {
-            held,
+            by_watcher,
             rng,
             forge_interval: Some(mean),
             ..
@@ -214,55 +242,63 @@ impl World {
         };
 
         let wait = exponential(*mean, rng);
-        let refuse = rng.random_bool(0.8);
-        let end = if rng.random_bool(0.8) {
+        let reconnect = if rng.random_bool(FORGED_REFUSAL_SHARE) {
+            Reconnect::Refused
+        } else {
+            Reconnect::Allowed
+        };
+        let end = if rng.random_bool(FORGED_FIN_SHARE) {
             WatchEnd::Closed
         } else {
             WatchEnd::Failed
         };
 
-        if let Some(&stream) = held.values().choose(rng) {
-            self.forge_end(stream, end, refuse);
+        if let Some(&stream) = by_watcher.values().choose(rng) {
+            self.forge_end(stream, end, reconnect);
         }
-        self.plan_watch_step(wait, Step::Forge);
+        self.schedule_watch_step(wait, Step::Forge);
     }
 
-    fn forge_end(&mut self, stream: StreamId, end: WatchEnd, refuse: bool) {
+    /// Makes the watcher see the connection end, although the member has not closed it.
+    fn forge_end(&mut self, stream: StreamId, end: WatchEnd, reconnect: Reconnect) {
         let connection = self.exits.open[&stream].connection;
         // A forged FIN would not pass the firewall.
         if self.processes[connection.caller.0].condition == Condition::Running
             && !self.is_rejected(self.address(connection.caller), connection.to)
         {
-            self.exits.refusing = refuse;
+            self.exits.refusing = reconnect == Reconnect::Refused;
             self.receive_as_watcher(connection, Segment::Last(end));
             self.exits.refusing = false;
         }
     }
 
     fn close_watch(&mut self, watcher: ProcessId, exchange: ExchangeId) {
-        if let Some(stream) = self.exits.held.remove(&(watcher, exchange)) {
+        if let Some(stream) = self.exits.by_watcher.remove(&(watcher, exchange)) {
             self.send_segment(stream, End::Member, Segment::Last(WatchEnd::Closed));
         }
     }
 
-    fn plan_watch_step(&mut self, after: Duration, step: Step) {
+    fn schedule_watch_step(&mut self, after: Duration, step: Step) {
         self.queue
             .push(self.now + after, Class::Delivery, Scheduled::Exit(step));
     }
 
+    /// Sends a segment to `end`, unless the connection is gone.
     fn send_segment(&mut self, stream: StreamId, end: End, segment: Segment) {
         let Some(socket) = self.exits.open.get_mut(&stream) else {
             return;
         };
         socket.queues[end as usize].push_back((self.now, segment));
+
         let Connection { from, to, .. } = socket.connection;
         let delay = match end {
             End::Watcher => self.segment_delay(to, from),
             End::Member => self.segment_delay(from, to),
         };
-        self.plan_watch_step(delay, Step::Deliver(stream, end));
+        self.schedule_watch_step(delay, Step::Deliver(stream, end));
     }
 
+    /// Delivers the oldest segment for `end`, or retries later if it cannot arrive yet.
     fn deliver_segment(&mut self, stream: StreamId, end: End) {
         let Some(connection) = self.exits.open.get(&stream).map(|socket| socket.connection) else {
             return;
@@ -271,18 +307,22 @@ impl World {
         let is_cut = self.is_stream_cut(connection);
         let is_rejected = self.is_rejected(connection.from, connection.to);
         let watcher = &self.processes[connection.caller.0];
-        // The member's inbox holds segments during a stall; the watcher's has no entry for them.
+        // A stalled member finds its segments in its inbox. No `Arrival` carries those of a watcher, so
+        // they are retransmitted until it runs again.
         let is_stalled = watcher.is_up() && watcher.condition != Condition::Running;
 
         let socket = self.exits.open.get_mut(&stream).expect("found above");
         let queue = &mut socket.queues[end as usize];
         let (sent_at, mut segment) = queue.pop_front().expect("one step per segment");
 
+        // The firewall's own refusal arrives although its rules cut the path.
         let is_rejection = is_rejected && matches!(segment, Segment::Last(WatchEnd::Refused));
         let is_lost = is_cut && !is_rejection;
-        if (is_stalled && end == End::Watcher) || (is_lost && self.now.since(sent_at) < GIVE_UP) {
+        let waits_for_watcher = is_stalled && end == End::Watcher;
+        let waits_for_path = is_lost && self.now.since(sent_at) < RETRANSMIT_TIMEOUT;
+        if waits_for_watcher || waits_for_path {
             queue.push_front((sent_at, segment));
-            return self.plan_watch_step(RETRANSMIT, Step::Deliver(stream, end));
+            return self.schedule_watch_step(RETRANSMIT_INTERVAL, Step::Deliver(stream, end));
         }
 
         if is_lost {
@@ -298,7 +338,9 @@ impl World {
         let Connection {
             caller, exchange, ..
         } = connection;
-        if !self.processes[caller.0].is_up() || !self.exits.held.contains_key(&(caller, exchange)) {
+        if !self.processes[caller.0].is_up()
+            || !self.exits.by_watcher.contains_key(&(caller, exchange))
+        {
             return self.close_watch(caller, exchange);
         }
 
@@ -349,7 +391,8 @@ impl World {
                 from,
                 frames,
             },
-            Segment::Last(_) if self.exits.held.contains_key(&(caller, exchange)) => {
+            // The watcher has not closed its end, so the connection failed in transit. It must learn that too.
+            Segment::Last(_) if self.exits.by_watcher.contains_key(&(caller, exchange)) => {
                 return self.send_segment(stream, End::Watcher, segment);
             }
             Segment::Last(_) => {

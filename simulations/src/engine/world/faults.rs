@@ -1,14 +1,22 @@
-//! Process stalls and network faults.
+//! Injects faults: suspends and resumes processes, and cuts or degrades the network between them.
 
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use super::{Scheduled, World};
-use crate::engine::process::{Condition, ProcessId};
+use crate::engine::process::{Condition, ConditionEpoch, ProcessId};
 use crate::engine::queue::Class;
 use crate::net::bottleneck::Bottleneck;
 use crate::net::link::Link;
 use crate::net::rules::{Effect, Hosts, Rule, RuleId, TransportFilter};
+
+/// A host whose firewall refuses connections.
+pub(super) struct RejectingHost {
+    address: SocketAddr,
+    /// The rule whose removal ends the refusals.
+    rule: RuleId,
+}
 
 impl World {
     /// Suspends a process for `length`. It then handles queued packets, followed by its timers.
@@ -21,19 +29,21 @@ impl World {
         self.impair(id, Condition::Outage, length);
     }
 
-    /// The timers of a process run, but for `length` it neither sends nor receives; then it sends
-    /// what it wanted to, and receives what has come.
+    /// Keeps a process from sending and receiving for `length`, while its timers run. Messages in both
+    /// directions are queued until then.
     pub fn block_io(&mut self, id: ProcessId, length: Duration) {
         self.impair(id, Condition::IoBlocked, length);
     }
 
+    /// Puts a process into `condition` and schedules its return to normal after `length`.
     pub(super) fn impair(&mut self, id: ProcessId, condition: Condition, length: Duration) {
         let process = &mut self.processes[id.0];
         if !process.is_up() {
             return;
         }
+
         process.condition = condition;
-        process.changes += 1;
+        process.epoch.advance();
         let verb = match condition {
             Condition::Outage => "outage",
             Condition::IoBlocked => "block",
@@ -41,7 +51,8 @@ impl World {
         };
         self.trace
             .note(self.now, Some(process), verb, format_args!("{length:?}"));
-        let resume = Scheduled::Resume(id, process.changes);
+
+        let resume = Scheduled::Resume(id, process.epoch);
         self.queue.push(self.now + length, Class::Fault, resume);
         self.changes += 1;
     }
@@ -50,36 +61,37 @@ impl World {
     pub fn resume(&mut self, id: ProcessId) {
         let process = &mut self.processes[id.0];
         process.starved_until = None;
-        let change = process.changes;
+        let epoch = process.epoch;
         if process.condition != Condition::Running {
-            self.on_resume(id, change);
+            self.on_resume(id, epoch);
         }
     }
 
-    /// Handles a scheduled resume.
-    pub(super) fn on_resume(&mut self, id: ProcessId, change: u64) {
+    /// Resumes a process, unless its condition has changed since `epoch`.
+    pub(super) fn on_resume(&mut self, id: ProcessId, epoch: ConditionEpoch) {
         let process = &mut self.processes[id.0];
-        if process.changes != change || !process.is_up() {
+        if process.epoch != epoch || !process.is_up() {
             return;
         }
+
         process.condition = Condition::Running;
-        process.changes += 1;
-        let (unsent, inbox) = (
-            std::mem::take(&mut process.unsent),
-            std::mem::take(&mut process.inbox),
-        );
+        process.epoch.advance();
+        let unsent = std::mem::take(&mut process.unsent);
+        let inbox = std::mem::take(&mut process.inbox);
         self.trace
             .note(self.now, Some(process), "resume", format_args!(""));
+
         for transmit in unsent {
             self.transmit(id, transmit);
         }
         for arrival in inbox {
             self.deliver(id, arrival);
         }
+
         // Timers fire only after the queued input has been handled.
-        self.arm(id);
+        self.schedule_deadline(id);
         self.schedule_sync(id);
-        self.plan_stall(id);
+        self.schedule_stall(id);
         self.changes += 1;
     }
 
@@ -94,11 +106,11 @@ impl World {
     pub fn remove_rule(&mut self, rule: RuleId) {
         self.trace
             .note(self.now, None, "lift", format_args!("{rule:?}"));
-        self.rejecting.retain(|it| it.1 != rule);
+        self.rejecting_hosts.retain(|host| host.rule != rule);
         for packet in self.network.remove_rule(rule) {
             let to = packet.to;
             let sending = self.network.resend(self.now, packet);
-            self.dispatch(sending, to);
+            self.schedule_arrivals(sending, to);
         }
     }
 
@@ -132,8 +144,7 @@ impl World {
         })
     }
 
-    /// A process loses this share of what it sends and of what is sent to it; two rules, one per
-    /// direction.
+    /// Drops `share` of a process's incoming and outgoing packets. Returns one rule per direction.
     pub fn lose(&mut self, id: ProcessId, share: f64) -> [RuleId; 2] {
         let host = Hosts::one(self.address(id));
         [(host.clone(), Hosts::All), (Hosts::All, host)].map(|(from, to)| {
@@ -148,9 +159,9 @@ impl World {
 
     /// Partitions `side` from all other processes. Returns one rule per direction.
     pub fn partition(&mut self, side: &[ProcessId]) -> [RuleId; 2] {
-        let inside: std::collections::BTreeSet<SocketAddr> =
-            side.iter().map(|&id| self.address(id)).collect();
-        let [inside, outside] = [Hosts::Only(inside.clone()), Hosts::AllBut(inside)];
+        let addresses: BTreeSet<SocketAddr> = side.iter().map(|&id| self.address(id)).collect();
+        let inside = Hosts::Only(addresses.clone());
+        let outside = Hosts::AllBut(addresses);
         [(&inside, &outside), (&outside, &inside)].map(|(from, to)| {
             self.add_rule(Rule {
                 from: from.clone(),
@@ -165,12 +176,17 @@ impl World {
     /// both directions.
     pub fn reject(&mut self, id: ProcessId) -> [RuleId; 2] {
         let rules = self.partition(&[id]);
-        self.rejecting.push((self.address(id), rules[0]));
+        self.rejecting_hosts.push(RejectingHost {
+            address: self.address(id),
+            rule: rules[0],
+        });
         rules
     }
 
+    /// Whether a firewall at either end refuses connections between two addresses.
     pub(super) fn is_rejected(&self, from: SocketAddr, to: SocketAddr) -> bool {
-        from != to && self.rejecting.iter().any(|it| it.0 == from || it.0 == to)
+        let is_on_path = |host: &RejectingHost| host.address == from || host.address == to;
+        from != to && self.rejecting_hosts.iter().any(is_on_path)
     }
 
     /// Replaces the links of limited capacity. A datagram uses the first that matches it.

@@ -6,7 +6,7 @@ use rumord::protocol::Input;
 use rumord::time::Instant;
 
 use super::{EPOCH, Scheduled, World};
-use crate::engine::process::{Condition, Lateness, ProcessId};
+use crate::engine::process::{Condition, ConditionEpoch, Lateness, ProcessId};
 use crate::engine::queue::Class;
 use crate::net::link::exponential;
 
@@ -23,11 +23,12 @@ impl World {
     /// The reading of a wall clock offset by `ahead` seconds, clamped to 1970.
     #[must_use]
     pub fn wall_clock(&self, ahead: i64) -> Duration {
-        let step = Duration::from_secs(ahead.unsigned_abs());
-        let truth = EPOCH + self.now.since(Instant::ORIGIN);
-        match ahead < 0 {
-            true => truth.saturating_sub(step),
-            false => truth.saturating_add(step),
+        let offset = Duration::from_secs(ahead.unsigned_abs());
+        let true_time = EPOCH + self.now.since(Instant::ORIGIN);
+        if ahead < 0 {
+            true_time.saturating_sub(offset)
+        } else {
+            true_time.saturating_add(offset)
         }
     }
 
@@ -46,43 +47,47 @@ impl World {
             "starve",
             format_args!("{length:?}"),
         );
-        self.plan_stall(id);
+        self.schedule_stall(id);
     }
 
-    /// The next stall of a process that is starved and runs.
-    pub(super) fn plan_stall(&mut self, id: ProcessId) {
+    /// Schedules the next stall of a process, if it is starved and running.
+    pub(super) fn schedule_stall(&mut self, id: ProcessId) {
         let process = &self.processes[id.0];
         let starved = process.starved_until.is_some_and(|until| self.now < until);
         if starved && process.condition == Condition::Running {
-            let stall = Scheduled::Stall(id, process.changes);
+            let stall = Scheduled::Stall(id, process.epoch);
             let at = self.now + exponential(RUN_MEAN, &mut self.hosts_rng);
             self.queue.push(at, Class::Fault, stall);
         }
     }
 
-    /// Stalls a starved process again.
-    pub(super) fn on_stall(&mut self, id: ProcessId, change: u64) {
+    /// Stalls a starved process again, unless its condition has changed since `epoch`.
+    pub(super) fn on_stall(&mut self, id: ProcessId, epoch: ConditionEpoch) {
         let process = &self.processes[id.0];
-        let starved = process.starved_until.filter(|&until| self.now < until);
-        if let Some(until) = starved.filter(|_| process.changes == change) {
-            let longest = self.options.config.pause_tolerance.mul_f64(STALL_SHARE_MAX);
-            let stall = exponential(STALL_MEAN, &mut self.hosts_rng).min(longest);
-            self.impair(id, Condition::Paused, stall.min(until.since(self.now)));
+        let Some(until) = process.starved_until else {
+            return;
+        };
+        if self.now >= until || process.epoch != epoch {
+            return;
         }
+
+        let longest = self.options.config.pause_tolerance.mul_f64(STALL_SHARE_MAX);
+        let stall = exponential(STALL_MEAN, &mut self.hosts_rng).min(longest);
+        self.impair(id, Condition::Paused, stall.min(until.since(self.now)));
     }
 
-    /// From now on a process's timers are this late; what arrives is handled at once.
+    /// Delays the timers of a process from now on. It still handles packets at once.
     pub fn delay_timers(&mut self, id: ProcessId, lateness: Lateness) {
         let process = &mut self.processes[id.0];
         process.lateness = lateness;
-        process.late = None;
+        process.delayed_deadline = None;
         self.trace.note(
             self.now,
             Some(process),
             "timers",
             format_args!("{lateness}"),
         );
-        self.arm(id);
+        self.schedule_deadline(id);
     }
 
     /// Steps a host's wall clock by `seconds`. The offset persists across restarts on that host.
@@ -102,7 +107,7 @@ impl World {
         );
     }
 
-    /// Puts the wall clock of a process's host right.
+    /// Steps the wall clock of a process's host back to the true time.
     pub fn correct_wall_clock(&mut self, id: ProcessId) {
         let ahead = self.processes[id.0].wall_ahead;
         if ahead != 0 {
@@ -117,9 +122,9 @@ impl World {
             let since_epoch = self.wall_clock(process.wall_ahead);
             self.feed(id, Input::WallClock { since_epoch });
         } else if process.is_up() {
-            let again = Scheduled::ReadWallClock(id);
+            let retry = Scheduled::ReadWallClock(id);
             self.queue
-                .push(self.now + WALL_CLOCK_PERIOD, Class::Fault, again);
+                .push(self.now + WALL_CLOCK_PERIOD, Class::Fault, retry);
         }
     }
 }

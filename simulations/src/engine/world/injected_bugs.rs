@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use rumord::member::{Incarnation, Record, Standing, Status};
+use rumord::member::{Incarnation, NameHash, Record, Standing, Status};
 use rumord::protocol::Node;
 use rumord::wire::{
     self, Age, Carrier, ClusterTag, Gossip, HeartbeatEntry, List, Message, NameHashHigh,
@@ -34,17 +34,17 @@ pub enum InjectedBug {
 }
 
 impl InjectedBug {
-    /// Parses a name.
+    /// Parses one of the [`INJECTED_BUG_NAMES`].
     #[must_use]
     pub fn from_word(word: &str) -> Option<Self> {
-        let ways = [
+        let bugs = [
             InjectedBug::None,
             InjectedBug::HeartbeatsReviveTheDead,
             InjectedBug::RefutationsRaiseNothing,
             InjectedBug::SuspicionIsAVerdict,
         ];
-        let place = INJECTED_BUG_NAMES.iter().position(|&each| each == word)?;
-        ways.get(place).copied()
+        let index = INJECTED_BUG_NAMES.iter().position(|&name| name == word)?;
+        bugs.get(index).copied()
     }
 
     /// The rewritten frame that `node` receives; `None` if it is unchanged.
@@ -69,56 +69,58 @@ impl InjectedBug {
         match message {
             Message::Ping(ping) => self.rewrite_gossip(node, ping.sender, &mut ping.gossip),
             Message::Ack(ack) => self.rewrite_gossip(node, ack.sender, &mut ack.gossip),
-            Message::PingReq(ask) => self.rewrite_gossip(node, ask.sender, &mut ask.gossip),
+            Message::PingReq(request) => {
+                self.rewrite_gossip(node, request.sender, &mut request.gossip)
+            }
             Message::News(news) => self.rewrite_gossip(node, news.sender, &mut news.gossip),
             Message::Table(table) => self.rewrite_records(node, &mut table.records),
-            Message::Difference(told) => self.rewrite_records(node, &mut told.records),
-            Message::Delta(told) => self.rewrite_records(node, &mut told.records),
+            Message::Difference(difference) => self.rewrite_records(node, &mut difference.records),
+            Message::Delta(delta) => self.rewrite_records(node, &mut delta.records),
             Message::Values(values) => self.rewrite_records(node, &mut values.records),
             _ => {}
         }
     }
 
-    fn rewrite_records<const MAX: usize>(self, node: &Node, told: &mut List<RecordUpdate, MAX>) {
-        let mut records = std::mem::take(told).into_vec();
+    fn rewrite_records<const MAX: usize>(self, node: &Node, list: &mut List<RecordUpdate, MAX>) {
+        let mut records = std::mem::take(list).into_vec();
         for update in &mut records {
             self.rewrite_record(node, &mut update.record);
         }
-        *told = records.into();
+        *list = records.into();
     }
 
     fn rewrite_gossip(self, node: &Node, sender: Sender, gossip: &mut Gossip) {
         let mut updates = std::mem::take(&mut gossip.updates).into_vec();
         for update in &mut updates {
             match update {
-                Update::Record(told) => {
-                    self.rewrite_record(node, &mut told.record);
+                Update::Record(received) => {
+                    self.rewrite_record(node, &mut received.record);
                 }
-                Update::Status(told) => {
-                    let Some(held) = held(node, told.member) else {
+                Update::Status(received) => {
+                    let Some(stored) = stored_standing(node, received.member) else {
                         continue;
                     };
-                    let Some(claimed) = told.standing(&held) else {
+                    let Some(claimed) = received.standing(&stored) else {
                         continue;
                     };
-                    let standing = self.rewrite_standing(Some(held), claimed);
-                    *told = StatusUpdate::of(told.member, &standing, told.age);
+                    let standing = self.rewrite_standing(Some(stored), claimed);
+                    *received = StatusUpdate::of(received.member, &standing, received.age);
                 }
-                Update::Announced(told) => {
-                    let held = held(node, told.name.hash());
-                    told.standing = self.rewrite_standing(held, told.standing);
+                Update::Announced(received) => {
+                    let stored = stored_standing(node, received.name.hash());
+                    received.standing = self.rewrite_standing(stored, received.standing);
                 }
             }
         }
 
         if self == InjectedBug::HeartbeatsReviveTheDead {
-            let meant = |beat: HeartbeatEntry| {
+            let member_of = |heartbeat: HeartbeatEntry| {
                 let mut members = node.records().map(|record| record.name.hash());
-                members.find(|&member| NameHashHigh::of(member) == beat.member)
+                members.find(|&member| NameHashHigh::of(member) == heartbeat.member)
             };
-            let beats = gossip.heartbeats.iter().filter_map(meant);
-            for member in beats.chain([sender.member]) {
-                updates.extend(revived(node, member));
+            let heard = gossip.heartbeats.iter().filter_map(member_of);
+            for member in heard.chain([sender.member]) {
+                updates.extend(revival(node, member));
             }
             updates.truncate(List::<Update, 128>::MAX);
         }
@@ -127,42 +129,43 @@ impl InjectedBug {
     }
 
     fn rewrite_record(self, node: &Node, record: &mut Arc<Record>) {
-        let held = held(node, record.name.hash());
-        let told = self.rewrite_standing(held, record.standing);
-        Arc::make_mut(record).standing = told;
+        let stored = stored_standing(node, record.name.hash());
+        let standing = self.rewrite_standing(stored, record.standing);
+        Arc::make_mut(record).standing = standing;
     }
 
-    fn rewrite_standing(self, held: Option<Standing>, told: Standing) -> Standing {
-        match (self, held) {
-            (InjectedBug::RefutationsRaiseNothing, Some(held))
-                if told.instance() == held.instance() && told.status == Status::Alive =>
+    fn rewrite_standing(self, stored: Option<Standing>, received: Standing) -> Standing {
+        match (self, stored) {
+            (InjectedBug::RefutationsRaiseNothing, Some(stored))
+                if received.instance() == stored.instance() && received.status == Status::Alive =>
             {
-                let incarnation = told.incarnation.min(held.incarnation);
+                let incarnation = received.incarnation.min(stored.incarnation);
                 Standing {
                     incarnation,
-                    ..told
+                    ..received
                 }
             }
-            (InjectedBug::SuspicionIsAVerdict, _) if told.status == Status::Suspect => {
-                told.with_status(Status::Dead)
+            (InjectedBug::SuspicionIsAVerdict, _) if received.status == Status::Suspect => {
+                received.with_status(Status::Dead)
             }
-            _ => told,
+            _ => received,
         }
     }
 }
 
-fn held(node: &Node, member: rumord::member::NameHash) -> Option<Standing> {
+/// The standing of `member` in the table of `node`.
+fn stored_standing(node: &Node, member: NameHash) -> Option<Standing> {
     let mut records = node.records();
     let record = records.find(|record| record.name.hash() == member)?;
     Some(record.standing)
 }
 
-/// A claim that a dead member is alive.
-fn revived(node: &Node, member: rumord::member::NameHash) -> Option<Update> {
-    let held = held(node, member).filter(|held| held.status == Status::Dead)?;
+/// A claim that `member` is alive, if `node` lists it as dead.
+fn revival(node: &Node, member: NameHash) -> Option<Update> {
+    let stored = stored_standing(node, member).filter(|stored| stored.status == Status::Dead)?;
     let alive = Standing {
-        incarnation: Incarnation(held.incarnation.0 + 1),
-        ..held.with_status(Status::Alive)
+        incarnation: Incarnation(stored.incarnation.0 + 1),
+        ..stored.with_status(Status::Alive)
     };
     Some(Update::Status(StatusUpdate::of(member, &alive, Age(0))))
 }

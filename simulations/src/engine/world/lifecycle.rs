@@ -1,4 +1,4 @@
-//! Processes start, restart, crash and leave.
+//! Starts, restarts and stops processes, and makes them join and leave a cluster.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -13,12 +13,12 @@ use rumord::time::Instant;
 use super::data_dir::DataDir;
 use super::{AddressChoice, GenerationChoice, NodeIdChoice, Restart, World, ring_key};
 use crate::engine::cipher::Cipher;
-use crate::engine::process::{Clock, Condition, Lateness, Process, ProcessId};
-use crate::engine::store::EventStore;
+use crate::engine::process::{Clock, Condition, ConditionEpoch, Lateness, Process, ProcessId};
+use crate::net::network::Dropped;
 
 /// The port of every node that is not given an address.
 const PORT: u16 = 7480;
-/// Join addresses of a restarted node.
+/// The number of join addresses that a restarted node gets.
 const JOIN_ADDRESSES: usize = 3;
 /// Members that join at a time in [`World::start_cluster`].
 const START_BATCH: usize = 50;
@@ -83,7 +83,7 @@ impl Start {
 }
 
 /// A keyring with test key 0.
-fn first_ring() -> Arc<Keyring> {
+fn default_keyring() -> Arc<Keyring> {
     // A single key cannot exceed the keyring's limit.
     let ring = Keyring::of_file(&[ring_key(0)]);
     Arc::new(ring.expect("a ring of one key"))
@@ -106,7 +106,7 @@ impl World {
         let wall = self.wall_clock(start.wall_ahead);
         let generation = start.generation.unwrap_or(Generation(wall.as_secs()));
         let node_id = start.node_id.unwrap_or(NodeId(self.nodes_rng.next_u64()));
-        let (tags, services) = self.presets.initial(&start.name);
+        let (tags, services) = self.presets.initial_metadata(&start.name);
         let identity = Identity {
             name: start.name.clone(),
             cluster: start.cluster.clone(),
@@ -131,7 +131,7 @@ impl World {
         self.changes += 1;
 
         self.inspect(id);
-        self.arm(id);
+        self.schedule_deadline(id);
         if !start.join.is_empty() {
             self.join(id, &start.join);
         }
@@ -145,7 +145,7 @@ impl World {
         start: &Start,
         data: DataDir,
     ) -> Process {
-        let ring = start.keyring.clone().unwrap_or_else(first_ring);
+        let ring = start.keyring.clone().unwrap_or_else(default_keyring);
         let cipher = Cipher::new(&identity.cluster, Arc::clone(&ring), self.options.sealing);
 
         let seconds = self.nodes_rng.random_range(1..CLOCK_ORIGIN_SECONDS_MAX);
@@ -155,7 +155,7 @@ impl World {
             drift_ppm: start.drift_ppm,
         };
 
-        let mut store = EventStore::of(id, data.store);
+        let mut store = data.store.inherited_by(id);
         if !data.saved.has_known_others {
             store.first_start_ms = self.now_ms();
         }
@@ -207,9 +207,9 @@ impl World {
             sent: BTreeMap::new(),
             ended_at: None,
             restored_from: data.writer,
-            changes: 0,
+            epoch: ConditionEpoch::default(),
             starved_until: None,
-            late: None,
+            delayed_deadline: None,
             cipher,
             inbox: Default::default(),
             unsent: Vec::new(),
@@ -230,9 +230,10 @@ impl World {
             }
             self.run_for(Duration::from_millis(100));
         }
-        let bound = self.now + Duration::from_secs(600);
+
+        let deadline = self.now + Duration::from_secs(600);
         while !self.all_alive() {
-            assert!(self.now < bound, "{count} nodes did not come together");
+            assert!(self.now < deadline, "{count} nodes did not come together");
             self.run_for(START_POLL);
         }
         nodes
@@ -250,18 +251,19 @@ impl World {
         };
         let roster = Roster::new(nodes.iter().filter_map(own_record));
 
-        let begun = self.first_periods(&nodes);
-        let answered = 1.0 - self.options.link.loss.share();
+        let period_starts = self.first_periods(&nodes);
+        // A ping is answered only if both it and its ack arrive.
+        let delivery_rate = 1.0 - self.options.link.loss.share();
+        let miss_rate = 1.0 - delivery_rate * delivery_rate;
         for &id in &nodes {
             let process = &mut self.processes[id.0];
-            let start = |member| {
-                let &at = begun.get(&member)?;
+            let period_start = |member| {
+                let &at = period_starts.get(&member)?;
                 let at = process.clock.local(at);
                 Some(PeriodStart { at, number: 0 })
             };
-            let misses = 1.0 - answered * answered;
-            process.node.preload(&roster, misses, start);
-            self.arm(id);
+            process.node.preload(&roster, miss_rate, period_start);
+            self.schedule_deadline(id);
         }
 
         self.changes += 1;
@@ -278,13 +280,13 @@ impl World {
         nodes.iter().map(first).collect()
     }
 
-    /// Starts the node of a stopped process again. It joins through others that run. At its address
-    /// it runs on the same host, by the same wall clock.
+    /// Restarts the node of a stopped process, which joins through running members. If it keeps its
+    /// address, it runs on the same host and so keeps the offset of its wall clock.
     ///
     /// # Panics
     /// The process has not stopped, or its address is taken.
     pub fn restart(&mut self, id: ProcessId, restart: Restart) -> ProcessId {
-        let join = self.contacts(&self.processes[id.0].cluster);
+        let join = self.join_addresses(&self.processes[id.0].cluster);
         self.restart_through(id, restart, join)
     }
 
@@ -315,13 +317,13 @@ impl World {
         let same_node_id = restart.node_id == NodeIdChoice::Kept;
         let wall_ahead = if same_host { old.wall_ahead } else { 0 };
         let wall = self.wall_clock(wall_ahead).as_secs();
-        let last = old.node.state().generation.0;
+        let last_generation = old.node.state().generation.0;
 
         let start = Start {
             name: old.name.clone(),
             cluster: old.cluster.clone(),
             generation: Some(match restart.generation {
-                GenerationChoice::Next => Generation(wall.max(last + 1)),
+                GenerationChoice::Next => Generation(wall.max(last_generation + 1)),
                 GenerationChoice::Clock => Generation(wall),
                 GenerationChoice::Exactly(generation) => generation,
             }),
@@ -340,8 +342,8 @@ impl World {
         self.start_from(start, data)
     }
 
-    /// Addresses of some members of `cluster` that run.
-    fn contacts(&self, cluster: &str) -> Vec<SocketAddr> {
+    /// The addresses of the first few running members of `cluster`.
+    fn join_addresses(&self, cluster: &str) -> Vec<SocketAddr> {
         self.processes
             .iter()
             .filter(|process| process.is_up() && process.cluster == cluster)
@@ -350,7 +352,7 @@ impl World {
             .collect()
     }
 
-    /// A process joins through `addresses`.
+    /// Makes a process join through `addresses`.
     pub fn join(&mut self, id: ProcessId, addresses: &[SocketAddr]) {
         let process = Some(&self.processes[id.0]);
         self.trace
@@ -391,7 +393,7 @@ impl World {
         self.execute(id, Command::AnnounceRestart { timeout });
     }
 
-    /// An operator has a process forget the member `name`.
+    /// Makes a process forget the member `name`, as an operator can.
     pub fn forget(&mut self, id: ProcessId, name: &NodeName) {
         let process = Some(&self.processes[id.0]);
         self.trace
@@ -419,15 +421,18 @@ impl World {
         if !process.is_up() {
             return;
         }
+
         process.condition = Condition::Stopped;
         process.ended_at = Some(self.now);
-        process.changes += 1;
+        process.epoch.advance();
+
         process.unsent.clear();
         let lost = process.waiting_datagrams();
         process.inbox.clear();
         for _ in 0..lost {
-            self.network.drop(crate::net::network::Dropped::NoListener);
+            self.network.drop(Dropped::NoListener);
         }
+
         self.listeners.retain(|_, listener| *listener != id);
         self.reset_streams(id);
         self.trace.note(
@@ -441,8 +446,8 @@ impl World {
 
     /// The process at `address`. Generated addresses encode it, which avoids a lookup.
     pub(super) fn listener(&self, address: SocketAddr) -> Option<ProcessId> {
-        let numbered = owner(address).and_then(|id| self.processes.get(id.0));
-        match numbered {
+        let encoded = process_encoded_in(address).and_then(|id| self.processes.get(id.0));
+        match encoded {
             Some(process) if process.address == address && process.is_up() => Some(process.id),
             _ => self.listeners.get(&address).copied(),
         }
@@ -456,12 +461,12 @@ fn unused_address(id: ProcessId) -> SocketAddr {
     ([10, a, b, c], PORT).into()
 }
 
-/// The process that has `address` as [`unused_address`] gives them.
-fn owner(address: SocketAddr) -> Option<ProcessId> {
+/// The inverse of [`unused_address`]. It ignores the first byte and the port.
+fn process_encoded_in(address: SocketAddr) -> Option<ProcessId> {
     let SocketAddr::V4(address) = address else {
         return None;
     };
     let [_, a, b, c] = address.ip().octets();
     let number = u32::from_be_bytes([0, a, b, c]);
-    number.checked_sub(1).map(|place| ProcessId(place as usize))
+    number.checked_sub(1).map(|index| ProcessId(index as usize))
 }

@@ -1,4 +1,5 @@
-//! Settings applied whenever a process starts or restarts.
+//! Per-member settings that apply whenever a process starts or restarts: protocol parameters, tags,
+//! services and zones.
 
 use std::collections::BTreeMap;
 use std::num::NonZeroU8;
@@ -14,6 +15,7 @@ use crate::engine::process::ProcessId;
 /// Maximum size of one padding tag.
 const TAG_BYTES: usize = 250;
 
+/// The settings with which members start.
 #[derive(Default)]
 pub(crate) struct Presets {
     /// The number of peers in the first push round; adaptive if absent.
@@ -48,7 +50,7 @@ impl World {
 
 impl Presets {
     /// The tags and services with which a member starts.
-    pub(super) fn initial(&self, name: &NodeName) -> (Tags, Vec<Service>) {
+    pub(super) fn initial_metadata(&self, name: &NodeName) -> (Tags, Vec<Service>) {
         let (mut tags, services) = match self.metadata.get(name.as_str()) {
             Some(metadata) => (metadata.tags.clone(), metadata.services.clone()),
             None => (self.padding(name), Vec::new()),
@@ -57,6 +59,7 @@ impl Presets {
         (tags, services)
     }
 
+    /// The key and value of the `zone` tag of a member, if it has one.
     pub fn zone_tag(&self, name: &NodeName) -> Option<(String, String)> {
         Some((ZONE_TAG.into(), self.zones.get(name.as_str())?.clone()))
     }

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use rumord::member::{NodeName, Status};
+use rumord::member::{NodeName, Record, Status};
 use rumord::protocol::{Event, EventKind, MemberEvent, Stats};
 use rumord::time::Instant;
 
@@ -65,11 +65,11 @@ impl World {
         self.processes[observer.0].node.status_of(name)
     }
 
-    /// For every process that is up, what it shows: the names and their statuses.
+    /// The member list of every process that is up, as names and statuses.
     #[must_use]
     pub fn matrix(&self) -> Vec<(ProcessId, Vec<(NodeName, Status)>)> {
         let row = |process: &Process| {
-            let shown = |record: &Arc<rumord::member::Record>| {
+            let shown = |record: &Arc<Record>| {
                 let status = process.node.status_of(&record.name)?;
                 Some((record.name.clone(), status))
             };
@@ -106,7 +106,7 @@ impl World {
         self.everyone_sees(subject, Status::Dead)
     }
 
-    /// Whether all other processes that are up show this very process as alive.
+    /// Whether all running members of its cluster list this generation and node id of `subject` as alive.
     #[must_use]
     pub fn everyone_sees_process(&self, subject: ProcessId) -> bool {
         let subject = &self.processes[subject.0];
@@ -134,17 +134,17 @@ impl World {
 
     /// Drains all recorded member events in time order.
     pub fn take_member_events(&mut self) -> Vec<(Instant, ProcessId, MemberEvent)> {
-        let mut news = Vec::new();
+        let mut observed = Vec::new();
         for process in &mut self.processes {
             let id = process.id;
             let member = |(at, event)| match event {
                 Event::Member(event) => Some((at, id, event)),
                 _ => None,
             };
-            news.extend(process.events.drain(..).filter_map(member));
+            observed.extend(process.events.drain(..).filter_map(member));
         }
-        news.sort_by_key(|(at, _, _)| *at);
-        news
+        observed.sort_by_key(|(at, _, _)| *at);
+        observed
     }
 
     /// The events of `kind` about `subject` at or after `since`.
@@ -155,12 +155,12 @@ impl World {
         since: Instant,
     ) -> impl Iterator<Item = ObservedEvent<'_>> {
         let name = &self.processes[subject.0].name;
-        self.member_events().filter(move |news| {
-            news.at >= since && news.event.kind == kind && news.event.member == *name
+        self.member_events().filter(move |observed| {
+            observed.at >= since && observed.event.kind == kind && observed.event.member == *name
         })
     }
 
-    /// Counters of all processes, added up by `read`.
+    /// Sums the counter that `read` selects over all processes, including stopped ones.
     pub fn total(&self, read: impl Fn(&Stats) -> u64) -> u64 {
         let count = |process: &Process| read(process.node.stats());
         self.processes.iter().map(count).sum()
@@ -172,7 +172,7 @@ impl World {
         self.network.tally()
     }
 
-    /// Datagrams that rules keep back.
+    /// The number of datagrams that rules are holding back.
     #[must_use]
     pub fn held(&self) -> usize {
         self.network.held()
@@ -191,13 +191,14 @@ impl World {
     }
 }
 
+/// Whether `observer` lists the current generation and the node id of `subject` as alive.
 fn shows_alive(observer: &Process, subject: &Process) -> bool {
-    let own = subject.node.state().generation;
+    let generation = subject.node.state().generation;
     observer
         .node
         .record_of(&subject.name)
         .is_some_and(|record| {
-            record.standing.instance() == (own, subject.node_id)
+            record.standing.instance() == (generation, subject.node_id)
                 && observer.node.status_of(&subject.name) == Some(Status::Alive)
         })
 }

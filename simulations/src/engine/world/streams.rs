@@ -1,4 +1,4 @@
-//! Streams between processes, step by step.
+//! Moves each TCP exchange through its steps: connect, request and answer, or a refusal or timeout.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -11,8 +11,27 @@ use crate::engine::queue::Class;
 use crate::engine::streams::{Connection, ConnectionId, Frames, Step};
 use crate::net::rules::TransportFilter;
 
+/// The one-way delay to a firewall that rejects a connection.
+const REJECTION_DELAY: Duration = Duration::from_micros(100);
+
+/// Why an exchange ended without an answer.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum StreamFailure {
+    Refused,
+    Timeout,
+}
+
+impl StreamFailure {
+    fn trace_verb(self) -> &'static str {
+        match self {
+            StreamFailure::Refused => "refused",
+            StreamFailure::Timeout => "timeout",
+        }
+    }
+}
+
 impl World {
-    /// A core opens a stream.
+    /// Opens a connection that will carry the request `frames`.
     pub(super) fn open_stream(
         &mut self,
         caller: ProcessId,
@@ -29,43 +48,46 @@ impl World {
             to,
             callee: None,
         });
-        self.note_stream(caller, "connect", id, frames.len(), to);
-        let trip = self.segment_delay(from, to);
-        self.plan(trip, id, Step::Connect(frames));
-        self.plan(timeout, id, Step::Timeout);
+        self.trace_stream(caller, "connect", id, frames.len(), to);
+
+        let delay = self.segment_delay(from, to);
+        self.schedule_stream_step(delay, id, Step::Connect(frames));
+        self.schedule_stream_step(timeout, id, Step::Timeout);
     }
 
     /// The travel time of an empty segment. A firewall that rejects causes no retransmissions.
     pub(super) fn segment_delay(&mut self, from: SocketAddr, to: SocketAddr) -> Duration {
-        match self.is_rejected(from, to) {
-            true => Duration::from_micros(100),
-            false => self.network.stream_delay(from, to, 0),
+        if self.is_rejected(from, to) {
+            REJECTION_DELAY
+        } else {
+            self.network.stream_delay(from, to, 0)
         }
     }
 
-    /// A core answers a request.
+    /// Sends the callee's answer, unless the connection has ended.
     pub(super) fn answer_stream(&mut self, callee: ProcessId, stream: StreamId, frames: Frames) {
         if self.exits.owns(stream) {
             return self.end_watch(stream, frames);
         }
+
         let id = ConnectionId::of(stream);
         let open = self.connections.get(id);
         if let Some(connection) = open.filter(|connection| connection.callee == Some(callee)) {
             let bytes = frames.iter().map(Vec::len).sum();
-            let trip = self
+            let delay = self
                 .network
                 .stream_delay(connection.to, connection.from, bytes);
-            self.plan(trip, id, Step::Answer(frames));
+            self.schedule_stream_step(delay, id, Step::Answer(frames));
         }
     }
 
-    fn plan(&mut self, after: Duration, id: ConnectionId, step: Step) {
+    fn schedule_stream_step(&mut self, after: Duration, id: ConnectionId, step: Step) {
         let scheduled_event = Scheduled::Stream(id, step);
         self.queue
             .push(self.now + after, Class::Delivery, scheduled_event);
     }
 
-    /// The next thing happens to a connection.
+    /// Advances a connection by one step, unless it has ended.
     pub(super) fn on_stream(&mut self, id: ConnectionId, step: Step) {
         let Some(connection) = self.connections.get(id) else {
             return;
@@ -74,44 +96,47 @@ impl World {
             Step::Connect(frames) => self.on_connect(id, connection, frames),
             Step::Request(frames) => self.on_stream_request(id, connection, frames),
             Step::Answer(frames) => self.on_stream_answer(id, connection, frames),
-            Step::Refused => self.end_stream(id, connection, "refused"),
-            Step::Timeout => self.end_stream(id, connection, "timeout"),
+            Step::Refused => self.fail_stream(id, connection, StreamFailure::Refused),
+            Step::Timeout => self.fail_stream(id, connection, StreamFailure::Timeout),
         }
     }
 
-    /// Whether nothing passes between the two ends, in either direction: every step needs both,
-    /// because each is acknowledged.
+    /// Whether either direction of a connection is cut. Every step needs both directions, because TCP
+    /// acknowledges it.
     pub(super) fn is_stream_cut(&self, connection: Connection) -> bool {
         let Connection { from, to, .. } = connection;
         let rules = self.network.rules();
-        let silent = |address: SocketAddr| {
+        let is_silent = |address: SocketAddr| {
             let listener = self.listeners.get(&address);
             listener.is_some_and(|id| self.processes[id.0].condition == Condition::Outage)
                 || self.failed_hosts.contains(&address)
         };
+
         rules.is_cut(from, to, TransportFilter::Streams)
             || rules.is_cut(to, from, TransportFilter::Streams)
-            || silent(from)
-            || silent(to)
+            || is_silent(from)
+            || is_silent(to)
     }
 
     fn on_connect(&mut self, id: ConnectionId, connection: Connection, frames: Frames) {
         if self.is_rejected(connection.from, connection.to) {
-            return self.plan(Duration::ZERO, id, Step::Refused);
+            return self.schedule_stream_step(Duration::ZERO, id, Step::Refused);
         }
         if self.is_stream_cut(connection) {
             return;
         }
+
         let Connection { from, to, .. } = connection;
-        let back = self.network.stream_delay(to, from, 0);
+        let return_delay = self.network.stream_delay(to, from, 0);
         // The kernel accepts connections for a paused process.
         let Some(&callee) = self.listeners.get(&to) else {
-            return self.plan(back, id, Step::Refused);
+            return self.schedule_stream_step(return_delay, id, Step::Refused);
         };
+
         self.connections.accept(id, callee);
         let bytes = frames.iter().map(Vec::len).sum();
-        let forth = self.network.stream_delay(from, to, bytes);
-        self.plan(back + forth, id, Step::Request(frames));
+        let request_delay = self.network.stream_delay(from, to, bytes);
+        self.schedule_stream_step(return_delay + request_delay, id, Step::Request(frames));
     }
 
     fn on_stream_request(&mut self, id: ConnectionId, connection: Connection, frames: Frames) {
@@ -121,8 +146,9 @@ impl World {
         if self.is_stream_cut(connection) || !self.processes[callee.0].is_up() {
             return;
         }
+
         let from = connection.from;
-        self.note_stream(callee, "request", id, frames.len(), from);
+        self.trace_stream(callee, "request", id, frames.len(), from);
         let stream = id.stream();
         self.deliver(
             callee,
@@ -145,24 +171,24 @@ impl World {
             to,
             ..
         } = connection;
-        self.note_stream(caller, "answer", id, frames.len(), to);
+        self.trace_stream(caller, "answer", id, frames.len(), to);
         self.deliver(caller, Arrival::Answer { exchange, frames });
     }
 
-    /// Both ends are closed; the callee's host sees that as soon as the caller's.
+    /// Closes both ends of a connection at the same instant.
     fn close_stream(&mut self, id: ConnectionId, connection: Connection) {
         self.connections.close(id);
-        self.note_closed(id, connection);
+        self.notify_callee_of_close(id, connection);
     }
 
-    fn note_closed(&mut self, id: ConnectionId, connection: Connection) {
+    fn notify_callee_of_close(&mut self, id: ConnectionId, connection: Connection) {
         if let Some(callee) = connection.callee {
             let stream = id.stream();
             self.deliver(callee, Arrival::Closed { stream });
         }
     }
 
-    fn end_stream(&mut self, id: ConnectionId, connection: Connection, verb: &str) {
+    fn fail_stream(&mut self, id: ConnectionId, connection: Connection, failure: StreamFailure) {
         self.close_stream(id, connection);
         let Connection {
             caller,
@@ -170,8 +196,11 @@ impl World {
             to,
             ..
         } = connection;
-        self.note_stream(caller, verb, id, 0, to);
-        let is_refused = verb == "refused" && connection.callee.is_none() && self.exits.enabled;
+        self.trace_stream(caller, failure.trace_verb(), id, 0, to);
+
+        // Exit detection counts a refusal as evidence. A reset of an accepted connection is no refusal.
+        let is_refused =
+            failure == StreamFailure::Refused && connection.callee.is_none() && self.exits.enabled;
         if is_refused && self.processes[caller.0].condition == Condition::Running {
             self.execute(caller, Command::ExchangeRefused(exchange));
         } else {
@@ -179,19 +208,20 @@ impl World {
         }
     }
 
-    /// A process has ended: nobody waits for what it had opened, and a running host resets what it
-    /// had accepted.
+    /// Ends the connections of a stopped process. Those that it opened are closed. Those that it accepted
+    /// are reset, unless its host has failed too.
     pub(super) fn reset_streams(&mut self, process: ProcessId) {
         for (id, connection) in self.connections.abandon(process) {
-            self.note_closed(id, connection);
+            self.notify_callee_of_close(id, connection);
         }
+
         if self.failed_hosts.contains(&self.address(process)) {
             return;
         }
         for id in self.connections.accepted_by(process) {
             if let Some(connection) = self.connections.get(id) {
-                let back = self.network.stream_delay(connection.to, connection.from, 0);
-                self.plan(back, id, Step::Refused);
+                let return_delay = self.network.stream_delay(connection.to, connection.from, 0);
+                self.schedule_stream_step(return_delay, id, Step::Refused);
             }
         }
     }
@@ -222,24 +252,25 @@ impl World {
         id.stream()
     }
 
+    /// Checks that outgoing frames decode and fit the size limit.
     pub(super) fn check_frames(&mut self, process: ProcessId, frames: &Frames) {
         for frame in frames {
-            let sound = self.checker.invariant_frame_fits_and_decodes(
+            let result = self.checker.invariant_frame_fits_and_decodes(
                 self.now,
                 &self.processes[process.0],
                 frame,
             );
-            self.report(sound);
+            self.report(result);
         }
     }
 
-    fn note_stream(
+    fn trace_stream(
         &mut self,
         process: ProcessId,
         verb: &str,
         id: ConnectionId,
-        frames: usize,
-        other: SocketAddr,
+        frame_count: usize,
+        peer: SocketAddr,
     ) {
         let process = Some(&self.processes[process.0]);
         let stream = id.stream().0;
@@ -247,7 +278,7 @@ impl World {
             self.now,
             process,
             verb,
-            format_args!("{stream} {frames} {other}"),
+            format_args!("{stream} {frame_count} {peer}"),
         );
     }
 }

@@ -21,20 +21,24 @@ pub(crate) struct Versions {
     zones: BTreeMap<ProcessId, usize>,
     /// For each version, the time until every running member had it or a later one.
     pub latencies: Vec<Duration>,
-    /// With zones, the owner of each such version, and the last member of each zone with its delay.
+    /// For each entry of `latencies`: the owner, and for each zone the member that received the version
+    /// last, with its delay.
     pub last_receipts: Vec<(ProcessId, Vec<(ProcessId, Duration)>)>,
     /// The running members that any node has declared dead.
     pub false_deaths: BTreeSet<NameHash>,
 }
 
+/// A member whose metadata is tracked.
 struct Owner {
     id: ProcessId,
     name: NodeName,
+    /// Its latest version.
     latest: u32,
     /// The versions that some member lacks, oldest first.
     pending: VecDeque<Pending>,
 }
 
+/// A version that has not reached every member yet.
 struct Pending {
     metadata: Arc<Metadata>,
     since: Instant,
@@ -59,7 +63,7 @@ impl Versions {
             Some(members) => members.collect(),
             None => self.owners.keys().copied().collect(),
         };
-        let running = self.owners.len();
+        let member_count = self.owners.len();
         for member in changed {
             let Some(owner) = self.owners.get_mut(&member) else {
                 continue;
@@ -77,7 +81,7 @@ impl Versions {
 
             let complete = owner
                 .pending
-                .partition_point(|version| version.holders.len() == running);
+                .partition_point(|version| version.holders.len() == member_count);
             for version in owner.pending.drain(..complete) {
                 self.latencies.push(now.since(version.since));
                 self.last_receipts
@@ -88,17 +92,18 @@ impl Versions {
 }
 
 impl Owner {
+    /// Records the versions that `observer` has. A new version starts when its owner has it.
     fn update(&mut self, observer: ProcessId, zone: Option<usize>, node: &mut Node, now: Instant) {
         let record = node.record_of(&self.name);
-        let Some(held) = record.and_then(|record| record.current_metadata()) else {
+        let Some(stored) = record.and_then(|record| record.current_metadata()) else {
             return;
         };
 
-        let version = held.version;
+        let version = stored.version;
         if observer == self.id && version > self.latest {
             self.latest = version;
             self.pending.push_back(Pending {
-                metadata: Arc::clone(held),
+                metadata: Arc::clone(stored),
                 since: now,
                 holders: BTreeSet::new(),
                 last_receipts: BTreeMap::new(),
@@ -107,9 +112,9 @@ impl Owner {
 
         for pending in &mut self.pending {
             // A copy that differs from the owner's does not count.
-            let is_held = pending.metadata.version < version
+            let has_version = pending.metadata.version < version
                 || node.share_metadata(self.name.hash(), &pending.metadata);
-            if is_held && pending.holders.insert(observer) {
+            if has_version && pending.holders.insert(observer) {
                 let receipt = (observer, now.since(pending.since));
                 pending
                     .last_receipts
@@ -134,7 +139,7 @@ impl World {
         self.versions.owners = self.up().filter_map(owner).collect();
         self.versions.zones = self
             .up()
-            .filter_map(|it| Some((it.id, self.zone_of(it.id)?)))
+            .filter_map(|process| Some((process.id, self.zone_of(process.id)?)))
             .collect();
     }
 }

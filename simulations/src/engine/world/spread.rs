@@ -1,4 +1,7 @@
-//! Watching one claim spread, without asking every node after every event.
+//! Times how long a claim about one member takes to reach every process.
+//!
+//! Only a process whose table has changed is examined, which avoids asking every node after every
+//! event. These watches are unrelated to the watch connections of exit detection.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -20,14 +23,17 @@ pub struct WatchId(usize);
 
 /// A claim and the processes that still lack it.
 #[derive(Debug)]
-pub(super) struct Watch {
+pub(super) struct ClaimWatch {
     member: NodeName,
     at_least: Standing,
-    /// The least version of the metadata, if that is part of the claim.
+    /// The minimum version of the metadata, if that is part of the claim.
     version: Option<u32>,
+    /// Whether each process, by index, still lacks the claim.
     unaware: Vec<bool>,
+    /// The number of processes that still lack it.
     missing: usize,
     since: Instant,
+    /// The time at which the last process received it.
     known_at: Option<Instant>,
     /// One entry per process while receipts are recorded, and empty otherwise.
     receipts: Vec<Option<Receipt>>,
@@ -61,26 +67,30 @@ impl<'a> Source<'a> {
     }
 }
 
-impl Watch {
+impl ClaimWatch {
+    /// Records the receipt if `node` has just obtained the claim.
     fn update(&mut self, id: ProcessId, node: &Node, sender: Option<ProcessId>, now: Instant) {
-        let unaware = self.unaware.get(id.0).copied().unwrap_or(false);
+        let was_unaware = self.unaware.get(id.0).copied().unwrap_or(false);
         let has_claim = |record: &Arc<Record>| {
             let version = record.current_metadata().map(|metadata| metadata.version);
             record.standing >= self.at_least && version >= self.version
         };
-        if unaware && node.record_of(&self.member).is_some_and(has_claim) {
-            self.unaware[id.0] = false;
-            self.missing -= 1;
-            if !self.receipts.is_empty() {
-                let previous = sender.and_then(|sender| *self.receipts.get(sender.0)?);
-                self.receipts[id.0] = Some(Receipt {
-                    after: now.since(self.since),
-                    hops: previous.map_or(1, |previous| previous.hops + 1),
-                });
-            }
-            if self.missing == 0 {
-                self.known_at = Some(now);
-            }
+        if !was_unaware || !node.record_of(&self.member).is_some_and(has_claim) {
+            return;
+        }
+
+        self.unaware[id.0] = false;
+        self.missing -= 1;
+        if self.missing == 0 {
+            self.known_at = Some(now);
+        }
+
+        if !self.receipts.is_empty() {
+            let previous = sender.and_then(|sender| *self.receipts.get(sender.0)?);
+            self.receipts[id.0] = Some(Receipt {
+                after: now.since(self.since),
+                hops: previous.map_or(1, |previous| previous.hops + 1),
+            });
         }
     }
 }
@@ -103,7 +113,7 @@ impl World {
             .iter()
             .map(|process| process.is_up())
             .collect();
-        let mut watch = Watch {
+        let mut watch = ClaimWatch {
             member: self.processes[subject.0].name.clone(),
             at_least,
             version,
@@ -113,41 +123,44 @@ impl World {
             known_at: None,
             receipts: Vec::new(),
         };
+
         for process in &self.processes {
             watch.update(process.id, &process.node, None, self.now);
         }
-        self.watches.push(watch);
-        WatchId(self.watches.len() - 1)
+        self.claim_watches.push(watch);
+        WatchId(self.claim_watches.len() - 1)
     }
 
     /// The time the claim took to reach all processes; `None` until it has.
     #[must_use]
     pub fn known_after(&self, id: WatchId) -> Option<Duration> {
-        let watch = &self.watches[id.0];
+        let watch = &self.claim_watches[id.0];
         watch.known_at.map(|at| at.since(watch.since))
     }
 
     /// Starts recording receipts. Processes that already have the claim count as its origin.
     pub(crate) fn record_receipts(&mut self, id: WatchId) {
-        let watch = &mut self.watches[id.0];
+        let watch = &mut self.claim_watches[id.0];
         let initial = |&unaware: &bool| (!unaware).then(Receipt::default);
         watch.receipts = watch.unaware.iter().map(initial).collect();
     }
 
     /// Stops recording and returns one receipt per informed process.
     pub(crate) fn take_receipts(&mut self, id: WatchId) -> Vec<(ProcessId, Receipt)> {
-        let receipts = std::mem::take(&mut self.watches[id.0].receipts);
+        let receipts = std::mem::take(&mut self.claim_watches[id.0].receipts);
         let numbered = receipts.into_iter().enumerate();
         numbered
-            .filter_map(|(id, it)| Some((ProcessId(id), it?)))
+            .filter_map(|(id, receipt)| Some((ProcessId(id), receipt?)))
             .collect()
     }
 
+    /// The process that sent the message which `receiver` is handling, if the message reveals it.
     fn sender(&self, receiver: ProcessId, source: Source<'_>) -> Option<ProcessId> {
         let frame = match source {
             Source::Datagram(from) => return self.listener(from),
             Source::Frame(frame) => frame,
         };
+
         let cluster = ClusterTag::of(&self.processes[receiver.0].cluster);
         let sender = match wire::decode(cluster, frame, Carrier::Stream).ok()? {
             Message::Table(message) => message.sender,
@@ -155,19 +168,30 @@ impl World {
             Message::Delta(message) => message.sender,
             _ => return None,
         };
-        let process = self.up().find(|it| it.name.hash() == sender.member)?;
+        let process = self
+            .up()
+            .find(|process| process.name.hash() == sender.member)?;
         Some(process.id)
     }
 
     /// Updates the watches after a change to the table of a process.
-    pub(super) fn update_watches(&mut self, id: ProcessId, source: Option<Source<'_>>) {
-        let recording = self.watches.iter().rev().any(|it| !it.receipts.is_empty());
+    pub(super) fn update_claim_watches(&mut self, id: ProcessId, source: Option<Source<'_>>) {
+        let recording = self
+            .claim_watches
+            .iter()
+            .rev()
+            .any(|watch| !watch.receipts.is_empty());
         let sender = source
             .filter(|_| recording)
             .and_then(|source| self.sender(id, source));
-        let (node, now) = (&self.processes[id.0].node, self.now);
-        for watch in self.watches.iter_mut().filter(|watch| watch.missing > 0) {
-            watch.update(id, node, sender, now);
+
+        let node = &self.processes[id.0].node;
+        for watch in self
+            .claim_watches
+            .iter_mut()
+            .filter(|watch| watch.missing > 0)
+        {
+            watch.update(id, node, sender, self.now);
         }
     }
 
@@ -189,10 +213,10 @@ impl World {
     /// Makes `subject` refute a suspicion and watches the refutation spread.
     pub fn accuse(&mut self, accuser: ProcessId, subject: ProcessId) -> Option<WatchId> {
         let process = &self.processes[subject.0];
-        let held = process.node.record_of(&process.name)?.standing;
+        let current = process.node.record_of(&process.name)?.standing;
         let refuted = Standing {
-            incarnation: held.incarnation.past(),
-            ..held
+            incarnation: current.incarnation.past(),
+            ..current
         };
         let watch = self.watch(subject, refuted);
         self.tell_suspicion(accuser, subject, subject);
@@ -202,11 +226,13 @@ impl World {
     /// Sends a suspicion of `subject` from `accuser` to `listener` only.
     pub fn tell_suspicion(&mut self, accuser: ProcessId, listener: ProcessId, subject: ProcessId) {
         let from = self.address(accuser);
-        let (accuser, subject) = (&self.processes[accuser.0], &self.processes[subject.0]);
-        let Some(held) = subject.node.record_of(&subject.name) else {
+        let accuser = &self.processes[accuser.0];
+        let subject = &self.processes[subject.0];
+        let Some(record) = subject.node.record_of(&subject.name) else {
             return;
         };
-        let suspected = held.standing.with_status(Status::Suspect);
+
+        let suspected = record.standing.with_status(Status::Suspect);
         let update = StatusUpdate::of(subject.name.hash(), &suspected, Age(0));
         let news = News {
             sender: Sender {
@@ -219,6 +245,7 @@ impl World {
                 ..Gossip::default()
             },
         };
+
         let payload = wire::encode(ClusterTag::of(&subject.cluster), &Message::News(news));
         self.inject(from, listener, &payload);
     }
