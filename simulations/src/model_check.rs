@@ -15,7 +15,6 @@
 //!
 //! [`merge`] exhaustively checks the merge function over a small set of claims.
 
-mod accusations;
 pub mod cluster;
 mod delivery;
 pub mod explore;
@@ -24,6 +23,7 @@ pub mod in_flight;
 pub mod initial_states;
 pub mod invariants;
 pub mod merge;
+mod refutation;
 mod snapshot;
 pub mod steps;
 mod transitions;

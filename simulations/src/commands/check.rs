@@ -1,4 +1,4 @@
-//! The `check` command.
+//! The `check` command: runs the model checker and the merge check, or replays a failed path.
 
 use std::io::Write;
 
@@ -46,26 +46,35 @@ pub fn check(arguments: &CheckArguments, out: &mut impl Write) -> Result<(), Com
         return trace(arguments, path, out);
     }
     if arguments.openings.iter().any(|name| name == "list") {
-        for InitialState { name, story, .. } in &INITIAL_STATES {
-            writeln!(out, "{name:<10} {story}")?;
+        for InitialState {
+            name,
+            story: description,
+            ..
+        } in &INITIAL_STATES
+        {
+            writeln!(out, "{name:<10} {description}")?;
         }
         return Ok(());
     }
-    let (nodes, faults) = (arguments.nodes, arguments.faults);
+
+    let nodes = arguments.nodes;
+    let faults = arguments.faults;
     writeln!(
         out,
         "{nodes} nodes, {faults}; convergence checked from one state in {}",
         arguments.heal_one_in
     )?;
     writeln!(out)?;
-    writeln!(out, "{HEAD}")?;
-    let openings = openings(arguments)?;
-    let progress = Progress::of("check", openings.len() as u64);
-    for opening in openings {
-        search_from(opening, arguments, &progress, out)?;
+    writeln!(out, "{TABLE_HEADER}")?;
+
+    let states = selected_states(arguments)?;
+    let progress = Progress::of("check", states.len() as u64);
+    for initial_state in states {
+        search_from(initial_state, arguments, &progress, out)?;
         progress.advance(1);
     }
     drop(progress);
+
     writeln!(out)?;
     check_merge(arguments.merge_length, out)?;
     writeln!(out, "invariants that held after every step:")?;
@@ -75,10 +84,10 @@ pub fn check(arguments: &CheckArguments, out: &mut impl Write) -> Result<(), Com
     Ok(())
 }
 
-const HEAD: &str =
+const TABLE_HEADER: &str =
     "start      depth      states  transitions    revisited  converged   slowest  run time";
 
-fn openings(arguments: &CheckArguments) -> Result<Vec<InitialState>, CommandError> {
+fn selected_states(arguments: &CheckArguments) -> Result<Vec<InitialState>, CommandError> {
     if arguments.openings.is_empty() {
         return Ok(INITIAL_STATES.to_vec());
     }
@@ -89,16 +98,17 @@ fn openings(arguments: &CheckArguments) -> Result<Vec<InitialState>, CommandErro
     arguments.openings.iter().map(named).collect()
 }
 
+/// Searches to each depth in turn, so that the first failure has a shortest path.
 fn search_from(
-    opening: InitialState,
+    initial_state: InitialState,
     arguments: &CheckArguments,
     progress: &Progress,
     out: &mut impl Write,
 ) -> Result<(), CommandError> {
-    let searched = searched(opening, arguments);
+    let parameters = search_parameters(initial_state, arguments);
     for depth in 1..=arguments.depth as usize {
-        match search(&searched, depth) {
-            Ok(found) => progress.aside(|| print(&opening, &found, out))?,
+        match search(&parameters, depth) {
+            Ok(found) => progress.aside(|| print_row(&initial_state, &found, out))?,
             Err(broken) => return Err(CommandError::Broken(broken.to_string())),
         }
         out.flush()?;
@@ -106,9 +116,9 @@ fn search_from(
     Ok(())
 }
 
-fn searched(opening: InitialState, arguments: &CheckArguments) -> Search {
+fn search_parameters(initial_state: InitialState, arguments: &CheckArguments) -> Search {
     Search {
-        opening,
+        opening: initial_state,
         nodes: arguments.nodes as usize,
         budget: arguments.faults,
         heal_one_in: arguments.heal_one_in,
@@ -116,11 +126,15 @@ fn searched(opening: InitialState, arguments: &CheckArguments) -> Search {
     }
 }
 
-fn print(opening: &InitialState, found: &Found, out: &mut impl Write) -> Result<(), CommandError> {
+fn print_row(
+    initial_state: &InitialState,
+    found: &Found,
+    out: &mut impl Write,
+) -> Result<(), CommandError> {
     writeln!(
         out,
         "{:<10} {:>5} {:>11} {:>12} {:>12} {:>10} {:>7.2} s {:>7.1} s",
-        opening.name,
+        initial_state.name,
         found.depth,
         found.states,
         found.transitions,
@@ -132,10 +146,12 @@ fn print(opening: &InitialState, found: &Found, out: &mut impl Write) -> Result<
     Ok(())
 }
 
+/// Checks the merge function with update sequences of `length`; 0 skips the check.
 fn check_merge(length: u32, out: &mut impl Write) -> Result<(), CommandError> {
     if length == 0 {
         return Ok(());
     }
+
     let Merged {
         records, states, ..
     } = merge::replicas(&merge::bare()).map_err(CommandError::Broken)?;
@@ -143,6 +159,7 @@ fn check_merge(length: u32, out: &mut impl Write) -> Result<(), CommandError> {
         out,
         "merge: {states} states of three replicas over {records} claims converge in every order"
     )?;
+
     let described = merge::sequences(&merge::described(), length).map_err(CommandError::Broken)?;
     let Merged {
         updates,
@@ -158,29 +175,36 @@ fn check_merge(length: u32, out: &mut impl Write) -> Result<(), CommandError> {
     Ok(())
 }
 
-/// Shows a path step by step.
+/// Replays a path, and prints every node's table after each step.
 fn trace(
     arguments: &CheckArguments,
     path: &Path,
     out: &mut impl Write,
 ) -> Result<(), CommandError> {
-    let Some(opening) = InitialState::named(&path.opening) else {
+    let Some(initial_state) = InitialState::named(&path.opening) else {
         return Err(CommandError::Usage(format!(
             "unknown initial state {:?}",
             path.opening
         )));
     };
-    let (mut lines, mut number) = (Vec::new(), 0);
-    let outcome = explore::follow(&searched(opening, arguments), path, |words, cluster| {
-        lines.push(format!("{number:>3} {:?} {words}", cluster.clock()));
-        lines.extend(
-            cluster
-                .tables()
-                .into_iter()
-                .map(|line| format!("      {line}")),
-        );
-        number += 1;
-    });
+
+    let mut lines = Vec::new();
+    let mut number = 0;
+    let outcome = explore::follow(
+        &search_parameters(initial_state, arguments),
+        path,
+        |description, cluster| {
+            lines.push(format!("{number:>3} {:?} {description}", cluster.clock()));
+            lines.extend(
+                cluster
+                    .tables()
+                    .into_iter()
+                    .map(|line| format!("      {line}")),
+            );
+            number += 1;
+        },
+    );
+
     for line in lines {
         writeln!(out, "{line}")?;
     }

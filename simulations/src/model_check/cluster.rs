@@ -29,6 +29,8 @@ const PORT: u16 = 7480;
 const EPOCH: Duration = Duration::from_secs(RELEASE_UNIX_SECONDS + 24 * 3600);
 /// Maximum time that a deadline step skips while nothing is sent.
 const SILENCE_MAX: Duration = Duration::from_secs(2);
+/// Marks the hash of a node that has changed since [`Cluster::refresh_hashes`].
+const STALE_HASH: u64 = 0;
 
 /// A node's name, address, current process and stored state.
 #[derive(Clone, Debug)]
@@ -42,13 +44,15 @@ pub struct NodeSlot {
     /// A snapshot to compare with after the next step.
     pub seen: Seen,
     /// The number of starts.
-    pub(super) life: u32,
-    /// The state stored in the data directory.
+    pub(super) starts: u32,
+    /// The generation in the data directory.
     generation: Generation,
+    /// The node id in the data directory.
     node_id: NodeId,
+    /// The rest of the data directory, as of the last crash.
     saved: Rc<SavedState>,
-    ended_at: Instant,
-    /// A hash of the state that determines the process's behaviour.
+    crashed_at: Instant,
+    /// A hash of the state that determines the process's behaviour, or [`STALE_HASH`].
     hash: u64,
 }
 
@@ -57,7 +61,8 @@ pub struct NodeSlot {
 pub enum RestartKind {
     /// With its data directory: the same node id, a later generation, and the members it knew.
     Kept,
-    /// Without: another node id, and the generation that the clock shows, which may be the last.
+    /// Without its data directory: a new node id, and a generation from the wall clock, which may
+    /// equal the previous one.
     Fresh,
 }
 
@@ -74,40 +79,40 @@ pub struct Cluster {
     /// The highest counters that each instance has reached itself.
     owners: Rc<Owners>,
     config: Rc<Config>,
-    pub(super) tampering: InjectedBug,
+    pub(super) injected_bug: InjectedBug,
 }
 
 impl Cluster {
-    /// Creates `count` stopped nodes. `tampering` selects an injected bug.
+    /// Creates `count` stopped nodes. All of them will have `injected_bug`.
     ///
     /// # Panics
     /// `count` exceeds 200.
     #[must_use]
-    pub fn new(count: usize, tampering: InjectedBug) -> Self {
+    pub fn new(count: usize, injected_bug: InjectedBug) -> Self {
         assert!(count <= 200, "{count} nodes have no addresses here");
-        let seat = |place: usize| NodeSlot {
-            name: match format!("n{}", place + 1).parse() {
+        let new_slot = |index: usize| NodeSlot {
+            name: match format!("n{}", index + 1).parse() {
                 Ok(name) => name,
-                Err(error) => panic!("n{place}: {error}"),
+                Err(error) => panic!("n{index}: {error}"),
             },
-            address: ([10, 0, 0, place as u8 + 1], PORT).into(),
+            address: ([10, 0, 0, index as u8 + 1], PORT).into(),
             node: None,
             seen: Seen::default(),
-            life: 0,
+            starts: 0,
             generation: Generation::default(),
             node_id: NodeId::default(),
             saved: Rc::default(),
-            ended_at: Instant::ORIGIN,
-            hash: 0,
+            crashed_at: Instant::ORIGIN,
+            hash: STALE_HASH,
         };
         Cluster {
             now: Instant::ORIGIN + Duration::from_secs(1000),
-            seats: (0..count).map(seat).collect(),
+            seats: (0..count).map(new_slot).collect(),
             flights: InFlight::default(),
             connections: Vec::new(),
             owners: Rc::default(),
             config: Rc::new(Config::lan()),
-            tampering,
+            injected_bug,
         }
     }
 
@@ -128,185 +133,207 @@ impl Cluster {
     pub fn hash(&self) -> u64 {
         let mut hasher = DefaultHasher::new();
         self.now.hash(&mut hasher);
-        for seat in &self.seats {
-            let dir = (seat.life, seat.generation, seat.node_id);
-            (seat.node.is_some(), seat.hash, dir).hash(&mut hasher);
+        for slot in &self.seats {
+            slot.node.is_some().hash(&mut hasher);
+            slot.hash.hash(&mut hasher);
+            slot.starts.hash(&mut hasher);
+            slot.generation.hash(&mut hasher);
+            slot.node_id.hash(&mut hasher);
         }
         self.flights.hash(&mut hasher);
+
+        // The order in which the connections were opened does not distinguish states.
         let mut connections = self.connections.clone();
         connections.sort_by_key(|connection| connection.stream);
         connections.hash(&mut hasher);
+
         self.owners.hash(&mut hasher);
         hasher.finish()
     }
 
-    /// Starts the node at `seat`, which joins through `join`.
+    /// Starts the node at `index`, which joins through `join`.
     ///
     /// # Errors
     /// An invariant does not hold.
     pub fn start(
         &mut self,
-        seat: usize,
-        again: RestartKind,
+        index: usize,
+        kind: RestartKind,
         join: &[SocketAddr],
     ) -> Result<(), Violation> {
         let wall = EPOCH + self.now.since(Instant::ORIGIN);
-        let held = &mut self.seats[seat];
-        held.life += 1;
-        let clock = Generation(wall.as_secs());
-        if again == RestartKind::Fresh || held.life == 1 {
-            held.node_id = NodeId((seat as u64 + 1) << 32 | u64::from(held.life));
-            held.saved = Rc::default();
-            held.generation = clock;
+        let slot = &mut self.seats[index];
+        slot.starts += 1;
+
+        let clock_generation = Generation(wall.as_secs());
+        if kind == RestartKind::Fresh || slot.starts == 1 {
+            slot.node_id = NodeId((index as u64 + 1) << 32 | u64::from(slot.starts));
+            slot.saved = Rc::default();
+            slot.generation = clock_generation;
         } else {
-            held.generation = clock.max(Generation(held.generation.0 + 1));
+            slot.generation = clock_generation.max(Generation(slot.generation.0 + 1));
         }
+
         let identity = Identity {
-            name: held.name.clone(),
+            name: slot.name.clone(),
             cluster: CLUSTER.into(),
-            generation: held.generation,
-            node_id: held.node_id,
-            address: held.address,
+            generation: slot.generation,
+            node_id: slot.node_id,
+            address: slot.address,
             tags: BTreeMap::new(),
             services: Vec::new(),
         };
-        let rng_seed = (seat as u64) << 32 | u64::from(held.life);
+        let rng_seed = (index as u64) << 32 | u64::from(slot.starts);
         let config = Config::clone(&self.config);
         let mut startup = Startup::new(rng_seed, wall);
-        startup.join = join.iter().map(|&it| it.into()).collect();
-        startup.saved = SavedState::clone(&held.saved).after(self.now.since(held.ended_at));
+        startup.join = join.iter().map(|&address| address.into()).collect();
+        startup.saved = SavedState::clone(&slot.saved).after(self.now.since(slot.crashed_at));
         let node = match Node::start(identity, config, startup, self.now, &mut Effects::new()) {
             Ok(node) => node,
-            Err(error) => panic!("{}: {error}", held.name),
+            Err(error) => panic!("{}: {error}", slot.name),
         };
-        held.seen = Seen::of(&node, self.now);
-        held.node = Some(Rc::new(node));
-        if let Some(own) = held.seen.own() {
+
+        slot.seen = Seen::of(&node, self.now);
+        slot.node = Some(Rc::new(node));
+        if let Some(own) = slot.seen.own() {
             Rc::make_mut(&mut self.owners).note(own);
         }
-        self.feed(seat, Input::Join { addresses: join })
+        self.feed(index, Input::Join { addresses: join })
     }
 
-    /// Starts a node, again or for the first time, which joins through all others.
+    /// Starts or restarts a node, with all other nodes as its join addresses.
     ///
     /// # Errors
     /// An invariant does not hold.
-    pub fn restart(&mut self, seat: usize, again: RestartKind) -> Result<(), Violation> {
-        let others = (0..self.seats.len()).filter(|&other| other != seat);
+    pub fn restart(&mut self, index: usize, kind: RestartKind) -> Result<(), Violation> {
+        let others = (0..self.seats.len()).filter(|&other| other != index);
         let join: Vec<SocketAddr> = others.map(|other| self.seats[other].address).collect();
-        self.start(seat, again, &join)
+        self.start(index, kind, &join)
     }
 
     /// Crashes a node and resets its connections.
     ///
     /// # Errors
     /// An invariant does not hold.
-    pub fn crash(&mut self, seat: usize) -> Result<(), Violation> {
-        let held = &mut self.seats[seat];
-        let Some(node) = held.node.take() else {
+    pub fn crash(&mut self, index: usize) -> Result<(), Violation> {
+        let slot = &mut self.seats[index];
+        let Some(node) = slot.node.take() else {
             return Ok(());
         };
-        held.saved = Rc::new(node.saved_state(self.now));
-        held.generation = held.generation.max(node.state().generation);
-        held.ended_at = self.now;
-        held.hash = 0;
-        let broken = |connection: &Connection| {
-            connection.caller.0 == seat || connection.callee == Some(seat)
-        };
-        let broken: Vec<_> = self.connections.iter().copied().filter(broken).collect();
-        broken
+        slot.saved = Rc::new(node.saved_state(self.now));
+        slot.generation = slot.generation.max(node.state().generation);
+        slot.crashed_at = self.now;
+        slot.hash = STALE_HASH;
+
+        let streams: Vec<_> = self
+            .connections
+            .iter()
+            .filter(|connection| connection.caller.0 == index || connection.callee == Some(index))
+            .map(|connection| connection.stream)
+            .collect();
+        streams
             .into_iter()
-            .try_for_each(|connection| self.end(connection.stream))
+            .try_for_each(|stream| self.close(stream))
     }
 
-    /// Whether the process at `seat` runs.
+    /// Whether the process at `index` runs.
     #[must_use]
-    pub fn runs(&self, seat: usize) -> bool {
-        self.seats[seat].node.is_some()
+    pub fn runs(&self, index: usize) -> bool {
+        self.seats[index].node.is_some()
     }
 
     /// The index of the node at `address`.
     #[must_use]
     pub fn seat_at(&self, address: SocketAddr) -> Option<usize> {
-        self.seats.iter().position(|seat| seat.address == address)
+        self.seats.iter().position(|slot| slot.address == address)
     }
 
-    /// Passes an input to the node at `seat`.
+    /// Passes an input to the node at `index`.
     ///
     /// # Errors
     /// An invariant does not hold afterwards.
-    pub fn feed(&mut self, seat: usize, input: Input<'_>) -> Result<(), Violation> {
-        let held = &mut self.seats[seat];
-        let Some(node) = &mut held.node else {
+    pub fn feed(&mut self, index: usize, input: Input<'_>) -> Result<(), Violation> {
+        let slot = &mut self.seats[index];
+        let Some(node) = &mut slot.node else {
             return Ok(());
         };
+
         let node = Rc::make_mut(node);
         let mut outbox = Outbox::new();
         node.handle(self.now, input, &mut outbox);
-        held.hash = 0;
+        slot.hash = STALE_HASH;
+
         for transmit in outbox.transmits {
-            self.transmit(seat, transmit)?;
+            self.transmit(index, transmit)?;
         }
-        self.inspect(seat, input, &outbox.events)
+        self.check_and_snapshot(index, input, &outbox.events)
     }
 
-    fn inspect(
+    /// Checks the step that a node has just taken, and stores its snapshot for the next one.
+    fn check_and_snapshot(
         &mut self,
-        seat: usize,
+        index: usize,
         input: Input<'_>,
         events: &[Event],
     ) -> Result<(), Violation> {
-        let Some(node) = self.seats[seat].node.as_deref() else {
+        let Some(node) = self.seats[index].node.as_deref() else {
             return Ok(());
         };
+
         let after = Seen::of(node, self.now);
         if let Some(own) = after.own().filter(|own| self.owners.lacks(own)) {
             Rc::make_mut(&mut self.owners).note(own);
         }
-        let checked = check_step(self, seat, &after, input, events);
-        self.seats[seat].seen = after;
+
+        let checked = check_step(self, index, &after, input, events);
+        self.seats[index].seen = after;
         checked
     }
 
     /// The time of the next deadline or connection timeout.
     #[must_use]
     pub fn next_at(&self) -> Instant {
-        let nodes = self.seats.iter().filter_map(|seat| seat.node.as_deref());
+        let nodes = self.seats.iter().filter_map(|slot| slot.node.as_deref());
         let deadlines = nodes.map(Node::next_deadline);
-        let ends = self.connections.iter().map(|connection| connection.until);
-        let next = deadlines.chain(ends).min().unwrap_or(Instant::FAR_FUTURE);
+        let timeouts = self.connections.iter().map(|connection| connection.until);
+        let next = deadlines
+            .chain(timeouts)
+            .min()
+            .unwrap_or(Instant::FAR_FUTURE);
         next.max(self.now)
     }
 
-    /// Advances to the next deadline and fires it. Returns the node it belonged to.
+    /// Advances to the next deadline and fires it. Returns the index of the node that it belonged
+    /// to, or `None` for a connection timeout.
     ///
     /// # Errors
     /// An invariant does not hold afterwards.
     pub fn wake(&mut self) -> Result<Option<usize>, Violation> {
         let next = self.next_at();
         self.now = next;
-        let over = self
+
+        let timed_out = self
             .connections
             .iter()
             .find(|connection| connection.until <= next);
-        if let Some(stream) = over.map(|connection| connection.stream) {
-            self.end(stream)?;
+        if let Some(connection) = timed_out {
+            self.close(connection.stream)?;
             return Ok(None);
         }
-        let due = |seat: &NodeSlot| {
-            seat.node
+
+        let due = self.seats.iter().position(|slot| {
+            slot.node
                 .as_deref()
-                .is_some_and(|it| it.next_deadline() <= next)
-        };
-        let seat = self.seats.iter().position(due);
-        match seat {
-            Some(seat) => self.feed(seat, Input::Deadline)?,
-            None => self.now = next,
+                .is_some_and(|node| node.next_deadline() <= next)
+        });
+        if let Some(index) = due {
+            self.feed(index, Input::Deadline)?;
         }
-        Ok(seat)
+        Ok(due)
     }
 
-    /// Fires deadlines until a message is in flight.
+    /// Fires deadlines until a message is in flight or the next deadline would skip more than
+    /// two seconds in total. At least one deadline fires.
     ///
     /// # Errors
     /// An invariant does not hold afterwards.
@@ -322,84 +349,86 @@ impl Cluster {
 
     /// Recomputes the part of the [`hash`](Cluster::hash) for nodes that have handled input.
     pub fn refresh_hashes(&mut self) {
-        for seat in &mut self.seats {
-            if let Some(node) = seat.node.as_deref().filter(|_| seat.hash == 0) {
-                seat.hash = node.state_hash();
+        for slot in &mut self.seats {
+            if slot.hash == STALE_HASH
+                && let Some(node) = &slot.node
+            {
+                slot.hash = node.state_hash();
             }
         }
     }
 
-    /// The nodes that run and take part, by seat.
+    /// The running nodes with their indexes, except those that are leaving or have lost a name
+    /// conflict.
     pub fn live(&self) -> impl Iterator<Item = (usize, &Node)> {
-        let running = self.seats.iter().enumerate();
-        let running = running.filter_map(|(seat, held)| Some((seat, held.node.as_deref()?)));
-        running.filter(|(_, node)| {
-            let state = node.state();
-            !state.leaving && state.rival.is_none_or(|it| !it.prevails)
-        })
+        self.seats
+            .iter()
+            .enumerate()
+            .filter_map(|(index, slot)| Some((index, slot.node.as_deref()?)))
+            .filter(|(_, node)| {
+                let state = node.state();
+                let has_lost_name = state.rival.is_some_and(|rival| rival.prevails);
+                !state.leaving && !has_lost_name
+            })
     }
 
     /// Each running node's table, one per line.
     #[must_use]
     pub fn tables(&self) -> Vec<String> {
-        let line = |seat: &NodeSlot| match seat.node.as_deref() {
-            None => format!("{} has stopped", seat.name),
+        let line = |slot: &NodeSlot| match slot.node.as_deref() {
+            None => format!("{} has stopped", slot.name),
             Some(node) => {
-                let held = node.records().map(|record| {
-                    let it = record.standing;
-                    let gone = if it.forgotten { " forgotten" } else { "" };
+                let entries = node.records().map(|record| {
+                    let claim = record.standing;
+                    let suffix = if claim.forgotten { " forgotten" } else { "" };
                     format!(
-                        "{} {} {}/{}{gone}",
-                        record.name, it.status, it.generation, it.incarnation
+                        "{} {} {}/{}{suffix}",
+                        record.name, claim.status, claim.generation, claim.incarnation
                     )
                 });
-                format!("{}: {}", seat.name, held.collect::<Vec<_>>().join(", "))
+                format!("{}: {}", slot.name, entries.collect::<Vec<_>>().join(", "))
             }
         };
         self.seats.iter().map(line).collect()
     }
 
-    /// The status of the member at `seat`, as `node` shows it.
+    /// The status of the member at `index`, as `node` shows it.
     #[must_use]
-    pub fn shown(&self, node: &Node, seat: usize) -> Option<Status> {
-        node.status_of(&self.seats[seat].name)
+    pub fn shown(&self, node: &Node, index: usize) -> Option<Status> {
+        node.status_of(&self.seats[index].name)
     }
 }
 
-/// Checks the node at `seat` after it handled `input` and emitted `events`.
+/// Checks the node at `index` after it handled `input` and emitted `events`.
 ///
 /// # Errors
 /// The first invariant that does not hold.
 pub fn check_step(
     cluster: &Cluster,
-    seat: usize,
+    index: usize,
     after: &Seen,
     input: Input<'_>,
     events: &[Event],
 ) -> Result<(), Violation> {
-    let (before, name) = (&cluster.seats[seat].seen, &cluster.seats[seat].name);
-    let by = |violation: Violation| Violation {
-        detail: format!("{name} at {:?}: {}", cluster.clock(), violation.detail),
-        ..violation
-    };
-    transitions::check(before, after, cluster.owners(), input, events).map_err(by)?;
-    check_tables(cluster, seat, after).map_err(by)?;
-    transitions::check_events(name, events).map_err(by)?;
-    let node = cluster.seats[seat].node.as_deref();
-    match (input, node.map(Node::next_deadline)) {
-        (Input::Deadline, Some(next)) if next <= cluster.now => Err(by(Violation::new(
-            "what-is-sent-can-be-read",
-            format!("the next deadline is {next:?}"),
-        ))),
-        _ => Ok(()),
-    }
+    let slot = &cluster.seats[index];
+    let name = &slot.name;
+
+    transitions::check(&slot.seen, after, cluster.owners(), input, events)
+        .and_then(|()| check_fingerprint(cluster, index, after))
+        .and_then(|()| transitions::check_events(name, events))
+        .and_then(|()| check_deadline(slot, input, cluster.now))
+        .map_err(|violation| Violation {
+            detail: format!("{name} at {:?}: {}", cluster.clock(), violation.detail),
+            ..violation
+        })
 }
 
-fn check_tables(cluster: &Cluster, seat: usize, after: &Seen) -> Result<(), Violation> {
-    for (other, held) in cluster.seats.iter().enumerate() {
-        let equal = held.node.is_some() && held.seen.fingerprint == after.fingerprint;
-        if other != seat && equal && held.seen.digest != after.digest {
-            let detail = format!("{:016x} as {} holds it", after.fingerprint, held.name);
+/// Checks that every other running node with the same fingerprint has the same table.
+fn check_fingerprint(cluster: &Cluster, index: usize, after: &Seen) -> Result<(), Violation> {
+    for (other, slot) in cluster.seats.iter().enumerate() {
+        let same_fingerprint = slot.node.is_some() && slot.seen.fingerprint == after.fingerprint;
+        if other != index && same_fingerprint && slot.seen.digest != after.digest {
+            let detail = format!("{:016x} as {} holds it", after.fingerprint, slot.name);
             return Err(Violation::new(
                 "equal-fingerprints-mean-equal-tables",
                 detail,
@@ -407,4 +436,15 @@ fn check_tables(cluster: &Cluster, seat: usize, after: &Seen) -> Result<(), Viol
         }
     }
     Ok(())
+}
+
+/// Checks that a node that has handled a deadline sets its next one in the future.
+fn check_deadline(slot: &NodeSlot, input: Input<'_>, now: Instant) -> Result<(), Violation> {
+    match (input, slot.node.as_deref().map(Node::next_deadline)) {
+        (Input::Deadline, Some(next)) if next <= now => {
+            let detail = format!("the next deadline is {next:?}");
+            Err(Violation::new("what-is-sent-can-be-read", detail))
+        }
+        _ => Ok(()),
+    }
 }

@@ -1,4 +1,6 @@
-//! Delivery and loss of datagrams and stream frames.
+//! The model checker's network: puts what nodes send in flight, and delivers or drops it.
+//!
+//! A connection carries one request and one answer, each of which is a single message in flight.
 
 use std::net::SocketAddr;
 
@@ -11,9 +13,11 @@ use super::transitions;
 use super::violation::Violation;
 
 impl Cluster {
-    pub(super) fn transmit(&mut self, seat: usize, transmit: Transmit) -> Result<(), Violation> {
+    /// Checks what the node at `index` sends, and puts it in flight.
+    pub(super) fn transmit(&mut self, index: usize, transmit: Transmit) -> Result<(), Violation> {
         self.check_sent(&transmit)?;
-        let (from, life) = (self.seats[seat].address, self.seats[seat].life);
+        let from = self.seats[index].address;
+
         match transmit {
             Transmit::Datagram { to, payload } => {
                 self.flights.send(InFlightMessage::new(
@@ -27,10 +31,10 @@ impl Cluster {
                 frames,
                 timeout,
             } => {
-                let stream = Connection::number(seat, life, exchange);
+                let stream = Connection::number(index, self.seats[index].starts, exchange);
                 self.connections.push(Connection {
                     stream,
-                    caller: (seat, exchange),
+                    caller: (index, exchange),
                     callee: None,
                     until: self.now + timeout,
                 });
@@ -42,9 +46,11 @@ impl Cluster {
                 self.flights.send(InFlightMessage::new(to, request));
             }
             Transmit::Answer { stream, frames } => {
-                let taken = self.connection(stream);
-                if let Some(open) = taken.filter(|open| open.callee == Some(seat)) {
-                    let to = self.seats[open.caller.0].address;
+                if let Some(connection) = self.connection(stream)
+                    && connection.callee == Some(index)
+                {
+                    let (caller, _) = connection.caller;
+                    let to = self.seats[caller].address;
                     let answer = Content::Answer {
                         stream,
                         from,
@@ -58,11 +64,11 @@ impl Cluster {
     }
 
     fn check_sent(&self, transmit: &Transmit) -> Result<(), Violation> {
-        let most = self.config().datagram_bytes_max;
-        let check = |frame: &Vec<u8>| transitions::check_sent(frame, Carrier::Stream, most);
+        let bytes_max = self.config().datagram_bytes_max;
+        let check = |frame: &Vec<u8>| transitions::check_sent(frame, Carrier::Stream, bytes_max);
         match transmit {
             Transmit::Datagram { payload, .. } => {
-                transitions::check_sent(payload, Carrier::Datagram, most)
+                transitions::check_sent(payload, Carrier::Datagram, bytes_max)
             }
             Transmit::Open { frames, .. } | Transmit::Answer { frames, .. } => {
                 frames.iter().try_for_each(check)
@@ -71,24 +77,27 @@ impl Cluster {
     }
 
     fn connection(&self, stream: StreamId) -> Option<Connection> {
-        let mut all = self.connections.iter().copied();
-        all.find(|connection| connection.stream == stream)
+        self.connections
+            .iter()
+            .copied()
+            .find(|connection| connection.stream == stream)
     }
 
     /// Delivers a message.
     ///
     /// # Errors
     /// An invariant does not hold afterwards.
-    pub fn deliver(&mut self, flight: &InFlightMessage) -> Result<(), Violation> {
-        let Some(seat) = self.seat_at(flight.to) else {
+    pub fn deliver(&mut self, message: &InFlightMessage) -> Result<(), Violation> {
+        let Some(index) = self.seat_at(message.to) else {
             return Ok(());
         };
-        match &flight.content {
+
+        match &message.content {
             Content::Datagram { from, payload } => {
-                let heard = self.heard(seat, payload, Carrier::Datagram);
-                let payload = heard.as_deref().unwrap_or(payload);
+                let rewritten = self.apply_injected_bug(index, payload, Carrier::Datagram);
+                let payload = rewritten.as_deref().unwrap_or(payload);
                 self.feed(
-                    seat,
+                    index,
                     Input::Datagram {
                         from: *from,
                         payload,
@@ -99,75 +108,82 @@ impl Cluster {
                 stream,
                 from,
                 frames,
-            } => self.take_request(seat, *stream, *from, frames),
+            } => self.deliver_request(index, *stream, *from, frames),
             Content::Answer { stream, frames, .. } => {
-                let Some(Connection { caller, .. }) = self.connection(*stream) else {
+                let Some(connection) = self.connection(*stream) else {
                     return Ok(());
                 };
-                let exchange = caller.1;
+                let (_, exchange) = connection.caller;
                 for frame in frames {
-                    let heard = self.heard(seat, frame, Carrier::Stream);
-                    let frame = heard.as_deref().unwrap_or(frame);
-                    self.feed(seat, Input::Reply { exchange, frame })?;
+                    let rewritten = self.apply_injected_bug(index, frame, Carrier::Stream);
+                    let frame = rewritten.as_deref().unwrap_or(frame);
+                    self.feed(index, Input::Reply { exchange, frame })?;
                 }
-                self.end(*stream)
+                self.close(*stream)
             }
         }
     }
 
-    fn take_request(
+    /// Accepts a connection and delivers its request. A node that is down refuses the connection.
+    fn deliver_request(
         &mut self,
-        seat: usize,
+        index: usize,
         stream: StreamId,
         from: SocketAddr,
         frames: &[Vec<u8>],
     ) -> Result<(), Violation> {
-        if !self.runs(seat) {
-            return self.end(stream);
+        if !self.runs(index) {
+            return self.close(stream);
         }
-        let mut open = self.connections.iter_mut();
-        let Some(open) = open.find(|connection| connection.stream == stream) else {
+        let connection = self
+            .connections
+            .iter_mut()
+            .find(|connection| connection.stream == stream);
+        let Some(connection) = connection else {
             return Ok(());
         };
-        open.callee = Some(seat);
+
+        connection.callee = Some(index);
         for frame in frames {
-            let heard = self.heard(seat, frame, Carrier::Stream);
-            let frame = heard.as_deref().unwrap_or(frame);
+            let rewritten = self.apply_injected_bug(index, frame, Carrier::Stream);
+            let frame = rewritten.as_deref().unwrap_or(frame);
             let request = Input::Request {
                 stream,
                 from,
                 frame,
             };
-            self.feed(seat, request)?;
+            self.feed(index, request)?;
         }
         Ok(())
     }
 
-    /// Rewrites `frame` to simulate the injected bug.
-    fn heard(&self, seat: usize, frame: &[u8], carrier: Carrier) -> Option<Vec<u8>> {
-        let node = self.seats[seat].node.as_deref()?;
-        self.tampering.rewrite(node, CLUSTER, frame, carrier)
+    /// Rewrites `frame` to simulate the injected bug. Returns `None` if the frame is unchanged.
+    fn apply_injected_bug(&self, index: usize, frame: &[u8], carrier: Carrier) -> Option<Vec<u8>> {
+        let node = self.seats[index].node.as_deref()?;
+        self.injected_bug.rewrite(node, CLUSTER, frame, carrier)
     }
 
     /// Drops a message. For a stream, this closes the connection.
     ///
     /// # Errors
     /// An invariant does not hold afterwards.
-    pub fn lose(&mut self, flight: &InFlightMessage) -> Result<(), Violation> {
-        match flight.stream() {
-            Some(stream) => self.end(stream),
+    pub fn lose(&mut self, message: &InFlightMessage) -> Result<(), Violation> {
+        match message.stream() {
+            Some(stream) => self.close(stream),
             None => Ok(()),
         }
     }
 
-    /// A connection ends, and both ends see it.
-    pub(super) fn end(&mut self, stream: StreamId) -> Result<(), Violation> {
+    /// Closes a connection, drops its messages in flight and notifies both ends.
+    pub(super) fn close(&mut self, stream: StreamId) -> Result<(), Violation> {
         let Some(connection) = self.connection(stream) else {
             return Ok(());
         };
+
         self.connections.retain(|other| other.stream != stream);
         self.flights
-            .drop_where(|flight| flight.stream() == Some(stream));
+            .drop_where(|message| message.stream() == Some(stream));
+
         let (caller, exchange) = connection.caller;
         self.feed(caller, Input::ExchangeEnded { exchange })?;
         match connection.callee {

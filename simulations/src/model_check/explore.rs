@@ -1,4 +1,6 @@
-//! Iterative deepening search, so that the first failure has a shortest path.
+//! The depth-first search over cluster states, and the replay of a path that it has found.
+//!
+//! Callers deepen the search one step at a time, so that the first failure has a shortest path.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -29,9 +31,9 @@ pub struct Search {
 /// Statistics of a search to one depth.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Found {
-    /// Steps from the opening, at most.
+    /// The maximum number of steps from the initial state.
     pub depth: usize,
-    /// Different states.
+    /// Distinct states visited.
     pub states: u64,
     /// Steps taken.
     pub transitions: u64,
@@ -48,16 +50,16 @@ pub struct Found {
 /// A replayable path: an initial state and the index of each step taken.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Path {
-    /// The name of the opening.
+    /// The name of the initial state.
     pub opening: String,
-    /// The steps.
+    /// The index of each step in the list that [`Cluster::steps`] returns at that point.
     pub places: Vec<usize>,
 }
 
 impl fmt::Display for Path {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let places: Vec<String> = self.places.iter().map(ToString::to_string).collect();
-        write!(f, "{}:{}", self.opening, places.join("."))
+        let indexes: Vec<String> = self.places.iter().map(ToString::to_string).collect();
+        write!(f, "{}:{}", self.opening, indexes.join("."))
     }
 }
 
@@ -65,13 +67,17 @@ impl FromStr for Path {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let (opening, places) = text.split_once(':').unwrap_or((text, ""));
-        let places = places.split('.').filter(|place| !place.is_empty());
-        let places: Result<Vec<usize>, _> = places.map(str::parse).collect();
-        match (InitialState::named(opening), places) {
-            (Some(_), Ok(places)) => Ok(Path {
-                opening: opening.to_owned(),
-                places,
+        let (name, indexes) = text.split_once(':').unwrap_or((text, ""));
+        let indexes: Result<Vec<usize>, _> = indexes
+            .split('.')
+            .filter(|index| !index.is_empty())
+            .map(str::parse)
+            .collect();
+
+        match (InitialState::named(name), indexes) {
+            (Some(_), Ok(indexes)) => Ok(Path {
+                opening: name.to_owned(),
+                places: indexes,
             }),
             _ => Err(format!(
                 "invalid path {text:?}: expected one printed by a failed check"
@@ -83,7 +89,7 @@ impl FromStr for Path {
 /// A counterexample.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Broken {
-    /// The invariant.
+    /// The violated invariant.
     pub violation: Violation,
     /// The path to the violation.
     pub path: Path,
@@ -105,19 +111,20 @@ impl fmt::Display for Broken {
 /// # Errors
 /// An invariant was violated.
 pub fn search(search: &Search, depth: usize) -> Result<Found, Box<Broken>> {
-    let begun = Instant::now();
+    let started_at = Instant::now();
     let mut explorer = Explorer {
         search,
-        seen: HashMap::new(),
-        places: Vec::new(),
+        visited: HashMap::new(),
+        path: Vec::new(),
         found: Found {
             depth,
             ..Found::default()
         },
     };
-    let outcome = explorer.begin(depth);
-    outcome.map_err(|violation| Box::new(explorer.broken(violation)))?;
-    explorer.found.wall = begun.elapsed();
+
+    let outcome = explorer.run(depth);
+    outcome.map_err(|violation| Box::new(explorer.counterexample(violation)))?;
+    explorer.found.wall = started_at.elapsed();
     Ok(explorer.found)
 }
 
@@ -130,113 +137,129 @@ pub fn follow(
     path: &Path,
     mut show: impl FnMut(&str, &Cluster),
 ) -> Result<(), Violation> {
-    let nowhere = || Violation::new("the-path-exists", path.to_string());
+    let invalid_path = || Violation::new("the-path-exists", path.to_string());
     let mut cluster = search.opening.play(search.nodes, search.tampering)?;
     show(search.opening.story, &cluster);
+
     let mut budget = search.budget;
-    for &place in &path.places {
+    for &index in &path.places {
         let step = cluster
             .steps(budget)
-            .get(place)
+            .get(index)
             .copied()
-            .ok_or_else(nowhere)?;
-        budget = budget.after(step).ok_or_else(nowhere)?;
-        let words = cluster.describe(step);
+            .ok_or_else(invalid_path)?;
+        budget = budget.after(step).ok_or_else(invalid_path)?;
+
+        let description = cluster.describe(step);
         let outcome = cluster.take(step);
-        show(&words, &cluster);
+        show(&description, &cluster);
         outcome?;
     }
+
     let healed = cluster.clone().heal()?;
     show(&format!("(heals after {healed:?})"), &cluster);
     Ok(())
 }
 
-/// The budget and depth that remained when a state was visited.
-type Left = (Budget, usize);
+/// The faults and steps that a path may still take.
+#[derive(Clone, Copy)]
+struct Remaining {
+    budget: Budget,
+    depth: usize,
+}
 
+impl Remaining {
+    /// Whether every continuation that `other` allows is allowed here.
+    fn covers(self, other: Remaining) -> bool {
+        self.budget.covers(other.budget) && self.depth >= other.depth
+    }
+}
+
+/// A search in progress.
 struct Explorer<'a> {
     search: &'a Search,
-    seen: HashMap<u64, Vec<Left>>,
-    places: Vec<usize>,
+    /// What remained on the visits to each state, by its hash. No entry covers another.
+    visited: HashMap<u64, Vec<Remaining>>,
+    /// The index of each step from the initial state to the current one. After a violation it
+    /// leads to the violating state.
+    path: Vec<usize>,
     found: Found,
 }
 
 impl Explorer<'_> {
-    fn begin(&mut self, depth: usize) -> Result<(), Violation> {
-        let Search {
-            opening,
-            nodes,
-            tampering,
-            budget,
-            ..
-        } = *self.search;
-        let cluster = opening.play(nodes, tampering)?;
-        self.visit(cluster, budget, depth)
+    fn run(&mut self, depth: usize) -> Result<(), Violation> {
+        let search = self.search;
+        let cluster = search.opening.play(search.nodes, search.tampering)?;
+        let budget = search.budget;
+        self.visit(cluster, Remaining { budget, depth })
     }
 
-    /// Goes on from a state with `left` steps.
-    fn visit(&mut self, cluster: Cluster, budget: Budget, left: usize) -> Result<(), Violation> {
+    /// Explores everything that is reachable from `cluster`, unless an earlier visit has done so.
+    fn visit(&mut self, cluster: Cluster, remaining: Remaining) -> Result<(), Violation> {
         let hash = cluster.hash();
-        let known = self.seen.entry(hash).or_default();
-        if known
-            .iter()
-            .any(|&(had, steps)| had.covers(budget) && steps >= left)
-        {
+        let visits = self.visited.entry(hash).or_default();
+        if visits.iter().any(|earlier| earlier.covers(remaining)) {
             self.found.repeated += 1;
             return Ok(());
         }
-        let is_new = known.is_empty();
-        known.retain(|&(had, steps)| !(budget.covers(had) && left >= steps));
-        known.push((budget, left));
+        let is_new = visits.is_empty();
+        visits.retain(|&earlier| !remaining.covers(earlier));
+        visits.push(remaining);
+
         if is_new {
             self.found.states += 1;
             if hash.is_multiple_of(self.search.heal_one_in.max(1)) {
-                let healed = cluster.clone().heal()?;
+                let convergence_time = cluster.clone().heal()?;
                 self.found.healed += 1;
-                self.found.slowest = self.found.slowest.max(healed);
+                self.found.slowest = self.found.slowest.max(convergence_time);
             }
         }
-        if left == 0 {
+
+        if remaining.depth == 0 {
             return Ok(());
         }
-        for (place, step) in cluster.steps(budget).into_iter().enumerate() {
-            self.places.push(place);
-            self.go(&cluster, budget, step, left - 1)?;
-            self.places.pop();
+        for (index, step) in cluster.steps(remaining.budget).into_iter().enumerate() {
+            self.path.push(index);
+            self.visit_successor(&cluster, step, remaining)?;
+            self.path.pop();
         }
         Ok(())
     }
 
-    fn go(
+    /// Takes `step` in a copy of `cluster` and visits the result.
+    fn visit_successor(
         &mut self,
         cluster: &Cluster,
-        budget: Budget,
         step: Step,
-        left: usize,
+        remaining: Remaining,
     ) -> Result<(), Violation> {
-        let Some(budget) = budget.after(step) else {
+        let Some(budget) = remaining.budget.after(step) else {
             return Ok(());
         };
-        let mut next = cluster.clone();
+        let depth = remaining.depth - 1;
+
+        let mut successor = cluster.clone();
         self.found.transitions += 1;
-        next.take(step)?;
-        next.refresh_hashes();
-        self.visit(next, budget, left)
+        successor.take(step)?;
+        successor.refresh_hashes();
+        self.visit(successor, Remaining { budget, depth })
     }
 
     /// Builds the counterexample for the current path.
-    fn broken(&self, violation: Violation) -> Broken {
+    fn counterexample(&self, violation: Violation) -> Broken {
         let path = Path {
             opening: self.search.opening.name.to_owned(),
-            places: self.places.clone(),
+            places: self.path.clone(),
         };
-        let mut story = Vec::new();
-        // The replay ends in the same violation.
-        let _again = follow(self.search, &path, |words, _| story.push(words.to_owned()));
+
+        let mut descriptions = Vec::new();
+        let _same_violation = follow(self.search, &path, |description, _| {
+            descriptions.push(description.to_owned())
+        });
         Broken {
             violation,
             path,
-            story,
+            story: descriptions,
         }
     }
 }
@@ -247,37 +270,33 @@ mod tests {
     use super::super::initial_states::INITIAL_STATES;
     use super::*;
 
-    fn from(opening: &str, tampering: InjectedBug) -> Search {
+    fn search_from(initial_state: &str, injected_bug: InjectedBug) -> Search {
         Search {
-            opening: InitialState::named(opening).expect("listed"),
+            opening: InitialState::named(initial_state).expect("listed"),
             nodes: 3,
             budget: Budget::ONE_OF_EACH,
             heal_one_in: 1,
-            tampering,
+            tampering: injected_bug,
         }
     }
 
     #[test]
-    fn everything_holds_two_steps_from_every_opening() {
-        for opening in INITIAL_STATES {
-            let found = search(&from(opening.name, InjectedBug::None), 2);
+    fn invariants_hold_for_two_steps_from_every_initial_state() {
+        for state in INITIAL_STATES {
+            let found = search(&search_from(state.name, InjectedBug::None), 2);
             let found = found.unwrap_or_else(|broken| panic!("{broken}"));
             assert!(
                 found.states > 20 && found.healed == found.states,
                 "{found:?}"
             );
-            assert!(
-                found.repeated > 0,
-                "{}: orders meet: {found:?}",
-                opening.name
-            );
+            assert!(found.repeated > 0, "{}: orders meet: {found:?}", state.name);
         }
     }
 
     #[test]
     fn searches_are_repeatable_and_grow_with_depth() {
-        let settled = from("settled", InjectedBug::None);
-        let seen = |depth| {
+        let settled = search_from("settled", InjectedBug::None);
+        let statistics = |depth| {
             let found = search(&settled, depth).expect("holds");
             (
                 found.states,
@@ -286,43 +305,47 @@ mod tests {
                 found.slowest,
             )
         };
-        assert_eq!(seen(2), seen(2));
-        assert!(seen(1).0 < seen(2).0);
+        assert_eq!(statistics(2), statistics(2));
+        assert!(statistics(1).0 < statistics(2).0);
     }
 
     /// Checks that the search catches an injected bug and gives a reproducible path.
-    fn is_found_out(opening: &str, tampering: InjectedBug, invariant: &str) {
-        let searched = from(opening, tampering);
+    fn assert_caught(initial_state: &str, injected_bug: InjectedBug, invariant: &str) {
+        let parameters = search_from(initial_state, injected_bug);
         let depths = 0..=2;
         let broken = depths
-            .filter_map(|depth| search(&searched, depth).err())
+            .filter_map(|depth| search(&parameters, depth).err())
             .next();
-        let broken = broken.unwrap_or_else(|| panic!("{tampering:?} was not noticed"));
+        let broken = broken.unwrap_or_else(|| panic!("{injected_bug:?} was not noticed"));
+
         assert_eq!(broken.violation.invariant, invariant, "{broken}");
         assert_eq!(broken.path.to_string().parse(), Ok(broken.path.clone()));
-        let again = follow(&searched, &broken.path, |_, _| ());
-        assert_eq!(again, Err(broken.violation.clone()));
+
+        let replayed = follow(&parameters, &broken.path, |_, _| ());
+        assert_eq!(replayed, Err(broken.violation.clone()));
         assert_eq!(broken.story.len(), broken.path.places.len() + 1);
     }
 
     #[test]
-    fn heartbeats_that_revive_the_dead_are_found_out() {
+    fn heartbeats_that_revive_the_dead_are_caught() {
         let invariant = "only-the-owner-refutes";
-        is_found_out("buried", InjectedBug::HeartbeatsReviveTheDead, invariant);
+        assert_caught("buried", InjectedBug::HeartbeatsReviveTheDead, invariant);
     }
 
     #[test]
-    fn refutations_that_raise_nothing_are_found_out() {
+    fn refutations_that_raise_nothing_are_caught() {
         let invariant = "healing-ends-in-the-truth";
-        is_found_out("accused", InjectedBug::RefutationsRaiseNothing, invariant);
+        assert_caught("accused", InjectedBug::RefutationsRaiseNothing, invariant);
     }
 
-    /// The network delivers a forged update.
     #[test]
-    fn a_forged_update_is_found_out() {
-        let searched = from("settled", InjectedBug::None);
-        let mut cluster = searched.opening.play(3, InjectedBug::None).expect("holds");
-        cluster.flights.send(forged(&cluster));
+    fn a_forged_update_is_caught() {
+        let parameters = search_from("settled", InjectedBug::None);
+        let mut cluster = parameters
+            .opening
+            .play(3, InjectedBug::None)
+            .expect("holds");
+        cluster.flights.send(forged_refutation(&cluster));
         let steps = cluster.steps(Budget::NONE);
         let outcome = cluster.take(steps[0]);
         let invariant = outcome.map_err(|violation| violation.invariant);
@@ -330,21 +353,22 @@ mod tests {
     }
 
     /// Gossip from the first node to the second with a forged refutation by the third.
-    fn forged(cluster: &Cluster) -> InFlightMessage {
+    fn forged_refutation(cluster: &Cluster) -> InFlightMessage {
         use rumord::member::Incarnation;
         use rumord::wire::{self, Age, ClusterTag, Gossip, Message, News, Sender, StatusUpdate};
 
-        let [first, second, third] = [0, 1, 2].map(|seat| &cluster.seats[seat]);
+        let [first, second, third] = [0, 1, 2].map(|index| &cluster.seats[index]);
         let node = first.node.as_deref().expect("runs");
-        let held = |name| node.record_of(name).expect("listed").standing;
+        let stored = |name| node.record_of(name).expect("listed").standing;
         let claim = rumord::member::Standing {
             incarnation: Incarnation(3),
-            ..held(&third.name)
+            ..stored(&third.name)
         };
         let update = StatusUpdate::of(third.name.hash(), &claim, Age(0));
+
         let sender = Sender {
             member: first.name.hash(),
-            generation: held(&first.name).generation,
+            generation: stored(&first.name).generation,
             version: rumord::member::Version(1),
         };
         let gossip = Gossip {

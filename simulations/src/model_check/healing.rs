@@ -1,4 +1,6 @@
-//! The liveness check: convergence after faults stop.
+//! The liveness check: once faults stop, the cluster must converge on a correct table.
+//!
+//! The functions that run a cluster without branching also build the initial states.
 
 use std::time::Duration;
 
@@ -13,11 +15,11 @@ use super::violation::Violation;
 /// The time limit for converging on a correct table.
 pub const HEALED_WITHIN: Duration = Duration::from_secs(600);
 /// The time for which a healed cluster must stay converged.
-const STAYS_FOR: Duration = Duration::from_secs(1);
+const STABLE_FOR: Duration = Duration::from_secs(1);
 /// The time after which a leaving process exits.
-const LEFT_AFTER: Duration = Duration::from_secs(6);
+const LEAVER_EXITS_AFTER: Duration = Duration::from_secs(6);
 /// The latency of every message.
-const DELAY: Duration = Duration::from_millis(1);
+const LATENCY: Duration = Duration::from_millis(1);
 
 impl Cluster {
     /// Runs without faults until the cluster converges, and returns the time taken.
@@ -25,78 +27,92 @@ impl Cluster {
     /// # Errors
     /// An invariant was violated, or the cluster did not converge in time.
     pub fn heal(&mut self) -> Result<Duration, Violation> {
-        let begun = self.now;
-        let mut well_since = None;
+        let started_at = self.now;
+        let mut converged_at = None;
         loop {
-            if self.now.since(begun) >= LEFT_AFTER {
-                self.end_the_left()?;
+            let elapsed = self.now.since(started_at);
+            if elapsed >= LEAVER_EXITS_AFTER {
+                self.stop_leaving_nodes()?;
             }
-            well_since = match self.trouble() {
-                None => well_since.or(Some(self.now)),
-                Some(trouble) if self.now.since(begun) > HEALED_WITHIN => {
-                    let detail = format!("after {:?}: {trouble}", self.now.since(begun));
+
+            converged_at = match self.trouble() {
+                None => converged_at.or(Some(self.now)),
+                Some(reason) if elapsed > HEALED_WITHIN => {
+                    let detail = format!("after {elapsed:?}: {reason}");
                     return Err(Violation::new("healing-ends-in-the-truth", detail));
                 }
                 Some(_) => None,
             };
-            match well_since {
-                Some(since) if self.now.since(since) >= STAYS_FOR => return Ok(since.since(begun)),
-                _ => self.pass(|_, _| false)?,
+            if let Some(at) = converged_at
+                && self.now.since(at) >= STABLE_FOR
+            {
+                return Ok(at.since(started_at));
             }
+
+            self.pass(|_, _| false)?;
         }
     }
 
-    fn end_the_left(&mut self) -> Result<(), Violation> {
-        let leaves = |seat: &NodeSlot| seat.node.as_deref().is_some_and(|it| it.state().leaving);
-        let seats = 0..self.seats.len();
-        let left: Vec<usize> = seats.filter(|&seat| leaves(&self.seats[seat])).collect();
-        left.into_iter().try_for_each(|seat| self.crash(seat))
+    fn stop_leaving_nodes(&mut self) -> Result<(), Violation> {
+        let is_leaving = |slot: &NodeSlot| {
+            slot.node
+                .as_deref()
+                .is_some_and(|node| node.state().leaving)
+        };
+        let leaving: Vec<usize> = (0..self.seats.len())
+            .filter(|&index| is_leaving(&self.seats[index]))
+            .collect();
+        leaving.into_iter().try_for_each(|index| self.crash(index))
     }
 
-    /// Delivers the messages in flight, except those that match `cut`, or fires the next deadline.
+    /// Delivers all messages in flight, but drops those that match `is_lost`. If there are none,
+    /// fires the next deadline.
     ///
     /// # Errors
     /// An invariant does not hold.
     pub fn pass(
         &mut self,
-        cut: impl Fn(&Cluster, &InFlightMessage) -> bool,
+        is_lost: impl Fn(&Cluster, &InFlightMessage) -> bool,
     ) -> Result<(), Violation> {
         if self.flights.is_empty() {
             self.wake()?;
             return Ok(());
         }
-        let arrives = self.now + DELAY;
-        let under_way = self.flights.take_all();
-        while self.next_at() <= arrives {
+
+        let arrival = self.now + LATENCY;
+        let messages = self.flights.take_all();
+        while self.next_at() <= arrival {
             self.wake()?;
         }
-        self.now = arrives;
-        for flight in under_way {
-            if cut(self, &flight) {
-                self.lose(&flight)?;
+        self.now = arrival;
+
+        for message in messages {
+            if is_lost(self, &message) {
+                self.lose(&message)?;
             } else {
-                self.deliver(&flight)?;
+                self.deliver(&message)?;
             }
         }
         Ok(())
     }
 
-    /// Repeats [`pass`](Self::pass) until `holds` or for `bound`. Returns whether it holds.
+    /// Repeats [`pass`](Self::pass) until `holds` is true or `timeout` has passed. Returns whether
+    /// it became true.
     ///
     /// # Errors
     /// An invariant does not hold.
     pub fn pass_until(
         &mut self,
-        bound: Duration,
-        cut: impl Fn(&Cluster, &InFlightMessage) -> bool,
+        timeout: Duration,
+        is_lost: impl Fn(&Cluster, &InFlightMessage) -> bool,
         holds: impl Fn(&Cluster) -> bool,
     ) -> Result<bool, Violation> {
-        let end = self.now + bound;
+        let end = self.now + timeout;
         while !holds(self) {
             if self.now > end {
                 return Ok(false);
             }
-            self.pass(&cut)?;
+            self.pass(&is_lost)?;
         }
         Ok(true)
     }
@@ -106,10 +122,11 @@ impl Cluster {
     #[must_use]
     pub fn trouble(&self) -> Option<String> {
         let live: Vec<(usize, &Node)> = self.live().collect();
-        let tables = live.iter().map(|(_, node)| node.fingerprint());
-        if tables.clone().min() != tables.max() {
+        let fingerprints = live.iter().map(|(_, node)| node.fingerprint());
+        if fingerprints.clone().min() != fingerprints.max() {
             return Some("two live nodes hold different tables".into());
         }
+
         for &(observer, node) in &live {
             match (node.state().ready, live.len()) {
                 (true, _) => {}
@@ -117,28 +134,39 @@ impl Cluster {
                 (false, 1) => continue,
                 (false, _) => return Some(format!("{} is not ready", self.seats[observer].name)),
             }
-            for seat in 0..self.seats.len() {
-                let subject = live.iter().find(|(other, _)| *other == seat);
-                if let Some(wrong) = self.wrong(node, seat, subject.map(|(_, node)| *node)) {
-                    return Some(format!("{} shows {wrong}", self.seats[observer].name));
+
+            for index in 0..self.seats.len() {
+                let subject = live.iter().find(|(other, _)| *other == index);
+                if let Some(error) =
+                    self.describe_wrong_entry(node, index, subject.map(|(_, node)| *node))
+                {
+                    return Some(format!("{} shows {error}", self.seats[observer].name));
                 }
             }
         }
         None
     }
 
-    /// Describes any error in `observer`'s entry for `seat`. `subject` is that node, if live.
-    fn wrong(&self, observer: &Node, seat: usize, subject: Option<&Node>) -> Option<String> {
-        let name = &self.seats[seat].name;
-        let shown = observer.status_of(name);
-        let right = match subject {
+    /// Describes any error in `observer`'s entry for the node at `index`. `subject` is that node,
+    /// if it is live.
+    fn describe_wrong_entry(
+        &self,
+        observer: &Node,
+        index: usize,
+        subject: Option<&Node>,
+    ) -> Option<String> {
+        let name = &self.seats[index].name;
+        let status = observer.status_of(name);
+        let is_correct = match subject {
             Some(subject) => {
-                let generation = observer.record_of(name).map(|it| it.standing.generation);
-                shown == Some(Status::Alive) && generation == Some(subject.state().generation)
+                let generation = observer
+                    .record_of(name)
+                    .map(|record| record.standing.generation);
+                status == Some(Status::Alive) && generation == Some(subject.state().generation)
             }
-            None => !shown.is_some_and(Status::is_active),
+            None => !status.is_some_and(Status::is_active),
         };
-        (!right).then(|| format!("{name} as {shown:?}, live: {}", subject.is_some()))
+        (!is_correct).then(|| format!("{name} as {status:?}, live: {}", subject.is_some()))
     }
 
     /// The elapsed virtual time, for display.

@@ -18,7 +18,7 @@ pub enum Content {
         /// The payload.
         payload: Vec<u8>,
     },
-    /// A connection that is being made, with its request.
+    /// A connection attempt, with its request.
     Request {
         /// The connection.
         stream: StreamId,
@@ -27,7 +27,7 @@ pub enum Content {
         /// The request.
         frames: Vec<Vec<u8>>,
     },
-    /// The answer on a connection, and its end.
+    /// The answer to a request. Its delivery closes the connection.
     Answer {
         /// The connection.
         stream: StreamId,
@@ -59,7 +59,7 @@ impl InFlightMessage {
         InFlightMessage { to, content, key }
     }
 
-    /// The connection that it belongs to.
+    /// The connection that the message belongs to; `None` for a datagram.
     #[must_use]
     pub fn stream(&self) -> Option<StreamId> {
         match self.content {
@@ -93,59 +93,64 @@ impl InFlightMessage {
 /// The unordered set of messages in flight.
 #[derive(Clone, Default, Debug)]
 pub struct InFlight {
-    flights: Vec<Rc<InFlightMessage>>,
+    /// Sorted by key, so that indexes and the hash do not depend on the order of sending.
+    messages: Vec<Rc<InFlightMessage>>,
 }
 
 impl InFlight {
     /// Adds a message.
-    pub fn send(&mut self, flight: InFlightMessage) {
-        let place = self.flights.partition_point(|other| other.key < flight.key);
-        self.flights.insert(place, Rc::new(flight));
+    pub fn send(&mut self, message: InFlightMessage) {
+        let index = self
+            .messages
+            .partition_point(|other| other.key < message.key);
+        self.messages.insert(index, Rc::new(message));
     }
 
     /// The message at an index.
     #[must_use]
-    pub fn get(&self, place: usize) -> Option<&Rc<InFlightMessage>> {
-        self.flights.get(place)
+    pub fn get(&self, index: usize) -> Option<&Rc<InFlightMessage>> {
+        self.messages.get(index)
     }
 
     /// Removes the message at an index.
-    pub fn take(&mut self, place: usize) -> Rc<InFlightMessage> {
-        self.flights.remove(place)
+    pub fn take(&mut self, index: usize) -> Rc<InFlightMessage> {
+        self.messages.remove(index)
     }
 
     /// Removes all messages.
     pub fn take_all(&mut self) -> Vec<Rc<InFlightMessage>> {
-        std::mem::take(&mut self.flights)
+        std::mem::take(&mut self.messages)
     }
 
     /// Removes the messages that match `dropped`.
     pub fn drop_where(&mut self, dropped: impl Fn(&InFlightMessage) -> bool) {
-        self.flights.retain(|flight| !dropped(flight));
+        self.messages.retain(|message| !dropped(message));
     }
 
     /// Whether no message is in flight.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.flights.is_empty()
+        self.messages.is_empty()
     }
 
     /// The distinct messages with their indexes.
     pub fn different(&self) -> impl Iterator<Item = (usize, &InFlightMessage)> {
-        let repeated =
-            |place: usize| place > 0 && self.flights[place - 1].key == self.flights[place].key;
-        let all = self.flights.iter().enumerate();
-        all.filter(move |&(place, _)| !repeated(place))
-            .map(|(place, flight)| (place, &**flight))
+        let is_duplicate =
+            |index: usize| index > 0 && self.messages[index - 1].key == self.messages[index].key;
+        self.messages
+            .iter()
+            .enumerate()
+            .filter(move |&(index, _)| !is_duplicate(index))
+            .map(|(index, message)| (index, &**message))
     }
 }
 
 impl Hash for InFlight {
     fn hash<H: Hasher>(&self, state: &mut H) {
-        for flight in &self.flights {
-            flight.key.hash(state);
+        for message in &self.messages {
+            message.key.hash(state);
         }
-        self.flights.len().hash(state);
+        self.messages.len().hash(state);
     }
 }
 
@@ -154,19 +159,19 @@ impl Hash for InFlight {
 pub struct Connection {
     /// The stream id, which does not depend on the order of events.
     pub stream: StreamId,
-    /// The calling node and its exchange id.
+    /// The index of the calling node, and its id for the exchange.
     pub caller: (usize, ExchangeId),
-    /// The accepting node, once connected.
+    /// The index of the accepting node, once connected.
     pub callee: Option<usize>,
-    /// The connection's deadline.
+    /// The time at which the connection times out.
     pub until: Instant,
 }
 
 impl Connection {
     /// A deterministic stream id for a node, start count and exchange.
     #[must_use]
-    pub fn number(seat: usize, life: u32, exchange: ExchangeId) -> StreamId {
-        StreamId((seat as u64) << 56 | u64::from(life) << 40 | exchange.0)
+    pub fn number(node: usize, starts: u32, exchange: ExchangeId) -> StreamId {
+        StreamId((node as u64) << 56 | u64::from(starts) << 40 | exchange.0)
     }
 }
 
@@ -174,7 +179,7 @@ impl Connection {
 mod tests {
     use super::*;
 
-    fn flight(port: u16, byte: u8) -> InFlightMessage {
+    fn datagram(port: u16, byte: u8) -> InFlightMessage {
         let from = ([10, 0, 0, 1], 1).into();
         let payload = vec![byte];
         InFlightMessage::new(
@@ -185,17 +190,24 @@ mod tests {
 
     #[test]
     fn messages_are_unordered_and_duplicates_count_once() {
-        let (mut one, mut other) = (InFlight::default(), InFlight::default());
-        let all = [flight(1, 7), flight(2, 7), flight(1, 7), flight(1, 8)];
-        for flight in &all {
-            one.send(flight.clone());
+        let mut one = InFlight::default();
+        let mut other = InFlight::default();
+        let all = [
+            datagram(1, 7),
+            datagram(2, 7),
+            datagram(1, 7),
+            datagram(1, 8),
+        ];
+        for message in &all {
+            one.send(message.clone());
         }
-        for flight in all.iter().rev() {
-            other.send(flight.clone());
+        for message in all.iter().rev() {
+            other.send(message.clone());
         }
-        let hash = |flights: &InFlight| {
+
+        let hash = |messages: &InFlight| {
             let mut hasher = DefaultHasher::new();
-            flights.hash(&mut hasher);
+            messages.hash(&mut hasher);
             hasher.finish()
         };
         assert_eq!(hash(&one), hash(&other));

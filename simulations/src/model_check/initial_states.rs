@@ -11,10 +11,10 @@ use super::violation::Violation;
 pub use crate::compat::initial_states::*;
 use crate::engine::world::InjectedBug;
 
-/// Longer than anything takes that an opening waits for.
-const BOUND: Duration = Duration::from_secs(60);
-/// After this time a cluster that came together is quiet.
-const REST: Duration = Duration::from_secs(3);
+/// The time limit for each phase of building an initial state.
+const SETUP_TIMEOUT: Duration = Duration::from_secs(60);
+/// The time that a converged cluster needs to become quiet.
+const SETTLING_TIME: Duration = Duration::from_secs(3);
 
 /// An initial state and its setup.
 #[derive(Clone, Copy, Debug)]
@@ -23,7 +23,7 @@ pub struct InitialState {
     pub name: &'static str,
     /// A one-line description.
     pub story: &'static str,
-    play: fn(&mut Cluster) -> Result<(), Violation>,
+    build: fn(&mut Cluster) -> Result<(), Violation>,
 }
 
 /// All initial states.
@@ -31,66 +31,64 @@ pub const INITIAL_STATES: [InitialState; 9] = [
     InitialState {
         name: "joining",
         story: "the first node is running and the others start to join",
-        play: joining,
+        build: joining,
     },
     InitialState {
         name: "settled",
         story: "the cluster has converged and no message is in flight",
-        play: settled,
+        build: settled,
     },
     InitialState {
         name: "accused",
         story: "the last node is alive but suspected",
-        play: accused,
+        build: suspected,
     },
     InitialState {
         name: "buried",
         story: "the last node was declared dead in a partition that has just healed",
-        play: buried,
+        build: declared_dead,
     },
     InitialState {
         name: "crashed",
         story: "the last node has crashed and all others have detected it",
-        play: crashed,
+        build: crashed,
     },
     InitialState {
         name: "restarted",
         story: "the last node has restarted before its crash was detected",
-        play: restarted,
+        build: restarted,
     },
     InitialState {
         name: "leaving",
         story: "the last node starts to leave",
-        play: leaving,
+        build: leaving,
     },
     InitialState {
         name: "removing",
         story: "the last node is dead and the first is asked to forget it",
-        play: removing,
+        build: removing,
     },
     InitialState {
         name: "forgotten",
         story: "the last node was forgotten in a partition that has just healed",
-        play: forgotten,
+        build: forgotten,
     },
 ];
 
 impl InitialState {
-    /// The opening of this name.
+    /// The initial state with this name.
     #[must_use]
     pub fn named(name: &str) -> Option<InitialState> {
-        INITIAL_STATES
-            .into_iter()
-            .find(|opening| opening.name == name)
+        INITIAL_STATES.into_iter().find(|state| state.name == name)
     }
 
     /// Builds a cluster of `nodes` nodes in this state.
     ///
     /// # Errors
-    /// An invariant does not hold on the way.
-    pub fn play(&self, nodes: usize, tampering: InjectedBug) -> Result<Cluster, Violation> {
-        let mut cluster = Cluster::new(nodes, tampering);
-        (self.play)(&mut cluster)?;
+    /// An invariant was violated, or the state was not reached in time.
+    pub fn play(&self, nodes: usize, injected_bug: InjectedBug) -> Result<Cluster, Violation> {
+        let mut cluster = Cluster::new(nodes, injected_bug);
+        (self.build)(&mut cluster)?;
         cluster.refresh_hashes();
         Ok(cluster)
     }
@@ -99,34 +97,34 @@ impl InitialState {
 fn joining(cluster: &mut Cluster) -> Result<(), Violation> {
     cluster.start(0, RestartKind::Fresh, &[])?;
     cluster.now = cluster.now + Duration::from_millis(1);
-    (1..cluster.seats.len()).try_for_each(|seat| cluster.restart(seat, RestartKind::Fresh))
+    (1..cluster.seats.len()).try_for_each(|index| cluster.restart(index, RestartKind::Fresh))
 }
 
 fn settled(cluster: &mut Cluster) -> Result<(), Violation> {
     joining(cluster)?;
-    wait(cluster, nothing, |cluster| cluster.trouble().is_none())?;
-    let rested = cluster.now + REST;
-    wait(cluster, nothing, |cluster| {
-        cluster.now >= rested && cluster.flights.is_empty()
+    run_until(cluster, no_loss, |cluster| cluster.trouble().is_none())?;
+    let quiet_at = cluster.now + SETTLING_TIME;
+    run_until(cluster, no_loss, |cluster| {
+        cluster.now >= quiet_at && cluster.flights.is_empty()
     })
 }
 
-fn accused(cluster: &mut Cluster) -> Result<(), Violation> {
+fn suspected(cluster: &mut Cluster) -> Result<(), Violation> {
     settled(cluster)?;
-    wait(cluster, the_last, |cluster| {
-        others_show(cluster, Status::Suspect) > 0
+    run_until(cluster, isolate_last, |cluster| {
+        count_listing_last_as(cluster, Status::Suspect) > 0
     })
 }
 
-fn buried(cluster: &mut Cluster) -> Result<(), Violation> {
+fn declared_dead(cluster: &mut Cluster) -> Result<(), Violation> {
     settled(cluster)?;
-    wait(cluster, the_last, is_buried)
+    run_until(cluster, isolate_last, is_last_marked_dead)
 }
 
 fn crashed(cluster: &mut Cluster) -> Result<(), Violation> {
     settled(cluster)?;
     cluster.crash(last(cluster))?;
-    wait(cluster, nothing, is_buried)
+    run_until(cluster, no_loss, is_last_marked_dead)
 }
 
 fn restarted(cluster: &mut Cluster) -> Result<(), Violation> {
@@ -143,58 +141,61 @@ fn leaving(cluster: &mut Cluster) -> Result<(), Violation> {
 
 fn removing(cluster: &mut Cluster) -> Result<(), Violation> {
     crashed(cluster)?;
-    forget_the_last(cluster)
+    forget_last(cluster)
 }
 
 fn forgotten(cluster: &mut Cluster) -> Result<(), Violation> {
-    buried(cluster)?;
-    forget_the_last(cluster)?;
-    wait(cluster, the_last, |cluster| {
+    declared_dead(cluster)?;
+    forget_last(cluster)?;
+    run_until(cluster, isolate_last, |cluster| {
         let others = cluster.seats[..last(cluster)].iter();
-        let mut others = others.filter_map(|seat| seat.node.as_deref());
+        let mut others = others.filter_map(|slot| slot.node.as_deref());
         others.all(|node| cluster.shown(node, last(cluster)).is_none())
     })
 }
 
-fn forget_the_last(cluster: &mut Cluster) -> Result<(), Violation> {
+fn forget_last(cluster: &mut Cluster) -> Result<(), Violation> {
     let name = cluster.seats[last(cluster)].name.clone();
     cluster.feed(0, Input::Forget { name: &name })
 }
 
+/// The index of the last node, which suffers the faults of every initial state.
 fn last(cluster: &Cluster) -> usize {
     cluster.seats.len() - 1
 }
 
-fn wait(
+/// Runs the cluster until `holds` is true, dropping the messages that match `is_lost`.
+fn run_until(
     cluster: &mut Cluster,
-    cut: impl Fn(&Cluster, &InFlightMessage) -> bool,
+    is_lost: impl Fn(&Cluster, &InFlightMessage) -> bool,
     holds: impl Fn(&Cluster) -> bool,
 ) -> Result<(), Violation> {
-    if cluster.pass_until(BOUND, cut, holds)? {
+    if cluster.pass_until(SETUP_TIMEOUT, is_lost, holds)? {
         return Ok(());
     }
-    let detail = format!("the initial state was not reached within {BOUND:?}");
+    let detail = format!("the initial state was not reached within {SETUP_TIMEOUT:?}");
     Err(Violation::new("the-opening-can-be-played", detail))
 }
 
-fn nothing(_: &Cluster, _: &InFlightMessage) -> bool {
+fn no_loss(_: &Cluster, _: &InFlightMessage) -> bool {
     false
 }
 
-/// Matches all messages to or from the last node.
-fn the_last(cluster: &Cluster, flight: &InFlightMessage) -> bool {
+/// Drops all messages to or from the last node.
+fn isolate_last(cluster: &Cluster, message: &InFlightMessage) -> bool {
     let address = cluster.seats[last(cluster)].address;
-    flight.from() == address || flight.to == address
+    message.from() == address || message.to == address
 }
 
 /// The number of other nodes that list the last node with `status`.
-fn others_show(cluster: &Cluster, status: Status) -> usize {
+fn count_listing_last_as(cluster: &Cluster, status: Status) -> usize {
     let last = last(cluster);
     let others = cluster.seats[..last].iter();
-    let shown = others.filter_map(|seat| cluster.shown(seat.node.as_deref()?, last));
+    let shown = others.filter_map(|slot| cluster.shown(slot.node.as_deref()?, last));
     shown.filter(|shown| *shown == status).count()
 }
 
-fn is_buried(cluster: &Cluster) -> bool {
-    others_show(cluster, Status::Dead) == last(cluster) && cluster.flights.is_empty()
+/// Whether all other nodes list the last node as dead, and no message is in flight.
+fn is_last_marked_dead(cluster: &Cluster) -> bool {
+    count_listing_last_as(cluster, Status::Dead) == last(cluster) && cluster.flights.is_empty()
 }

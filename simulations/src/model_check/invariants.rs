@@ -1,4 +1,5 @@
-//! The invariants of node transitions and of the whole cluster.
+//! The list of invariants that the model checker enforces, and the functions and types that check
+//! them.
 
 pub use super::cluster::check_step as check;
 pub use super::snapshot::{Own, Owners, Seen, rank};
@@ -66,9 +67,9 @@ pub const INVARIANTS: [(&str, &str); 14] = [
 mod tests {
     use super::*;
 
-    /// The two ways of writing the order down agree on all claims of a small world.
+    /// [`rank`] and the core implement precedence independently.
     #[test]
-    fn the_order_of_claims_is_the_cores() {
+    fn rank_orders_claims_as_the_core_does() {
         let claims = super::super::merge::claims();
         for one in &claims {
             for other in &claims {

@@ -16,9 +16,9 @@ pub struct Merged {
     pub updates: usize,
     /// Update sequences, each applied to three replicas in different orders.
     pub sequences: u64,
-    /// Merges made.
+    /// Calls of the merge function.
     pub merges: u64,
-    /// Different records that a replica can hold.
+    /// Distinct records that a replica can hold.
     pub records: usize,
     /// Distinct states of three replicas.
     pub states: u64,
@@ -33,20 +33,20 @@ impl Merged {
     }
 }
 
-/// All claims about one member with two generations, processes, incarnations and numbers of
-/// evictions.
+/// All claims about one member: every status and a removal, for each combination of two
+/// generations, node ids, eviction counts and incarnations.
 #[must_use]
 pub fn claims() -> Vec<Standing> {
     let mut claims = Vec::new();
     for bits in 0..16_u32 {
-        let bit = |place: u32| bits >> place & 1;
-        let life = Standing {
+        let bit = |index: u32| bits >> index & 1;
+        let claim = Standing {
             strikes: bit(2) as u16,
             incarnation: Incarnation(bit(3)),
             ..Standing::alive(Generation(bit(0).into()), NodeId(bit(1).into()))
         };
-        claims.extend(Status::ALL.map(|status| life.with_status(status)));
-        claims.push(life.forgotten());
+        claims.extend(Status::ALL.map(|status| claim.with_status(status)));
+        claims.push(claim.forgotten());
     }
     claims
 }
@@ -54,7 +54,10 @@ pub fn claims() -> Vec<Standing> {
 /// Each claim as a record without metadata.
 #[must_use]
 pub fn bare() -> Vec<Record> {
-    claims().into_iter().map(|it| record(it, None)).collect()
+    claims()
+        .into_iter()
+        .map(|claim| record(claim, None))
+        .collect()
 }
 
 /// Each claim without metadata, and with two different metadata values of the same version.
@@ -62,8 +65,8 @@ pub fn bare() -> Vec<Record> {
 pub fn described() -> Vec<Record> {
     let mut updates = bare();
     for standing in claims() {
-        let told = [1, 2].map(|port| record(standing, Some(metadata(standing, port))));
-        updates.extend(told);
+        let with_metadata = [1, 2].map(|port| record(standing, Some(metadata(standing, port))));
+        updates.extend(with_metadata);
     }
     updates
 }
@@ -102,9 +105,9 @@ fn metadata(standing: Standing, port: u16) -> Arc<Metadata> {
 /// # Errors
 /// The replicas diverged, or a record moved backwards.
 pub fn sequences(updates: &[Record], length: u32) -> Result<Merged, String> {
-    let mut merged = Merged::of(updates);
-    tell_all(updates, length, &mut Vec::new(), &mut merged)?;
-    Ok(merged)
+    let mut stats = Merged::of(updates);
+    check_sequences(updates, length, &mut Vec::new(), &mut stats)?;
+    Ok(stats)
 }
 
 /// Syncs three replicas in every order, from every state that `updates` can produce.
@@ -112,82 +115,88 @@ pub fn sequences(updates: &[Record], length: u32) -> Result<Merged, String> {
 /// # Errors
 /// The replicas diverged, or a record moved backwards.
 pub fn replicas(updates: &[Record]) -> Result<Merged, String> {
-    let mut merged = Merged::of(updates);
-    let records = closure(updates, &mut merged)?;
-    merged.records = records.len();
-    sync_replicas(&records, &mut merged)?;
-    Ok(merged)
+    let mut stats = Merged::of(updates);
+    let records = reachable_records(updates, &mut stats)?;
+    stats.records = records.len();
+    sync_replicas(&records, &mut stats)?;
+    Ok(stats)
 }
 
-fn tell_all<'a>(
+/// Checks every sequence that extends `prefix` by `remaining` updates.
+fn check_sequences<'a>(
     updates: &'a [Record],
-    left: u32,
-    chosen: &mut Vec<&'a Record>,
-    merged: &mut Merged,
+    remaining: u32,
+    prefix: &mut Vec<&'a Record>,
+    stats: &mut Merged,
 ) -> Result<(), String> {
-    if left == 0 {
-        merged.sequences += 1;
-        return apply_in_three_orders(chosen, merged);
+    if remaining == 0 {
+        stats.sequences += 1;
+        return apply_in_three_orders(prefix, stats);
     }
     updates.iter().try_for_each(|update| {
-        chosen.push(update);
-        tell_all(updates, left - 1, chosen, merged)?;
-        chosen.pop();
+        prefix.push(update);
+        check_sequences(updates, remaining - 1, prefix, stats)?;
+        prefix.pop();
         Ok(())
     })
 }
 
-fn apply_in_three_orders(told: &[&Record], merged: &mut Merged) -> Result<(), String> {
-    let first = replica(told.iter().copied(), merged)?;
-    let backwards = replica(told.iter().rev().copied(), merged)?;
-    let twice = told.iter().flat_map(|update| [*update, *update]);
-    let turned = replica(twice.clone().skip(1).chain(twice.take(1)), merged)?;
-    match (first == backwards, first == turned) {
-        (true, true) => Ok(()),
-        _ => Err(format!(
-            "{told:?} end as {first:?}, {backwards:?} and {turned:?}"
-        )),
+fn apply_in_three_orders(sequence: &[&Record], stats: &mut Merged) -> Result<(), String> {
+    let in_order = apply_all(sequence.iter().copied(), stats)?;
+    let reversed = apply_all(sequence.iter().rev().copied(), stats)?;
+    let doubled = sequence.iter().flat_map(|update| [*update, *update]);
+    let rotated = apply_all(doubled.clone().skip(1).chain(doubled.take(1)), stats)?;
+
+    if in_order != reversed || in_order != rotated {
+        return Err(format!(
+            "{sequence:?} end as {in_order:?}, {reversed:?} and {rotated:?}"
+        ));
     }
+    Ok(())
 }
 
-fn replica<'a>(
-    mut told: impl Iterator<Item = &'a Record>,
-    merged: &mut Merged,
+/// The record that an empty replica stores after it has received `updates`.
+fn apply_all<'a>(
+    mut updates: impl Iterator<Item = &'a Record>,
+    stats: &mut Merged,
 ) -> Result<Option<Record>, String> {
-    let Some(mut held) = told.next().cloned() else {
+    let Some(mut stored) = updates.next().cloned() else {
         return Ok(None);
     };
-    for update in told {
-        held = join(&held, update, merged)?;
+    for update in updates {
+        stored = checked_merge(&stored, update, stats)?;
     }
-    Ok(Some(held))
+    Ok(Some(stored))
 }
 
 /// Merges two records and checks that neither claim nor metadata moves backwards.
-fn join(held: &Record, told: &Record, merged: &mut Merged) -> Result<Record, String> {
-    merged.merges += 1;
-    let mut both = held.clone();
-    both.merge(told);
-    let risen = rank(&both.standing) == rank(&held.standing).max(rank(&told.standing));
-    let described = both.metadata >= held.metadata && both.metadata >= told.metadata;
-    match risen && described {
-        true => Ok(both),
-        false => Err(format!("{held:?} and {told:?} became {both:?}")),
+fn checked_merge(stored: &Record, received: &Record, stats: &mut Merged) -> Result<Record, String> {
+    stats.merges += 1;
+    let mut result = stored.clone();
+    result.merge(received);
+
+    let has_highest_claim =
+        rank(&result.standing) == rank(&stored.standing).max(rank(&received.standing));
+    let has_latest_metadata =
+        result.metadata >= stored.metadata && result.metadata >= received.metadata;
+    if !has_highest_claim || !has_latest_metadata {
+        return Err(format!("{stored:?} and {received:?} became {result:?}"));
     }
+    Ok(result)
 }
 
-/// Every record that a replica can come to hold.
-fn closure(updates: &[Record], merged: &mut Merged) -> Result<Vec<Record>, String> {
+/// Every record that a replica can store after any sequence of `updates`.
+fn reachable_records(updates: &[Record], stats: &mut Merged) -> Result<Vec<Record>, String> {
     let mut known: Vec<Record> = Vec::new();
-    let mut open: Vec<Record> = updates.to_vec();
-    while let Some(record) = open.pop() {
+    let mut pending: Vec<Record> = updates.to_vec();
+    while let Some(record) = pending.pop() {
         if known.contains(&record) {
             continue;
         }
         for update in updates {
-            let both = join(&record, update, merged)?;
-            if !known.contains(&both) {
-                open.push(both);
+            let result = checked_merge(&record, update, stats)?;
+            if !known.contains(&result) {
+                pending.push(result);
             }
         }
         known.push(record);
@@ -196,35 +205,40 @@ fn closure(updates: &[Record], merged: &mut Merged) -> Result<Vec<Record>, Strin
 }
 
 /// Checks that three replicas converge from any records, and that further syncs change nothing.
-fn sync_replicas(records: &[Record], merged: &mut Merged) -> Result<(), String> {
-    let table = joins(records, merged)?;
+fn sync_replicas(records: &[Record], stats: &mut Merged) -> Result<(), String> {
+    let table = merge_table(records, stats)?;
     let size = records.len();
-    let join = |one: usize, other: usize| usize::from(table[one * size + other]);
-    let mut ends = BTreeSet::new();
+    let merge = |one: usize, other: usize| usize::from(table[one * size + other]);
+
+    let mut outcomes = BTreeSet::new();
     for state in 0..size.pow(3) {
+        // The three digits of `state` in base `size` select the record of each replica.
         let replicas = [state % size, state / size % size, state / size / size];
-        merged.states += 1;
-        ends.clear();
-        for order in &ORDERS {
-            let mut held = replicas;
+        stats.states += 1;
+
+        outcomes.clear();
+        for order in &SYNC_ORDERS {
+            let mut stored = replicas;
             for &(from, to) in order.iter().chain(order) {
-                held[to] = join(held[to], held[from]);
+                stored[to] = merge(stored[to], stored[from]);
             }
-            ends.insert(held);
+            outcomes.insert(stored);
         }
-        let equal = ends
+
+        let replicas_agree = outcomes
             .iter()
-            .all(|held| held[0] == held[1] && held[1] == held[2]);
-        if ends.len() != 1 || !equal {
-            let begin = replicas.map(|place| &records[place]);
-            return Err(format!("{begin:?} do not end in one record"));
+            .all(|stored| stored[0] == stored[1] && stored[1] == stored[2]);
+        if outcomes.len() != 1 || !replicas_agree {
+            let initial = replicas.map(|index| &records[index]);
+            return Err(format!("{initial:?} do not end in one record"));
         }
     }
     Ok(())
 }
 
-/// Sync orders that connect every pair of replicas when applied twice.
-const ORDERS: [[(usize, usize); 3]; 6] = [
+/// Orders of syncs, each from one replica to another. Applied twice, an order carries every
+/// replica's record to both others.
+const SYNC_ORDERS: [[(usize, usize); 3]; 6] = [
     [(0, 1), (1, 2), (2, 0)],
     [(1, 2), (0, 1), (2, 0)],
     [(2, 0), (1, 2), (0, 1)],
@@ -233,15 +247,15 @@ const ORDERS: [[(usize, usize); 3]; 6] = [
     [(1, 0), (2, 1), (0, 2)],
 ];
 
-/// The index of the merge of each pair of `records`.
-fn joins(records: &[Record], merged: &mut Merged) -> Result<Vec<u16>, String> {
+/// The merge of each pair of `records`, as an index into `records`, in row-major order.
+fn merge_table(records: &[Record], stats: &mut Merged) -> Result<Vec<u16>, String> {
     let mut table = Vec::with_capacity(records.len().pow(2));
     for one in records {
         for other in records {
-            let both = join(one, other, merged)?;
-            let place = records.iter().position(|record| *record == both);
-            let place = place.and_then(|place| u16::try_from(place).ok());
-            table.push(place.ok_or_else(|| format!("{both:?} is outside"))?);
+            let result = checked_merge(one, other, stats)?;
+            let index = records.iter().position(|record| *record == result);
+            let index = index.and_then(|index| u16::try_from(index).ok());
+            table.push(index.ok_or_else(|| format!("{result:?} is outside"))?);
         }
     }
     Ok(table)
@@ -253,9 +267,9 @@ mod tests {
 
     #[test]
     fn all_merge_orders_converge() {
-        let merged = replicas(&bare()).expect("a join");
-        assert_eq!((merged.records, merged.states), (80, 512_000));
-        let merged = sequences(&described(), 2).expect("a join");
-        assert_eq!((merged.updates, merged.sequences), (240, 57_600));
+        let stats = replicas(&bare()).expect("a join");
+        assert_eq!((stats.records, stats.states), (80, 512_000));
+        let stats = sequences(&described(), 2).expect("a join");
+        assert_eq!((stats.updates, stats.sequences), (240, 57_600));
     }
 }

@@ -3,6 +3,7 @@
 //! Claim precedence is implemented here independently of the core, from the specification.
 
 use std::collections::BTreeMap;
+use std::fmt;
 
 use rumord::member::{
     Generation, Incarnation, NameHash, NodeId, NodeName, Standing, Status, Version,
@@ -15,61 +16,126 @@ use crate::engine::invariants::digest;
 /// The cluster's name.
 pub const CLUSTER: &str = "default";
 
-type Life = (NameHash, Generation, NodeId);
+/// Identifies one process of a member.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+pub(super) struct Instance {
+    pub(super) member: NameHash,
+    pub(super) generation: Generation,
+    node_id: NodeId,
+}
 
-/// The highest counters that each instance has reached itself.
+impl Instance {
+    /// The process of `member` that `claim` is about.
+    pub(super) fn of(member: NameHash, claim: &Standing) -> Self {
+        let (generation, node_id) = claim.instance();
+        Instance {
+            member,
+            generation,
+            node_id,
+        }
+    }
+}
+
+/// The highest incarnation and heartbeat that each instance has reached itself. No other node may
+/// store higher ones for it.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
-pub struct Owners(pub(super) BTreeMap<Life, (Incarnation, Version)>);
+pub struct Owners(BTreeMap<Instance, (Incarnation, Version)>);
 
 impl Owners {
     /// Records a node's own counters.
     pub fn note(&mut self, own: &Own) {
-        let reached = self.0.entry(own.life()).or_default();
-        reached.0 = reached.0.max(own.standing.incarnation);
-        reached.1 = reached.1.max(own.version);
+        let (incarnation, heartbeat) = self.0.entry(own.instance()).or_default();
+        *incarnation = own.standing.incarnation.max(*incarnation);
+        *heartbeat = own.version.max(*heartbeat);
+    }
+
+    /// Whether [`note`](Self::note) would change anything.
+    #[must_use]
+    pub fn lacks(&self, own: &Own) -> bool {
+        self.reached(own.instance())
+            .is_none_or(|(incarnation, heartbeat)| {
+                incarnation < own.standing.incarnation || heartbeat < own.version
+            })
+    }
+
+    /// The counters of `instance`; `None` if it never ran.
+    pub(super) fn reached(&self, instance: Instance) -> Option<(Incarnation, Version)> {
+        self.0.get(&instance).copied()
     }
 
     /// The highest heartbeat of a generation, over all processes that used it.
-    pub(super) fn counted(&self, member: NameHash, generation: Generation) -> Version {
-        let lives = (member, generation, NodeId(0))..=(member, generation, NodeId(u64::MAX));
-        let reached = self.0.range(lives).map(|(_, reached)| reached.1);
-        reached.max().unwrap_or_default()
-    }
-
-    /// Whether that would change anything.
-    #[must_use]
-    pub fn lacks(&self, own: &Own) -> bool {
+    pub(super) fn highest_heartbeat(&self, member: NameHash, generation: Generation) -> Version {
+        let instance = |node_id| Instance {
+            member,
+            generation,
+            node_id,
+        };
         self.0
-            .get(&own.life())
-            .is_none_or(|reached| reached.0 < own.standing.incarnation || reached.1 < own.version)
+            .range(instance(NodeId(0))..=instance(NodeId(u64::MAX)))
+            .map(|(_, &(_, heartbeat))| heartbeat)
+            .max()
+            .unwrap_or_default()
     }
 }
 
 /// A node's own record.
+// Violations print the field names.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Own {
     pub(super) member: NameHash,
     pub(super) standing: Standing,
+    /// The heartbeat counter.
     pub(super) version: Version,
+    /// The gossip address.
     pub(super) place: String,
+    /// The version of the metadata.
     pub(super) metadata: u32,
+    /// Whether the node is leaving, or knows of another process with its name.
     pub(super) apart: bool,
 }
 
 impl Own {
-    pub(super) fn life(&self) -> Life {
-        let (generation, node_id) = self.standing.instance();
-        (self.member, generation, node_id)
+    pub(super) fn instance(&self) -> Instance {
+        Instance::of(self.member, &self.standing)
+    }
+}
+
+/// The claim that a node stores about one member.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) struct StoredClaim {
+    pub(super) member: NameHash,
+    pub(super) name: NodeName,
+    pub(super) standing: Standing,
+}
+
+/// The heartbeat that a node stores for one member.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) struct StoredHeartbeat {
+    pub(super) instance: Instance,
+    pub(super) version: Version,
+}
+
+/// Violations print a heartbeat as a flat tuple.
+impl fmt::Debug for StoredHeartbeat {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Instance {
+            member,
+            generation,
+            node_id,
+        } = self.instance;
+        (member, generation, node_id, self.version).fmt(f)
     }
 }
 
 /// A snapshot of a node after its last step.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Seen {
-    pub(super) standings: Vec<(NameHash, NodeName, Standing)>,
-    pub(super) beats: Vec<(NameHash, Generation, NodeId, Version)>,
+    pub(super) claims: Vec<StoredClaim>,
+    pub(super) heartbeats: Vec<StoredHeartbeat>,
     pub(super) own: Option<Own>,
+    /// The core's hash of its member table.
     pub(super) fingerprint: u64,
+    /// The simulator's hash of the same table, against which the fingerprint is checked.
     pub(super) digest: u64,
 }
 
@@ -77,35 +143,45 @@ impl Seen {
     /// Takes a snapshot of `node`.
     #[must_use]
     pub fn of(node: &Node, now: Instant) -> Self {
-        let standings = node
-            .records()
-            .map(|it| (it.name.hash(), it.name.clone(), it.standing));
-        let mut seen = Seen {
-            standings: standings.collect(),
+        let claims = node.records().map(|record| StoredClaim {
+            member: record.name.hash(),
+            name: record.name.clone(),
+            standing: record.standing,
+        });
+        let mut snapshot = Seen {
+            claims: claims.collect(),
             fingerprint: node.fingerprint(),
             digest: digest(node.records().map(AsRef::as_ref)),
             ..Seen::default()
         };
+
         let state = node.state();
         for member in node.members(now) {
-            let (hash, beat) = (member.name.hash(), member.heartbeat);
-            seen.beats
-                .push((hash, beat.generation, member.node_id, beat.version));
+            let instance = Instance {
+                member: member.name.hash(),
+                generation: member.heartbeat.generation,
+                node_id: member.node_id,
+            };
+            let version = member.heartbeat.version;
+            snapshot
+                .heartbeats
+                .push(StoredHeartbeat { instance, version });
+
             if member.local
                 && let Some(metadata) = &member.metadata
                 && let Some(record) = node.record_of(&member.name)
             {
-                seen.own = Some(Own {
-                    member: hash,
+                snapshot.own = Some(Own {
+                    member: instance.member,
                     standing: record.standing,
-                    version: beat.version,
+                    version,
                     place: metadata.address.to_string(),
                     metadata: metadata.version,
                     apart: state.leaving || state.rival.is_some(),
                 });
             }
         }
-        seen
+        snapshot
     }
 
     /// The node's own record.
@@ -115,8 +191,8 @@ impl Seen {
     }
 
     pub(super) fn standing(&self, member: NameHash) -> Option<Standing> {
-        let mut all = self.standings.iter();
-        all.find(|it| it.0 == member).map(|it| it.2)
+        let claim = self.claims.iter().find(|claim| claim.member == member)?;
+        Some(claim.standing)
     }
 }
 

@@ -1,4 +1,5 @@
-//! State transitions and the fault budget.
+//! The steps that lead from one search state to the next, and the budget that limits the faults on
+//! a path.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -24,7 +25,7 @@ pub enum Step {
     Lose(usize),
     /// Deliver the message at this index and keep a copy in flight.
     Duplicate(usize),
-    /// The next deadline is reached.
+    /// Fire deadlines until a message is sent.
     Wake,
     /// Crash this node.
     Crash(usize),
@@ -32,7 +33,7 @@ pub enum Step {
     Restart(usize, RestartKind),
     /// Make this node leave.
     Leave(usize),
-    /// Make the first node forget the second.
+    /// Make the node at the first index forget the node at the second.
     Forget(usize, usize),
     /// Change one of this node's tags.
     Tag(usize),
@@ -41,23 +42,25 @@ pub enum Step {
 /// The remaining number of each kind of fault and command.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Budget {
-    counts: [u8; WORDS.len()],
+    counts: [u8; KINDS.len()],
 }
 
-const WORDS: [&str; 5] = ["lose", "duplicate", "crash", "restart", "command"];
+/// The kinds of fault, as the command line names them, in the order of a budget's counts.
+const KINDS: [&str; 5] = ["lose", "duplicate", "crash", "restart", "command"];
 /// Maximum count per kind.
-const MOST: u8 = 15;
+const COUNT_MAX: u8 = 15;
 
 impl Budget {
     /// One fault of each kind.
     pub const ONE_OF_EACH: Budget = Budget {
-        counts: [1; WORDS.len()],
+        counts: [1; KINDS.len()],
     };
-    /// Messages arrive, in any order, and nothing else happens.
+    /// No faults or commands. Messages still arrive in any order.
     pub const NONE: Budget = Budget {
-        counts: [0; WORDS.len()],
+        counts: [0; KINDS.len()],
     };
 
+    /// The index in [`KINDS`] of the count that `step` uses up; `None` if the step is free.
     fn kind(step: Step) -> Option<usize> {
         match step {
             Step::Deliver(_) | Step::Wake => None,
@@ -78,7 +81,7 @@ impl Budget {
         Some(self)
     }
 
-    /// Whether whatever `other` allows is allowed here.
+    /// Whether this budget allows everything that `other` does.
     #[must_use]
     pub fn covers(self, other: Budget) -> bool {
         let mut pairs = self.counts.iter().zip(other.counts);
@@ -96,17 +99,17 @@ impl FromStr for Budget {
             .split(',')
             .filter(|part| !part.is_empty() && *part != "none")
         {
-            let (word, count) = part.split_once('=').unwrap_or((part, "1"));
-            let place = WORDS.iter().position(|known| *known == word);
-            let count = count.parse().ok().filter(|count| *count <= MOST);
-            let (Some(place), Some(count)) = (place, count) else {
-                let known = WORDS.join(", ");
+            let (kind, count) = part.split_once('=').unwrap_or((part, "1"));
+            let index = KINDS.iter().position(|known| *known == kind);
+            let count = count.parse().ok().filter(|count| *count <= COUNT_MAX);
+            let (Some(index), Some(count)) = (index, count) else {
+                let known = KINDS.join(", ");
                 return Err(format!(
                     "invalid fault {part:?}: expected KIND=COUNT with a kind of {known} and \
-                     a count up to {MOST}"
+                     a count up to {COUNT_MAX}"
                 ));
             };
-            budget.counts[place] = count;
+            budget.counts[index] = count;
         }
         Ok(budget)
     }
@@ -114,11 +117,11 @@ impl FromStr for Budget {
 
 impl fmt::Display for Budget {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let named = WORDS.iter().zip(self.counts);
-        let words: Vec<String> = named
-            .map(|(word, count)| format!("{word}={count}"))
+        let named = KINDS.iter().zip(self.counts);
+        let parts: Vec<String> = named
+            .map(|(kind, count)| format!("{kind}={count}"))
             .collect();
-        f.write_str(&words.join(","))
+        f.write_str(&parts.join(","))
     }
 }
 
@@ -127,66 +130,71 @@ impl Cluster {
     #[must_use]
     pub fn steps(&self, budget: Budget) -> Vec<Step> {
         let mut steps = Vec::new();
-        for (place, flight) in self.flights.different() {
-            let arrives = self.seat_at(flight.to).is_some_and(|seat| self.runs(seat));
-            if arrives || flight.stream().is_some() {
-                steps.push(Step::Deliver(place));
-                steps.push(Step::Lose(place));
+
+        for (index, message) in self.flights.different() {
+            let receiver_runs = self.seat_at(message.to).is_some_and(|node| self.runs(node));
+            // A connection attempt to a node that is down still has an effect: it is refused.
+            if receiver_runs || message.stream().is_some() {
+                steps.push(Step::Deliver(index));
+                steps.push(Step::Lose(index));
             }
-            if arrives && flight.stream().is_none() {
-                steps.push(Step::Duplicate(place));
+            if receiver_runs && message.stream().is_none() {
+                steps.push(Step::Duplicate(index));
             }
         }
+
         steps.push(Step::Wake);
-        for seat in 0..self.seats.len() {
-            if self.runs(seat) {
-                steps.extend([Step::Crash(seat), Step::Leave(seat), Step::Tag(seat)]);
-                let others = (0..self.seats.len()).filter(|&other| other != seat);
-                steps.extend(others.map(|other| Step::Forget(seat, other)));
+
+        for node in 0..self.seats.len() {
+            if self.runs(node) {
+                steps.extend([Step::Crash(node), Step::Leave(node), Step::Tag(node)]);
+                let others = (0..self.seats.len()).filter(|&other| other != node);
+                steps.extend(others.map(|other| Step::Forget(node, other)));
             } else {
-                steps.push(Step::Restart(seat, RestartKind::Kept));
-                steps.push(Step::Restart(seat, RestartKind::Fresh));
+                steps.push(Step::Restart(node, RestartKind::Kept));
+                steps.push(Step::Restart(node, RestartKind::Fresh));
             }
         }
+
         steps.retain(|&step| budget.after(step).is_some());
         steps
     }
 
-    /// Does `step`.
+    /// Takes `step`.
     ///
     /// # Errors
     /// An invariant does not hold afterwards.
     pub fn take(&mut self, step: Step) -> Result<(), Violation> {
         match step {
-            Step::Deliver(place) => {
-                let flight = self.flights.take(place);
-                self.deliver(&flight)
+            Step::Deliver(index) => {
+                let message = self.flights.take(index);
+                self.deliver(&message)
             }
-            Step::Lose(place) => {
-                let flight = self.flights.take(place);
-                self.lose(&flight)
+            Step::Lose(index) => {
+                let message = self.flights.take(index);
+                self.lose(&message)
             }
-            Step::Duplicate(place) => match self.flights.get(place).cloned() {
-                Some(flight) => self.deliver(&flight),
+            Step::Duplicate(index) => match self.flights.get(index).cloned() {
+                Some(message) => self.deliver(&message),
                 None => Ok(()),
             },
             Step::Wake => self.wake_until_sent(),
-            Step::Crash(seat) => self.crash(seat),
-            Step::Restart(seat, again) => self.restart(seat, again),
-            Step::Leave(seat) => self.feed(
-                seat,
+            Step::Crash(node) => self.crash(node),
+            Step::Restart(node, kind) => self.restart(node, kind),
+            Step::Leave(node) => self.feed(
+                node,
                 Input::Leave {
                     timeout: LEAVE_TIMEOUT,
                 },
             ),
-            Step::Forget(seat, other) => {
+            Step::Forget(node, other) => {
                 let name = self.seats[other].name.clone();
-                self.feed(seat, Input::Forget { name: &name })
+                self.feed(node, Input::Forget { name: &name })
             }
-            Step::Tag(seat) => {
+            Step::Tag(node) => {
                 let value = self.now.as_nanos().to_string();
                 let change = MetadataChange::Tags(BTreeMap::from([("at".to_owned(), value)]));
-                self.feed(seat, Input::Describe { change: &change })
+                self.feed(node, Input::Describe { change: &change })
             }
         }
     }
@@ -194,44 +202,47 @@ impl Cluster {
     /// Describes `step`. Call this before taking it.
     #[must_use]
     pub fn describe(&self, step: Step) -> String {
-        let name = |seat: usize| self.seats[seat].name.as_str();
-        let flight = |place: usize| match self.flights.get(place) {
-            Some(flight) => self.describe_flight(flight),
+        let name = |node: usize| self.seats[node].name.as_str();
+        let message_at = |index: usize| match self.flights.get(index) {
+            Some(message) => self.describe_message(message),
             None => "nothing".into(),
         };
+
         match step {
-            Step::Deliver(place) => format!("deliver {}", flight(place)),
-            Step::Lose(place) => format!("lose {}", flight(place)),
-            Step::Duplicate(place) => format!("deliver and keep {}", flight(place)),
+            Step::Deliver(index) => format!("deliver {}", message_at(index)),
+            Step::Lose(index) => format!("lose {}", message_at(index)),
+            Step::Duplicate(index) => format!("deliver and keep {}", message_at(index)),
             Step::Wake => format!("reach the deadline at {:?}", self.next_at()),
-            Step::Crash(seat) => format!("crash {}", name(seat)),
-            Step::Restart(seat, RestartKind::Kept) => format!("restart {}", name(seat)),
-            Step::Restart(seat, RestartKind::Fresh) => {
-                format!("restart {} without its data", name(seat))
+            Step::Crash(node) => format!("crash {}", name(node)),
+            Step::Restart(node, RestartKind::Kept) => format!("restart {}", name(node)),
+            Step::Restart(node, RestartKind::Fresh) => {
+                format!("restart {} without its data", name(node))
             }
-            Step::Leave(seat) => format!("have {} leave", name(seat)),
-            Step::Forget(seat, other) => format!("have {} forget {}", name(seat), name(other)),
-            Step::Tag(seat) => format!("change a tag of {}", name(seat)),
+            Step::Leave(node) => format!("have {} leave", name(node)),
+            Step::Forget(node, other) => format!("have {} forget {}", name(node), name(other)),
+            Step::Tag(node) => format!("change a tag of {}", name(node)),
         }
     }
 
-    fn describe_flight(&self, flight: &InFlightMessage) -> String {
-        let name = |seat: Option<usize>| match seat {
-            Some(seat) => self.seats[seat].name.as_str(),
+    fn describe_message(&self, message: &InFlightMessage) -> String {
+        let name = |node: Option<usize>| match node {
+            Some(node) => self.seats[node].name.as_str(),
             None => "nobody",
         };
-        let kinds: Vec<&str> = flight.bytes().map(kind_of).collect();
+        let kinds: Vec<&str> = message.bytes().map(kind_of).collect();
         let kinds = match kinds.is_empty() {
             true => "no answer".into(),
             false => kinds.join("+"),
         };
-        let (from, to) = (self.seat_at(flight.from()), self.seat_at(flight.to));
-        let by = if flight.stream().is_some() {
+
+        let from = self.seat_at(message.from());
+        let to = self.seat_at(message.to);
+        let transport = if message.stream().is_some() {
             " by stream"
         } else {
             ""
         };
-        format!("{kinds} {}>{}{by}", name(from), name(to))
+        format!("{kinds} {}>{}{transport}", name(from), name(to))
     }
 }
 
@@ -240,13 +251,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn budgets_are_read_and_shown_and_run_out() {
+    fn budgets_parse_print_and_run_out() {
         let budget: Budget = "lose=2,crash".parse().expect("valid");
         let shown = "lose=2,duplicate=0,crash=1,restart=0,command=0";
         assert_eq!(budget.to_string(), shown);
         assert_eq!(shown.parse(), Ok(budget));
         assert_eq!("none".parse(), Ok(Budget::NONE));
         assert!("loss=1".parse::<Budget>().is_err() && "lose=16".parse::<Budget>().is_err());
+
         let left = budget.after(Step::Crash(0)).expect("one is left");
         assert!(left.after(Step::Crash(1)).is_none() && left.after(Step::Wake) == Some(left));
         assert!(budget.covers(left) && !left.covers(budget));

@@ -1,13 +1,14 @@
-//! Invariants of a single node's step.
+//! The invariants of a single step of one node: how its table may change, and what it may send and
+//! report.
 
 use std::fmt;
 
-use rumord::member::{Generation, NameHash, NodeId, NodeName, Status, Version};
+use rumord::member::{NodeName, Status};
 use rumord::protocol::{Event, EventKind, Input};
 use rumord::wire::{self, Carrier, ClusterTag, SEALING_BYTES, STREAM_FRAME_BYTES_MAX};
 
-use super::accusations;
-use super::snapshot::{CLUSTER, Owners, Seen, rank};
+use super::refutation;
+use super::snapshot::{CLUSTER, Instance, Owners, Seen, StoredClaim, StoredHeartbeat, rank};
 use super::violation::Violation;
 
 /// Compares a node's state before and after it handled `input`.
@@ -22,105 +23,125 @@ pub fn check(
     check_owners(owners, after)?;
     check_heartbeats(before, after)?;
     check_self(before, after, input, events)?;
-    accusations::check(before, after, input)
+    refutation::check(before, after, input)
 }
 
+/// Checks that every stored claim has stayed or moved forwards.
 fn check_claims(before: &Seen, after: &Seen) -> Result<(), Violation> {
-    for (member, name, was) in &before.standings {
-        let broken = |invariant, is: &dyn fmt::Debug| {
-            Err(Violation::new(
-                invariant,
-                format!("{name}: {was:?} became {is:?}"),
-            ))
+    for StoredClaim {
+        member,
+        name,
+        standing: old,
+    } in &before.claims
+    {
+        let violated = |invariant, new: &dyn fmt::Debug| {
+            let detail = format!("{name}: {old:?} became {new:?}");
+            Err(Violation::new(invariant, detail))
         };
-        let Some(is) = after.standing(*member) else {
-            return broken("nobody-is-lost", &"unknown");
+        let Some(new) = after.standing(*member) else {
+            return violated("nobody-is-lost", &"unknown");
         };
-        let same = is.instance() == was.instance();
-        if rank(&is) < rank(was) {
-            return broken("claims-only-rise", &is);
+        if rank(&new) < rank(old) {
+            return violated("claims-only-rise", &new);
         }
-        let revived = was.status == Status::Dead && is.status.is_active();
-        if revived && same && is.incarnation <= was.incarnation {
-            return broken("the-dead-return-by-a-larger-number", &is);
+
+        let same_instance_is_active = new.instance() == old.instance() && new.status.is_active();
+        if old.status == Status::Dead
+            && same_instance_is_active
+            && new.incarnation <= old.incarnation
+        {
+            return violated("the-dead-return-by-a-larger-number", &new);
         }
-        if was.status == Status::Left && is.status.is_active() && same {
-            return broken("who-left-stays-left", &is);
+        if old.status == Status::Left && same_instance_is_active {
+            return violated("who-left-stays-left", &new);
         }
-        if was.forgotten && !is.forgotten && is.generation <= was.generation {
-            return broken("a-removal-stands", &is);
+        if old.forgotten && !new.forgotten && new.generation <= old.generation {
+            return violated("a-removal-stands", &new);
         }
     }
     Ok(())
 }
 
+/// Checks that the node stores no incarnation or heartbeat that its member has not reached.
 fn check_owners(owners: &Owners, after: &Seen) -> Result<(), Violation> {
-    for (member, name, held) in &after.standings {
-        let (generation, node_id) = held.instance();
-        let reached = owners.0.get(&(*member, generation, node_id));
-        if reached.is_none_or(|reached| reached.0 < held.incarnation) {
-            let detail = format!("{name}: {held:?}, and the owner {reached:?}");
+    for StoredClaim {
+        member,
+        name,
+        standing,
+    } in &after.claims
+    {
+        let reached = owners.reached(Instance::of(*member, standing));
+        if reached.is_none_or(|(incarnation, _)| incarnation < standing.incarnation) {
+            let detail = format!("{name}: {standing:?}, and the owner {reached:?}");
             return Err(Violation::new("only-the-owner-refutes", detail));
         }
     }
-    for &(member, generation, _, version) in &after.beats {
-        let counted = owners.counted(member, generation);
-        if counted < version {
-            let detail = format!("{member:?}: {version:?}, and the owner {counted:?}");
+
+    for &StoredHeartbeat { instance, version } in &after.heartbeats {
+        let member = instance.member;
+        let reached = owners.highest_heartbeat(member, instance.generation);
+        if reached < version {
+            let detail = format!("{member:?}: {version:?}, and the owner {reached:?}");
             return Err(Violation::new("heartbeats-only-rise", detail));
         }
     }
     Ok(())
 }
 
+/// Checks that no instance's heartbeat has decreased.
 fn check_heartbeats(before: &Seen, after: &Seen) -> Result<(), Violation> {
-    for was in &before.beats {
-        let fell = |is: &&(NameHash, Generation, NodeId, Version)| {
-            (is.0, is.1, is.2) == (was.0, was.1, was.2) && is.3 < was.3
-        };
-        if let Some(is) = after.beats.iter().find(fell) {
-            let detail = format!("{was:?} became {is:?}");
+    for old in &before.heartbeats {
+        let decreased = after
+            .heartbeats
+            .iter()
+            .find(|new| new.instance == old.instance && new.version < old.version);
+        if let Some(new) = decreased {
+            let detail = format!("{old:?} became {new:?}");
             return Err(Violation::new("heartbeats-only-rise", detail));
         }
     }
     Ok(())
 }
 
-/// A node's own record changes by its own decisions only.
+/// Checks that only the node's own decisions have changed its own record.
 fn check_self(
     before: &Seen,
     after: &Seen,
     input: Input<'_>,
     events: &[Event],
 ) -> Result<(), Violation> {
-    let (Some(was), Some(is)) = (&before.own, &after.own) else {
+    let (Some(old), Some(new)) = (&before.own, &after.own) else {
         return Ok(());
     };
-    let raised = events
+
+    let raised_generation = events
         .iter()
         .any(|event| matches!(event, Event::GenerationRaised(_)));
-    let described = matches!(input, Input::Describe { .. });
-    let kept = (was.life() == is.life() || raised)
-        && was.place == is.place
-        && (was.metadata == is.metadata || described)
-        && (is.standing.status == Status::Alive || is.apart);
-    if kept {
+    let changed_metadata = matches!(input, Input::Describe { .. });
+    let is_legitimate = (old.instance() == new.instance() || raised_generation)
+        && old.place == new.place
+        && (old.metadata == new.metadata || changed_metadata)
+        && (new.standing.status == Status::Alive || new.apart);
+    if is_legitimate {
         return Ok(());
     }
-    let detail = format!("{was:?} became {is:?}");
+
+    let detail = format!("{old:?} became {new:?}");
     Err(Violation::new("nothing-is-adopted-about-oneself", detail))
 }
 
 /// Checks that the node does not accuse itself.
 pub fn check_events(name: &NodeName, events: &[Event]) -> Result<(), Violation> {
-    let accuses = |event: &&Event| match event {
-        Event::Member(it) => {
-            matches!(it.kind, EventKind::MemberSuspect | EventKind::MemberDead)
-                && it.member.hash() == name.hash()
+    let accuses_itself = |event: &&Event| match event {
+        Event::Member(change) => {
+            matches!(
+                change.kind,
+                EventKind::MemberSuspect | EventKind::MemberDead
+            ) && change.member.hash() == name.hash()
         }
         _ => false,
     };
-    match events.iter().find(accuses) {
+    match events.iter().find(accuses_itself) {
         Some(event) => Err(Violation::new(
             "nobody-accuses-itself",
             format!("{event:?}"),
@@ -134,12 +155,12 @@ pub fn check_events(name: &NodeName, events: &[Event]) -> Result<(), Violation> 
 /// # Errors
 /// The frame cannot be decoded or is too long.
 pub fn check_sent(bytes: &[u8], carrier: Carrier, bytes_max: usize) -> Result<(), Violation> {
-    let most = match carrier {
+    let limit = match carrier {
         Carrier::Datagram => bytes_max - SEALING_BYTES,
         Carrier::Stream => STREAM_FRAME_BYTES_MAX,
     };
     match wire::decode(ClusterTag::of(CLUSTER), bytes, carrier) {
-        Ok(_) if bytes.len() <= most => Ok(()),
+        Ok(_) if bytes.len() <= limit => Ok(()),
         decoded => {
             let detail = format!("{} bytes, {:?}", bytes.len(), decoded.err());
             Err(Violation::new("what-is-sent-can-be-read", detail))
