@@ -6,7 +6,6 @@ mod clock_step;
 pub(crate) mod cold_start;
 mod convergence;
 mod dead_origin;
-mod delivered;
 mod event_across_partition;
 mod event_flood;
 mod events_at_loss;
@@ -16,7 +15,7 @@ mod join_storm;
 mod joins_at_loss;
 mod key_rotation;
 pub(crate) mod labels;
-mod large;
+mod large_cluster;
 mod large_event;
 mod long_pauses;
 mod lost_acks;
@@ -35,6 +34,7 @@ mod stale_messages;
 mod steady_changes;
 mod steady_joins;
 mod two_clusters;
+mod user_events;
 
 pub use stage::Stage;
 
@@ -69,10 +69,10 @@ impl Scenario {
 
 /// All scenarios.
 pub const SCENARIOS: [Scenario; 53] = {
-    let mut scenarios = [CATALOG[0].0; CATALOG.len()];
+    let mut scenarios = [CATALOG[0].scenario; CATALOG.len()];
     let mut index = 0;
     while index < CATALOG.len() {
-        scenarios[index] = CATALOG[index].0;
+        scenarios[index] = CATALOG[index].scenario;
         index += 1;
     }
     scenarios
@@ -80,11 +80,14 @@ pub const SCENARIOS: [Scenario; 53] = {
 
 /// The file of a built-in scenario, unless it is written in Rust.
 pub(crate) fn source(name: &str) -> Option<Input> {
-    let (_, text) = CATALOG.iter().find(|(scenario, _)| scenario.name == name)?;
-    Some(embedded(name, (*text)?))
+    let built_in = CATALOG
+        .iter()
+        .find(|built_in| built_in.scenario.name == name)?;
+    Some(embedded_file(name, built_in.file?))
 }
 
-fn embedded(name: &str, text: &str) -> Input {
+/// The parser's input for a built-in file, with its path for error messages.
+fn embedded_file(name: &str, text: &str) -> Input {
     Input {
         name: format!("simulations/scenarios/{name}.toml"),
         text: text.to_owned(),
@@ -101,20 +104,40 @@ const fn about(text: &str) -> &str {
     rest.split_at(length).0
 }
 
+/// A scenario that is compiled into the simulator.
+struct BuiltIn {
+    scenario: Scenario,
+    /// The text of the scenario's file, unless it is written in Rust.
+    file: Option<&'static str>,
+}
+
+const fn in_rust(scenario: Scenario) -> BuiltIn {
+    BuiltIn {
+        scenario,
+        file: None,
+    }
+}
+
+/// Embeds a file of `simulations/scenarios`.
 macro_rules! from_file {
     ($name:literal) => {{
         const TEXT: &str = include_str!(concat!("../scenarios/", $name, ".toml"));
         let scenario = Scenario {
             name: $name,
             story: about(TEXT),
-            play: |stage| Script::parse(&embedded($name, TEXT), Overrides::default())?.play(stage),
+            play: |stage| {
+                Script::parse(&embedded_file($name, TEXT), Overrides::default())?.play(stage)
+            },
         };
-        (scenario, Some(TEXT))
+        BuiltIn {
+            scenario,
+            file: Some(TEXT),
+        }
     }};
 }
 
-/// The built-in scenarios and the text of their files.
-const CATALOG: &[(Scenario, Option<&str>)] = &[
+/// The built-in scenarios, in the order of [`SCENARIOS`].
+const CATALOG: &[BuiltIn] = &[
     from_file!("crash"),
     from_file!("mass-crash"),
     from_file!("refutation"),
@@ -122,50 +145,50 @@ const CATALOG: &[(Scenario, Option<&str>)] = &[
     from_file!("one-way"),
     from_file!("pause"),
     from_file!("lossy-node"),
-    (stale_messages::SCENARIO, None),
+    in_rust(stale_messages::SCENARIO),
     from_file!("mass-restart"),
-    (join_storm::SCENARIO, None),
-    (recycled_address::SCENARIO, None),
+    in_rust(join_storm::SCENARIO),
+    in_rust(recycled_address::SCENARIO),
     from_file!("churn"),
-    (convergence::SCENARIO, None),
-    (slow_node::SCENARIO, None),
+    in_rust(convergence::SCENARIO),
+    in_rust(slow_node::SCENARIO),
     from_file!("cpu-starvation"),
     from_file!("late-timers"),
     from_file!("deaf"),
     from_file!("mute"),
     from_file!("cut-off"),
     from_file!("blocked-io"),
-    (clock_step::SCENARIO, None),
-    (two_clusters::SCENARIO, None),
-    (rolling_deploy::SCENARIO, None),
-    (restart_of_all::SCENARIO, None),
-    (cold_start::SCENARIO, None),
-    (steady_joins::SCENARIO, None),
-    (missed_update::SCENARIO, None),
-    (steady_changes::SCENARIO, None),
+    in_rust(clock_step::SCENARIO),
+    in_rust(two_clusters::SCENARIO),
+    in_rust(rolling_deploy::SCENARIO),
+    in_rust(restart_of_all::SCENARIO),
+    in_rust(cold_start::SCENARIO),
+    in_rust(steady_joins::SCENARIO),
+    in_rust(missed_update::SCENARIO),
+    in_rust(steady_changes::SCENARIO),
     from_file!("lossy-nodes"),
     from_file!("lossy-nodes-in"),
     from_file!("lossy-nodes-out"),
-    (joins_at_loss::SCENARIO, None),
+    in_rust(joins_at_loss::SCENARIO),
     from_file!("quarter-crash"),
     from_file!("halves"),
-    (one_way_cuts::SCENARIO, None),
+    in_rust(one_way_cuts::SCENARIO),
     from_file!("unreachable-by-half"),
     from_file!("loss-jump"),
     from_file!("blackout"),
-    (long_pauses::SCENARIO, None),
-    (restart_when_accused::SCENARIO, None),
+    in_rust(long_pauses::SCENARIO),
+    in_rust(restart_when_accused::SCENARIO),
     from_file!("clock-step-in-case"),
-    (flapping_links::SCENARIO, None),
+    in_rust(flapping_links::SCENARIO),
     from_file!("lossy-trunk"),
-    (events_at_loss::SCENARIO, None),
-    (event_across_partition::SCENARIO, None),
-    (sender_restarts::SCENARIO, None),
-    (receiver_restarts::SCENARIO, None),
-    (lost_acks::SCENARIO, None),
-    (large_event::SCENARIO, None),
-    (replayed_packets::SCENARIO, None),
-    (dead_origin::SCENARIO, None),
-    (event_flood::SCENARIO, None),
-    (key_rotation::SCENARIO, None),
+    in_rust(events_at_loss::SCENARIO),
+    in_rust(event_across_partition::SCENARIO),
+    in_rust(sender_restarts::SCENARIO),
+    in_rust(receiver_restarts::SCENARIO),
+    in_rust(lost_acks::SCENARIO),
+    in_rust(large_event::SCENARIO),
+    in_rust(replayed_packets::SCENARIO),
+    in_rust(dead_origin::SCENARIO),
+    in_rust(event_flood::SCENARIO),
+    in_rust(key_rotation::SCENARIO),
 ];

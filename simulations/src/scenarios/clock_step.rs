@@ -1,22 +1,24 @@
-//! Wall clock steps of seconds to years, in both directions.
+//! Members restart after their wall clocks were stepped by seconds to years, in both directions.
+//!
+//! They have no data directory, so they take their new generations from the wrong clocks.
 
 use super::Scenario;
 use super::stage::{Stage, seconds};
 use crate::engine::process::ProcessId;
 use crate::engine::world::{AddressChoice, GenerationChoice, NodeIdChoice, Restart, World};
 
-/// A node without a data directory starts again on its host.
-const BY_THE_CLOCK: Restart = Restart {
+/// A restart at the same address without a data directory.
+const WITHOUT_DATA: Restart = Restart {
     generation: GenerationChoice::Clock,
     node_id: NodeIdChoice::Fresh,
     address: AddressChoice::Kept,
 };
 const HOUR: i64 = 3600;
 const YEAR: i64 = 365 * 24 * HOUR;
-/// Steps within a day of each other, after which a restarted node is a member again.
-const SMALL: [i64; 6] = [1, -1, 600, -600, 10 * HOUR, -10 * HOUR];
-/// Steps after which it waits until its clock is right.
-const LARGE: [i64; 3] = [-YEAR, -30 * YEAR, YEAR];
+/// Steps in seconds that stay within a day of each other. A restarted node rejoins within seconds.
+const SMALL_STEPS: [i64; 6] = [1, -1, 600, -600, 10 * HOUR, -10 * HOUR];
+/// Steps in seconds after which a restarted node cannot rejoin until its clock is corrected.
+const LARGE_STEPS: [i64; 3] = [-YEAR, -30 * YEAR, YEAR];
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "clock-step",
@@ -27,36 +29,42 @@ pub(super) const SCENARIO: Scenario = Scenario {
 fn play(stage: &mut Stage) -> Result<(), String> {
     // Over a day after the release, a node that is years behind rejects all other generations.
     stage.world.run_for(seconds(10));
-    let nodes = stage.settled(30);
+    let nodes = stage.start_cluster(30);
     let since = stage.world.now();
+
     // Spare the first members, which serve as join addresses.
-    let (rest, far) = nodes.split_at(nodes.len() - LARGE.len());
-    let back = set_and_restart(stage, &rest[rest.len() - SMALL.len()..], &SMALL)?;
-    stage.within("set by less than a day, back after", seconds(5), |world| {
-        back.iter().all(|&node| world.everyone_sees_process(node))
+    let (rest, last) = nodes.split_at(nodes.len() - LARGE_STEPS.len());
+    let slightly_off =
+        step_and_restart(stage, &rest[rest.len() - SMALL_STEPS.len()..], &SMALL_STEPS)?;
+    stage.wait_until("set by less than a day, back after", seconds(5), |world| {
+        slightly_off
+            .iter()
+            .all(|&node| world.everyone_sees_process(node))
     })?;
-    let wrong = set_and_restart(stage, far, &LARGE)?;
+
+    let far_off = step_and_restart(stage, last, &LARGE_STEPS)?;
     stage.world.run_for(seconds(60));
-    stage.no_deaths_except(since, &wrong)?;
-    let ahead = wrong[2];
+    stage.no_deaths_except(since, &far_off)?;
+    let year_ahead = far_off[2];
     stage.record(
         "a year ahead, refused and told so",
-        reports_clock_ahead(&stage.world, ahead)?,
+        reports_clock_ahead(&stage.world, year_ahead)?,
     );
-    for &node in back.iter().chain(&wrong) {
+
+    for &node in slightly_off.iter().chain(&far_off) {
         stage.world.correct_wall_clock(node);
     }
-    restart(&mut stage.world, ahead);
-    stage.within(
+    restart(&mut stage.world, year_ahead);
+    stage.wait_until(
         "clocks right, all alive after",
         seconds(45),
         World::all_alive,
     )?;
-    stage.no_deaths_except(since, &wrong)
+    stage.no_deaths_except(since, &far_off)
 }
 
-/// Sets the clocks of `nodes`, lets a minute pass, and restarts the nodes.
-fn set_and_restart(
+/// Steps the clocks of `nodes`, checks that nobody dies in the next minute, and restarts the nodes.
+fn step_and_restart(
     stage: &mut Stage,
     nodes: &[ProcessId],
     steps: &[i64],
@@ -67,6 +75,7 @@ fn set_and_restart(
     }
     stage.world.run_for(seconds(60));
     stage.no_deaths_except(since, &[])?;
+
     let restarted = nodes.iter().map(|&node| restart(&mut stage.world, node));
     Ok(restarted.collect())
 }
@@ -74,11 +83,12 @@ fn set_and_restart(
 fn restart(world: &mut World, node: ProcessId) -> ProcessId {
     world.crash(node);
     world.run_for(seconds(1));
-    world.restart(node, BY_THE_CLOCK)
+    world.restart(node, WITHOUT_DATA)
 }
 
-fn reports_clock_ahead(world: &World, ahead: ProcessId) -> Result<&'static str, String> {
-    let state = world.process(ahead).node.state();
+/// Checks that a node reports its clock as ahead and is not ready. Returns the figure to record.
+fn reports_clock_ahead(world: &World, year_ahead: ProcessId) -> Result<&'static str, String> {
+    let state = world.process(year_ahead).node.state();
     match state.clock_ahead && !state.ready {
         true => Ok("yes"),
         false => Err(format!("it shows {state:?}")),

@@ -4,17 +4,19 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use super::Scenario;
-use super::large::{MEMBERS, apart, percent, until_equal, world};
+use super::large_cluster::{
+    MEMBERS, describe_divergence, fast_world, loss_label, run_until_tables_equal,
+};
 use super::stage::{Stage, seconds};
 use crate::engine::world::Start;
 use crate::environment::memory::Footprint;
 
 /// The time over which the starts are spread.
-const WINDOW: Duration = Duration::from_secs(1);
+const START_WINDOW: Duration = Duration::from_secs(1);
 /// The length of each member's join list, which may include its own address.
-const ADDRESSES: usize = 3;
+const JOIN_ADDRESSES: usize = 3;
 /// The convergence deadline, counted from the last start.
-const EQUAL_LATEST: Duration = Duration::from_secs(5);
+const CONVERGED_WITHIN: Duration = Duration::from_secs(5);
 
 pub(crate) const SCENARIO: Scenario = Scenario {
     name: "cold-start",
@@ -74,13 +76,15 @@ impl ColdStart {
                     1 => String::new(),
                     _ => format!("{nodes} members, "),
                 };
-                let label = format!("{prefix}one cluster after, {}", percent(loss));
+                let label = format!("{prefix}one cluster after, {}", loss_label(loss));
 
-                let length = start_all(stage, nodes, loss)?;
-                stage.record(&label, format!("{:.2} s", length.as_secs_f64()));
-                stage.record_exchanges();
-                if length > EQUAL_LATEST {
-                    return Err(format!("{label}: {length:?}, more than {EQUAL_LATEST:?}"));
+                let elapsed = start_all(stage, nodes, loss)?;
+                stage.record(&label, format!("{:.2} s", elapsed.as_secs_f64()));
+                stage.record_syncs();
+                if elapsed > CONVERGED_WITHIN {
+                    return Err(format!(
+                        "{label}: {elapsed:?}, more than {CONVERGED_WITHIN:?}"
+                    ));
                 }
             }
         }
@@ -90,21 +94,24 @@ impl ColdStart {
 
 /// Returns the time from the last start until all tables are equal.
 fn start_all(stage: &mut Stage, nodes: usize, loss: f64) -> Result<Duration, String> {
-    stage.replace_world(world(stage.seed(), loss));
+    stage.replace_world(fast_world(stage.seed(), loss));
 
     // The join lists connect all members if this prime does not divide their number.
     let stride = if nodes.is_multiple_of(331) { 337 } else { 331 };
     for number in 0..nodes {
-        let seed = |index| address((number * 7 + index * stride + 1) % nodes);
+        let join_address = |index| address((number * 7 + index * stride + 1) % nodes);
         let start = Start {
             address: Some(address(number)),
             ..Start::named(&format!("n{number}"))
         };
-        stage.world.start(start.joining((1..=ADDRESSES).map(seed)));
-        stage.world.run_for(WINDOW / nodes as u32);
+        stage
+            .world
+            .start(start.joining((1..=JOIN_ADDRESSES).map(join_address)));
+        stage.world.run_for(START_WINDOW / nodes as u32);
     }
 
-    until_equal(&mut stage.world, seconds(60)).ok_or_else(|| apart(&stage.world))
+    run_until_tables_equal(&mut stage.world, seconds(60))
+        .ok_or_else(|| describe_divergence(&stage.world))
 }
 
 fn address(number: usize) -> SocketAddr {

@@ -1,4 +1,4 @@
-//! One change in a large cluster.
+//! Measures how fast a single change, the refutation of a suspicion, reaches a large cluster.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ const MEMBERS: usize = 1000;
 /// The number of consecutive changes.
 const CHANGES: usize = 5;
 /// The deadline for a change to reach all members.
-const KNOWN_LATEST: Duration = Duration::from_millis(20);
+const SPREAD_WITHIN: Duration = Duration::from_millis(20);
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "convergence",
@@ -19,29 +19,35 @@ pub(super) const SCENARIO: Scenario = Scenario {
 };
 
 fn play(stage: &mut Stage) -> Result<(), String> {
-    let nodes = stage.full(MEMBERS);
-    let (since, before) = (stage.world.now(), stage.world.tally().sent);
+    let nodes = stage.start_preloaded(MEMBERS);
+    let since = stage.world.now();
+    let sent_before = stage.world.tally().sent;
+
     let mut slowest = Duration::ZERO;
     for change in 0..CHANGES {
-        let (accuser, subject) = (nodes[7 * change], nodes[MEMBERS - 1 - 31 * change]);
+        let accuser = nodes[7 * change];
+        let subject = nodes[MEMBERS - 1 - 31 * change];
         let watch = stage.world.accuse(accuser, subject);
         let watch = watch.ok_or("the accused does not list itself")?;
         stage.world.run_for(seconds(1));
-        let known = stage.world.known_after(watch);
-        slowest = slowest.max(known.ok_or("a change is not known after a second")?);
+        let spread_time = stage.world.known_after(watch);
+        slowest = slowest.max(spread_time.ok_or("a change is not known after a second")?);
     }
-    let sent = (stage.world.tally().sent - before) as f64 / (MEMBERS * CHANGES) as f64;
+
+    // Each change ran for one second, so this is a rate per member and second.
+    let sent = (stage.world.tally().sent - sent_before) as f64 / (MEMBERS * CHANGES) as f64;
     stage.record(
         "slowest known to all after",
         format!("{:.3} ms", millis(slowest)),
     );
     stage.record("datagrams per member and second", format!("{sent:.1}"));
-    if slowest > KNOWN_LATEST {
-        return Err(format!("it took {slowest:?}, more than {KNOWN_LATEST:?}"));
+
+    if slowest > SPREAD_WITHIN {
+        return Err(format!("it took {slowest:?}, more than {SPREAD_WITHIN:?}"));
     }
     stage.no_deaths_except(since, &[])
 }
 
-fn millis(length: Duration) -> f64 {
-    length.as_secs_f64() * 1000.0
+fn millis(duration: Duration) -> f64 {
+    duration.as_secs_f64() * 1000.0
 }

@@ -1,12 +1,12 @@
-//! The origin of events dies while only some have them.
+//! A publisher crashes while only some members have its events. Those members must pass them on.
 
 use super::Scenario;
-use super::delivered::{each_has, send};
 use super::stage::{Stage, seconds};
+use super::user_events::{BytesEach, check_event_count, publish};
 use crate::engine::world::World;
 use crate::net::link::Link;
 
-/// Events.
+/// The number of events published.
 const EVENTS: usize = 10;
 
 pub(super) const SCENARIO: Scenario = Scenario {
@@ -16,25 +16,34 @@ pub(super) const SCENARIO: Scenario = Scenario {
 };
 
 fn play(stage: &mut Stage) -> Result<(), String> {
-    let nodes = stage.settled(40);
+    let nodes = stage.start_cluster(40);
     stage.world.set_usual_link(Link::LAN.losing(0.4));
-    let last = send(stage, nodes[0], (EVENTS, 400))?;
-    let has = |world: &World, id| world.process(id).store.events().len();
+    let last_event = publish(stage, nodes[0], EVENTS, BytesEach(400))?;
+    let stored_events = |world: &World, id| world.process(id).store.events().len();
     let others = &nodes[1..];
+
     // An event is lost if only its origin has it at the crash.
-    let one_has_all = |world: &World| others.iter().any(|&id| has(world, id) == EVENTS);
-    stage.within("one has all after", seconds(5), one_has_all)?;
+    let one_has_all = |world: &World| others.iter().any(|&id| stored_events(world, id) == EVENTS);
+    stage.wait_until("one has all after", seconds(5), one_has_all)?;
     stage.world.crash(nodes[0]);
     stage.world.set_usual_link(Link::LAN);
-    let have = |count| {
-        let having = others.iter().filter(|&&id| has(&stage.world, id) >= count);
+
+    let members_with_at_least = |count| {
+        let having = others
+            .iter()
+            .filter(|&&id| stored_events(&stage.world, id) >= count);
         having.count()
     };
-    let figure = format!("{}, {}", have(1), have(EVENTS));
+    let figure = format!(
+        "{}, {}",
+        members_with_at_least(1),
+        members_with_at_least(EVENTS)
+    );
     stage.record("have some, all at its death", figure);
-    stage.within("all have all after", seconds(20), |world| {
-        world.everyone_has(&last)
+
+    stage.wait_until("all have all after", seconds(20), |world| {
+        world.everyone_has(&last_event)
     })?;
     stage.world.run_for(seconds(5));
-    each_has(stage, others, EVENTS)
+    check_event_count(stage, others, EVENTS)
 }

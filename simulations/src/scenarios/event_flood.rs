@@ -1,18 +1,22 @@
-//! More events than a client should send, and members that change meanwhile.
+//! Two members publish events faster than a client should. No event may be lost, and tag changes
+//! must still spread quickly.
+
+use std::time::Duration;
 
 use rumord::member::{Delivery, Tags};
 use rumord::protocol::{Config, Direction, EventCount, MetadataChange, Transport};
 
 use super::Scenario;
-use super::delivered::total;
 use super::stage::{Stage, milliseconds, seconds};
+use super::user_events::event_total;
+use crate::engine::world::World;
 
-/// Events each second, of both kinds together.
-const RATE: usize = 1000;
-/// For how many seconds.
-const SECONDS: usize = 5;
-/// Batches in a second.
-const BATCHES: usize = 50;
+/// At-least-once and at-most-once events together.
+const EVENTS_PER_SECOND: usize = 1000;
+/// The duration of the flood.
+const FLOOD_SECONDS: usize = 5;
+const BATCHES_PER_SECOND: usize = 50;
+const BATCH_INTERVAL: Duration = milliseconds(20);
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "event-flood",
@@ -21,52 +25,67 @@ pub(super) const SCENARIO: Scenario = Scenario {
 };
 
 fn play(stage: &mut Stage) -> Result<(), String> {
-    let nodes = stage.settled(10);
+    let nodes = stage.start_cluster(10);
     let since = stage.world.now();
-    let bytes = |stage: &Stage| {
-        let sent = (Direction::Sent, Transport::Datagram);
-        let of = |&id: &_| stage.world.process(id).node.stats().bytes.get(sent);
-        nodes.iter().map(of).max().unwrap_or_default()
+    let most_bytes_sent = |stage: &Stage| {
+        let key = (Direction::Sent, Transport::Datagram);
+        let bytes_sent = |&id: &_| stage.world.process(id).node.stats().bytes.get(key);
+        nodes.iter().map(bytes_sent).max().unwrap_or_default()
     };
-    let before = bytes(stage);
-    let (mut slowest, mut backlog) = (0.0, 0);
-    for batch in 0..SECONDS * BATCHES {
-        let count = RATE / BATCHES / 2;
+    let bytes_before = most_bytes_sent(stage);
+
+    let mut slowest = 0.0;
+    let mut largest_backlog = 0;
+    for batch in 0..FLOOD_SECONDS * BATCHES_PER_SECOND {
+        let count = EVENTS_PER_SECOND / BATCHES_PER_SECOND / 2;
         for (sender, delivery) in [(0, Delivery::AtLeastOnce), (1, Delivery::AtMostOnce)] {
             let bodies = (0..count).map(|n| vec![n as u8; 80]).collect();
             stage.world.publish(nodes[sender], delivery, bodies);
             let waiting = stage.world.process(nodes[sender]).node.event_backlog();
-            backlog = waiting.events.max(backlog);
+            largest_backlog = waiting.events.max(largest_backlog);
         }
-        if batch % BATCHES == BATCHES / 2 {
+
+        // Change a tag once a second, and time its spread.
+        if batch % BATCHES_PER_SECOND == BATCHES_PER_SECOND / 2 {
             let tags = Tags::from([("v".to_owned(), batch.to_string())]);
             stage.world.describe(nodes[0], &MetadataChange::Tags(tags));
-            let known = stage
+            let spread_time = stage
                 .world
                 .run_until(milliseconds(500), |world| world.everyone_reads(nodes[0]));
-            let known = known.ok_or("a change of tags was not known within 500 ms")?;
-            slowest = known.as_secs_f64().max(slowest);
-            stage.world.run_for(milliseconds(20).saturating_sub(known));
+            let spread_time = spread_time.ok_or("a change of tags was not known within 500 ms")?;
+            slowest = spread_time.as_secs_f64().max(slowest);
+            stage
+                .world
+                .run_for(BATCH_INTERVAL.saturating_sub(spread_time));
         } else {
-            stage.world.run_for(milliseconds(20));
+            stage.world.run_for(BATCH_INTERVAL);
         }
     }
-    let rate = (bytes(stage) - before) / SECONDS as u64;
+
+    let rate = (most_bytes_sent(stage) - bytes_before) / FLOOD_SECONDS as u64;
     stage.record("bytes a second of the busiest member", rate);
-    stage.record("most events that waited for their first round", backlog);
+    stage.record(
+        "most events that waited for their first round",
+        largest_backlog,
+    );
     stage.record(
         "slowest change of tags meanwhile",
         format!("{slowest:.3} s"),
     );
-    let all = RATE * SECONDS;
-    let has_all = |world: &crate::engine::world::World| {
+
+    let published = EVENTS_PER_SECOND * FLOOD_SECONDS;
+    let has_all = |world: &World| {
         let mut counts = nodes
             .iter()
             .map(|&id| world.process(id).store.events().len());
-        counts.all(|count| count == all)
+        counts.all(|count| count == published)
     };
-    stage.within("all have all after", seconds(2), has_all)?;
-    stage.record("members asked directly", total(stage, EventCount::Asked));
+    stage.wait_until("all have all after", seconds(2), has_all)?;
+    stage.record(
+        "members asked directly",
+        event_total(stage, EventCount::Asked),
+    );
+
     if rate > u64::from(Config::lan().event_rate) + 65_536 {
         return Err(format!("{rate} bytes a second"));
     }

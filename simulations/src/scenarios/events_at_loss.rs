@@ -1,17 +1,42 @@
-//! One event among a thousand members, without loss and with it.
+//! Measures the time, retries and traffic until a thousand members have acknowledged one event, at
+//! several loss rates.
 
 use super::Scenario;
 use super::stage::Stage;
 use crate::experiments::events::{Spread, Trial, spread};
 use crate::report::fit::Sample;
 
-/// Events at each loss.
+/// The number of trials at each loss rate.
 const RUNS: u64 = 5;
-/// For each loss rate, bounds on the median latency in milliseconds and on the mean retries. With a
-/// single ack path, 10 % loss would cause hundreds of retries.
-const BOUNDS: [(f64, f64, f64); 3] = [(0.0, 100.0, 0.0), (0.1, 500.0, 60.0), (0.3, 2000.0, 300.0)];
-/// Most bytes of each member, in the mean.
+/// With a single ack path, 10 % loss would cause hundreds of retries.
+const LIMITS: [Limit; 3] = [
+    Limit {
+        loss: 0.0,
+        median_ms: 100.0,
+        mean_retries: 0.0,
+    },
+    Limit {
+        loss: 0.1,
+        median_ms: 500.0,
+        mean_retries: 60.0,
+    },
+    Limit {
+        loss: 0.3,
+        median_ms: 2000.0,
+        mean_retries: 300.0,
+    },
+];
+/// The limit on the mean bytes that a member sends in one trial.
 const BYTES_MAX: f64 = 10_000.0;
+
+/// The worst acceptable results at one loss rate.
+struct Limit {
+    loss: f64,
+    /// The median time until the sender has all acks.
+    median_ms: f64,
+    /// The mean number of retries to members that have not acknowledged.
+    mean_retries: f64,
+}
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "events-at-loss",
@@ -20,26 +45,31 @@ pub(super) const SCENARIO: Scenario = Scenario {
 };
 
 fn play(stage: &mut Stage) -> Result<(), String> {
-    for (loss, latest, asked_max) in BOUNDS {
+    for limit in LIMITS {
         let trial = |n: u64| Trial {
             nodes: 1000,
-            loss,
+            loss: limit.loss,
             seed: stage.seed() + n,
         };
         let runs: Vec<Spread> = (0..RUNS).map(|n| spread(&trial(n))).collect();
-        let percent = loss * 100.0;
+
+        let percent = limit.loss * 100.0;
         let times: Vec<f64> = runs.iter().filter_map(|run| run.milliseconds).collect();
         if times.len() < runs.len() {
             return Err(format!("{percent} %: not acknowledged by all"));
         }
-        let mean = |of: fn(&Spread) -> f64| runs.iter().map(of).sum::<f64>() / RUNS as f64;
-        let (asked, bytes) = (mean(|run| run.asked as f64), mean(|run| run.bytes_mean));
+
+        let mean = |field: fn(&Spread) -> f64| runs.iter().map(field).sum::<f64>() / RUNS as f64;
+        let retries = mean(|run| run.asked as f64);
+        let bytes = mean(|run| run.bytes_mean);
         let median = Sample::new(times).quantile(0.5);
-        let text = format!("{median:.1} ms, {asked:.1} asked, {bytes:.0} bytes each");
+        let text = format!("{median:.1} ms, {retries:.1} asked, {bytes:.0} bytes each");
         stage.record(&format!("{percent} % loss"), text);
-        if median > latest || asked > asked_max || bytes > BYTES_MAX {
+
+        if median > limit.median_ms || retries > limit.mean_retries || bytes > BYTES_MAX {
             return Err(format!(
-                "{percent} %: above {latest} ms or {asked_max} asked"
+                "{percent} %: above {} ms or {} asked",
+                limit.median_ms, limit.mean_retries
             ));
         }
     }

@@ -30,19 +30,23 @@ const DELIVERIES_MAX: f64 = 1e7;
 /// Command line options that take precedence over a file.
 #[derive(Clone, Default)]
 pub struct Overrides {
+    /// The cluster sizes to run; empty if not given.
     pub nodes: Vec<usize>,
+    /// The packet loss rates to run, from 0 to 1; empty if not given.
     pub loss: Vec<f64>,
     pub spec: Spec,
 }
 
 /// A validated scenario file.
 pub struct Script {
+    /// The file's description.
     pub about: String,
     pub environment: Environment,
     /// One timeline per cluster size.
     timelines: Vec<Timeline>,
     /// The label of each check.
     labels: Vec<String>,
+    /// The packet loss rates at which each timeline runs.
     losses: Vec<f64>,
 }
 
@@ -54,50 +58,55 @@ impl Script {
         if file.faults.is_empty() && file.checks.is_empty() && file.duration.0.is_zero() {
             return Err(input.error(0..0, "nothing to run; add faults, checks or a duration"));
         }
-        let sizes = [
+
+        // The first source that gives any size wins.
+        let size_sources = [
             overrides.nodes,
             Vec::from_iter(overrides.spec.size()),
             file.nodes
                 .iter()
-                .flat_map(|it| it.get_ref().0.clone())
+                .flat_map(|nodes| nodes.get_ref().0.clone())
                 .collect(),
             Vec::from_iter(spec.size()),
         ];
-        let sizes = sizes
+        let sizes = size_sources
             .into_iter()
             .find(|sizes| !sizes.is_empty())
             .unwrap_or_default();
         if sizes.is_empty() || sizes.iter().any(|size| !(2..=MEMBERS_MAX).contains(size)) {
             let problem =
                 format!("expected 2 to {MEMBERS_MAX} members; write a size such as nodes = 20");
-            return Err(input.error(file.nodes.map_or(0..0, |it| it.span()), problem));
+            return Err(input.error(file.nodes.map_or(0..0, |nodes| nodes.span()), problem));
         }
+
         spec.overlay(overrides.spec);
         let environment = Environment::new(spec)?;
         let mut timelines = Vec::new();
         for nodes in sizes {
             let timeline = timeline(input, &file, &environment, nodes)?;
-            Footprint {
+            let footprint = Footprint {
                 nodes,
                 changing: timeline.affected(),
                 metadata_bytes: environment.metadata_bytes(),
                 has_zone_tags: environment.spec.zone_tags,
-            }
-            .concurrency()?;
+            };
+            // Refuse a size that does not fit in memory.
+            footprint.concurrency()?;
             timelines.push(timeline);
         }
-        let losses = [
+
+        let loss_sources = [
             overrides.loss,
-            file.loss_percent.0.iter().map(|it| it.share).collect(),
+            file.loss_percent.0.iter().map(|loss| loss.share).collect(),
         ];
         Ok(Script {
             about: file.about.trim().to_owned(),
             environment,
             timelines,
             labels: file.check_labels(),
-            losses: losses
+            losses: loss_sources
                 .into_iter()
-                .find(|it| !it.is_empty())
+                .find(|losses| !losses.is_empty())
                 .unwrap_or_else(|| vec![0.0]),
         })
     }
@@ -107,25 +116,33 @@ impl Script {
         let mut failures = Vec::new();
         for timeline in &self.timelines {
             for &loss in &self.losses {
-                let (mut key_prefix, mut prefix) = (String::new(), String::new());
+                // The prefixes tell the results of different runs apart.
+                let mut key_prefix = String::new();
+                let mut label_prefix = String::new();
                 if self.timelines.len() > 1 {
                     key_prefix += &format!("{}: ", timeline.nodes());
-                    prefix += &format!("{} members, ", timeline.nodes());
+                    label_prefix += &format!("{} members, ", timeline.nodes());
                 }
                 if self.losses != [0.0] {
                     let loss = format!("loss {} %, ", short(loss * 100.0));
                     key_prefix += &loss;
-                    prefix += &loss;
+                    label_prefix += &loss;
                 }
-                let first = stage.figures.len();
+
+                let first_figure = stage.figures.len();
                 let failed = run::play(stage, &self.environment, timeline, &self.labels, loss);
-                failures.extend(failed.iter().map(|failure| format!("{prefix}{failure}")));
-                for index in first..stage.figures.len() {
+                failures.extend(
+                    failed
+                        .iter()
+                        .map(|failure| format!("{label_prefix}{failure}")),
+                );
+                for index in first_figure..stage.figures.len() {
                     stage.figures[index].0.insert_str(0, &key_prefix);
-                    stage.labels[index].insert_str(0, &prefix);
+                    stage.labels[index].insert_str(0, &label_prefix);
                 }
             }
         }
+
         match failures.is_empty() {
             true => Ok(()),
             false => Err(failures.join("; ")),
@@ -140,8 +157,9 @@ fn timeline(
     environment: &Environment,
     nodes: usize,
 ) -> Result<Timeline, String> {
-    let zones = |name: &str| {
-        let (zone, zones) = (environment.spec.zone(name)?, environment.zones(nodes));
+    let members_of_zone = |name: &str| {
+        let zone = environment.spec.zone(name)?;
+        let zones = environment.zones(nodes);
         if !zones.contains(&zone) {
             return Err(format!(
                 "zone {name:?} is empty at {nodes} members; give more nodes"
@@ -149,13 +167,26 @@ fn timeline(
         }
         Ok((0..nodes).filter(|&member| zones[member] == zone).collect())
     };
-    let live = &environment.spec.members;
-    let all = match live.len() == nodes {
-        true => live.iter().map(|member| member.name.clone()).collect(),
+    let listed_members = &environment.spec.members;
+    let all = match listed_members.len() == nodes {
+        true => listed_members
+            .iter()
+            .map(|member| member.name.clone())
+            .collect(),
         false => Names::numbered(nodes).all,
     };
-    let detection = environment.config.pause_tolerance + 10 * environment.config.probe_period;
-    let timeline = Timeline::new(input, file, Names { all, zones: &zones }, detection)?;
+
+    let detection_time = environment.config.pause_tolerance + 10 * environment.config.probe_period;
+    let timeline = Timeline::new(
+        input,
+        file,
+        Names {
+            all,
+            zones: &members_of_zone,
+        },
+        detection_time,
+    )?;
+
     let rate_max = DELIVERIES_MAX / nodes as f64 / timeline.end.as_secs_f64().max(1.0);
     if let Some(rate) = &file.events_per_second
         && !(0.0..=rate_max).contains(rate.get_ref())
@@ -167,6 +198,7 @@ fn timeline(
     Ok(timeline)
 }
 
+/// Converts a status of the file format to the core's.
 fn member_status(status: rumord_scenario::Status) -> Status {
     match status {
         rumord_scenario::Status::Alive => Status::Alive,

@@ -1,4 +1,4 @@
-//! Hundreds join through one member at the same instant.
+//! Hundreds of nodes join through one member at the same instant.
 
 use super::Scenario;
 use super::stage::{Stage, seconds};
@@ -14,25 +14,31 @@ pub(super) const SCENARIO: Scenario = Scenario {
 };
 
 fn play(stage: &mut Stage) -> Result<(), String> {
-    let first = stage.world.start(Start::named("n1"));
+    let seed = stage.world.start(Start::named("n1"));
     stage.world.run_for(seconds(5));
+
     let since = stage.world.now();
-    let join = [stage.world.address(first)];
+    let join = [stage.world.address(seed)];
     for number in 2..=JOINERS + 1 {
         let start = Start::named(&format!("n{number}")).joining(join);
         stage.world.start(start);
     }
-    let mut all = None;
+
+    let mut converged_after = None;
     for _ in 0..600 {
         stage.world.run_for(seconds(1) / 20);
         if stage.world.all_alive() {
-            all = Some(stage.world.now().since(since));
+            converged_after = Some(stage.world.now().since(since));
             break;
         }
     }
-    let all = all.ok_or("not converged after 30 s")?;
-    stage.record("all know all after", format!("{:.2} s", all.as_secs_f64()));
-    let ready = |world: &World| world.up().all(|process| process.node.state().ready);
-    stage.within("all ready after another", seconds(5), ready)?;
+    let converged_after = converged_after.ok_or("not converged after 30 s")?;
+    stage.record(
+        "all know all after",
+        format!("{:.2} s", converged_after.as_secs_f64()),
+    );
+
+    let all_ready = |world: &World| world.up().all(|process| process.node.state().ready);
+    stage.wait_until("all ready after another", seconds(5), all_ready)?;
     stage.no_deaths_except(since, &[])
 }

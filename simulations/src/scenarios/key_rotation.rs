@@ -13,11 +13,11 @@ use crate::engine::world::{Checking, OnViolation, Options, Restart, World, ring_
 use crate::environment::Environment;
 use crate::net::link::{Link, Loss};
 
-/// Datagrams that are lost.
+/// The share of datagrams that are lost.
 const LOSS: f64 = 0.2;
 /// The timeout for a poll, and for a returning member to catch up.
 const TIMEOUT: Duration = Duration::from_secs(10);
-/// The polling interval.
+/// The interval at which a wait checks its condition.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 pub(super) const SCENARIO: Scenario = Scenario {
@@ -39,93 +39,116 @@ fn play(stage: &mut Stage) -> Result<(), String> {
         checking: Checking::Everything,
         ..Options::seeded(stage.seed())
     }));
-    let nodes = stage.settled(5);
+    let nodes = stage.start_cluster(5);
+    let always_up = &nodes[..4];
     let away = nodes[4];
+
+    // The member misses a rotation, but returns while its key is still installed.
     stage.world.crash(away);
     stage.world.run_for(seconds(10));
-
-    rotate(stage, nodes[0], (0, 1), &nodes[..4])?;
+    rotate(stage, nodes[0], Rotation { old: 0, new: 1 }, always_up)?;
     let returned = stage.world.restart(away, Restart::default());
-    let follows = |world: &World| uses(world, returned) == Some(ring_key(1).id());
-    let after = until(stage, "the returned member has the new key", follows)?;
+    let uses_new_key = |world: &World| primary_key(world, returned) == Some(ring_key(1).id());
+    let after = until(stage, "the returned member has the new key", uses_new_key)?;
     stage.record("new key at the returned member after", format!("{after:?}"));
-    let whole = |world: &World| world.all_alive();
-    until(stage, "all are alive again", whole)?;
-    let running = [&nodes[..4], &[returned]].concat();
-    remove(stage, nodes[1], 0, &running)?;
+    until(stage, "all are alive again", World::all_alive)?;
+    let running = [always_up, &[returned]].concat();
+    remove_key(stage, nodes[1], 0, &running)?;
 
+    // The member misses a second rotation, and returns after its key was removed.
     stage.world.crash(returned);
     stage.world.run_for(seconds(10));
-    rotate(stage, nodes[2], (1, 2), &nodes[..4])?;
-    remove(stage, nodes[3], 1, &nodes[..4])?;
+    rotate(stage, nodes[2], Rotation { old: 1, new: 2 }, always_up)?;
+    remove_key(stage, nodes[3], 1, always_up)?;
     let late = stage.world.restart(returned, Restart::default());
     stage.world.run_for(seconds(30));
-    let unopened = stage.world.unopened(nodes[0]) + stage.world.unopened(nodes[1]);
+
+    let undecrypted = stage.world.unopened(nodes[0]) + stage.world.unopened(nodes[1]);
     stage.record(
         "frames of the late member that two others could not open",
-        unopened,
+        undecrypted,
     );
     if stage.world.process(late).node.records().count() > 1 {
         return Err("a member without any key of the ring was admitted".into());
     }
-    no_false_deaths(stage, &nodes[..4])
+    no_false_deaths(stage, always_up)
 }
 
-/// Installs a key and uses it, each once all members hold what they need.
+/// A change of the primary key. The numbers are arguments of [`ring_key`].
+struct Rotation {
+    old: u8,
+    new: u8,
+}
+
+/// Installs the new key and then makes it the primary. A poll confirms each step on all members.
 fn rotate(
     stage: &mut Stage,
-    through: ProcessId,
-    (old, new): (u8, u8),
+    initiator: ProcessId,
+    rotation: Rotation,
     running: &[ProcessId],
 ) -> Result<(), String> {
-    let (old, new) = (ring_key(old).id(), ring_key(new));
+    let old = ring_key(rotation.old).id();
+    let new = ring_key(rotation.new);
+
     let install = KeyringChange::Install(new.clone());
-    stage.world.change_keyring(through, &install);
-    let report = poll(stage, through, running.len())?;
-    if let Some((name, _)) = report.held.iter().find(|it| !it.1.keys.contains(&new.id())) {
+    stage.world.change_keyring(initiator, &install);
+    let report = poll(stage, initiator, running.len())?;
+    if let Some((name, _)) = report
+        .held
+        .iter()
+        .find(|(_, ring)| !ring.keys.contains(&new.id()))
+    {
         return Err(format!("{name} lacks the key that was installed"));
     }
+
     stage
         .world
-        .change_keyring(through, &KeyringChange::Use(new.id()));
-    let report = poll(stage, through, running.len())?;
-    match report.held.iter().find(|it| it.1.primary == old) {
+        .change_keyring(initiator, &KeyringChange::Use(new.id()));
+    let report = poll(stage, initiator, running.len())?;
+    match report.held.iter().find(|(_, ring)| ring.primary == old) {
         Some((name, _)) => Err(format!("{name} goes on with the old key")),
         None => Ok(()),
     }
 }
 
-fn remove(
+/// Removes a key, and confirms by a poll that no member still has it.
+fn remove_key(
     stage: &mut Stage,
-    through: ProcessId,
+    initiator: ProcessId,
     old: u8,
     running: &[ProcessId],
 ) -> Result<(), String> {
     let old = ring_key(old).id();
     stage
         .world
-        .change_keyring(through, &KeyringChange::Remove(old));
-    let report = poll(stage, through, running.len())?;
-    match report.held.iter().find(|it| it.1.keys.contains(&old)) {
+        .change_keyring(initiator, &KeyringChange::Remove(old));
+    let report = poll(stage, initiator, running.len())?;
+    match report
+        .held
+        .iter()
+        .find(|(_, ring)| ring.keys.contains(&old))
+    {
         Some((name, _)) => Err(format!("{name} keeps the key that was removed")),
         None => Ok(()),
     }
 }
 
-/// Polls all members for their keys.
-fn poll(stage: &mut Stage, through: ProcessId, members: usize) -> Result<KeyringReport, String> {
+/// Polls all members for their keys. Fails unless exactly `members` answer and none is silent.
+fn poll(stage: &mut Stage, initiator: ProcessId, members: usize) -> Result<KeyringReport, String> {
     let reports = |world: &World| -> Vec<KeyringReport> {
-        let events = world.process(through).events.iter();
+        let events = world.process(initiator).events.iter();
         let report = |(_, event): &_| match event {
             Event::KeyringPolled(report) => Some(report.clone()),
             _ => None,
         };
         events.filter_map(report).collect()
     };
+
     let before = reports(&stage.world).len();
-    stage.world.poll_keyrings(through);
+    stage.world.poll_keyrings(initiator);
     let answered = |world: &World| reports(world).len() > before;
     until(stage, "the poll is over", answered)?;
+
     let report = reports(&stage.world).pop();
     let report = report.ok_or("no report")?;
     match report.held.len() == members && report.silent.is_empty() {
@@ -134,27 +157,29 @@ fn poll(stage: &mut Stage, through: ProcessId, members: usize) -> Result<Keyring
     }
 }
 
-fn uses(world: &World, id: ProcessId) -> Option<KeyId> {
+fn primary_key(world: &World, id: ProcessId) -> Option<KeyId> {
     let ring = world.process(id).node.keyring()?;
     Some(ring.primary().0)
 }
 
+/// Runs until `holds` is true and returns the time taken. Unlike [`Stage::wait_until`], this
+/// records nothing.
 fn until(
     stage: &mut Stage,
-    what: &str,
-    wanted: impl Fn(&World) -> bool,
+    description: &str,
+    holds: impl Fn(&World) -> bool,
 ) -> Result<Duration, String> {
-    let begun = stage.world.now();
-    while !wanted(&stage.world) {
-        if stage.world.now().since(begun) >= TIMEOUT {
-            return Err(format!("not within {TIMEOUT:?}: {what}"));
+    let started_at = stage.world.now();
+    while !holds(&stage.world) {
+        if stage.world.now().since(started_at) >= TIMEOUT {
+            return Err(format!("not within {TIMEOUT:?}: {description}"));
         }
         stage.world.run_for(POLL_INTERVAL);
     }
-    Ok(stage.world.now().since(begun))
+    Ok(stage.world.now().since(started_at))
 }
 
-/// The members that ran all the time were alive all the time, to each other.
+/// Checks that the members in `running` never declared each other dead, and list each other as alive.
 fn no_false_deaths(stage: &Stage, running: &[ProcessId]) -> Result<(), String> {
     let names: Vec<&NodeName> = running
         .iter()
@@ -171,6 +196,7 @@ fn no_false_deaths(stage: &Stage, running: &[ProcessId]) -> Result<(), String> {
         if let Some(member) = dead {
             return Err(format!("{} declared {member} dead", process.name));
         }
+
         for name in &names {
             let record = process.node.record_of(name);
             if record.is_none_or(|record| record.standing.status != Status::Alive) {

@@ -99,7 +99,7 @@ const WORDING: &[(&str, &str)] = &[
 ];
 
 /// Prefixes of keys that name an event, and their wording.
-const EVENTS: &[(&str, &str)] = &[
+const EVENT_PREFIXES: &[(&str, &str)] = &[
     ("after:", "event after the restarts:"),
     ("at first:", "events before the replay:"),
     ("before:", "event before a restart:"),
@@ -110,14 +110,14 @@ const EVENTS: &[(&str, &str)] = &[
     ("told to some:", "event sent during the partition:"),
 ];
 
-/// The label of a built-in scenario's result.
+/// The label for the result with this key. An event prefix is reworded first, then one more part.
 pub fn reword(key: &str) -> String {
-    let event = EVENTS
+    let event = EVENT_PREFIXES
         .iter()
-        .find_map(|(old, new)| Some(format!("{new}{}", key.strip_prefix(old)?)));
+        .find_map(|(in_key, in_label)| Some(format!("{in_label}{}", key.strip_prefix(in_key)?)));
     let label = event.unwrap_or_else(|| key.to_owned());
-    match WORDING.iter().find(|(old, _)| label.contains(old)) {
-        Some((old, new)) => label.replacen(old, new, 1),
+    match WORDING.iter().find(|(in_key, _)| label.contains(in_key)) {
+        Some((in_key, in_label)) => label.replacen(in_key, in_label, 1),
         None => label,
     }
 }

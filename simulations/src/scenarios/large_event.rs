@@ -1,11 +1,17 @@
-//! Events as large as they may be.
+//! Events of the maximum size are announced instead of gossiped, and each member must pull each of
+//! them about once.
 
 use rumord::protocol::EventCount;
 
 use super::Scenario;
-use super::delivered::{send, total, within};
 use super::stage::{Stage, seconds};
+use super::user_events::{BytesEach, await_delivery, event_total, publish};
 use crate::net::link::Link;
+
+/// The cluster size.
+const MEMBERS: usize = 50;
+/// The number of events published at each loss rate.
+const EVENTS: usize = 2;
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "large-event",
@@ -14,16 +20,17 @@ pub(super) const SCENARIO: Scenario = Scenario {
 };
 
 fn play(stage: &mut Stage) -> Result<(), String> {
-    let nodes = stage.settled(50);
-    for (loss, bound) in [(0.0, 1), (0.1, 8)] {
+    let nodes = stage.start_cluster(MEMBERS);
+    for (loss, bound) in [(0.0, seconds(1)), (0.1, seconds(8))] {
         stage.world.set_usual_link(Link::LAN.losing(loss));
-        let before = total(stage, EventCount::Pulled);
-        let event = send(stage, nodes[7], (2, 65_536))?;
-        let what = format!("{} %", loss * 100.0);
-        within(stage, &what, (nodes[7], &event), seconds(bound))?;
-        let pulled = total(stage, EventCount::Pulled) - before;
-        stage.record(&format!("{what}: pulled"), pulled);
-        let needed = 2 * 49;
+        let pulled_before = event_total(stage, EventCount::Pulled);
+        let event = publish(stage, nodes[7], EVENTS, BytesEach(65_536))?;
+        let prefix = format!("{} %", loss * 100.0);
+        await_delivery(stage, &prefix, nodes[7], &event, bound)?;
+
+        let pulled = event_total(stage, EventCount::Pulled) - pulled_before;
+        stage.record(&format!("{prefix}: pulled"), pulled);
+        let needed = (EVENTS * (MEMBERS - 1)) as u64;
         if pulled < needed || pulled > needed * 5 / 4 {
             return Err(format!("{pulled} pulled, {needed} needed"));
         }

@@ -5,7 +5,8 @@ use std::time::Duration;
 use rand::RngExt;
 
 use super::Scenario;
-use super::stage::{Stage, milliseconds, seconds, tolerance};
+use super::stage::{Stage, milliseconds, pause_tolerance, seconds};
+use crate::engine::process::ProcessId;
 use crate::engine::world::World;
 use crate::net::link::Link;
 
@@ -14,7 +15,7 @@ const MEMBERS: usize = 128;
 /// The duration of the scenario in minutes.
 const MINUTES: u32 = 5;
 const MINUTE: Duration = Duration::from_secs(60);
-/// Shares of loss.
+/// The packet loss rates, one per run.
 const LOSSES: [f64; 2] = [0.0, 0.1];
 
 pub(super) const SCENARIO: Scenario = Scenario {
@@ -23,35 +24,51 @@ pub(super) const SCENARIO: Scenario = Scenario {
     play,
 };
 
+/// A planned pause. Pauses sort by their start.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Pause {
+    begin: Duration,
+    node: ProcessId,
+    length: Duration,
+}
+
 fn play(stage: &mut Stage) -> Result<(), String> {
-    let longest = tolerance() - milliseconds(50);
+    let longest = pause_tolerance() - milliseconds(50);
     for loss in LOSSES {
-        let nodes = stage.full_on(MEMBERS, Link::LAN.losing(loss));
-        let (mut rng, since) = (stage.rng(), stage.world.now());
+        let nodes = stage.start_preloaded_on(MEMBERS, Link::LAN.losing(loss));
+        let mut rng = stage.rng();
+        let since = stage.world.now();
+
         let mut pauses = Vec::new();
         for &node in &nodes {
-            // Within the first 50 s of each minute: the next is more than 2 s away.
+            // A pause starts in the first 50 s of its minute, so it ends over 2 s before the next.
             for minute in 0..MINUTES {
                 let begin = MINUTE * minute + seconds(50).mul_f64(rng.random::<f64>());
-                // Every other one is as long as can be.
+                // About half of the pauses have the maximum length.
                 let length = match rng.random_bool(0.5) {
                     true => longest,
                     false => longest.mul_f64(rng.random::<f64>()),
                 };
-                pauses.push((begin, node, length));
+                pauses.push(Pause {
+                    begin,
+                    node,
+                    length,
+                });
             }
         }
+
         pauses.sort();
-        for (begin, node, length) in &pauses {
-            let passed = stage.world.now().since(since);
-            stage.world.run_for(begin.saturating_sub(passed));
-            stage.world.pause(*node, *length);
+        for pause in &pauses {
+            let elapsed = stage.world.now().since(since);
+            stage.world.run_for(pause.begin.saturating_sub(elapsed));
+            stage.world.pause(pause.node, pause.length);
         }
         stage.world.run_for(seconds(20));
+
         let percent = loss * 100.0;
         stage.record(&format!("loss {percent} %: pauses"), pauses.len());
         stage.no_deaths_except(since, &[])?;
-        stage.within("all alive in the end", seconds(10), World::all_alive)?;
+        stage.wait_until("all alive in the end", seconds(10), World::all_alive)?;
     }
     Ok(())
 }

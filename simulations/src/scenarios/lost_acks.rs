@@ -1,16 +1,18 @@
-//! Acknowledgements are lost on their way to one of the members that wait for them.
+//! One-way cuts drop the acks of an event on one of their two paths to the sender. The other path
+//! must deliver them, so that few retries are needed.
 
 use rumord::protocol::EventCount;
 
 use super::Scenario;
-use super::delivered::{send, total, within};
 use super::stage::{Stage, milliseconds};
+use super::user_events::{BytesEach, await_delivery, event_total, publish};
 use crate::net::rules::TransportFilter;
 
 /// The number of members that cannot send to a third of the others.
-const CUT: usize = 60;
-/// Members asked directly, at most: those on both of whose paths something was cut.
-const ASKED_MAX: u64 = 15;
+const CUT_MEMBERS: usize = 60;
+/// The limit on the members that the sender asks directly for an ack. That is necessary only for
+/// members with a cut on both paths.
+const RETRIES_MAX: u64 = 15;
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "lost-acks",
@@ -20,33 +22,37 @@ pub(super) const SCENARIO: Scenario = Scenario {
 
 /// With a single path, one lost ack hides a whole subtree and causes hundreds of retries.
 fn play(stage: &mut Stage) -> Result<(), String> {
-    let nodes = stage.settled(100);
-    let mut worst = 0;
+    let nodes = stage.start_cluster(100);
+    let mut most_retries = 0;
     for round in 0..5 {
         let sender = nodes[99 - round];
         let mut cuts = Vec::new();
-        for n in 0..CUT {
-            let others = (0..nodes.len()).filter(|other| (other + n) % 3 == round % 3);
-            for other in others.filter(|&other| other != n && nodes[other] != sender) {
+        for member in 0..CUT_MEMBERS {
+            let others = (0..nodes.len()).filter(|other| (other + member) % 3 == round % 3);
+            for other in others.filter(|&other| other != member && nodes[other] != sender) {
                 cuts.push(
                     stage
                         .world
-                        .cut(nodes[n], nodes[other], TransportFilter::Datagrams),
+                        .cut(nodes[member], nodes[other], TransportFilter::Datagrams),
                 );
             }
         }
-        let before = total(stage, EventCount::Asked);
-        let event = send(stage, sender, (1, 200))?;
-        let what = format!("event {round}");
-        within(stage, &what, (sender, &event), milliseconds(1000))?;
-        worst = worst.max(total(stage, EventCount::Asked) - before);
-        cuts.into_iter()
-            .for_each(|cut| stage.world.remove_rule(cut));
+
+        let retries_before = event_total(stage, EventCount::Asked);
+        let event = publish(stage, sender, 1, BytesEach(200))?;
+        let prefix = format!("event {round}");
+        await_delivery(stage, &prefix, sender, &event, milliseconds(1000))?;
+        most_retries = most_retries.max(event_total(stage, EventCount::Asked) - retries_before);
+
+        for cut in cuts {
+            stage.world.remove_rule(cut);
+        }
         stage.world.run_for(milliseconds(3000));
     }
-    stage.record("members asked directly, at most", worst);
-    match worst > ASKED_MAX {
-        true => Err(format!("{worst} were asked directly")),
+
+    stage.record("members asked directly, at most", most_retries);
+    match most_retries > RETRIES_MAX {
+        true => Err(format!("{most_retries} were asked directly")),
         false => Ok(()),
     }
 }

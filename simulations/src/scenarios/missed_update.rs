@@ -1,22 +1,26 @@
-//! One update does not reach one member, and everything else is quiet.
+//! Measures how fast anti-entropy repairs a quiet cluster in which one member, or every member but
+//! the origin, has missed an update.
 
 use std::time::Duration;
 
 use super::Scenario;
-use super::large::{equal, full, percent, until_equal};
+use super::large_cluster::{
+    loss_label, run_until_tables_equal, start_large_cluster, tables_are_equal,
+};
 use super::stage::{Stage, seconds};
 use crate::engine::process::ProcessId;
 use crate::net::rules::TransportFilter;
 
 /// The number of trials for each kind of miss.
-const MISSES: usize = 25;
+const TRIALS: usize = 25;
 /// Long enough for all copies of an update to be lost, and too short for a suspicion.
-const DEAF: Duration = Duration::from_millis(300);
-/// Half of the misses are repaired within the first, all within the second, without loss; with it
-/// questions and answers are lost too.
-const MEDIAN_LATEST: Duration = Duration::from_millis(600);
-const ALL_LATEST: Duration = Duration::from_millis(1600);
-const ALL_LATEST_LOSSY: Duration = Duration::from_millis(4000);
+const BLOCKED_FOR: Duration = Duration::from_millis(300);
+/// The limit on the median repair time, with and without loss.
+const MEDIAN_WITHIN: Duration = Duration::from_millis(600);
+/// The limit on the longest repair time without loss.
+const ALL_WITHIN: Duration = Duration::from_millis(1600);
+/// The same limit with loss, which also drops the messages of the repair.
+const ALL_WITHIN_LOSSY: Duration = Duration::from_millis(4000);
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "missed-update",
@@ -25,33 +29,37 @@ pub(super) const SCENARIO: Scenario = Scenario {
 };
 
 fn play(stage: &mut Stage) -> Result<(), String> {
-    for (loss, latest) in [(0.0, ALL_LATEST), (0.1, ALL_LATEST_LOSSY)] {
-        let nodes = full(stage, loss);
-        for (who, missing) in [("one lacks it", Missing::One), ("one has it", Missing::All)] {
-            let before = counts(stage);
-            let mut lengths = Vec::new();
-            for n in 0..MISSES {
-                let length = miss(stage, &nodes, n, missing);
-                lengths.push(length.ok_or("not missed, or not repaired after 20 s")?);
+    for (loss, bound) in [(0.0, ALL_WITHIN), (0.1, ALL_WITHIN_LOSSY)] {
+        let nodes = start_large_cluster(stage, loss);
+        for (case, missing) in [("one lacks it", Missing::One), ("one has it", Missing::All)] {
+            let before = SyncCounts::of(stage);
+            let mut repair_times = Vec::new();
+            for trial in 0..TRIALS {
+                let repair_time = time_repair(stage, &nodes, trial, missing);
+                repair_times.push(repair_time.ok_or("not missed, or not repaired after 20 s")?);
             }
-            lengths.sort();
-            let (median, worst) = (lengths[MISSES / 2], lengths[MISSES - 1]);
-            let what = format!("{who}, {}", percent(loss));
+
+            repair_times.sort();
+            let median = repair_times[TRIALS / 2];
+            let worst = repair_times[TRIALS - 1];
+            let label = format!("{case}, {}", loss_label(loss));
             let text = format!(
                 "{:.2} s, worst {:.2} s",
                 median.as_secs_f64(),
                 worst.as_secs_f64()
             );
-            stage.record(&what, text);
-            let after = counts(stage);
+            stage.record(&label, text);
+
+            let after = SyncCounts::of(stage);
             let text = format!(
                 "{:.1} ({:.1})",
-                (after.0 - before.0) as f64 / MISSES as f64,
-                (after.1 - before.1) as f64 / MISSES as f64
+                (after.all - before.all) as f64 / TRIALS as f64,
+                (after.needless - before.needless) as f64 / TRIALS as f64
             );
             stage.record("exchanges for each (needless)", text);
-            if worst > latest || (median > MEDIAN_LATEST) {
-                return Err(format!("{what}: median {median:?}, worst {worst:?}"));
+
+            if worst > bound || median > MEDIAN_WITHIN {
+                return Err(format!("{label}: median {median:?}, worst {worst:?}"));
             }
         }
     }
@@ -67,16 +75,25 @@ enum Missing {
     All,
 }
 
-/// Drops one update and returns the time until all tables are equal again.
-fn miss(stage: &mut Stage, nodes: &[ProcessId], n: usize, missing: Missing) -> Option<Duration> {
+/// Drops one update and returns the time until all tables are equal again. Returns `None`
+/// if no member missed the update, or the repair timed out.
+fn time_repair(
+    stage: &mut Stage,
+    nodes: &[ProcessId],
+    trial: usize,
+    missing: Missing,
+) -> Option<Duration> {
     let world = &mut stage.world;
     // Vary the phase within the probe period.
-    world.run_for(Duration::from_millis(2000 + 37 * n as u64));
-    until_equal(world, seconds(20))?;
-    let (subject, accuser) = (nodes[n * 13 + 1], nodes[n * 13 + 2]);
+    world.run_for(Duration::from_millis(2000 + 37 * trial as u64));
+    run_until_tables_equal(world, seconds(20))?;
+
+    // The update is the subject's refutation.
+    let subject = nodes[trial * 13 + 1];
+    let accuser = nodes[trial * 13 + 2];
     let rule = match missing {
         Missing::One => {
-            let rule = world.block_inbound(nodes[n * 13 + 3], TransportFilter::Everything);
+            let rule = world.block_inbound(nodes[trial * 13 + 3], TransportFilter::Everything);
             world.accuse(accuser, subject)?;
             rule
         }
@@ -85,19 +102,27 @@ fn miss(stage: &mut Stage, nodes: &[ProcessId], n: usize, missing: Missing) -> O
             world.block_outbound(subject, TransportFilter::Everything)
         }
     };
-    world.run_for(DEAF);
+    world.run_for(BLOCKED_FOR);
     world.remove_rule(rule);
-    if equal(world) {
+
+    if tables_are_equal(world) {
         return None;
     }
-    until_equal(world, seconds(20))
+    run_until_tables_equal(world, seconds(20))
 }
 
-/// Exchanges, and needless ones.
-fn counts(stage: &Stage) -> (u64, u64) {
-    let exchanges = stage.world.total(|stats| stats.exchanges);
-    (
-        exchanges,
-        stage.world.total(|stats| stats.exchanges_needless),
-    )
+/// The anti-entropy syncs of all members so far.
+struct SyncCounts {
+    all: u64,
+    /// The syncs that transferred nothing.
+    needless: u64,
+}
+
+impl SyncCounts {
+    fn of(stage: &Stage) -> Self {
+        SyncCounts {
+            all: stage.world.total(|stats| stats.exchanges),
+            needless: stage.world.total(|stats| stats.exchanges_needless),
+        }
+    }
 }

@@ -1,4 +1,4 @@
-//! Hundreds of links work in one direction only.
+//! Hundreds of links work in one direction only. Nobody may be declared dead.
 
 use rand::RngExt;
 use rumord::protocol::EventKind;
@@ -20,8 +20,10 @@ pub(super) const SCENARIO: Scenario = Scenario {
 };
 
 fn play(stage: &mut Stage) -> Result<(), String> {
-    let nodes = stage.full(MEMBERS);
-    let (mut rng, since) = (stage.rng(), stage.world.now());
+    let nodes = stage.start_preloaded(MEMBERS);
+    let mut rng = stage.rng();
+    let since = stage.world.now();
+
     let mut rules = Vec::new();
     for _ in 0..CUTS {
         let from = rng.random_range(0..MEMBERS);
@@ -32,15 +34,17 @@ fn play(stage: &mut Stage) -> Result<(), String> {
         rules.push(rule);
     }
     stage.world.run_for(seconds(120));
+
     let suspicions = stage
         .world
         .member_events()
-        .filter(|news| news.event.kind == EventKind::MemberSuspect && news.at >= since);
+        .filter(|observed| observed.event.kind == EventKind::MemberSuspect && observed.at >= since);
     let count = suspicions.count();
     stage.record("suspicions said, by all", count);
+
     for rule in rules {
         stage.world.remove_rule(rule);
     }
-    stage.within("all alive after the repair", seconds(10), World::all_alive)?;
+    stage.wait_until("all alive after the repair", seconds(10), World::all_alive)?;
     stage.no_deaths_except(since, &[])
 }

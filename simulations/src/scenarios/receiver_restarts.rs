@@ -2,8 +2,8 @@
 //! without one they do not get earlier events.
 
 use super::Scenario;
-use super::delivered::{each_has, send, within};
 use super::stage::{Stage, seconds};
+use super::user_events::{BytesEach, await_delivery, check_event_count, publish};
 use crate::engine::world::{NodeIdChoice, Restart};
 
 pub(super) const SCENARIO: Scenario = Scenario {
@@ -15,33 +15,39 @@ pub(super) const SCENARIO: Scenario = Scenario {
 /// hashicorp/serf#465, hashicorp/serf#692: a member that restarted, or a new one, was shown old
 /// events again.
 fn play(stage: &mut Stage) -> Result<(), String> {
-    let nodes = stage.settled(10);
+    let nodes = stage.start_cluster(10);
+
     for &sender in &nodes[..3] {
-        let before = send(stage, sender, (5, 100))?;
-        within(stage, "before", (sender, &before), seconds(1))?;
+        let before = publish(stage, sender, 5, BytesEach(100))?;
+        await_delivery(stage, "before", sender, &before, seconds(1))?;
     }
+
+    // Two receivers are down while more events are published.
     stage.world.crash(nodes[8]);
     stage.world.crash(nodes[9]);
     stage.world.run_for(seconds(2));
-    let meanwhile = send(stage, nodes[0], (20, 100))?;
+    let meanwhile = publish(stage, nodes[0], 20, BytesEach(100))?;
     stage.world.run_for(seconds(10));
-    let kept = stage.world.restart(nodes[8], Restart::default());
-    let fresh = Restart {
+
+    let with_data = stage.world.restart(nodes[8], Restart::default());
+    let new_identity = Restart {
         node_id: NodeIdChoice::Fresh,
         ..Restart::default()
     };
-    let bare = stage.world.restart(nodes[9], fresh);
-    stage.within("the restarted one has all after", seconds(5), |world| {
-        world.process(kept).store.has(&meanwhile)
+    let without_data = stage.world.restart(nodes[9], new_identity);
+    stage.wait_until("the restarted one has all after", seconds(5), |world| {
+        world.process(with_data).store.has(&meanwhile)
     })?;
-    stage.within("the sender knows after", seconds(10), |world| {
+    stage.wait_until("the sender knows after", seconds(10), |world| {
         world.sender_knows(nodes[0], &meanwhile)
     })?;
-    each_has(stage, &[kept], 35)?;
-    each_has(stage, &[bare], 0)?;
-    let after = send(stage, nodes[1], (3, 100))?;
-    within(stage, "after", (nodes[1], &after), seconds(2))?;
+    check_event_count(stage, &[with_data], 35)?;
+    check_event_count(stage, &[without_data], 0)?;
+
+    // Both receive the events that are published after their return.
+    let after = publish(stage, nodes[1], 3, BytesEach(100))?;
+    await_delivery(stage, "after", nodes[1], &after, seconds(2))?;
     stage.world.run_for(seconds(10));
-    each_has(stage, &[bare], 3)?;
-    each_has(stage, &[kept, nodes[0], nodes[7]], 38)
+    check_event_count(stage, &[without_data], 3)?;
+    check_event_count(stage, &[with_data, nodes[0], nodes[7]], 38)
 }

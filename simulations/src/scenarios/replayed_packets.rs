@@ -1,11 +1,12 @@
-//! Old datagrams are replayed.
+//! Old event datagrams are replayed, also to a member that has restarted. No event may be delivered
+//! twice.
 
 use rumord::member::Delivery;
 use rumord::wire::{self, ClusterTag, Events, List, Message, Sender, ToldEvent, ToldWhat};
 
 use super::Scenario;
-use super::delivered::{each_has, send, within};
 use super::stage::{Stage, seconds};
+use super::user_events::{BytesEach, await_delivery, check_event_count, publish};
 use crate::engine::process::ProcessId;
 use crate::engine::world::Restart;
 
@@ -16,31 +17,33 @@ pub(super) const SCENARIO: Scenario = Scenario {
 };
 
 fn play(stage: &mut Stage) -> Result<(), String> {
-    let nodes = stage.settled(5);
-    let last = send(stage, nodes[0], (10, 100))?;
+    let nodes = stage.start_cluster(5);
+    let last_event = publish(stage, nodes[0], 10, BytesEach(100))?;
     let bodies = (0..10).map(|n| vec![n; 50]).collect();
     stage.world.publish(nodes[0], Delivery::AtMostOnce, bodies);
-    within(stage, "at first", (nodes[0], &last), seconds(1))?;
+    await_delivery(stage, "at first", nodes[0], &last_event, seconds(1))?;
     stage.world.run_for(seconds(1));
-    each_has(stage, &nodes, 20)?;
+    check_event_count(stage, &nodes, 20)?;
+
     replay(stage, nodes[0], &nodes[1..]);
-    each_has(stage, &nodes, 20)?;
+    check_event_count(stage, &nodes, 20)?;
+
     stage.world.crash(nodes[4]);
     stage.world.run_for(seconds(1));
-    let back = stage.world.restart(nodes[4], Restart::default());
-    stage.within("it is back after", seconds(5), |world| {
-        world.everyone_sees_process(back)
+    let restarted = stage.world.restart(nodes[4], Restart::default());
+    stage.wait_until("it is back after", seconds(5), |world| {
+        world.everyone_sees_process(restarted)
     })?;
-    replay(stage, nodes[0], &[back]);
+    replay(stage, nodes[0], &[restarted]);
     stage.world.run_for(seconds(5));
-    each_has(stage, &[back, nodes[1], nodes[2], nodes[3]], 20)
+    check_event_count(stage, &[restarted, nodes[1], nodes[2], nodes[3]], 20)
 }
 
-/// Every event of `sender` once more, in datagrams as it sent them, in the wrong order.
+/// Sends every event of `sender` again, newest first, in datagrams that imitate the originals.
 fn replay(stage: &mut Stage, sender: ProcessId, to: &[ProcessId]) {
     let process = stage.world.process(sender);
     let from = process.address;
-    let told: Vec<ToldEvent> = process
+    let events: Vec<ToldEvent> = process
         .store
         .events()
         .iter()
@@ -51,17 +54,18 @@ fn replay(stage: &mut Stage, sender: ProcessId, to: &[ProcessId]) {
             what: ToldWhat::Whole(event.clone()),
         })
         .collect();
-    let head = Sender {
+    let header = Sender {
         member: process.name.hash(),
         generation: process.node.state().generation,
         version: Default::default(),
     };
     let cluster = ClusterTag::of(&process.cluster);
-    for told in told {
+
+    for event in events {
         let message = Message::Events(Events {
-            sender: head,
+            sender: header,
             asked: List::default(),
-            told: vec![told].into(),
+            told: vec![event].into(),
         });
         let payload = wire::encode(cluster, &message);
         for &id in to {

@@ -9,7 +9,7 @@ use crate::engine::process::ProcessId;
 use crate::engine::world::{Restart, World};
 
 /// Downtimes in milliseconds: before, during and at the end of the suspicion.
-const AWAY: [u64; 6] = [300, 1500, 3000, 4900, 5100, 5400];
+const DOWNTIMES_MS: [u64; 6] = [300, 1500, 3000, 4900, 5100, 5400];
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "restart-when-accused",
@@ -18,31 +18,39 @@ pub(super) const SCENARIO: Scenario = Scenario {
 };
 
 fn play(stage: &mut Stage) -> Result<(), String> {
-    let nodes = stage.settled(40);
-    let mut one = nodes[11];
+    let nodes = stage.start_cluster(40);
+    let mut member = nodes[11];
     let start = stage.world.now();
-    for away in AWAY {
-        stage.world.crash(one);
-        stage.world.run_for(milliseconds(away));
-        one = stage.world.restart(one, Restart::default());
+
+    for downtime_ms in DOWNTIMES_MS {
+        stage.world.crash(member);
+        stage.world.run_for(milliseconds(downtime_ms));
+        member = stage.world.restart(member, Restart::default());
+
         let since = stage.world.now();
-        let what = format!("gone for {away} ms: its new life is known after");
-        stage.within(&what, seconds(5), |world| world.everyone_sees_process(one))?;
+        let label = format!("gone for {downtime_ms} ms: its new life is known after");
+        stage.wait_until(&label, seconds(5), |world| {
+            world.everyone_sees_process(member)
+        })?;
+
         stage.world.run_for(seconds(30));
-        not_accused(&stage.world, one, since)?;
-        stage.no_deaths_except(start, &[one])?;
-        stage.within("  and all are alive", seconds(1), World::all_alive)?;
+        check_not_suspected(&stage.world, member, since)?;
+        stage.no_deaths_except(start, &[member])?;
+        stage.wait_until("  and all are alive", seconds(1), World::all_alive)?;
     }
     Ok(())
 }
 
-/// Checks that the current generation of `one` was never suspected or declared dead.
-fn not_accused(world: &World, one: ProcessId, since: Instant) -> Result<(), String> {
-    let generation = world.process(one).generation;
+/// Checks that the current generation of `member` was not suspected or declared dead after `since`.
+fn check_not_suspected(world: &World, member: ProcessId, since: Instant) -> Result<(), String> {
+    let generation = world.process(member).generation;
     for kind in [EventKind::MemberSuspect, EventKind::MemberDead] {
-        let mut news = world.member_events_of(one, kind, since);
-        if let Some(news) = news.find(|news| news.event.generation >= generation) {
-            return Err(format!("{} reported {:?}", news.observer, news.event));
+        let mut events = world.member_events_of(member, kind, since);
+        if let Some(observed) = events.find(|observed| observed.event.generation >= generation) {
+            return Err(format!(
+                "{} reported {:?}",
+                observed.observer, observed.event
+            ));
         }
     }
     Ok(())

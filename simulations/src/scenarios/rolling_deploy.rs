@@ -1,4 +1,5 @@
-//! A rolling deployment of containers: each member leaves, and its successor has its name only.
+//! A rolling deployment of containers: each member leaves, and a successor with the same name but a
+//! new address and node id replaces it.
 
 use rumord::protocol::EventKind;
 
@@ -20,36 +21,38 @@ pub(super) const SCENARIO: Scenario = Scenario {
 };
 
 fn play(stage: &mut Stage) -> Result<(), String> {
-    let nodes = stage.settled(50);
+    let nodes = stage.start_cluster(50);
     let since = stage.world.now();
+
     let mut slowest = std::time::Duration::ZERO;
     for &node in &nodes {
         stage.world.leave(node, seconds(1));
         stage.world.run_for(seconds(1));
         stage.world.crash(node);
-        let back = stage.world.restart(node, REPLACED);
-        let seen = |world: &World| world.everyone_sees_process(back);
-        let seen = stage.world.run_until(seconds(1), seen);
-        slowest = slowest.max(seen.ok_or("a successor is not known after a second")?);
+        let successor = stage.world.restart(node, REPLACED);
+        let is_known = |world: &World| world.everyone_sees_process(successor);
+        let known_after = stage.world.run_until(seconds(1), is_known);
+        slowest = slowest.max(known_after.ok_or("a successor is not known after a second")?);
         stage.world.run_for(seconds(1));
     }
     stage.record(
         "slowest successor known after",
         format!("{:.3} s", slowest.as_secs_f64()),
     );
-    stage.within("all alive after the last", seconds(5), World::all_alive)?;
+
+    stage.wait_until("all alive after the last", seconds(5), World::all_alive)?;
     stage.world.run_for(seconds(20));
     for kind in [
         EventKind::MemberLeft,
         EventKind::MemberUp,
         EventKind::MemberRestarted,
     ] {
-        let said = stage
+        let count = stage
             .world
             .member_events()
-            .filter(|news| news.at >= since && news.event.kind == kind);
-        let said = said.count();
-        stage.record(&format!("announced as {}", kind.as_str()), said);
+            .filter(|observed| observed.at >= since && observed.event.kind == kind)
+            .count();
+        stage.record(&format!("announced as {}", kind.as_str()), count);
     }
     stage.no_deaths_except(since, &[])
 }

@@ -1,8 +1,9 @@
-//! The sender of an event crashes before all have it.
+//! The sender of an event crashes before all members have it, and must finish the delivery after
+//! its restart.
 
 use super::Scenario;
-use super::delivered::{each_has, send, within};
 use super::stage::{Stage, milliseconds, seconds};
+use super::user_events::{BytesEach, await_delivery, check_event_count, publish};
 use crate::engine::world::Restart;
 
 pub(super) const SCENARIO: Scenario = Scenario {
@@ -12,28 +13,39 @@ pub(super) const SCENARIO: Scenario = Scenario {
 };
 
 fn play(stage: &mut Stage) -> Result<(), String> {
-    let nodes = stage.settled(20);
+    let nodes = stage.start_cluster(20);
+
     // The event was accepted but not yet gossiped.
-    let untold = send(stage, nodes[0], (3, 100))?;
+    let unsent = publish(stage, nodes[0], 3, BytesEach(100))?;
     stage.world.crash(nodes[0]);
     stage.world.run_for(seconds(3));
-    let back = stage.world.restart(nodes[0], Restart::default());
-    within(stage, "never told", (back, &untold), seconds(5))?;
+    let first_sender = stage.world.restart(nodes[0], Restart::default());
+    await_delivery(stage, "never told", first_sender, &unsent, seconds(5))?;
+
     // Some members are cut off during gossip, and the sender crashes before they return.
     let rules = stage.world.partition(&nodes[15..]);
-    let half = send(stage, nodes[1], (2, 100))?;
+    let partly_sent = publish(stage, nodes[1], 2, BytesEach(100))?;
     stage.world.run_for(milliseconds(200));
     stage.world.crash(nodes[1]);
     stage.world.run_for(seconds(20));
-    let restarted = stage.world.restart(nodes[1], Restart::default());
+    let second_sender = stage.world.restart(nodes[1], Restart::default());
     stage.world.run_for(seconds(3));
     for rule in rules {
         stage.world.remove_rule(rule);
     }
-    within(stage, "told to some", (restarted, &half), seconds(15))?;
-    let later = send(stage, restarted, (1, 100))?;
-    within(stage, "of the new life", (restarted, &later), seconds(5))?;
+    await_delivery(
+        stage,
+        "told to some",
+        second_sender,
+        &partly_sent,
+        seconds(15),
+    )?;
+
+    // The new generation can publish too.
+    let later = publish(stage, second_sender, 1, BytesEach(100))?;
+    await_delivery(stage, "of the new life", second_sender, &later, seconds(5))?;
+
     let mut all = nodes[2..].to_vec();
-    all.extend([back, restarted]);
-    each_has(stage, &all, 6)
+    all.extend([first_sender, second_sender]);
+    check_event_count(stage, &all, 6)
 }

@@ -1,4 +1,5 @@
-//! Setup and reporting for scenarios.
+//! The simulated world in which a scenario runs, with helpers that start clusters, wait for
+//! conditions and record results.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -15,9 +16,12 @@ use crate::net::link::Link;
 use crate::report::fit::Sample;
 use crate::rng::{Consumer, fork};
 
+/// The time for which a new cluster runs, so that every member has been probed many times.
+const WARM_UP: Duration = Duration::from_secs(30);
+
 /// A scenario's world and results.
 pub struct Stage {
-    /// The world; a scenario may begin with another.
+    /// The current world. A scenario replaces it to run with other options.
     pub world: World,
     /// The results as key and value.
     pub figures: Vec<(String, String)>,
@@ -27,7 +31,7 @@ pub struct Stage {
 }
 
 impl Stage {
-    /// An empty stage.
+    /// Creates a stage with an empty world and no results.
     #[must_use]
     pub fn new(seed: u64) -> Self {
         let options = Options {
@@ -55,28 +59,28 @@ impl Stage {
         self.seed
     }
 
-    /// A cluster that has run for half a minute: every member has been probed many times.
-    pub(super) fn settled(&mut self, count: usize) -> Vec<ProcessId> {
+    /// Starts a cluster in the current world and warms it up.
+    pub(super) fn start_cluster(&mut self, count: usize) -> Vec<ProcessId> {
         let nodes = self.world.start_cluster(count);
-        self.world.run_for(Duration::from_secs(30));
+        self.world.run_for(WARM_UP);
         nodes
     }
 
-    /// A warmed-up cluster with preloaded tables in a new world. Invariant checks are off for
-    /// speed.
-    pub(super) fn full(&mut self, count: usize) -> Vec<ProcessId> {
-        self.full_on(count, Link::LAN)
+    /// Starts a cluster with preloaded tables in a new world and warms it up. Invariant checks are
+    /// off for speed.
+    pub(super) fn start_preloaded(&mut self, count: usize) -> Vec<ProcessId> {
+        self.start_preloaded_on(count, Link::LAN)
     }
 
-    /// Like [`full`](Self::full), with another default link.
-    pub(super) fn full_on(&mut self, count: usize, link: Link) -> Vec<ProcessId> {
+    /// Like [`start_preloaded`](Self::start_preloaded), with another default link.
+    pub(super) fn start_preloaded_on(&mut self, count: usize, link: Link) -> Vec<ProcessId> {
         self.replace_world(Environment::default_world(Options {
             checking: Checking::Nothing,
             link,
             ..Options::seeded(self.seed)
         }));
         let nodes = self.world.start_full(count);
-        self.world.run_for(Duration::from_secs(30));
+        self.world.run_for(WARM_UP);
         nodes
     }
 
@@ -97,7 +101,7 @@ impl Stage {
     }
 
     /// Records the number of anti-entropy syncs.
-    pub(super) fn record_exchanges(&mut self) {
+    pub(super) fn record_syncs(&mut self) {
         let all = self.world.total(|stats| stats.exchanges);
         let needless = self.world.total(|stats| stats.exchanges_needless);
         let failed = self.world.total(|stats| stats.exchanges_failed);
@@ -105,17 +109,17 @@ impl Stage {
         self.record("exchanges", text);
     }
 
-    /// Runs until `holds` and records the time taken.
-    pub(super) fn within(
+    /// Runs until `holds` is true and records the time taken. Fails if that takes over `bound`.
+    pub(super) fn wait_until(
         &mut self,
         label: &str,
         bound: Duration,
         holds: impl FnMut(&World) -> bool,
     ) -> Result<Duration, String> {
         match self.world.run_until(bound, holds) {
-            Some(length) => {
-                self.record(label, format!("{:.3} s", length.as_secs_f64()));
-                Ok(length)
+            Some(elapsed) => {
+                self.record(label, format!("{:.3} s", elapsed.as_secs_f64()));
+                Ok(elapsed)
             }
             None => Err(format!("{label}: not within {bound:?}")),
         }
@@ -127,42 +131,46 @@ impl Stage {
         since: Instant,
         except: &[ProcessId],
     ) -> Result<(), String> {
-        let names: Vec<_> = except
+        let exempt: Vec<_> = except
             .iter()
             .map(|&id| &self.world.process(id).name)
             .collect();
-        let mut dead = self.world.member_events().filter(|news| {
-            news.at >= since
-                && news.event.kind == EventKind::MemberDead
-                && !names.contains(&&news.event.member)
+        let other_death = self.world.member_events().find(|observed| {
+            observed.at >= since
+                && observed.event.kind == EventKind::MemberDead
+                && !exempt.contains(&&observed.event.member)
         });
-        if let Some(news) = dead.next() {
-            return Err(format!("{} reported {:?}", news.observer, news.event));
+        if let Some(death) = other_death {
+            return Err(format!("{} reported {:?}", death.observer, death.event));
         }
-        drop(dead);
+
         self.record("others declared dead", 0);
         Ok(())
     }
 
     /// Checks that `kind` was reported for each of `subjects` within `bound` of `since`, and
     /// records the time taken.
-    pub(super) fn each_within(
+    pub(super) fn check_reported_within(
         &mut self,
         label: &str,
         bound: Duration,
-        (subjects, kind, since): (&[ProcessId], EventKind, Instant),
+        subjects: &[ProcessId],
+        kind: EventKind,
+        since: Instant,
     ) -> Result<(), String> {
         let first = first_events(&self.world, kind, since);
-        let mut lengths = Vec::new();
+        let mut delays = Vec::new();
         for &subject in subjects {
             let name = &self.world.process(subject).name;
             let Some(&at) = first.get(name).filter(|at| at.since(since) <= bound) else {
                 return Err(format!("{label}: {name} not within {bound:?}"));
             };
-            lengths.push(at.since(since).as_secs_f64());
+            delays.push(at.since(since).as_secs_f64());
         }
-        let lengths = Sample::new(lengths);
-        let (mean, longest) = (lengths.mean(), lengths.quantile(1.0));
+
+        let delays = Sample::new(delays);
+        let mean = delays.mean();
+        let longest = delays.quantile(1.0);
         self.record(label, format!("{mean:.3} s mean, {longest:.3} s longest"));
         Ok(())
     }
@@ -171,16 +179,18 @@ impl Stage {
 /// The time of the first `kind` event about each member, at or after `since`.
 fn first_events(world: &World, kind: EventKind, since: Instant) -> BTreeMap<&NodeName, Instant> {
     let mut first = BTreeMap::new();
-    let news = world.member_events().filter(|news| news.event.kind == kind);
-    for news in news.filter(|news| news.at >= since) {
-        let at = first.entry(&news.event.member).or_insert(news.at);
-        *at = news.at.min(*at);
+    let events = world
+        .member_events()
+        .filter(|observed| observed.event.kind == kind && observed.at >= since);
+    for observed in events {
+        let at = first.entry(&observed.event.member).or_insert(observed.at);
+        *at = observed.at.min(*at);
     }
     first
 }
 
 /// The pause tolerance used by scenarios.
-pub(super) fn tolerance() -> Duration {
+pub(super) fn pause_tolerance() -> Duration {
     Config::lan().pause_tolerance
 }
 

@@ -1,15 +1,16 @@
-//! One member's datagrams arrive up to fifteen seconds late.
+//! A member's datagrams arrive up to fifteen seconds late, after it has restarted or crashed. They
+//! must neither revive it nor delay its verdict.
 
 use rumord::protocol::EventKind;
 
 use super::Scenario;
-use super::stage::{Stage, seconds, tolerance};
+use super::stage::{Stage, pause_tolerance, seconds};
 use crate::engine::process::ProcessId;
 use crate::engine::world::{Restart, World};
 use crate::net::rules::{Effect, Hosts, Rule, RuleId, TransportFilter};
 
 /// The longest delay in seconds.
-const KEPT: u64 = 15;
+const HOLD_SECONDS: u64 = 15;
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "stale-messages",
@@ -18,54 +19,70 @@ pub(super) const SCENARIO: Scenario = Scenario {
 };
 
 fn play(stage: &mut Stage) -> Result<(), String> {
-    let nodes = stage.settled(20);
-    after_a_restart(stage, &nodes)?;
+    let nodes = stage.start_cluster(20);
+    release_after_restart(stage, &nodes)?;
     stage.world.run_for(seconds(30));
-    // After the verdict; while it is prepared; and shortly before.
-    for (victim, early) in [(nodes[2], 8), (nodes[5], 3), (nodes[7], 5)] {
-        after_a_crash(stage, &nodes, victim, early)?;
+
+    // The datagrams arrive after the verdict, during the suspicion, and just before the verdict.
+    for (victim, release_after) in [(nodes[2], 8), (nodes[5], 3), (nodes[7], 5)] {
+        release_after_crash(stage, &nodes, victim, release_after)?;
     }
     Ok(())
 }
 
-fn after_a_restart(stage: &mut Stage, nodes: &[ProcessId]) -> Result<(), String> {
-    let (deaf, restarted, since) = (nodes[4], nodes[9], stage.world.now());
-    let rule = hold(&mut stage.world, restarted, &[deaf]);
+/// Holds one member's datagrams to another until after the sender has restarted.
+fn release_after_restart(stage: &mut Stage, nodes: &[ProcessId]) -> Result<(), String> {
+    let receiver = nodes[4];
+    let restarted = nodes[9];
+    let since = stage.world.now();
+
+    let rule = hold(&mut stage.world, restarted, &[receiver]);
     stage.world.run_for(seconds(5));
     stage.world.crash(restarted);
-    let back: ProcessId = stage.world.restart(restarted, Restart::default());
-    stage.within("its new life is known after", seconds(5), |world| {
-        world.everyone_sees_process(back)
+    let successor: ProcessId = stage.world.restart(restarted, Restart::default());
+    stage.wait_until("its new life is known after", seconds(5), |world| {
+        world.everyone_sees_process(successor)
     })?;
     stage.world.run_for(seconds(10));
+
     stage.record("datagrams kept back", stage.world.held());
     stage.world.remove_rule(rule);
     stage.world.run_for(seconds(5));
-    stage.within("all alive after they came", seconds(1), World::all_alive)?;
+    stage.wait_until("all alive after they came", seconds(1), World::all_alive)?;
     stage.no_deaths_except(since, &[])
 }
 
-/// Holds the datagrams from `victim` to half of the others until `after` seconds past its crash.
-fn after_a_crash(
+/// Holds the datagrams from `victim` to half of the others until `release_after` seconds
+/// past its crash.
+fn release_after_crash(
     stage: &mut Stage,
     nodes: &[ProcessId],
     victim: ProcessId,
-    after: u64,
+    release_after: u64,
 ) -> Result<(), String> {
     let others: Vec<ProcessId> = nodes.iter().copied().filter(|&id| id != victim).collect();
     let rule = hold(&mut stage.world, victim, &others[..others.len() / 2]);
-    stage.world.run_for(seconds(KEPT - after));
+    stage.world.run_for(seconds(HOLD_SECONDS - release_after));
     let since = stage.world.now();
     stage.world.crash(victim);
-    stage.world.run_for(seconds(after));
-    let what = format!("kept back until {after} s after a crash");
-    stage.record(&what, stage.world.held());
+    stage.world.run_for(seconds(release_after));
+
+    let label = format!("kept back until {release_after} s after a crash");
+    stage.record(&label, stage.world.held());
     stage.world.remove_rule(rule);
     stage.world.run_for(seconds(20));
-    let dead = (&[victim][..], EventKind::MemberDead, since);
-    // Until the crash half of the members had no answer from it: as where much is lost.
-    let bound = tolerance() + seconds(2);
-    stage.each_within("  declared dead after", bound, dead)?;
+
+    // Half of the members got no acks from the victim before its crash, which looks like heavy
+    // loss. The bound allows for that.
+    let bound = pause_tolerance() + seconds(2);
+    stage.check_reported_within(
+        "  declared dead after",
+        bound,
+        &[victim],
+        EventKind::MemberDead,
+        since,
+    )?;
+
     let revived = stage
         .world
         .member_events_of(victim, EventKind::MemberUp, since)
@@ -76,6 +93,7 @@ fn after_a_crash(
     Ok(())
 }
 
+/// Delays datagrams until the returned rule is removed.
 fn hold(world: &mut World, from: ProcessId, to: &[ProcessId]) -> RuleId {
     world.add_rule(Rule {
         from: Hosts::one(world.address(from)),

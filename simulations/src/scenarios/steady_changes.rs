@@ -1,19 +1,23 @@
-//! A hundred changes a second: they share datagrams, and all arrive.
+//! A large cluster gossips a hundred changes a second. All must arrive, and they must share
+//! datagrams so that the traffic stays within the push budget.
 
 use std::time::Duration;
 
 use rumord::protocol::{Config, Direction, Transport};
 
 use super::Scenario;
-use super::large::{MEMBERS, apart, full, percent, until_equal};
+use super::large_cluster::{
+    MEMBERS, describe_divergence, loss_label, run_until_tables_equal, start_large_cluster,
+};
 use super::stage::{Stage, seconds};
 
-/// The duration of the load, and the interval between changes.
-const LENGTH: Duration = Duration::from_secs(10);
-const GAP: Duration = Duration::from_millis(10);
+/// The duration of the load.
+const DURATION: Duration = Duration::from_secs(10);
+/// The interval between changes.
+const CHANGE_INTERVAL: Duration = Duration::from_millis(10);
 /// The convergence deadline, counted from the last change.
-const EQUAL_LATEST: Duration = Duration::from_secs(3);
-/// Pings, acks and exchanges, beside what the budget of the push allows.
+const CONVERGED_WITHIN: Duration = Duration::from_secs(3);
+/// The traffic allowed for pings, acks and syncs, on top of the push budget.
 const OTHER_BYTES_PER_SECOND: f64 = 8_000.0;
 
 pub(super) const SCENARIO: Scenario = Scenario {
@@ -24,52 +28,62 @@ pub(super) const SCENARIO: Scenario = Scenario {
 
 fn play(stage: &mut Stage) -> Result<(), String> {
     for loss in [0.0, 0.1] {
-        let nodes = full(stage, loss);
-        let before = sent(stage);
-        let changes = (LENGTH.as_nanos() / GAP.as_nanos()) as usize;
+        let nodes = start_large_cluster(stage, loss);
+        let bytes_before = bytes_sent(stage);
+
+        let changes = (DURATION.as_nanos() / CHANGE_INTERVAL.as_nanos()) as usize;
         let mut watches = Vec::new();
         for n in 0..changes {
             let accuser = nodes[(n * 37 + 5) % MEMBERS];
             watches.extend(stage.world.accuse(accuser, nodes[(n * 7) % MEMBERS]));
-            stage.world.run_for(GAP);
+            stage.world.run_for(CHANGE_INTERVAL);
         }
-        let bytes = (sent(stage) - before) as f64 / LENGTH.as_secs_f64() / MEMBERS as f64;
-        let equal = until_equal(&mut stage.world, seconds(30));
-        let equal = equal.ok_or_else(|| apart(&stage.world))?;
-        let mut known: Vec<Duration> = watches
+        let byte_rate =
+            (bytes_sent(stage) - bytes_before) as f64 / DURATION.as_secs_f64() / MEMBERS as f64;
+
+        let converged_after = run_until_tables_equal(&mut stage.world, seconds(30));
+        let converged_after = converged_after.ok_or_else(|| describe_divergence(&stage.world))?;
+        let mut spread_times: Vec<Duration> = watches
             .iter()
             .filter_map(|&watch| stage.world.known_after(watch))
             .collect();
-        let loss = percent(loss);
-        if known.len() < changes {
+        let loss = loss_label(loss);
+        if spread_times.len() < changes {
             return Err(format!(
                 "{loss}: {} of {changes} changes arrived",
-                known.len()
+                spread_times.len()
             ));
         }
-        known.sort();
-        let ms = |length: Duration| length.as_secs_f64() * 1000.0;
-        let (median, worst) = (known[changes / 2], known[changes - 1]);
+
+        spread_times.sort();
+        let ms = |duration: Duration| duration.as_secs_f64() * 1000.0;
+        let median = spread_times[changes / 2];
+        let worst = spread_times[changes - 1];
         let text = format!("{:.0} ms, worst {:.0} ms", ms(median), ms(worst));
         stage.record(&format!("known to all after, {loss}"), text);
-        stage.record("bytes sent by each per second", format!("{bytes:.0}"));
-        let what = format!("all tables equal after the last, {loss}");
-        stage.record(&what, format!("{:.2} s", equal.as_secs_f64()));
-        stage.record_exchanges();
+        stage.record("bytes sent by each per second", format!("{byte_rate:.0}"));
+        let label = format!("all tables equal after the last, {loss}");
+        stage.record(&label, format!("{:.2} s", converged_after.as_secs_f64()));
+        stage.record_syncs();
+
         let budget = f64::from(Config::lan().push_rate) + OTHER_BYTES_PER_SECOND;
-        let burst = f64::from(Config::lan().push_burst) / LENGTH.as_secs_f64();
-        if bytes > budget + burst {
-            return Err(format!("{bytes:.0} bytes a second, more than {budget:.0}"));
+        let burst = f64::from(Config::lan().push_burst) / DURATION.as_secs_f64();
+        if byte_rate > budget + burst {
+            return Err(format!(
+                "{byte_rate:.0} bytes a second, more than {budget:.0}"
+            ));
         }
-        if equal > EQUAL_LATEST {
-            return Err(format!("{what}: {equal:?}, more than {EQUAL_LATEST:?}"));
+        if converged_after > CONVERGED_WITHIN {
+            return Err(format!(
+                "{label}: {converged_after:?}, more than {CONVERGED_WITHIN:?}"
+            ));
         }
     }
     Ok(())
 }
 
-/// Bytes of datagrams that all have sent so far.
-fn sent(stage: &Stage) -> u64 {
+/// The datagram bytes that all members have sent so far.
+fn bytes_sent(stage: &Stage) -> u64 {
     let key = (Direction::Sent, Transport::Datagram);
     stage.world.total(|stats| stats.bytes.get(key))
 }

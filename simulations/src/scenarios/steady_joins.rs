@@ -1,21 +1,22 @@
-//! Hundreds join through one member, one after another.
+//! Hundreds of nodes join through one member, one after another.
 
 use std::time::Duration;
 
 use rumord::protocol::{Direction, Transport};
 
 use super::Scenario;
-use super::large::{apart, percent, until_equal, world};
+use super::large_cluster::{describe_divergence, fast_world, loss_label, run_until_tables_equal};
 use super::stage::{Stage, seconds};
 use crate::engine::world::Start;
 
-/// The number of joining nodes, and the interval between joins.
+/// The number of joining nodes.
 const JOINERS: usize = 500;
-const GAP: Duration = Duration::from_millis(10);
-/// All tables are equal this long after the last has started, without loss; datagrams are lost
-/// otherwise, and the last ones may need a repair.
-const EQUAL_LATEST: Duration = Duration::from_millis(300);
-const EQUAL_LATEST_LOSSY: Duration = Duration::from_millis(1500);
+/// The interval between joins.
+const JOIN_INTERVAL: Duration = Duration::from_millis(10);
+/// The convergence deadline without loss, counted from the last start.
+const CONVERGED_WITHIN: Duration = Duration::from_millis(300);
+/// The same deadline with loss, where the last joins may need a repair by anti-entropy.
+const CONVERGED_WITHIN_LOSSY: Duration = Duration::from_millis(1500);
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "steady-joins",
@@ -24,27 +25,31 @@ pub(super) const SCENARIO: Scenario = Scenario {
 };
 
 fn play(stage: &mut Stage) -> Result<(), String> {
-    for (loss, latest) in [(0.0, EQUAL_LATEST), (0.1, EQUAL_LATEST_LOSSY)] {
-        stage.replace_world(world(stage.seed(), loss));
-        let first = stage.world.start(Start::named("n1"));
+    for (loss, bound) in [(0.0, CONVERGED_WITHIN), (0.1, CONVERGED_WITHIN_LOSSY)] {
+        stage.replace_world(fast_world(stage.seed(), loss));
+        let seed = stage.world.start(Start::named("n1"));
         stage.world.run_for(seconds(2));
-        let join = [stage.world.address(first)];
+
+        let join = [stage.world.address(seed)];
         for number in 2..=JOINERS + 1 {
             let start = Start::named(&format!("n{number}")).joining(join);
             stage.world.start(start);
-            stage.world.run_for(GAP);
+            stage.world.run_for(JOIN_INTERVAL);
         }
-        let equal = until_equal(&mut stage.world, seconds(30));
-        let equal = equal.ok_or_else(|| apart(&stage.world))?;
-        let what = format!("all tables equal after, {}", percent(loss));
-        stage.record(&what, format!("{:.2} s", equal.as_secs_f64()));
-        let stats = stage.world.process(first).node.stats();
-        let sent = stats.bytes.get((Direction::Sent, Transport::Stream)) / 1000;
+
+        let converged_after = run_until_tables_equal(&mut stage.world, seconds(30));
+        let converged_after = converged_after.ok_or_else(|| describe_divergence(&stage.world))?;
+        let label = format!("all tables equal after, {}", loss_label(loss));
+        stage.record(&label, format!("{:.2} s", converged_after.as_secs_f64()));
+
+        let stats = stage.world.process(seed).node.stats();
+        let sent_kb = stats.bytes.get((Direction::Sent, Transport::Stream)) / 1000;
         let redirected = stats.busy;
-        stage.record("sent by the one over streams", format!("{sent} KB"));
+        stage.record("sent by the one over streams", format!("{sent_kb} KB"));
         stage.record("sent elsewhere by the one", redirected);
-        if equal > latest {
-            return Err(format!("{what}: {equal:?}, more than {latest:?}"));
+
+        if converged_after > bound {
+            return Err(format!("{label}: {converged_after:?}, more than {bound:?}"));
         }
     }
     Ok(())

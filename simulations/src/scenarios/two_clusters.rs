@@ -1,12 +1,12 @@
-//! Two clusters that pass their addresses to each other.
+//! Members of two clusters swap addresses, pair by pair. The clusters must not merge.
 
 use super::Scenario;
-use super::recycled_address::{of_green, strangers};
+use super::recycled_address::{count_foreign_members, green_node};
 use super::stage::{Stage, seconds};
 use crate::engine::process::ProcessId;
 use crate::engine::world::{Start, World};
 
-/// Members of each.
+/// The size of each cluster.
 const MEMBERS: usize = 20;
 /// The number of member pairs that swap addresses.
 const SWAPS: usize = 8;
@@ -18,51 +18,64 @@ pub(super) const SCENARIO: Scenario = Scenario {
 };
 
 fn play(stage: &mut Stage) -> Result<(), String> {
-    let mut blue = stage.settled(MEMBERS);
-    let mut green = vec![stage.world.start(of_green("g1"))];
+    let mut blue = stage.start_cluster(MEMBERS);
+    let mut green = vec![stage.world.start(green_node("g1"))];
     for number in 2..=MEMBERS {
         let join = [stage.world.address(green[0])];
-        let start = of_green(&format!("g{number}")).joining(join);
+        let start = green_node(&format!("g{number}")).joining(join);
         green.push(stage.world.start(start));
     }
     stage.world.run_for(seconds(30));
+
     let since = stage.world.now();
     for pair in (1..).take(SWAPS) {
-        swap(&mut stage.world, pair, (&mut blue, &mut green));
+        swap(&mut stage.world, pair, &mut blue, &mut green);
         stage.world.run_for(seconds(7));
-        let strangers = strangers(&stage.world);
-        if strangers > 0 {
-            return Err(format!(
-                "{strangers} members are listed by the other cluster"
-            ));
+        let foreign = count_foreign_members(&stage.world);
+        if foreign > 0 {
+            return Err(format!("{foreign} members are listed by the other cluster"));
         }
     }
     stage.record("members listed by the other cluster", 0);
-    stage.within("all alive after the last", seconds(10), World::all_alive)?;
+
+    stage.wait_until("all alive after the last", seconds(10), World::all_alive)?;
     stage.world.run_for(seconds(60));
-    stage.record("strangers a minute later", strangers(&stage.world));
-    if strangers(&stage.world) > 0 || !stage.world.all_alive() {
+    stage.record(
+        "strangers a minute later",
+        count_foreign_members(&stage.world),
+    );
+    if count_foreign_members(&stage.world) > 0 || !stage.world.all_alive() {
         return Err("the clusters have merged, or lost somebody".to_owned());
     }
     stage.no_deaths_except(since, &[])
 }
 
 /// Crashes one member of each cluster and restarts it a second later at the other's address.
-fn swap(world: &mut World, pair: usize, (blue, green): (&mut [ProcessId], &mut [ProcessId])) {
-    let (one, other) = (blue[pair], green[pair]);
-    let moves = [(one, other, blue[0]), (other, one, green[0])];
-    world.crash(one);
-    world.crash(other);
+fn swap(world: &mut World, pair: usize, blue: &mut [ProcessId], green: &mut [ProcessId]) {
+    let old_blue = blue[pair];
+    let old_green = green[pair];
+    world.crash(old_blue);
+    world.crash(old_green);
     world.run_for(seconds(1));
-    let [moved, other_moved] = moves.map(|(old, place, first)| {
-        let (join, address) = (world.address(first), world.address(place));
-        let old = world.process(old);
-        world.start(Start {
-            cluster: old.cluster.clone(),
-            node_id: Some(old.node_id),
-            address: Some(address),
-            ..Start::named(old.name.as_str()).joining([join])
-        })
-    });
-    (blue[pair], green[pair]) = (moved, other_moved);
+
+    blue[pair] = restart_at(world, old_blue, old_green, blue[0]);
+    green[pair] = restart_at(world, old_green, old_blue, green[0]);
+}
+
+/// Restarts `crashed` at the address of `former_owner`. It joins through `seed`.
+fn restart_at(
+    world: &mut World,
+    crashed: ProcessId,
+    former_owner: ProcessId,
+    seed: ProcessId,
+) -> ProcessId {
+    let join = world.address(seed);
+    let address = world.address(former_owner);
+    let old = world.process(crashed);
+    world.start(Start {
+        cluster: old.cluster.clone(),
+        node_id: Some(old.node_id),
+        address: Some(address),
+        ..Start::named(old.name.as_str()).joining([join])
+    })
 }

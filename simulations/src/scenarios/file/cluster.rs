@@ -15,13 +15,23 @@ use crate::net::topology::Impairment;
 pub const CHECKED_MAX: usize = 100;
 /// The time from a leave to the end of the process.
 pub const LEAVE_TIME: Duration = Duration::from_secs(2);
+/// The time limit for all members to join.
 const FORMED_WITHIN: Duration = Duration::from_secs(600);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The time for which a formed cluster runs before the timeline starts.
 const WARM_UP: Duration = Duration::from_secs(30);
+/// The time limit for user events to spread after the timeline has ended.
 const DELIVERED_WITHIN: Duration = Duration::from_secs(60);
 const EVENT_BYTES: usize = 100;
 
+/// The fate of the user events that a run has published.
+pub struct EventTotals {
+    pub published: usize,
+    /// The events that some member still lacks, although their publisher is running.
+    pub undelivered: usize,
+}
+
+/// The simulated processes of a timeline's members, which are identified by index.
 pub struct Cluster<'a> {
     pub timeline: &'a Timeline,
     /// The latest process of each member.
@@ -30,7 +40,7 @@ pub struct Cluster<'a> {
     pub running: Vec<bool>,
     /// The network rules of active faults, by fault index.
     rules: BTreeMap<usize, Vec<RuleId>>,
-    /// The user events and their publishers.
+    /// Each user event, after the index of its publisher.
     published: Vec<(usize, EventRef)>,
 }
 
@@ -75,8 +85,15 @@ impl<'a> Cluster<'a> {
                 _ => {}
             }
         }
+
         let rules = self.add_rules(world, fault);
         self.rules.insert(index, rules);
+        self.add_impairment(world, index);
+    }
+
+    /// Delays, duplicates or corrupts the packets to a fault's members, if its kind says so.
+    fn add_impairment(&self, world: &mut World, index: usize) {
+        let fault = &self.timeline.faults[index];
         let impairment = match fault.kind {
             Kind::Delay { ms, jitter_ms } => Impairment::Delay {
                 fixed: Duration::from_millis(ms.into()),
@@ -94,25 +111,31 @@ impl<'a> Cluster<'a> {
             .insert(index, (receivers, impairment));
     }
 
+    /// Adds the network rules that drop packets for `fault`, if its kind has any.
     fn add_rules(&self, world: &mut World, fault: &Fault) -> Vec<RuleId> {
-        let (share, only) = match fault.kind {
+        let (loss, transport) = match fault.kind {
             Kind::Loss { percent, .. } => (percent.share, None),
             Kind::Block { only, .. } => (1.0, only),
             Kind::Partition {} => {
-                let side: Vec<_> = fault.nodes.iter().map(|&it| self.processes[it]).collect();
+                let side: Vec<_> = fault
+                    .nodes
+                    .iter()
+                    .map(|&member| self.processes[member])
+                    .collect();
                 return world.partition(&side).to_vec();
             }
             _ => return Vec::new(),
         };
+
         let rule = Rule {
             from: self.hosts(world, &fault.senders),
             to: self.hosts(world, &fault.nodes),
-            carried: match only {
+            carried: match transport {
                 Some(Transport::Udp) => TransportFilter::Datagrams,
                 Some(Transport::Tcp) => TransportFilter::Streams,
                 None => TransportFilter::Everything,
             },
-            effect: Effect::Lose(share),
+            effect: Effect::Lose(loss),
         };
         vec![world.add_rule(rule)]
     }
@@ -140,6 +163,7 @@ impl<'a> Cluster<'a> {
         for rule in self.rules.remove(&index).unwrap_or_default() {
             world.remove_rule(rule);
         }
+
         let fault = &self.timeline.faults[index];
         for &member in &*fault.nodes {
             let id = self.processes[member];
@@ -155,8 +179,11 @@ impl<'a> Cluster<'a> {
     fn restart(&mut self, world: &mut World, member: usize) {
         let mut restart = Restart::default();
         if self.timeline.stateless.contains(&member) {
-            (restart.generation, restart.node_id) = (GenerationChoice::Clock, NodeIdChoice::Fresh);
+            restart.generation = GenerationChoice::Clock;
+            restart.node_id = NodeIdChoice::Fresh;
         }
+
+        // Late timers carry over to the new process.
         let lateness = world.process(self.processes[member]).lateness;
         self.processes[member] = world.restart(self.processes[member], restart);
         world.delay_timers(self.processes[member], lateness);
@@ -171,35 +198,42 @@ impl<'a> Cluster<'a> {
 
     /// Publishes a user event. The members take turns.
     pub fn publish(&mut self, world: &mut World) {
-        let able: Vec<usize> = self
+        let publishers: Vec<usize> = self
             .durable()
-            .filter(|&it| world.process(self.processes[it]).runs())
+            .filter(|&member| world.process(self.processes[member]).runs())
             .collect();
-        if let Some(turn) = self.published.len().checked_rem(able.len()) {
-            let events = world.publish(
-                self.processes[able[turn]],
-                Delivery::AtLeastOnce,
-                vec![vec![0; EVENT_BYTES]],
-            );
-            self.published
-                .extend(events.into_iter().map(|event| (able[turn], event)));
+        if publishers.is_empty() {
+            return;
         }
+
+        let publisher = publishers[self.published.len() % publishers.len()];
+        let events = world.publish(
+            self.processes[publisher],
+            Delivery::AtLeastOnce,
+            vec![vec![0; EVENT_BYTES]],
+        );
+        self.published
+            .extend(events.into_iter().map(|event| (publisher, event)));
     }
 
-    /// Waits for the events of running members to spread. Returns the number of events, and how
-    /// many of them some member still lacks.
-    pub fn await_delivery(&mut self, world: &mut World) -> (usize, usize) {
+    /// Waits for the events of running members to spread.
+    pub fn await_delivery(&mut self, world: &mut World) -> EventTotals {
         let mut pending = std::mem::take(&mut self.published);
-        let (total, deadline) = (pending.len(), world.now() + DELIVERED_WITHIN);
+        let published = pending.len();
+        let deadline = world.now() + DELIVERED_WITHIN;
+
         loop {
-            pending.retain(|(origin, event)| {
-                self.running[*origin]
+            pending.retain(|(publisher, event)| {
+                self.running[*publisher]
                     && self
                         .durable()
-                        .any(|it| !world.process(self.processes[it]).store.has(event))
+                        .any(|member| !world.process(self.processes[member]).store.has(event))
             });
             if pending.is_empty() || world.now() >= deadline {
-                return (total, pending.len());
+                return EventTotals {
+                    published,
+                    undelivered: pending.len(),
+                };
             }
             world.run_for(POLL_INTERVAL);
         }
@@ -213,6 +247,7 @@ fn join(world: &mut World, nodes: usize) -> Result<Vec<ProcessId>, String> {
         let seed = processes.first().map(|&first| world.address(first));
         processes.push(world.start(Start::named(&format!("n{number}")).joining(seed)));
     }
+
     let deadline = world.now() + FORMED_WITHIN;
     while !world.all_alive() {
         if world.now() >= deadline {

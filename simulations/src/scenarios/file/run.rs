@@ -7,10 +7,10 @@ use rumord::protocol::SuspicionOutcome;
 use rumord::wire::SealingMode;
 use rumord_scenario::{Check, Expected, Kind, Timeline};
 
-use super::cluster::{CHECKED_MAX, Cluster, LEAVE_TIME};
+use super::cluster::{CHECKED_MAX, Cluster, EventTotals, LEAVE_TIME};
 use super::conditions::Condition;
 use super::member_status;
-use super::verdicts::Verdicts;
+use super::verdicts::{DeathCause, Verdicts};
 use crate::engine::world::{Checking, OnViolation, Options, World};
 use crate::environment::Environment;
 use crate::experiments::traffic::Traffic;
@@ -18,6 +18,9 @@ use crate::scenarios::stage::Stage;
 
 /// The interval at which member events are moved to the compact verdict log.
 const COLLECT_INTERVAL: Duration = Duration::from_secs(1);
+
+/// How long each condition took to hold, or why it did not, by the index of its check.
+type Waits = BTreeMap<usize, Result<Duration, String>>;
 
 /// An action on the timeline, with the index of its fault or check.
 #[derive(Clone, Copy)]
@@ -46,58 +49,49 @@ pub fn play(
         Ok(cluster) => cluster,
         Err(failure) => return vec![failure],
     };
-    let (start, traffic, raised) = (world.now(), Traffic::of(world), suspicions(world));
-    let agreement = (!timeline.stays_divided()).then(|| Check::final_agreement(timeline));
-    let checks: Vec<&Check> = timeline.checks.iter().chain(&agreement).collect();
+
+    let start = world.now();
+    let traffic_before = Traffic::of(world);
+    let suspicions_before = suspicions_raised(world);
+
+    let final_agreement = (!timeline.stays_divided()).then(|| Check::final_agreement(timeline));
+    let checks: Vec<&Check> = timeline.checks.iter().chain(&final_agreement).collect();
     let mut verdicts = Verdicts::new(timeline);
-    let waits = advance(world, &mut cluster, &checks, &mut verdicts);
-    let (events, undelivered) = cluster.await_delivery(world);
+    let waits = run_steps(world, &mut cluster, &checks, &mut verdicts);
+    let EventTotals {
+        published,
+        undelivered,
+    } = cluster.await_delivery(world);
     verdicts.collect(world, start);
-    let (traffic, raised) = (
-        Traffic::of(world).since(traffic),
-        suspicions(world) - raised,
-    );
+
+    let traffic = Traffic::of(world).since(traffic_before);
+    let raised = suspicions_raised(world) - suspicions_before;
     let member_seconds = world.now().since(start).as_secs_f64() * timeline.nodes() as f64;
     let mut failures = Vec::from_iter(world.violations().first().map(ToString::to_string));
 
     stage.record("members", timeline.nodes());
-    let seconds = |time: Duration| format!("{:.3} s", time.as_secs_f64());
-    for (index, check) in checks.iter().enumerate() {
-        let result = match check.expected {
-            Expected::Reported { status } => verdicts
-                .first_reports(check, member_status(status))
-                .map(seconds),
-            Expected::Deaths { at_most } => verdicts
-                .count_deaths(check, at_most)
-                .map(|it| it.to_string()),
-            _ => waits[&index].clone().map(seconds),
-        };
-        let label = labels.get(index).unwrap_or(&check.label);
-        stage.record_as(&check.label, label, result.as_deref().unwrap_or("failed"));
-        failures.extend(
-            result
-                .err()
-                .map(|reason| format!("{}{label}: {reason}", check.location)),
-        );
-    }
+    failures.extend(record_checks(stage, &checks, labels, &verdicts, &waits));
     failures.extend(record_deaths(stage, environment, &verdicts));
     stage.record(
         "alive set changes per observer",
         verdicts.describe_alive_changes(),
     );
+
     stage.record("suspicions raised", raised);
     if let Some(limit) = timeline.bounds.suspicions.filter(|&limit| raised > limit) {
         failures.push(format!("{raised} suspicions exceed the bound of {limit}"));
     }
-    if events > 0 {
+
+    if published > 0 {
         stage.record(
             "events",
-            format!("{events} published, {undelivered} undelivered"),
+            format!("{published} published, {undelivered} undelivered"),
         );
     }
-    if undelivered > 0 && agreement.is_some() {
+    if undelivered > 0 && final_agreement.is_some() {
         failures.push(format!("{undelivered} events did not reach all members"));
     }
+
     if member_seconds > 0.0 {
         let (bytes, mode) = match timeline.is_encrypted() {
             true if uses_cipher(timeline) => (traffic.bytes, "encrypted"),
@@ -112,6 +106,39 @@ pub fn play(
     failures
 }
 
+/// Records the result of each check, and describes those that failed.
+fn record_checks(
+    stage: &mut Stage,
+    checks: &[&Check],
+    labels: &[String],
+    verdicts: &Verdicts,
+    waits: &Waits,
+) -> Vec<String> {
+    let mut failures = Vec::new();
+    let seconds = |time: Duration| format!("{:.3} s", time.as_secs_f64());
+    for (index, check) in checks.iter().enumerate() {
+        let result = match check.expected {
+            Expected::Reported { status } => verdicts
+                .first_reports(check, member_status(status))
+                .map(seconds),
+            Expected::Deaths { at_most } => verdicts
+                .count_deaths(check, at_most)
+                .map(|count| count.to_string()),
+            _ => waits[&index].clone().map(seconds),
+        };
+
+        // The final agreement is not in the file, so `labels` has no entry for it.
+        let label = labels.get(index).unwrap_or(&check.label);
+        stage.record_as(&check.label, label, result.as_deref().unwrap_or("failed"));
+        failures.extend(
+            result
+                .err()
+                .map(|reason| format!("{}{label}: {reason}", check.location)),
+        );
+    }
+    failures
+}
+
 /// Records the deaths, and describes the first that no fault explains.
 fn record_deaths(
     stage: &mut Stage,
@@ -120,7 +147,9 @@ fn record_deaths(
 ) -> Option<String> {
     let unexplained = verdicts.unexplained_deaths(&environment.config);
     stage.record("members declared dead", verdicts.summary());
-    let [false_deaths, evictions] = verdicts.false_deaths_and_evictions();
+
+    let false_deaths = verdicts.count_running_members_dead_by(DeathCause::FalseVerdict);
+    let evictions = verdicts.count_running_members_dead_by(DeathCause::Eviction);
     if evictions > 0 {
         stage.record("members evicted for packet loss", evictions);
     }
@@ -164,7 +193,7 @@ fn new_world(environment: &Environment, timeline: &Timeline, loss: f64, seed: u6
     environment.world(timeline.nodes(), options)
 }
 
-fn suspicions(world: &World) -> u64 {
+fn suspicions_raised(world: &World) -> u64 {
     world.total(|stats| stats.suspicions.get(SuspicionOutcome::Raised))
 }
 
@@ -186,14 +215,17 @@ fn schedule(timeline: &Timeline, checks: &[&Check]) -> VecDeque<(Duration, Step)
             None => (fault.at + timeline.agreement_within, Step::Wait),
         });
     }
+
     let events = (timeline.end.as_secs_f64() * timeline.events_per_second) as u32;
     steps.extend((0..events).map(|event| (timeline.end * event / events, Step::Publish)));
+
     for (index, check) in checks.iter().enumerate() {
         steps.push(match check.expected {
             Expected::Agreement {} | Expected::Status { .. } => (check.at, Step::Check(index)),
             _ => (check.deadline.unwrap_or(check.at), Step::Wait),
         });
     }
+
     steps.push((timeline.end, Step::Wait));
     steps.sort_by_key(|&(at, _)| at);
     steps.into()
@@ -210,16 +242,17 @@ fn describe_eviction(world: &World) -> Option<String> {
     ))
 }
 
-/// Runs all steps. Returns how long each condition took to hold, by the index of its check.
-fn advance(
+/// Runs all steps, and goes on until every condition has held or missed its deadline.
+fn run_steps(
     world: &mut World,
     cluster: &mut Cluster,
     checks: &[&Check],
     verdicts: &mut Verdicts,
-) -> BTreeMap<usize, Result<Duration, String>> {
+) -> Waits {
     let start = world.now();
     let mut steps = schedule(cluster.timeline, checks);
-    let (mut pending, mut results) = (Vec::new(), BTreeMap::new());
+    let mut pending = Vec::new();
+    let mut results = Waits::new();
     loop {
         let now = world.now().since(start);
         let due = steps.partition_point(|&(at, _)| at <= now);
@@ -233,6 +266,7 @@ fn advance(
                 Step::Wait => {}
             }
         }
+
         pending.retain_mut(|(index, condition)| {
             let waited = now - condition.check.at;
             if condition.holds(world, cluster) {
@@ -247,6 +281,8 @@ fn advance(
             }
             !results.contains_key(index)
         });
+
+        // Run until the next step or deadline, but stop as soon as a condition holds.
         let deadlines = pending
             .iter()
             .filter_map(|(_, condition)| condition.check.deadline);

@@ -1,4 +1,5 @@
-//! The history of status changes, and the checks on it.
+//! The history of status changes in a run of a scenario file, and the checks on it: when members
+//! were reported, how often they died, and whether a fault explains each death.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -23,12 +24,29 @@ struct Verdict {
     status: Status,
 }
 
+/// The reason that a running process was declared dead. The agent's statistics separate the two in
+/// the same way.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum DeathCause {
+    FalseVerdict,
+    /// The member was evicted for packet loss.
+    Eviction,
+}
+
+/// Identifies one death, however many observers report it.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Death {
+    member: usize,
+    generation: Generation,
+    incarnation: Incarnation,
+}
+
 /// All verdicts of a run, oldest first.
 pub struct Verdicts<'a> {
     timeline: &'a Timeline,
     log: Vec<Verdict>,
-    /// The deaths of running processes, and whether each was an eviction for packet loss.
-    survived: BTreeMap<(usize, Generation, Incarnation), bool>,
+    /// The deaths of running processes.
+    deaths_while_running: BTreeMap<Death, DeathCause>,
     /// The number of times that a member entered or left each observer's set of alive members.
     alive_changes: BTreeMap<usize, usize>,
 }
@@ -38,7 +56,7 @@ impl<'a> Verdicts<'a> {
         Verdicts {
             timeline,
             log: Vec::new(),
-            survived: BTreeMap::new(),
+            deaths_while_running: BTreeMap::new(),
             alive_changes: BTreeMap::new(),
         }
     }
@@ -57,12 +75,14 @@ impl<'a> Verdicts<'a> {
                 *self.alive_changes.entry(observer).or_default() += 1;
             }
 
-            let verdict = match event.to {
+            let is_verdict = match event.to {
                 Status::Suspect => event.kind == MemberSuspect,
                 Status::Dead => event.kind == MemberDead,
                 status => event.from != Some(status) || event.kind == EventKind::MemberRestarted,
             };
-            if verdict && let Some((observer, member)) = observer.zip(index(event.member.as_str()))
+            if is_verdict
+                && let Some(observer) = observer
+                && let Some(member) = index(event.member.as_str())
             {
                 if event.to == Status::Dead {
                     self.note_death(world, member, &event);
@@ -77,25 +97,42 @@ impl<'a> Verdicts<'a> {
         }
     }
 
+    /// Records the cause of a death if the process is in fact running.
     fn note_death(&mut self, world: &World, member: usize, event: &MemberEvent) {
-        let mut processes = world.up().filter(|it| it.name == event.member);
-        if processes.any(|it| it.node.state().generation == event.generation) {
-            let evicted = event
-                .evidence
-                .as_ref()
-                .is_some_and(|it| it.rule == "degraded");
-            let death = (member, event.generation, event.incarnation);
-            *self.survived.entry(death).or_default() |= evicted;
+        let is_running = world.up().any(|process| {
+            process.name == event.member && process.node.state().generation == event.generation
+        });
+        if !is_running {
+            return;
+        }
+
+        // A death is an eviction if any observer reports it as one.
+        let death = Death {
+            member,
+            generation: event.generation,
+            incarnation: event.incarnation,
+        };
+        let cause = self
+            .deaths_while_running
+            .entry(death)
+            .or_insert(DeathCause::FalseVerdict);
+        if event
+            .evidence
+            .as_ref()
+            .is_some_and(|evidence| evidence.rule == "degraded")
+        {
+            *cause = DeathCause::Eviction;
         }
     }
 
+    /// The verdicts with `status` that concern the observers, members and time window of `check`.
     fn matching(&self, check: &Check, status: Status) -> impl Iterator<Item = &Verdict> {
         let window = check.at..=check.deadline.unwrap_or(Duration::MAX);
-        self.log.iter().filter(move |it| {
-            it.status == status
-                && window.contains(&it.at)
-                && has(&check.observers, it.observer)
-                && has(&check.members, it.member)
+        self.log.iter().filter(move |verdict| {
+            verdict.status == status
+                && window.contains(&verdict.at)
+                && has(&check.observers, verdict.observer)
+                && has(&check.members, verdict.member)
         })
     }
 
@@ -110,8 +147,8 @@ impl<'a> Verdicts<'a> {
         let mut missing: BTreeSet<usize> = check.members.iter().copied().collect();
         let last = self
             .matching(check, status)
-            .filter(|it| missing.remove(&it.member))
-            .map(|it| it.at - check.at)
+            .filter(|verdict| missing.remove(&verdict.member))
+            .map(|verdict| verdict.at - check.at)
             .max();
         match missing.first() {
             Some(&member) => Err(format!(
@@ -123,7 +160,8 @@ impl<'a> Verdicts<'a> {
         }
     }
 
-    /// The highest number of times that one observer declared one member dead.
+    /// The highest number of times that one observer declared one member dead. The error describes
+    /// the first verdict that exceeds `at_most`.
     pub fn count_deaths(&self, check: &Check, at_most: usize) -> Result<usize, String> {
         let mut counts = BTreeMap::new();
         for verdict in self.matching(check, Status::Dead) {
@@ -142,7 +180,7 @@ impl<'a> Verdicts<'a> {
     pub fn summary(&self) -> String {
         let count = self
             .deaths()
-            .map(|it| it.member)
+            .map(|verdict| verdict.member)
             .collect::<BTreeSet<_>>()
             .len();
         match self.deaths().next().zip(self.deaths().next_back()) {
@@ -163,28 +201,29 @@ impl<'a> Verdicts<'a> {
         format!("{mean:.1} on average, at most {most}")
     }
 
-    /// The numbers of running members with a false death and with an eviction. The agent's
-    /// statistics separate the two in the same way.
-    pub fn false_deaths_and_evictions(&self) -> [usize; 2] {
-        [false, true].map(|evicted| {
-            let deaths = self.survived.iter().filter(|(_, it)| **it == evicted);
-            let members: BTreeSet<_> = deaths.map(|((member, ..), _)| member).collect();
-            members.len()
-        })
+    /// The number of members that were declared dead for `cause` while they were running.
+    pub fn count_running_members_dead_by(&self, cause: DeathCause) -> usize {
+        let members: BTreeSet<_> = self
+            .deaths_while_running
+            .iter()
+            .filter(|&(_, &recorded)| recorded == cause)
+            .map(|(death, _)| death.member)
+            .collect();
+        members.len()
     }
 
     /// Describes the first death of each member that no fault explains.
     pub fn unexplained_deaths(&self, config: &Config) -> Vec<String> {
-        let mut seen = BTreeSet::new();
-        let unexplained = self
-            .deaths()
-            .filter(|it| !self.is_explained(it, config) && seen.insert(it.member));
+        let mut reported_members = BTreeSet::new();
+        let unexplained = self.deaths().filter(|verdict| {
+            !self.is_explained(verdict, config) && reported_members.insert(verdict.member)
+        });
         unexplained.map(|verdict| self.describe(verdict)).collect()
     }
 
     /// Whether the member was replaced, or hidden from the observer for the pause tolerance.
     fn is_explained(&self, verdict: &Verdict, config: &Config) -> bool {
-        let gap = config.probe_period.mul_f64(MERGE_PERIODS);
+        let merge_gap = config.probe_period.mul_f64(MERGE_PERIODS);
         let mut outage: Option<(Duration, Duration)> = None;
         let mut faults = self
             .timeline
@@ -192,19 +231,24 @@ impl<'a> Verdicts<'a> {
             .iter()
             .filter(|fault| self.timeline.hides(fault, verdict.observer, verdict.member));
         faults.any(|fault| {
+            // Extend the current outage by this fault, or start a new one.
             let until = fault.until.unwrap_or(Duration::MAX);
             let (from, to) = match outage {
-                Some((from, to)) if fault.at < to.saturating_add(gap) => (from, to.max(until)),
+                Some((from, to)) if fault.at < to.saturating_add(merge_gap) => {
+                    (from, to.max(until))
+                }
                 _ => (fault.at, until),
             };
             outage = Some((from, to));
+
             // A member with a new identity is admitted only once its predecessor is dead.
             let replaced =
                 fault.kind.is_fatal() && self.timeline.stateless.contains(&verdict.member);
+
             let grace = GRACE_PERIODS * config.probe_period
                 + 2 * config.pause_tolerance * u32::from(fault.kind.is_fatal());
-            (replaced || to - from >= config.pause_tolerance)
-                && (from..=to.saturating_add(grace)).contains(&verdict.at)
+            let justifies_death = replaced || to - from >= config.pause_tolerance;
+            justifies_death && (from..=to.saturating_add(grace)).contains(&verdict.at)
         })
     }
 

@@ -15,7 +15,7 @@ pub(super) const MEMBERS: usize = 1000;
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// An empty world with packet loss. Invariant checks and event recording are off for speed.
-pub(super) fn world(seed: u64, loss: f64) -> World {
+pub(super) fn fast_world(seed: u64, loss: f64) -> World {
     Environment::default_world(Options {
         checking: Checking::Nothing,
         keeping: Recording::Nothing,
@@ -24,34 +24,35 @@ pub(super) fn world(seed: u64, loss: f64) -> World {
     })
 }
 
-/// A thousand that know each other, in such a world, after some quiet time.
-pub(super) fn full(stage: &mut Stage, loss: f64) -> Vec<ProcessId> {
-    stage.replace_world(world(stage.seed(), loss));
+/// Starts [`MEMBERS`] members with preloaded tables in a [`fast_world`], and runs them for 5 s.
+pub(super) fn start_large_cluster(stage: &mut Stage, loss: f64) -> Vec<ProcessId> {
+    stage.replace_world(fast_world(stage.seed(), loss));
     let nodes = stage.world.start_full(MEMBERS);
     stage.world.run_for(Duration::from_secs(5));
     nodes
 }
 
-/// Whether all tables are equal and hold as many members as run.
-pub(super) fn equal(world: &World) -> bool {
-    let mut tables = world.up().map(|process| process.node.fingerprint());
-    let first = tables.next();
-    if !tables.all(|table| Some(table) == first) {
+/// Whether all tables are equal and have at least as many members as there are running processes.
+pub(super) fn tables_are_equal(world: &World) -> bool {
+    let mut fingerprints = world.up().map(|process| process.node.fingerprint());
+    let first = fingerprints.next();
+    if !fingerprints.all(|fingerprint| Some(fingerprint) == first) {
         return false;
     }
-    let count = world.up().count();
+
+    let running = world.up().count();
     let mut processes = world.up();
     let listed = processes
         .next()
         .map(|process| process.node.records().count());
-    listed.is_some_and(|listed| listed >= count)
+    listed.is_some_and(|listed| listed >= running)
 }
 
-/// Runs until all tables are equal; how long that took from now on.
-pub(super) fn until_equal(world: &mut World, bound: Duration) -> Option<Duration> {
+/// Runs until all tables are equal and returns the time taken; `None` if `bound` passes first.
+pub(super) fn run_until_tables_equal(world: &mut World, bound: Duration) -> Option<Duration> {
     let since = world.now();
     loop {
-        if equal(world) {
+        if tables_are_equal(world) {
             return Some(world.now().since(since));
         }
         if world.now().since(since) >= bound {
@@ -62,8 +63,8 @@ pub(super) fn until_equal(world: &mut World, bound: Duration) -> Option<Duration
 }
 
 /// Describes the number of distinct tables and the range of their sizes.
-pub(super) fn apart(world: &World) -> String {
-    let tables: BTreeSet<u64> = world
+pub(super) fn describe_divergence(world: &World) -> String {
+    let fingerprints: BTreeSet<u64> = world
         .up()
         .map(|process| process.node.fingerprint())
         .collect();
@@ -71,18 +72,18 @@ pub(super) fn apart(world: &World) -> String {
         .up()
         .map(|process| process.node.records().count())
         .collect();
-    let (least, most) = (sizes.first(), sizes.last());
+    let smallest = sizes.first().unwrap_or(&0);
+    let largest = sizes.last().unwrap_or(&0);
     let ready = world.up().filter(|process| process.node.state().ready);
+
     format!(
-        "{} tables of {} to {} members, {} ready",
-        tables.len(),
-        least.unwrap_or(&0),
-        most.unwrap_or(&0),
+        "{} tables of {smallest} to {largest} members, {} ready",
+        fingerprints.len(),
         ready.count()
     )
 }
 
-/// Formats a loss rate.
-pub(super) fn percent(loss: f64) -> String {
+/// Formats a loss rate for a label, such as `loss 10 %`.
+pub(super) fn loss_label(loss: f64) -> String {
     format!("loss {:.0} %", loss * 100.0)
 }
