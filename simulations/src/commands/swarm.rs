@@ -1,4 +1,4 @@
-//! `swarm` and `replay`.
+//! The commands `swarm`, which runs random faults from many seeds, and `replay`, which traces one run.
 //!
 //! While the faults are injected, members run this workload:
 //!
@@ -34,8 +34,8 @@
 //! - **A publishing member that is reverted to a snapshot of its memory.** Afterwards, its events
 //!   from before and after arrive once and in order.
 //!
-//! After the faults, a simulated operator stops the clones, restarts nodes whose generation a wrong
-//! clock has spoiled, and joins groups that know no current address of each other. Everything else
+//! After the faults, a simulated operator stops the clones, restarts nodes that hold a generation
+//! from a wrong clock, and joins groups that know no current address of each other. Everything else
 //! must recover by itself. Checks that compare members are off in the few runs whose network
 //! corrupts packets. The probe budget is one of the invariants.
 
@@ -117,17 +117,20 @@ impl Measurement for SwarmArguments {
     }
 
     fn measure(&self, &seed: &u64) -> Finding {
-        let manner = RunOptions {
+        let options = RunOptions {
             tampering: self.broken,
             ..RunOptions::PLAIN
         };
         let plan = Plan::draw(seed);
-        let outcome = attempt(&plan, manner);
-        let failure = outcome.failure.as_ref().filter(|_| !self.no_shrink);
-        let enough = failure.map(|it| shrink(&plan, manner, &it.invariant));
+        let outcome = attempt(&plan, options);
+
+        let minimal_faults = match &outcome.failure {
+            Some(failure) if !self.no_shrink => Some(shrink(&plan, options, &failure.invariant)),
+            _ => None,
+        };
         Finding {
             failure: outcome.failure.as_ref().map(ToString::to_string),
-            enough,
+            enough: minimal_faults,
             agreed_seconds: outcome.agreed.map(|length| length.as_secs_f64()),
             coverage: outcome.coverage,
         }
@@ -137,6 +140,7 @@ impl Measurement for SwarmArguments {
         let (seed, finding) = &found[found.len() - 1];
         let plan = Plan::draw(*seed);
         writeln!(output.text, "{plan}")?;
+
         if let Some(failure) = &finding.failure {
             return print_failure(&plan, failure, finding, self.broken, output);
         }
@@ -151,30 +155,35 @@ impl Measurement for SwarmArguments {
     }
 
     fn report(&self, found: &[(u64, Finding)], output: &mut Output) -> Result<(), CommandError> {
-        let (runs, failed) = (found.len(), failed(found).count());
+        let runs = found.len();
+        let failed = failed_seeds(found).count();
         let agreed = found
             .iter()
             .filter_map(|(_, finding)| finding.agreed_seconds);
         let slowest = agreed.fold(0.0, f64::max);
-        writeln!(output.text, "{}", coverage(found))?;
+        writeln!(output.text, "{}", total_coverage(found))?;
         writeln!(
             output.text,
             "{runs} runs, {failed} failed; slowest convergence {slowest:.1} s"
         )?;
+
         let records: Vec<Value> = found.iter().map(record).collect();
         files::export(output.directory, "swarm", &records)
     }
 
     fn broken(&self, found: &[(u64, Finding)]) -> Vec<String> {
-        let failed: Vec<u64> = failed(found).collect();
+        let failed: Vec<u64> = failed_seeds(found).collect();
         if !failed.is_empty() {
             return vec![format!("failed with the seeds {failed:?}")];
         }
-        let missing = coverage(found).missing();
+
+        let missing = total_coverage(found).missing();
         if found.len() < COVERING_SEEDS || missing.is_empty() {
             return Vec::new();
         }
-        let missing = missing.iter().map(|(of, word)| format!("{of} {word}"));
+        let missing = missing
+            .iter()
+            .map(|(group, label)| format!("{group} {label}"));
         let missing = missing.collect::<Vec<_>>().join(", ");
         let runs = found.len();
         vec![format!(
@@ -183,14 +192,15 @@ impl Measurement for SwarmArguments {
     }
 }
 
-fn failed(found: &[(u64, Finding)]) -> impl Iterator<Item = u64> {
+/// The seeds whose runs failed.
+fn failed_seeds(found: &[(u64, Finding)]) -> impl Iterator<Item = u64> {
     let failed = found
         .iter()
         .filter(|(_, finding)| finding.failure.is_some());
     failed.map(|&(seed, _)| seed)
 }
 
-fn coverage(found: &[(u64, Finding)]) -> Coverage {
+fn total_coverage(found: &[(u64, Finding)]) -> Coverage {
     let mut sum = Coverage::default();
     for (_, finding) in found {
         sum.merge(&finding.coverage);
@@ -198,6 +208,7 @@ fn coverage(found: &[(u64, Finding)]) -> Coverage {
     sum
 }
 
+/// The exported record of one seed.
 fn record((seed, finding): &(u64, Finding)) -> Value {
     let plan = Plan::draw(*seed);
     json!({
@@ -212,6 +223,7 @@ fn record((seed, finding): &(u64, Finding)) -> Value {
     })
 }
 
+/// Prints a failure with the command that replays it, and writes its script and failure file.
 fn print_failure(
     plan: &Plan,
     failure: &str,
@@ -221,6 +233,7 @@ fn print_failure(
 ) -> Result<(), CommandError> {
     let out = &mut *output.text;
     writeln!(out, "  FAILED {failure}")?;
+
     let all = || (0..plan.faults.len()).collect();
     let kept: BTreeSet<usize> = finding.enough.clone().unwrap_or_else(all);
     if finding.enough.is_some() {
@@ -231,22 +244,24 @@ fn print_failure(
             writeln!(out, "  #{number} at {:?}: {}", planned.at, planned.fault)?;
         }
     }
+
     let numbers: Vec<_> = kept.iter().map(usize::to_string).collect();
     let numbers = if kept.is_empty() {
         "none".into()
     } else {
         numbers.join(",")
     };
-    let word = word_of(broken);
-    let also = match broken {
+    let word = bug_name(broken);
+    let bug_flag = match broken {
         InjectedBug::None => String::new(),
         _ => format!(" --broken {word}"),
     };
     let seed = plan.seed;
     writeln!(
         out,
-        "  rumord-sim replay --seed {seed} --faults {numbers}{also}"
+        "  rumord-sim replay --seed {seed} --faults {numbers}{bug_flag}"
     )?;
+
     let script = plan.keeping(&kept).script().to_string();
     files::write(output.directory, &format!("seed-{seed}.script"), &script)?;
     let saved = json!({"seed": seed, "faults": kept, "broken": word});
@@ -254,43 +269,53 @@ fn print_failure(
     files::write(output.directory, &name, &format!("{saved}\n"))
 }
 
-fn word_of(tampering: InjectedBug) -> &'static str {
-    INJECTED_BUG_NAMES[tampering as usize]
+fn bug_name(bug: InjectedBug) -> &'static str {
+    INJECTED_BUG_NAMES[bug as usize]
 }
 
 /// Runs one script, and writes its trace.
 pub fn replay(arguments: &ReplayArguments, out: &mut impl Write) -> Result<(), CommandError> {
     let seed = arguments.seed.unwrap_or(1);
-    let (script, tampering) = match &arguments.file {
-        Some(path) => saved(path, arguments.broken)?,
-        None => (drawn(seed, arguments.faults.as_ref())?, arguments.broken),
+    let (script, bug) = match &arguments.file {
+        Some(path) => read_script(path, arguments.broken)?,
+        None => (
+            draw_script(seed, arguments.faults.as_ref())?,
+            arguments.broken,
+        ),
     };
-    let mut manner = RunOptions {
-        tampering,
+    let mut options = RunOptions {
+        tampering: bug,
         ..RunOptions::PLAIN
     };
+
     if arguments.shrink {
         let passes = || CommandError::Usage("this run passes; give --shrink one that fails".into());
-        let failure = script.run(manner).failure.ok_or_else(passes)?;
+        let failure = script.run(options).failure.ok_or_else(passes)?;
         return Ok(write!(
             out,
             "{}",
-            script.shrunk(manner, &failure.invariant)
+            script.shrunk(options, &failure.invariant)
         )?);
     }
+
     writeln!(out, "{script}")?;
-    manner.tracing = Tracing::On;
-    let outcome = script.run(manner);
+    options.tracing = Tracing::On;
+    let outcome = script.run(options);
     out.write_all(outcome.trace.as_bytes())?;
+
     if let Some(label) = script
         .missed(&outcome)
         .filter(|_| outcome.failure.is_none())
     {
-        let arisen = outcome.coverage.counts().filter(|it| it.0 == "situation");
-        let arisen = Vec::from_iter(arisen.map(|it| it.1));
+        let arisen = outcome
+            .coverage
+            .counts()
+            .filter(|&(group, ..)| group == "situation");
+        let arisen = Vec::from_iter(arisen.map(|(_, label, _)| label));
         let text = format!("{label:?} did not arise, only {arisen:?}; try another seed");
         return Err(CommandError::Broken(text));
     }
+
     match (outcome.failure, outcome.agreed) {
         (Some(failure), _) => Err(CommandError::Broken(failure.to_string())),
         (None, Some(agreed)) => Ok(writeln!(
@@ -303,7 +328,7 @@ pub fn replay(arguments: &ReplayArguments, out: &mut impl Write) -> Result<(), C
 }
 
 /// The script of `seed`, with only these faults if any are given.
-fn drawn(seed: u64, faults: Option<&BTreeSet<usize>>) -> Result<Script, CommandError> {
+fn draw_script(seed: u64, faults: Option<&BTreeSet<usize>>) -> Result<Script, CommandError> {
     let plan = Plan::draw(seed);
     let Some(kept) = faults else {
         return Ok(plan.script());
@@ -317,12 +342,13 @@ fn drawn(seed: u64, faults: Option<&BTreeSet<usize>>) -> Result<Script, CommandE
 }
 
 /// Reads a script, or a failure file, which names its own injected bug.
-fn saved(path: &Path, broken: InjectedBug) -> Result<(Script, InjectedBug), CommandError> {
+fn read_script(path: &Path, broken: InjectedBug) -> Result<(Script, InjectedBug), CommandError> {
     let text = files::read(path)?;
     if !text.trim_start().starts_with('{') {
         let wrong = |error| CommandError::Usage(format!("{}: {error}", path.display()));
         return Ok((text.parse().map_err(wrong)?, broken));
     }
+
     let wrong = || {
         let path = path.display();
         CommandError::Usage(format!(
@@ -336,5 +362,5 @@ fn saved(path: &Path, broken: InjectedBug) -> Result<(Script, InjectedBug), Comm
     let faults: Option<BTreeSet<usize>> = faults.iter().map(number).collect();
     let broken = value["broken"].as_str().and_then(InjectedBug::from_word);
     let (faults, broken) = faults.zip(broken).ok_or_else(wrong)?;
-    Ok((drawn(seed, Some(&faults))?, broken))
+    Ok((draw_script(seed, Some(&faults))?, broken))
 }

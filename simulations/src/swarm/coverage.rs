@@ -10,30 +10,28 @@ use rumord::protocol::{
 use rumord::wire::MessageKind;
 use serde::{Deserialize, Serialize};
 
-use super::events::Sending;
-use super::fault::Fault;
-use super::fleet::Act;
-use super::inject::ANNOUNCE_RESTART;
-use super::key_changes::Step;
-use super::metadata::What;
-use super::operations::Kind;
-use super::reports::Reporting;
+use super::plan::events::Sending;
+use super::plan::fault::{ANNOUNCE_RESTART, Fault};
+use super::plan::key_changes::Step as KeyChange;
+use super::plan::metadata::What;
+use super::plan::operations::{FleetOperation, OperationKind};
+use super::plan::reports::Reporting;
 use crate::engine::world::World;
 use crate::net::network::Dropped;
 
-/// A group of countable things, and one of them.
+/// A counter, given by its group and its label.
 type Item = (&'static str, &'static str);
 
 /// Counts over one run, or over a swarm.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Coverage {
-    /// By group, then by word.
+    /// The counts by group, then by label.
     counts: BTreeMap<String, BTreeMap<String, u64>>,
 }
 
 impl Coverage {
-    /// Counts one.
+    /// Adds one to a counter.
     pub fn count(&mut self, group: &'static str, word: &'static str) {
         self.add(group, word, 1);
     }
@@ -75,9 +73,10 @@ impl Coverage {
                 self.add("suspicion", outcome.as_str(), amount);
             }
             for (_, event) in &process.events {
-                self.take_event(event);
+                self.count_event(event);
             }
         }
+
         let tally = world.tally();
         for (reason, &amount) in &tally.dropped {
             self.add("lost", reason.as_str(), amount);
@@ -87,10 +86,10 @@ impl Coverage {
         self.add("link", "damaged", tally.damaged);
     }
 
-    fn take_event(&mut self, event: &Event) {
+    fn count_event(&mut self, event: &Event) {
         match event {
             Event::Member(event) => self.count("event", event.kind.as_str()),
-            Event::Join { outcome, .. } => self.count("join", join_word(outcome)),
+            Event::Join { outcome, .. } => self.count("join", join_label(outcome)),
             Event::GenerationRaised(_) => self.count("event", "generation-raised"),
             Event::LeaveCompleted { .. } => self.count("event", "leave-completed"),
             Event::User(_) => self.count("event", "user"),
@@ -106,7 +105,7 @@ impl Coverage {
         }
     }
 
-    pub(super) fn take_notification(&mut self, notification: &Notification) {
+    pub(crate) fn count_notification(&mut self, notification: &Notification) {
         match notification {
             Notification::QueryReplied { reply, .. } => self.count("query", reply.outcome.as_str()),
             Notification::ForgottenWhileRunning => self.count("event", "forgotten-while-running"),
@@ -122,7 +121,7 @@ impl Coverage {
         }
     }
 
-    pub(super) fn amount(&self, group: &str, word: &str) -> u64 {
+    pub(crate) fn amount(&self, group: &str, word: &str) -> u64 {
         let words = self.counts.get(group);
         words
             .and_then(|words| words.get(word))
@@ -133,24 +132,26 @@ impl Coverage {
     /// The required items that were never covered.
     #[must_use]
     pub fn missing(&self) -> Vec<Item> {
-        let mut listed: Vec<Item> = Vec::new();
-        listed.extend(Fault::WORDS.map(|word| ("fault", word)));
-        listed.push(("fault", ANNOUNCE_RESTART));
-        listed.extend([("fault", "stall-disk"), ("key", "new"), ("key", "known")]);
-        listed.extend([
+        let mut required: Vec<Item> = Vec::new();
+        required.extend(Fault::WORDS.map(|word| ("fault", word)));
+        required.push(("fault", ANNOUNCE_RESTART));
+        required.extend([("fault", "stall-disk"), ("key", "new"), ("key", "known")]);
+        required.extend([
             ("fault", "firewall"),
             ("situation", "metadata-arrives-in-fragments"),
             ("situation", "refusal-without-an-exit"),
             ("situation", "peers-that-left-together-meet"),
         ]);
-        listed.push(("situation", "unsynced-writes-are-lost"));
-        listed.extend(What::WORDS.map(|word| ("saying", word)));
-        listed.extend(Kind::ALL.map(|kind| ("command", kind.label())));
-        listed.extend(Act::ALL.map(|act| ("command", act.label())));
-        listed.extend(
+        required.push(("situation", "unsynced-writes-are-lost"));
+
+        required.extend(What::WORDS.map(|word| ("saying", word)));
+        required.extend(OperationKind::ALL.map(|kind| ("command", kind.label())));
+        required.extend(FleetOperation::ALL.map(|operation| ("command", operation.label())));
+        required.extend(
             ["other-settings", "revert", "running-revert", "calm-clone"]
                 .map(|word| ("fleet", word)),
         );
+
         let events = [
             "forgotten-while-running",
             "reverted",
@@ -158,29 +159,35 @@ impl Coverage {
             "not-handed-over",
             "partly-handed-over",
         ];
-        listed.extend(events.map(|word| ("event", word)));
-        listed.extend(["patched", "fetched"].map(|word| ("metadata", word)));
+        required.extend(events.map(|word| ("event", word)));
+        required.extend(["patched", "fetched"].map(|word| ("metadata", word)));
         let outcomes = ["responded", "no-handler", "timed-out", "unreachable"];
-        listed.extend(outcomes.map(|word| ("query", word)));
-        listed.extend(["coordinate-moved", "watched"].map(|word| ("event", word)));
-        listed.extend(Sending::WORDS.map(|word| ("sending", word)));
-        listed.extend(Step::WORDS.map(|word| ("rekeying", word)));
-        listed.extend(Reporting::WORDS.map(|word| ("reporting", word)));
-        listed.extend(
+        required.extend(outcomes.map(|word| ("query", word)));
+        required.extend(["coordinate-moved", "watched"].map(|word| ("event", word)));
+
+        required.extend(Sending::WORDS.map(|word| ("sending", word)));
+        required.extend(KeyChange::WORDS.map(|word| ("rekeying", word)));
+        required.extend(Reporting::WORDS.map(|word| ("reporting", word)));
+        required.extend(
             MessageKind::ALL
                 .iter()
                 .map(|kind| ("message", kind.as_str())),
         );
-        listed.extend(EventKind::ALL.iter().map(|kind| ("event", kind.as_str())));
-        listed.extend(["generation-raised", "leave-completed"].map(|word| ("event", word)));
-        listed.extend(ProbeKind::ALL.iter().map(|kind| ("probe", kind.as_str())));
-        listed.extend(ProbeOutcome::ALL.iter().map(|it| ("outcome", it.as_str())));
-        listed.extend(
+        required.extend(EventKind::ALL.iter().map(|kind| ("event", kind.as_str())));
+        required.extend(["generation-raised", "leave-completed"].map(|word| ("event", word)));
+        required.extend(ProbeKind::ALL.iter().map(|kind| ("probe", kind.as_str())));
+        required.extend(
+            ProbeOutcome::ALL
+                .iter()
+                .map(|outcome| ("outcome", outcome.as_str())),
+        );
+        required.extend(
             SuspicionOutcome::ALL
                 .iter()
-                .map(|it| ("suspicion", it.as_str())),
+                .map(|outcome| ("suspicion", outcome.as_str())),
         );
-        listed.extend(["suspect", "dead"].map(|word| ("mistake", word)));
+        required.extend(["suspect", "dead"].map(|word| ("mistake", word)));
+
         let joins = [
             "joined",
             "itself",
@@ -188,21 +195,23 @@ impl Coverage {
             "name-conflict",
             "future-generation",
         ];
-        listed.extend(joins.map(|word| ("join", word)));
+        required.extend(joins.map(|word| ("join", word)));
+
         let lost = [
             Dropped::Loss,
             Dropped::Cut,
             Dropped::NoListener,
             Dropped::Outage,
         ];
-        listed.extend(lost.map(|reason| ("lost", reason.as_str())));
-        listed.extend(["duplicated", "delayed", "damaged"].map(|word| ("link", word)));
-        listed.retain(|&(group, word)| self.amount(group, word) == 0);
-        listed
+        required.extend(lost.map(|reason| ("lost", reason.as_str())));
+        required.extend(["duplicated", "delayed", "damaged"].map(|word| ("link", word)));
+
+        required.retain(|&(group, word)| self.amount(group, word) == 0);
+        required
     }
 }
 
-fn join_word(outcome: &JoinOutcome) -> &'static str {
+fn join_label(outcome: &JoinOutcome) -> &'static str {
     match outcome {
         JoinOutcome::Joined { .. } => "joined",
         JoinOutcome::Itself => "itself",
@@ -215,11 +224,11 @@ fn join_word(outcome: &JoinOutcome) -> &'static str {
 impl fmt::Display for Coverage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut group = "";
-        for (of, word, amount) in self.counts() {
-            if of != group {
+        for (next_group, word, amount) in self.counts() {
+            if next_group != group {
                 let start = if group.is_empty() { "" } else { "\n" };
-                write!(f, "{start}  {of:<10}")?;
-                group = of;
+                write!(f, "{start}  {next_group:<10}")?;
+                group = next_group;
             }
             write!(f, " {word} {amount}")?;
         }

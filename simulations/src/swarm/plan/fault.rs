@@ -1,0 +1,210 @@
+//! The faults that a swarm can inject, and the names and addresses of the nodes that they strike.
+
+use std::collections::BTreeSet;
+use std::fmt;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use crate::engine::process::Lateness;
+use crate::engine::world::Restart;
+use crate::net::rules::TransportFilter;
+
+/// A node's index, which is stable across restarts.
+pub type Slot = usize;
+
+/// The coverage label of an announced restart.
+pub(crate) const ANNOUNCE_RESTART: &str = "announce-restart";
+
+/// A fault and its time.
+#[derive(Clone, PartialEq, Debug)]
+pub struct Planned {
+    /// The time since the start of the run.
+    pub at: Duration,
+    /// The fault.
+    pub fault: Fault,
+}
+
+/// A fault. It refers to slots rather than processes, so removing one does not affect the others.
+#[derive(Clone, PartialEq, Debug)]
+pub enum Fault {
+    /// The process crashes.
+    Crash(Slot),
+    /// The node restarts. A process that still runs is stopped first.
+    Restart(Slot, Restart),
+    /// The node leaves gracefully, and its process exits.
+    Leave(Slot),
+    /// The process is suspended.
+    Pause(Slot, Duration),
+    /// The process is suspended and its incoming packets are dropped.
+    Outage(Slot, Duration),
+    /// Timers run, but nothing goes in or out.
+    BlockIo(Slot, Duration),
+    /// This many short outages, one a second.
+    DeafSlots(Slot, u32),
+    /// The process is starved of CPU.
+    Starve(Slot, Duration),
+    /// The process's timers are late.
+    SlowTimers(Slot, Lateness, Duration),
+    /// The host's wall clock is stepped by this many seconds.
+    StepClock(Slot, i64),
+    /// Restarts all nodes on their hosts, one at a time at this interval.
+    Deploy(Duration, Restart),
+    /// Blocks traffic from the first node to the second.
+    OneWayCut(Slot, Slot, TransportFilter, Duration),
+    /// Blocks traffic between two nodes in both directions.
+    Cut(Slot, Slot, TransportFilter, Duration),
+    /// Partitions these nodes from all others.
+    Partition(BTreeSet<Slot>, Duration),
+    /// Drops the node's incoming traffic.
+    Deafen(Slot, TransportFilter, Duration),
+    /// Drops the node's outgoing traffic.
+    Mute(Slot, TransportFilter, Duration),
+    /// Holds back datagrams from the first node to the second, and then delivers them all at once.
+    Hold(Slot, Slot, Duration),
+    /// This share of the node's packets is lost, both ways.
+    Lossy(Slot, f64, Duration),
+    /// A second process with the node's name tries to join.
+    Twin(Slot, Duration),
+    /// All nodes join through one node at the same instant.
+    Crowd(Slot),
+    /// An operator tells the first node to forget the second.
+    Forget(Slot, Slot),
+}
+
+impl Fault {
+    /// All coverage labels.
+    pub const WORDS: [&'static str; 21] = [
+        "crash",
+        "restart",
+        "leave",
+        "pause",
+        "outage",
+        "block-io",
+        "deaf-slots",
+        "starve",
+        "slow-timers",
+        "clock-step",
+        "deploy",
+        "one-way-cut",
+        "cut",
+        "partition",
+        "deafen",
+        "mute",
+        "hold",
+        "lossy",
+        "twin",
+        "crowd",
+        "forget",
+    ];
+
+    /// The coverage label.
+    #[must_use]
+    pub fn word(&self) -> &'static str {
+        let index = match self {
+            Fault::Crash(..) => 0,
+            Fault::Restart(..) => 1,
+            Fault::Leave(..) => 2,
+            Fault::Pause(..) => 3,
+            Fault::Outage(..) => 4,
+            Fault::BlockIo(..) => 5,
+            Fault::DeafSlots(..) => 6,
+            Fault::Starve(..) => 7,
+            Fault::SlowTimers(..) => 8,
+            Fault::StepClock(..) => 9,
+            Fault::Deploy(..) => 10,
+            Fault::OneWayCut(..) => 11,
+            Fault::Cut(..) => 12,
+            Fault::Partition(..) => 13,
+            Fault::Deafen(..) => 14,
+            Fault::Mute(..) => 15,
+            Fault::Hold(..) => 16,
+            Fault::Lossy(..) => 17,
+            Fault::Twin(..) => 18,
+            Fault::Crowd(..) => 19,
+            Fault::Forget(..) => 20,
+        };
+        Self::WORDS[index]
+    }
+}
+
+impl fmt::Display for Fault {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.word())?;
+        match self {
+            Fault::Crash(slot) | Fault::Leave(slot) | Fault::Crowd(slot) => {
+                write!(f, " {}", name(*slot))
+            }
+            Fault::Restart(slot, restart) => write!(f, " {} {restart}", name(*slot)),
+            Fault::Pause(slot, length)
+            | Fault::Outage(slot, length)
+            | Fault::BlockIo(slot, length)
+            | Fault::Starve(slot, length)
+            | Fault::Twin(slot, length) => write!(f, " {} {length:?}", name(*slot)),
+            Fault::DeafSlots(slot, times) => write!(f, " {} {times} times", name(*slot)),
+            Fault::SlowTimers(slot, lateness, length) => {
+                write!(f, " {} {lateness} {length:?}", name(*slot))
+            }
+            Fault::StepClock(slot, step) => write!(f, " {} {step:+} s", name(*slot)),
+            Fault::Deploy(gap, restart) => write!(f, " all, one per {gap:?}, {restart}"),
+            Fault::OneWayCut(from, to, transport, length) => {
+                let transport = transport_label(*transport);
+                write!(
+                    f,
+                    " {} to {} {transport} {length:?}",
+                    name(*from),
+                    name(*to)
+                )
+            }
+            Fault::Cut(one, other, transport, length) => {
+                let transport = transport_label(*transport);
+                write!(f, " {} {} {transport} {length:?}", name(*one), name(*other))
+            }
+            Fault::Partition(side, length) => {
+                let side: Vec<_> = side.iter().map(|&slot| name(slot)).collect();
+                write!(f, " {} {length:?}", side.join("+"))
+            }
+            Fault::Deafen(slot, transport, length) | Fault::Mute(slot, transport, length) => {
+                write!(
+                    f,
+                    " {} {} {length:?}",
+                    name(*slot),
+                    transport_label(*transport)
+                )
+            }
+            Fault::Hold(from, to, length) => {
+                write!(f, " {} to {} {length:?}", name(*from), name(*to))
+            }
+            Fault::Forget(node, member) => {
+                write!(f, " by {} of {}", name(*node), name(*member))
+            }
+            Fault::Lossy(slot, share, length) => {
+                write!(f, " {} {:.0} % {length:?}", name(*slot), share * 100.0)
+            }
+        }
+    }
+}
+
+/// The member's name at a slot.
+#[must_use]
+pub fn name(slot: Slot) -> String {
+    format!("n{}", slot + 1)
+}
+
+/// The slot whose nodes have this name, from `n1` to `n255`.
+pub(crate) fn slot_of(name: &str) -> Option<Slot> {
+    let number: u8 = name.strip_prefix('n')?.parse().ok()?;
+    Slot::from(number).checked_sub(1)
+}
+
+/// The address of a slot's first process.
+pub(crate) fn first_address(slot: Slot) -> SocketAddr {
+    ([10, 99, 0, slot as u8 + 1], 7480).into()
+}
+
+fn transport_label(transport: TransportFilter) -> &'static str {
+    match transport {
+        TransportFilter::Datagrams => "datagrams",
+        TransportFilter::Streams => "streams",
+        TransportFilter::Everything => "everything",
+    }
+}

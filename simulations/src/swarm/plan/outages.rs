@@ -1,0 +1,103 @@
+//! Outages that leave a node without peers: firewalls, and shutdowns of the whole cluster.
+
+use std::time::Duration;
+
+use rand::RngExt;
+use rand::rngs::Xoshiro256PlusPlus;
+use rand::seq::SliceRandom;
+
+use super::fault::{Fault, Slot};
+use super::script::{FirewallPolicy, Script, Step};
+use crate::engine::world::Restart;
+use crate::rng::{Consumer, fork};
+
+/// The share of runs with a firewall, and the share with a shutdown.
+const SHARE: f64 = 0.2;
+
+/// Appends outages to a script.
+struct Outages<'a> {
+    script: &'a mut Script,
+    rng: Xoshiro256PlusPlus,
+}
+
+/// Adds outages to the end of `script`.
+pub(crate) fn append(script: &mut Script) {
+    let rng = fork(script.seed.rotate_left(24), Consumer::Scenario);
+    let mut outages = Outages { script, rng };
+    if outages.rng.random_bool(SHARE) {
+        outages.firewall();
+    }
+    if outages.rng.random_bool(SHARE) {
+        outages.shutdown();
+    }
+}
+
+impl Outages<'_> {
+    /// One node is cut off, and may restart meanwhile.
+    fn firewall(&mut self) {
+        let at = self.script.ends;
+        let node = self.rng.random_range(0..self.script.nodes);
+        let length = self.cut_off(at, node);
+        if self.rng.random_bool(0.3) {
+            let at = at + length.mul_f64(self.rng.random());
+            self.restart(at, node);
+        }
+    }
+
+    /// All nodes stop in any order and manner, and start again. Some are late, and one may be cut
+    /// off.
+    fn shutdown(&mut self) {
+        let mut nodes = Vec::from_iter(0..self.script.nodes);
+        nodes.shuffle(&mut self.rng);
+        let mut at = self.script.ends;
+        let gap_ms = 1 << self.rng.random_range(0..12);
+        let ways_to_stop = self.rng.random_range(1..=3);
+
+        for &node in &nodes {
+            if self.rng.random_bool(0.3) {
+                self.script.add(at, Step::ExpectScaleDowns(node));
+            }
+            at += self.draw_delay(gap_ms);
+            let step = match self.rng.random_range(0..ways_to_stop) {
+                0 => Step::Fault(Fault::Leave(node)),
+                1 => Step::Fault(Fault::Crash(node)),
+                _ => Step::AnnounceRestart(node),
+            };
+            self.script.add(at, step);
+        }
+
+        at += Duration::from_secs(2) + self.draw_delay(10_000);
+        nodes.shuffle(&mut self.rng);
+        if self.rng.random() {
+            self.cut_off(at, nodes[0]);
+        }
+        for node in nodes {
+            let is_late = self.rng.random_bool(0.2);
+            let at = at + self.draw_delay(if is_late { 40_000 } else { 2000 });
+            self.restart(at, node);
+        }
+    }
+
+    /// Puts `node` behind a firewall, and returns for how long.
+    fn cut_off(&mut self, at: Duration, node: Slot) -> Duration {
+        let length = self.draw_delay(50_000);
+        let policy = if self.rng.random_bool(0.7) {
+            FirewallPolicy::Reject
+        } else {
+            FirewallPolicy::Drop
+        };
+        self.script.add(at, Step::Firewall(node, policy, length));
+        self.script.ends = self.script.ends.max(at + length);
+        length
+    }
+
+    fn restart(&mut self, at: Duration, node: Slot) {
+        self.script
+            .add(at, Step::Fault(Fault::Restart(node, Restart::default())));
+        self.script.ends = self.script.ends.max(at);
+    }
+
+    fn draw_delay(&mut self, ms_max: u64) -> Duration {
+        Duration::from_millis(self.rng.random_range(1..=ms_max))
+    }
+}

@@ -1,0 +1,125 @@
+//! Plans publishers that leave for good, and a member that joins late. Independent random faults
+//! almost never produce the orders of events that make these hard.
+
+use std::time::Duration;
+
+use rand::RngExt;
+use rand::rngs::Xoshiro256PlusPlus;
+use rand::seq::IndexedRandom;
+use rumord::member::Delivery;
+
+use super::definition::Plan;
+use super::events::Sending;
+use super::fault::{Fault, Planned, Slot};
+use crate::engine::world::{NodeIdChoice, Restart};
+use crate::rng::{Consumer, fork};
+
+/// The share of runs that end with a late join, with a departure, and with a hasty leave.
+const SHARE: f64 = 0.25;
+
+/// Appends faults to a plan, some time apart.
+struct Turnover<'a> {
+    plan: &'a mut Plan,
+    rng: Xoshiro256PlusPlus,
+}
+
+/// Adds turnover to the end of some plans.
+pub(crate) fn append(plan: &mut Plan) {
+    // The altered seed gives a stream that is independent of the other event workloads'.
+    let rng = fork(plan.seed.rotate_left(32) ^ 1, Consumer::Sendings);
+    let slots: Vec<Slot> = (0..plan.starts.len()).collect();
+    let mut turnover = Turnover { plan, rng };
+
+    let chosen: Vec<Slot> = slots.sample(&mut turnover.rng, 3).copied().collect();
+    if turnover.rng.random_bool(SHARE) {
+        turnover.late_join(chosen[0], chosen[1]);
+    }
+    if let [origin, absent, holder] = chosen[..]
+        && turnover.rng.random_bool(SHARE)
+    {
+        turnover.departure(origin, absent, holder);
+    }
+
+    let core: Vec<Slot> = turnover.plan.core.iter().copied().collect();
+    if let Some(&origin) = core.choose(&mut turnover.rng)
+        && turnover.rng.random_bool(SHARE)
+        && core.len() > 2
+    {
+        turnover.hasty_leave(origin);
+    }
+}
+
+impl Turnover<'_> {
+    /// A new member fails to join at first, and is restarted.
+    fn late_join(&mut self, origin: Slot, late: Slot) {
+        self.publish_and_wait(origin);
+        self.wait(4..20);
+        let isolation = Duration::from_secs(self.rng.random_range(1..10));
+        self.inject(Fault::Partition([late].into(), isolation));
+        let wiped = Restart {
+            node_id: NodeIdChoice::Fresh,
+            ..Restart::default()
+        };
+        self.inject(Fault::Restart(late, wiped));
+        self.wait(1..5);
+        self.inject(Fault::Restart(late, Restart::default()));
+        self.wait(1..10);
+    }
+
+    /// An origin publishes while a member is down, and then disappears from all tables.
+    fn departure(&mut self, origin: Slot, absent: Slot, holder: Slot) {
+        self.inject(Fault::Crash(absent));
+        for _ in 0..self.rng.random_range(0..3) {
+            self.publish_and_wait(origin);
+            self.inject(Fault::Restart(origin, Restart::default()));
+            self.wait(1..3);
+        }
+        self.publish_and_wait(origin);
+        self.inject(Fault::Leave(origin));
+        self.wait(2..4);
+        self.inject(Fault::Deploy(Duration::ZERO, Restart::default()));
+        self.wait(1..10);
+        self.inject(Fault::Restart(absent, Restart::default()));
+        self.wait(1..2);
+
+        self.plan.core.remove(&origin);
+        self.plan.core.extend([absent, holder]);
+    }
+
+    /// An origin publishes and leaves at once, during an outage that may outlast its leave timeout.
+    fn hasty_leave(&mut self, origin: Slot) {
+        let outage = Duration::from_millis(self.rng.random_range(1..1500));
+        self.inject(Fault::Partition([origin].into(), outage));
+        self.publish(origin);
+        self.plan.ends += Duration::from_millis(1 << self.rng.random_range(0..8));
+        self.inject(Fault::Leave(origin));
+        self.wait(2..4);
+        self.plan.core.remove(&origin);
+    }
+
+    fn publish_and_wait(&mut self, slot: Slot) {
+        self.publish(slot);
+        self.wait(1..2);
+    }
+
+    fn publish(&mut self, slot: Slot) {
+        self.plan.sendings.push(Sending {
+            at: self.plan.ends,
+            slot,
+            delivery: Delivery::AtLeastOnce,
+            events: self.rng.random_range(1..=6),
+            bytes: if self.rng.random_bool(0.2) { 5000 } else { 50 },
+        });
+    }
+
+    fn inject(&mut self, fault: Fault) {
+        let at = self.plan.ends;
+        self.plan.faults.push(Planned { at, fault });
+    }
+
+    /// Moves the end of the plan, at which the next step is added, by a random time.
+    fn wait(&mut self, seconds: std::ops::Range<u64>) {
+        let millis = 1000 * seconds.start..1000 * seconds.end;
+        self.plan.ends += Duration::from_millis(self.rng.random_range(millis));
+    }
+}
