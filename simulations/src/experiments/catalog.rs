@@ -12,7 +12,7 @@ use crate::engine::world::{Options, Start, World};
 
 const INSTANCES_PER_SERVICE: usize = 10;
 
-/// Makes every member start with its instances.
+/// Makes each of the `nodes` members start with `instances` service instances.
 pub fn preload(world: &mut World, nodes: usize, instances: usize, rng: &mut Xoshiro256PlusPlus) {
     let services = (nodes * instances).div_ceil(INSTANCES_PER_SERVICE);
     for member in 0..nodes {
@@ -29,6 +29,7 @@ fn encode(instances: impl Iterator<Item = ServiceInstance>) -> Arc<Metadata> {
     let id = world.start(Start::named("encoder"));
     let changes: Vec<ServiceChange> = instances.map(ServiceChange::Put).collect();
     world.command(id, Command::ChangeServices(&changes));
+
     for (_, notification) in world.take_notifications() {
         if let Notification::ServicesChanged(result) = notification {
             result.expect("the instances are within the limits");

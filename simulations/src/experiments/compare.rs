@@ -1,16 +1,17 @@
 //! Compares several protocols on the same simulated network.
 //!
-//! | module | subject |
+//! | Module | Purpose |
 //! |---|---|
 //! | [`implementation`] | the interface that each protocol implements |
-//! | `rumord` | our own core, [`RumordWorld`] |
+//! | `rumord` | rumord's protocol core, [`RumordWorld`] |
 //! | `foca` | foca 2.0, [`FocaWorld`] |
 //! | `host` | addresses, stalls and partitions for foca, SWIM and Lifeguard |
-//! | [`lifeguard`] | SWIM and Lifeguard, [`LifeguardWorld`] |
-//! | [`swim`] | SWIM by its formulas, not simulated |
-//! | [`measure`] | the measurement framework |
+//! | [`lifeguard`] | models of SWIM and Lifeguard, [`LifeguardWorld`] |
+//! | [`swim`] | SWIM's analytical formulas |
+//! | [`measure`] | the framework that takes a measurement on any protocol |
 //! | [`measures`] | the measurements, one per file |
-//! | [`speed`] | how fast the simulation is |
+//! | [`mistakes`] | the number and duration of false positives |
+//! | [`speed`] | the speed of the simulation itself |
 
 mod foca;
 mod host;

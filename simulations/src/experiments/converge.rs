@@ -1,4 +1,4 @@
-//! Dissemination latency by cluster size.
+//! Measures how long a change takes to reach every member of a cluster.
 
 mod model;
 
@@ -29,7 +29,7 @@ const POLL_MAX: Duration = Duration::from_millis(640);
 
 /// Above this size, the first push round has a larger fanout.
 pub(crate) const NARROW_MAX: usize = 2000;
-/// Rounds for which the informed members are counted.
+/// Informed members are counted up to this round.
 const ROUNDS_MAX: usize = 40;
 
 /// The dissemination mechanism.
@@ -73,7 +73,7 @@ pub(crate) enum Change {
 }
 
 impl Change {
-    /// The default kind. Refutations do not keep to zones, so with zones a tag changes instead.
+    /// The default kind. Refutations ignore zone boundaries, so a cluster with zones changes a tag.
     pub(crate) fn default_in(environment: &Environment) -> Self {
         match environment.spec.zones.len() {
             0 | 1 => Change::Refutation,
@@ -95,7 +95,7 @@ impl Change {
 pub struct Trial {
     /// The cluster size.
     pub nodes: usize,
-    /// Share of datagrams that is lost, 0 to 1.
+    /// The share of datagrams that are lost, from 0 to 1.
     pub loss: f64,
     /// The number of changes.
     pub changes: usize,
@@ -177,7 +177,9 @@ pub(crate) fn converge_in(
     } = Settled::prepared(
         environment,
         config,
-        (trial.nodes, trial.loss, trial.seed),
+        trial.nodes,
+        trial.loss,
+        trial.seed,
         prepare,
     );
 
@@ -188,17 +190,17 @@ pub(crate) fn converge_in(
         ..Dissemination::default()
     };
 
-    let mut left = trial.changes;
+    let mut remaining = trial.changes;
     loop {
-        let count = left.clamp(1, trial.concurrency());
+        let count = remaining.clamp(1, trial.concurrency());
         let watches = start_changes(change, &mut world, &nodes, count, &mut rng);
         wait_for(&mut world, &watches, timeout(environment));
         for watch in watches {
             result.record(&mut world, watch, trial.spreader.round(environment));
         }
 
-        left = left.saturating_sub(count);
-        if left == 0 {
+        remaining = remaining.saturating_sub(count);
+        if remaining == 0 {
             break;
         }
         world.run_for(gap + Duration::from_micros(rng.random_range(0..1_000_000)));
@@ -215,7 +217,7 @@ pub(crate) fn converge_in(
     result
 }
 
-/// Starts `count` changes, each at a member of its own.
+/// Starts `count` changes, each at a different member.
 fn start_changes(
     change: Change,
     world: &mut World,
@@ -224,7 +226,7 @@ fn start_changes(
     rng: &mut Xoshiro256PlusPlus,
 ) -> Vec<WatchId> {
     let subjects = rand::seq::index::sample(rng, nodes.len(), count);
-    let watched = subjects.iter().filter_map(|subject| {
+    let watches = subjects.iter().filter_map(|subject| {
         let accuser = (subject + rng.random_range(1..nodes.len())) % nodes.len();
         let subject = nodes[subject];
         let watch = match change {
@@ -241,15 +243,15 @@ fn start_changes(
         world.record_receipts(watch);
         Some(watch)
     });
-    watched.collect()
+    watches.collect()
 }
 
 /// Runs until all changes have spread, or for `timeout`.
 fn wait_for(world: &mut World, watches: &[WatchId], timeout: Duration) {
     let end = world.now() + timeout;
-    let missing = |world: &World| watches.iter().any(|&id| world.known_after(id).is_none());
+    let is_pending = |world: &World| watches.iter().any(|&id| world.known_after(id).is_none());
     let mut interval = POLL_MIN;
-    while missing(world) && world.now() < end {
+    while is_pending(world) && world.now() < end {
         world.run_for(interval);
         interval = (2 * interval).min(POLL_MAX);
     }
@@ -266,6 +268,7 @@ fn count_informed(counts: &mut [u64], times: impl IntoIterator<Item = Duration>,
 }
 
 impl Dissemination {
+    /// Adds the outcome of one change.
     fn record(&mut self, world: &mut World, watch: WatchId, round: Duration) {
         let receipts = world.take_receipts(watch);
         count_informed(
@@ -273,21 +276,19 @@ impl Dissemination {
             receipts.iter().map(|(_, receipt)| receipt.after),
             round,
         );
-        match world.known_after(watch) {
-            Some(length) => {
-                self.times.milliseconds.push(length.as_secs_f64() * 1000.0);
-                self.hops
-                    .extend(receipts.iter().map(|(_, receipt)| receipt.hops).max());
-                if let Some(&(origin, _)) = receipts.iter().min_by_key(|(_, receipt)| receipt.after)
-                {
-                    self.zones.record(
-                        world,
-                        origin,
-                        receipts.iter().map(|(id, receipt)| (*id, receipt.after)),
-                    );
-                }
-            }
-            None => self.times.lost += 1,
+
+        let Some(latency) = world.known_after(watch) else {
+            self.times.lost += 1;
+            return;
+        };
+        self.times.milliseconds.push(latency.as_secs_f64() * 1000.0);
+        let longest_chain = receipts.iter().map(|(_, receipt)| receipt.hops).max();
+        self.hops.extend(longest_chain);
+
+        // The origin is the first member to have the change.
+        if let Some(&(origin, _)) = receipts.iter().min_by_key(|(_, receipt)| receipt.after) {
+            let delays = receipts.iter().map(|(id, receipt)| (*id, receipt.after));
+            self.zones.record(world, origin, delays);
         }
     }
 }

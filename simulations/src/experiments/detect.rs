@@ -1,4 +1,4 @@
-//! Crash detection time and false positives.
+//! Measures how long a failure detector takes to find crashes, and how often it accuses live members.
 
 use std::time::Duration;
 
@@ -21,7 +21,7 @@ use crate::experiments::stalls::{StallSchedule, Stalls};
 use crate::net::link::{Bursts, Link, Loss};
 use crate::rng::{Consumer, fork};
 
-/// If one member in this many crashes at a time, large clusters get enough samples in few runs.
+/// One in this many members crashes per round, so that large clusters get enough samples in few runs.
 pub(crate) const CRASH_ONE_IN: usize = 128;
 /// The warm-up before the first crash.
 pub(crate) const WARM_UP: Duration = Duration::from_secs(30);
@@ -30,7 +30,7 @@ const CRASH_WINDOW: Duration = Duration::from_secs(1);
 /// The minimum time from a restart to the next crash. Up to a second is added at random.
 const SETTLE_TIME: Duration = Duration::from_secs(5);
 /// Timeout for a restart to reach all members.
-const RETURN_MAX: Duration = Duration::from_secs(60);
+const RESTART_TIMEOUT: Duration = Duration::from_secs(60);
 /// The observation time after the last detection, in addition to the pause tolerance.
 const FINAL_OBSERVATION: Duration = Duration::from_secs(10);
 /// A crash not detected by all within this many pause tolerances counts as missed.
@@ -47,7 +47,7 @@ const CHECKED_MAX: usize = 64;
 /// The workload of a run.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Workload {
-    /// Members crash, and are back long before the next ones.
+    /// Members crash in rounds, and restart well before the next round.
     Crashes {
         /// The number of rounds.
         times: usize,
@@ -94,7 +94,7 @@ impl Victim {
     }
 }
 
-/// The choices for a run that [`DetectionTrial`] has no field for.
+/// Further options of a run, which are not part of the public [`DetectionTrial`].
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Method {
     pub failure: Failure,
@@ -115,9 +115,9 @@ pub struct DetectionTrial {
     pub profile: Profile,
     /// The cluster size.
     pub nodes: usize,
-    /// Share of datagrams that is lost, 0 to 1.
+    /// The share of datagrams that are lost, from 0 to 1.
     pub loss: f64,
-    /// Mean length of a burst of loss; independent loss where absent.
+    /// The mean length of a burst of loss. With `None`, datagrams are lost independently.
     pub burst: Option<Duration>,
     /// The workload of a run.
     pub course: Workload,
@@ -171,7 +171,7 @@ pub struct Crash {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Finding {
-    /// Every crash.
+    /// The detection times of each crash.
     pub crashes: Vec<Crash>,
     /// Live members that were suspected or declared dead.
     pub suspicions: Mistakes,
@@ -187,7 +187,7 @@ pub struct Finding {
     pub bytes: u64,
 }
 
-/// A [`Finding`], and the results that it has no field for.
+/// A [`Finding`], with further results that are not public.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Observation {
@@ -222,7 +222,7 @@ pub(crate) fn detect_in(
     trial: &DetectionTrial,
     method: Method,
 ) -> Observation {
-    let mut run = Run::begin(environment, trial, method);
+    let mut run = Run::start(environment, trial, method);
     if !method.warm_up.is_zero() {
         run.warm_up();
     }
@@ -231,7 +231,7 @@ pub(crate) fn detect_in(
         Workload::Healthy(length) => run.observe_for(length),
         Workload::Crashes { times, together } => run.crash_in_rounds(times, together),
     }
-    run.end()
+    run.finish()
 }
 
 /// A member that has crashed.
@@ -240,15 +240,15 @@ struct Outage {
     since: Instant,
     /// Whether it was already suspect when it crashed.
     was_suspected: bool,
-    /// The time until all members marked it dead.
+    /// Seconds until all members marked it dead.
     known: Option<f64>,
 }
 
 /// A run in progress, with its results so far.
 struct Run {
-    contender: Box<dyn Implementation>,
+    implementation: Box<dyn Implementation>,
     members: Vec<Member>,
-    tolerance: Duration,
+    pause_tolerance: Duration,
     rng: Xoshiro256PlusPlus,
     ledger: Ledger,
     crashes: Vec<Crash>,
@@ -262,16 +262,17 @@ struct Run {
 }
 
 impl Run {
-    fn begin(environment: &Environment, trial: &DetectionTrial, method: Method) -> Self {
-        let mut contender = trial.empty_cluster(environment, method);
-        let members = contender.start_full(trial.nodes);
-        let schedule = |stalls| StallSchedule::new(stalls, &members, contender.now(), trial.seed);
+    fn start(environment: &Environment, trial: &DetectionTrial, method: Method) -> Self {
+        let mut implementation = trial.empty_cluster(environment, method);
+        let members = implementation.start_full(trial.nodes);
+        let schedule =
+            |stalls| StallSchedule::new(stalls, &members, implementation.now(), trial.seed);
 
         Run {
             stalls: method.stalls.map(schedule),
             members,
-            contender,
-            tolerance: match trial.protocol {
+            implementation,
+            pause_tolerance: match trial.protocol {
                 Protocol::Rumord | Protocol::RoundRobin => environment.config.pause_tolerance,
                 _ => trial.profile.config().pause_tolerance,
             },
@@ -287,8 +288,8 @@ impl Run {
 
     fn run_for(&mut self, length: Duration) {
         match &mut self.stalls {
-            Some(stalls) => stalls.run_for(&mut *self.contender, length),
-            None => self.contender.run_for(length),
+            Some(stalls) => stalls.run_for(&mut *self.implementation, length),
+            None => self.implementation.run_for(length),
         }
     }
 
@@ -302,13 +303,13 @@ impl Run {
     fn warm_up(&mut self) {
         self.observe_for(self.method.warm_up);
         self.ledger = Ledger::default();
-        self.measured_from = self.contender.now();
-        self.sent_before = self.contender.sent();
+        self.measured_from = self.implementation.now();
+        self.sent_before = self.implementation.sent();
     }
 
     /// Passes new status changes to the ledger and returns them.
     fn collect_changes(&mut self) -> Vec<Change> {
-        let changes = self.contender.take_changes();
+        let changes = self.implementation.take_changes();
         for change in &changes {
             self.ledger.note(change);
         }
@@ -317,9 +318,9 @@ impl Run {
 
     /// Runs for `length`, keeping only the ledger's totals.
     fn observe_for(&mut self, length: Duration) {
-        let end = self.contender.now() + length;
-        while self.contender.now() < end {
-            let left = end.since(self.contender.now());
+        let end = self.implementation.now() + length;
+        while self.implementation.now() < end {
+            let left = end.since(self.implementation.now());
             self.run_for(left.min(COLLECT_INTERVAL));
             self.collect_changes();
         }
@@ -344,7 +345,7 @@ impl Run {
             }
         }
 
-        let rest = self.tolerance + FINAL_OBSERVATION;
+        let rest = self.pause_tolerance + FINAL_OBSERVATION;
         self.observe_for(rest);
         for victim in victims {
             self.downtime[victim.0] += rest.as_secs_f64();
@@ -364,11 +365,11 @@ impl Run {
             }
 
             let member = self.pick_victim(&outages);
-            let since = self.contender.now();
+            let since = self.implementation.now();
             let was_suspected = self.ledger.is_suspected(member);
             match self.method.failure {
-                Failure::Host => self.contender.crash(member),
-                Failure::Process => self.contender.kill(member),
+                Failure::Host => self.implementation.crash(member),
+                Failure::Process => self.implementation.kill(member),
             }
             self.ledger.crashed(member, since);
             outages.push(Outage {
@@ -380,13 +381,13 @@ impl Run {
         }
 
         self.wait_until_known(&mut outages);
-        let now = self.contender.now();
+        let now = self.implementation.now();
         changes.extend(self.collect_changes());
-        for victim in &outages {
-            self.downtime[victim.member.0] += now.since(victim.since).as_secs_f64();
-            self.crashes.push(detection_times(victim, &changes));
+        for outage in &outages {
+            self.downtime[outage.member.0] += now.since(outage.since).as_secs_f64();
+            self.crashes.push(detection_times(outage, &changes));
         }
-        outages.into_iter().map(|victim| victim.member).collect()
+        outages.into_iter().map(|outage| outage.member).collect()
     }
 
     /// Picks a random running member of the kind that should fail.
@@ -398,29 +399,30 @@ impl Run {
                 Victim::Steady => !self.is_stalling(member),
                 Victim::Stalling => self.is_stalling(member),
             };
-            if is_eligible && outages.iter().all(|victim| victim.member != member) {
+            if is_eligible && outages.iter().all(|outage| outage.member != member) {
                 return member;
             }
         }
     }
 
+    /// Runs until all members mark every victim dead, or until the crashes count as missed.
     fn wait_until_known(&mut self, outages: &mut [Outage]) {
         let (Some(first), Some(last)) = (outages.first(), outages.last()) else {
             return;
         };
-        let deadline = last.since + MISSED_TOLERANCES * self.tolerance;
+        let deadline = last.since + MISSED_TOLERANCES * self.pause_tolerance;
 
         // No verdict can come earlier, so skip polling until then.
-        let earliest_verdict = first.since + self.tolerance.mul_f64(0.8);
-        self.run_for(earliest_verdict.since(self.contender.now()));
+        let earliest_verdict = first.since + self.pause_tolerance.mul_f64(0.8);
+        self.run_for(earliest_verdict.since(self.implementation.now()));
 
         loop {
-            let now = self.contender.now();
-            for victim in outages.iter_mut().filter(|victim| victim.known.is_none()) {
-                let known = self.contender.is_held_dead(victim.member);
-                victim.known = known.then(|| now.since(victim.since).as_secs_f64());
+            let now = self.implementation.now();
+            for outage in outages.iter_mut().filter(|outage| outage.known.is_none()) {
+                let is_known = self.implementation.is_held_dead(outage.member);
+                outage.known = is_known.then(|| now.since(outage.since).as_secs_f64());
             }
-            if now >= deadline || outages.iter().all(|victim| victim.known.is_some()) {
+            if now >= deadline || outages.iter().all(|outage| outage.known.is_some()) {
                 return;
             }
             self.run_for(POLL_INTERVAL);
@@ -430,15 +432,15 @@ impl Run {
     /// Restarts the members and waits until all list them.
     fn restart(&mut self, victims: &[Member]) {
         for &victim in victims {
-            self.contender.restart(victim);
+            self.implementation.restart(victim);
         }
 
-        let deadline = self.contender.now() + RETURN_MAX;
-        let are_listed = |contender: &dyn Implementation| {
+        let deadline = self.implementation.now() + RESTART_TIMEOUT;
+        let are_listed = |implementation: &dyn Implementation| {
             let mut victims = victims.iter();
-            victims.all(|&victim| contender.is_shown_alive(victim))
+            victims.all(|&victim| implementation.is_shown_alive(victim))
         };
-        while self.contender.now() < deadline && !are_listed(&*self.contender) {
+        while self.implementation.now() < deadline && !are_listed(&*self.implementation) {
             self.run_for(RESTART_POLL);
         }
 
@@ -462,20 +464,20 @@ impl Run {
         }
     }
 
-    fn end(mut self) -> Observation {
+    fn finish(mut self) -> Observation {
         self.collect_changes();
-        let now = self.contender.now();
+        let now = self.implementation.now();
         let seconds = now.since(self.measured_from).as_secs_f64();
         let stalling = self.stalls.is_some().then(|| self.stalling_totals(seconds));
 
         let member_seconds = seconds * self.members.len() as f64;
-        let sent = self.contender.sent();
-        let (suspicions, deaths, told) = self.ledger.close(now);
+        let sent = self.implementation.sent();
+        let (suspicions, deaths, examples) = self.ledger.close(now);
         let finding = Finding {
             crashes: self.crashes,
             suspicions,
             deaths,
-            told,
+            told: examples,
             member_seconds: member_seconds - self.downtime.iter().sum::<f64>(),
             datagrams: sent.datagrams - self.sent_before.datagrams,
             bytes: sent.bytes - self.sent_before.bytes,
@@ -485,21 +487,24 @@ impl Run {
 }
 
 /// Extracts a crash's detection times from `changes`.
-fn detection_times(victim: &Outage, changes: &[Change]) -> Crash {
-    let first = |view: View| {
+fn detection_times(outage: &Outage, changes: &[Change]) -> Crash {
+    let seconds_until = |view: View| {
         let is_verdict = |change: &&Change| {
-            change.subject == victim.member && change.at >= victim.since && change.to >= view
+            change.subject == outage.member && change.at >= outage.since && change.to >= view
         };
         let first = changes.iter().find(is_verdict)?;
-        Some(first.at.since(victim.since).as_secs_f64())
+        Some(first.at.since(outage.since).as_secs_f64())
+    };
+
+    let suspected = if outage.was_suspected {
+        Some(0.0)
+    } else {
+        seconds_until(View::Suspect)
     };
     Crash {
-        suspected: match victim.was_suspected {
-            true => Some(0.0),
-            false => first(View::Suspect),
-        },
-        declared: first(View::Dead),
-        known: victim.known,
+        suspected,
+        declared: seconds_until(View::Dead),
+        known: outage.known,
     }
 }
 

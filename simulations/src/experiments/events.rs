@@ -13,20 +13,19 @@ use crate::environment::Environment;
 use crate::experiments::settled::Settled;
 
 /// Extra time for counting traffic that is still in flight.
-const AFTER: Duration = Duration::from_millis(500);
-/// An event that not all have acknowledged after this has failed.
+const DRAIN_TIME: Duration = Duration::from_millis(500);
+/// An event counts as failed unless every member acknowledges it within this time.
 pub const KNOWN_LATEST: Duration = Duration::from_secs(60);
-/// Bytes of the event's payload.
-const PAYLOAD: usize = 200;
+const PAYLOAD_BYTES: usize = 200;
 /// Overhead per datagram: IP and UDP headers, and encryption.
-const DATAGRAM_BYTES: u64 = 28 + 40;
+const DATAGRAM_OVERHEAD_BYTES: u64 = 28 + 40;
 
 /// The parameters of one run.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub struct Trial {
     /// The cluster size.
     pub nodes: usize,
-    /// Share of datagrams that is lost, 0 to 1.
+    /// The share of datagrams that are lost, from 0 to 1.
     pub loss: f64,
     /// The seed of this run.
     pub seed: u64,
@@ -67,29 +66,35 @@ pub(crate) fn spread_in(environment: &Environment, trial: &Trial) -> Spread {
         nodes,
         mut rng,
     } = settled;
+
     let sender = nodes[rng.random_range(0..nodes.len())];
     let before = sent_bytes(&world, &nodes);
     let Some(&event) = world
-        .publish(sender, Delivery::AtLeastOnce, vec![vec![7; PAYLOAD]])
+        .publish(sender, Delivery::AtLeastOnce, vec![vec![7; PAYLOAD_BYTES]])
         .first()
     else {
         return Spread::default();
     };
-    let mut heard = None;
-    let known = world.run_until(KNOWN_LATEST, |world| {
-        let acks = acks_of(world, sender);
-        heard.replace(acks) != Some(acks) && world.sender_knows(sender, &event)
+
+    // `sender_knows` looks at every member, so it is checked only when the sender has a new ack.
+    let mut previous_acks = None;
+    let latency = world.run_until(KNOWN_LATEST, |world| {
+        let acks = acks_received(world, sender);
+        let has_new_acks = previous_acks.replace(acks) != Some(acks);
+        has_new_acks && world.sender_knows(sender, &event)
     });
-    let known = known.filter(|_| world.everyone_has(&event));
-    world.run_for(AFTER);
+    let latency = latency.filter(|_| world.everyone_has(&event));
+
+    world.run_for(DRAIN_TIME);
     let sent: Vec<u64> = sent_bytes(&world, &nodes)
         .iter()
         .zip(before)
         .map(|(after, before)| after - before)
         .collect();
+
     let stats = world.process(sender).node.stats();
     Spread {
-        milliseconds: known.map(|length| length.as_secs_f64() * 1000.0),
+        milliseconds: latency.map(|latency| latency.as_secs_f64() * 1000.0),
         asked: stats.events.get(EventCount::Asked),
         acks: stats.events.get(EventCount::Acks),
         bytes_mean: sent.iter().sum::<u64>() as f64 / sent.len() as f64,
@@ -97,7 +102,7 @@ pub(crate) fn spread_in(environment: &Environment, trial: &Trial) -> Spread {
     }
 }
 
-fn acks_of(world: &World, sender: ProcessId) -> u64 {
+fn acks_received(world: &World, sender: ProcessId) -> u64 {
     let stats = world.process(sender).node.stats();
     stats.events.get(EventCount::Acks)
 }
@@ -110,13 +115,15 @@ fn sent_bytes(world: &World, nodes: &[ProcessId]) -> Vec<u64> {
         let datagrams = stats
             .messages
             .iter()
-            .filter(|((direction, _, by), _)| {
-                (*direction, *by) == (Direction::Sent, Transport::Datagram)
+            .filter(|((direction, _, transport), _)| {
+                (*direction, *transport) == (Direction::Sent, Transport::Datagram)
             })
             .map(|(_, count)| count)
             .sum::<u64>();
-        streams + payloads + DATAGRAM_BYTES * datagrams
+        streams + payloads + DATAGRAM_OVERHEAD_BYTES * datagrams
     };
-    let of = |&id: &ProcessId| sent(world.process(id).node.stats());
-    nodes.iter().map(of).collect()
+    nodes
+        .iter()
+        .map(|&id| sent(world.process(id).node.stats()))
+        .collect()
 }

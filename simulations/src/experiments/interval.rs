@@ -1,6 +1,8 @@
 //! Lifeguard's interval experiment (Dadgar, Phillips and Currey, "Lifeguard: Local Health Awareness
-//! for More Accurate Failure Detection", DSN 2018): some members are slow again and again, and one
-//! that is not crashes.
+//! for More Accurate Failure Detection", DSN 2018).
+//!
+//! Some members stall repeatedly, and one healthy member crashes. A run counts the false verdicts and
+//! measures how long the crash takes to detect.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -17,8 +19,8 @@ use crate::rng::{Consumer, fork};
 /// The warm-up before the first stall.
 const WARM_UP: Duration = Duration::from_secs(30);
 /// The minimum observation time after the last stall.
-const AFTERWARDS: Duration = Duration::from_secs(20);
-/// The crash comes in this part of the experiment.
+const FINAL_OBSERVATION: Duration = Duration::from_secs(20);
+/// The crash happens at a random time within this first share of the experiment.
 const CRASH_WITHIN: f64 = 0.5;
 
 /// The type of stall.
@@ -81,9 +83,9 @@ pub struct Finding {
     pub wrong_healthy: u64,
     /// Times that a never-slow member was marked dead, including through gossip.
     pub held_healthy: u64,
-    /// Suspicions of members that were never slow, by their deciders' own evidence.
+    /// Suspicions of members that were never slow, from the observer's own evidence.
     pub suspected_healthy: u64,
-    /// From the crash until somebody declared it dead, in seconds.
+    /// Seconds from the crash until the first member declared the victim dead.
     pub declared: Option<f64>,
     /// Total running time of all members, in seconds.
     pub member_seconds: f64,
@@ -96,7 +98,7 @@ pub struct Finding {
 /// Executes one run.
 ///
 /// # Panics
-/// Fewer than two members are left that are not slow.
+/// If fewer than two members are healthy.
 #[must_use]
 pub fn interval(trial: &Experiment) -> Finding {
     interval_in(&Environment::default(), 0.0, trial)
@@ -104,85 +106,100 @@ pub fn interval(trial: &Experiment) -> Finding {
 
 pub(crate) fn interval_in(environment: &Environment, loss: f64, trial: &Experiment) -> Finding {
     assert!(trial.slow + 2 <= trial.nodes, "{} are slow", trial.slow);
+
     let setting = Setting::of(environment, trial.nodes, loss, trial.seed);
-    let mut contender = trial.protocol.empty_in(environment, &setting);
-    let members = contender.start_full(trial.nodes);
-    contender.run_for(WARM_UP);
-    contender.take_changes();
+    let mut implementation = trial.protocol.empty_in(environment, &setting);
+    let members = implementation.start_full(trial.nodes);
+    implementation.run_for(WARM_UP);
+    implementation.take_changes();
+
     let mut rng = fork(trial.seed, Consumer::Scenario);
     let victim = members[rng.random_range(trial.slow..members.len())];
     let crash_after = trial.lasting.mul_f64(CRASH_WITHIN * rng.random::<f64>());
-    let mut begins: BTreeSet<(Duration, Member)> = BTreeSet::new();
+
+    // The next stall of each slow member, as an offset from the start of the experiment.
+    let mut stall_starts: BTreeSet<(Duration, Member)> = BTreeSet::new();
     for &member in &members[..trial.slow] {
-        let whole = trial.length + trial.between;
+        let cycle = trial.length + trial.between;
         let phase = if trial.apart {
             rng.random::<f64>()
         } else {
             0.0
         };
-        begins.insert((whole.mul_f64(phase), member));
+        stall_starts.insert((cycle.mul_f64(phase), member));
     }
-    let (since, sent) = (contender.now(), contender.sent());
-    let mut crashed = None;
-    while let Some((begin, member)) = begins.pop_first() {
-        if crashed.is_none() && begin >= crash_after {
-            crashed = Some(crash(contender.as_mut(), victim, since + crash_after));
+
+    let start = implementation.now();
+    let sent_before = implementation.sent();
+    let mut crashed_at = None;
+    while let Some((offset, member)) = stall_starts.pop_first() {
+        if crashed_at.is_none() && offset >= crash_after {
+            crashed_at = Some(crash(implementation.as_mut(), victim, start + crash_after));
         }
-        if begin >= trial.lasting {
+        if offset >= trial.lasting {
             continue;
         }
-        run_to(contender.as_mut(), since + begin);
+
+        run_to(implementation.as_mut(), start + offset);
         match trial.anomaly {
-            Anomaly::Pause => contender.pause(member, trial.length),
-            Anomaly::Blocked => contender.block_io(member, trial.length),
+            Anomaly::Pause => implementation.pause(member, trial.length),
+            Anomaly::Blocked => implementation.block_io(member, trial.length),
         }
-        begins.insert((begin + trial.length + trial.between, member));
+        stall_starts.insert((offset + trial.length + trial.between, member));
     }
-    let crashed = crashed.unwrap_or_else(|| crash(contender.as_mut(), victim, since + crash_after));
-    run_to(contender.as_mut(), since + trial.lasting);
-    let load = contender.sent();
-    contender.run_for(AFTERWARDS.max(4 * environment.config.pause_tolerance));
-    let changes = contender.take_changes();
+
+    let crashed_at =
+        crashed_at.unwrap_or_else(|| crash(implementation.as_mut(), victim, start + crash_after));
+    run_to(implementation.as_mut(), start + trial.lasting);
+    let sent_after = implementation.sent();
+    implementation.run_for(FINAL_OBSERVATION.max(4 * environment.config.pause_tolerance));
+
+    let changes = implementation.take_changes();
     Finding {
         member_seconds: trial.nodes as f64 * trial.lasting.as_secs_f64(),
-        datagrams: load.datagrams - sent.datagrams,
-        bytes: load.bytes - sent.bytes,
-        ..judge(&changes, trial.slow, victim, crashed)
+        datagrams: sent_after.datagrams - sent_before.datagrams,
+        bytes: sent_after.bytes - sent_before.bytes,
+        ..count_verdicts(&changes, trial.slow, victim, crashed_at)
     }
 }
 
-fn run_to(contender: &mut dyn Implementation, at: Instant) {
-    let left = at.since(contender.now());
+fn run_to(implementation: &mut dyn Implementation, at: Instant) {
+    let left = at.since(implementation.now());
     if left > Duration::ZERO {
-        contender.run_for(left);
+        implementation.run_for(left);
     }
 }
 
-fn crash(contender: &mut dyn Implementation, victim: Member, at: Instant) -> Instant {
-    run_to(contender, at);
-    contender.crash(victim);
-    contender.now()
+/// Runs until `at`, crashes `victim`, and returns the time of the crash.
+fn crash(implementation: &mut dyn Implementation, victim: Member, at: Instant) -> Instant {
+    run_to(implementation, at);
+    implementation.crash(victim);
+    implementation.now()
 }
 
 /// Counts the verdicts. The first `slow` members were the slow ones.
-fn judge(changes: &[Change], slow: usize, victim: Member, crashed: Instant) -> Finding {
-    let mut found = Finding::default();
+fn count_verdicts(changes: &[Change], slow: usize, victim: Member, crashed_at: Instant) -> Finding {
+    let mut finding = Finding::default();
     for change in changes {
         let Change { at, subject, .. } = *change;
-        let (dead, own) = (change.to == View::Dead, change.why.is_some());
-        if subject == victim && at >= crashed {
-            if dead && found.declared.is_none() {
-                found.declared = Some(at.since(crashed).as_secs_f64());
+        let is_dead = change.to == View::Dead;
+        let is_own_verdict = change.why.is_some();
+
+        if subject == victim && at >= crashed_at {
+            if is_dead && finding.declared.is_none() {
+                finding.declared = Some(at.since(crashed_at).as_secs_f64());
             }
             continue;
         }
-        let healthy = subject.0 >= slow;
-        found.wrong += u64::from(dead && own);
-        found.wrong_healthy += u64::from(dead && own && healthy);
-        found.held_healthy += u64::from(dead && healthy);
-        found.suspected_healthy += u64::from(change.to == View::Suspect && own && healthy);
+
+        let is_healthy = subject.0 >= slow;
+        finding.wrong += u64::from(is_dead && is_own_verdict);
+        finding.wrong_healthy += u64::from(is_dead && is_own_verdict && is_healthy);
+        finding.held_healthy += u64::from(is_dead && is_healthy);
+        finding.suspected_healthy +=
+            u64::from(change.to == View::Suspect && is_own_verdict && is_healthy);
     }
-    found
+    finding
 }
 
 #[cfg(test)]
@@ -190,7 +207,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn verdicts_are_counted_by_whom_they_are_about_and_who_decided() {
+    fn verdicts_are_counted_by_subject_and_source_of_evidence() {
         let change = |seconds: u64, subject, to, own: bool| Change {
             at: Instant::from_nanos(seconds * 1_000_000_000),
             observer: Member(9),
@@ -208,13 +225,13 @@ mod tests {
             change(10, 7, View::Dead, true),
             change(11, 7, View::Dead, false),
         ];
-        let crashed = Instant::from_nanos(8_000_000_000);
-        let found = judge(&changes, 2, Member(7), crashed);
+        let crashed_at = Instant::from_nanos(8_000_000_000);
+        let finding = count_verdicts(&changes, 2, Member(7), crashed_at);
         assert_eq!(
-            (found.wrong, found.wrong_healthy, found.held_healthy),
+            (finding.wrong, finding.wrong_healthy, finding.held_healthy),
             (3, 2, 3)
         );
-        assert_eq!(found.suspected_healthy, 1);
-        assert_eq!(found.declared, Some(2.0));
+        assert_eq!(finding.suspected_healthy, 1);
+        assert_eq!(finding.declared, Some(2.0));
     }
 }

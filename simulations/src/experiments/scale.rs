@@ -19,7 +19,7 @@ pub struct Scale {
     pub setup: f64,
     /// Run time in wall-clock seconds.
     pub wall: f64,
-    /// Deliveries and deadlines that were handled.
+    /// The number of deliveries and deadlines handled.
     pub events: u64,
     /// Process memory before setup, in bytes, if available.
     pub empty: Option<u64>,
@@ -27,7 +27,7 @@ pub struct Scale {
     pub peak: Option<u64>,
     /// Virtual seconds until all members detected the crash; `None` if they did not.
     pub buried: Option<f64>,
-    /// Whether all tables are equal in the end.
+    /// Whether all tables are equal at the end.
     pub agreed: bool,
 }
 
@@ -47,7 +47,8 @@ pub(crate) fn scale_in(
     on_second: impl Fn(),
 ) -> Scale {
     let detection = detection_time(environment);
-    let empty = memory("VmRSS:");
+
+    let memory_before = memory("VmRSS:");
     let started = WallInstant::now();
     let mut world = environment.world(
         nodes,
@@ -59,40 +60,44 @@ pub(crate) fn scale_in(
     );
     let members = world.start_full(nodes);
     let setup = started.elapsed().as_secs_f64();
+
     let started = WallInstant::now();
     let end = Instant::ORIGIN + length;
-    let crashed = Instant::ORIGIN + length.saturating_sub(detection);
+    let crash_at = Instant::ORIGIN + length.saturating_sub(detection);
     let step = |now: Instant, until: Instant| until.since(now).min(Duration::from_secs(1));
-    while world.now() < crashed {
-        world.run_for(step(world.now(), crashed));
+    while world.now() < crash_at {
+        world.run_for(step(world.now(), crash_at));
         on_second();
     }
-    world.fail_host(members[0]);
-    let mut found = None;
+
+    let victim = members[0];
+    world.fail_host(victim);
+    let mut detected_after = None;
     while world.now() < end {
-        let (length, dead) = (step(world.now(), end), members[0]);
+        let length = step(world.now(), end);
         let next = world.now() + length;
-        if found.is_none() {
-            let detected = world.run_until(length, |world| world.everyone_marks_dead(dead));
-            found = detected.map(|_| world.now().since(crashed));
+        if detected_after.is_none() {
+            let detected = world.run_until(length, |world| world.everyone_marks_dead(victim));
+            detected_after = detected.map(|_| world.now().since(crash_at));
         }
         world.run_for(next.since(world.now()));
         on_second();
     }
+
     let mut fingerprints = world.up().map(|process| process.node.fingerprint());
     let first = fingerprints.next();
     Scale {
         setup,
         wall: started.elapsed().as_secs_f64(),
         events: world.events(),
-        empty,
+        empty: memory_before,
         peak: memory("VmHWM:"),
-        buried: found.map(|length| length.as_secs_f64()),
+        buried: detected_after.map(|length| length.as_secs_f64()),
         agreed: fingerprints.all(|fingerprint| Some(fingerprint) == first),
     }
 }
 
 /// Reads a memory statistic of this process from `/proc`, in bytes.
-fn memory(figure: &str) -> Option<u64> {
-    memory::number("/proc/self/status", figure).map(|kibibytes| kibibytes * 1024)
+fn memory(field: &str) -> Option<u64> {
+    memory::number("/proc/self/status", field).map(|kibibytes| kibibytes * 1024)
 }

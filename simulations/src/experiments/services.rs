@@ -21,7 +21,7 @@ use crate::environment::Environment;
 /// A number of instances that always fits into the metadata of one member.
 pub const INSTANCES_MAX: u16 = 500;
 /// The polling interval after the last change. It does not affect precision.
-const POLL: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The parameters of one run.
 #[derive(Clone, Copy, Debug)]
@@ -71,28 +71,34 @@ pub fn measure(environment: &Environment, trial: &Trial) -> Outcome {
     } = Settled::prepared(
         environment,
         environment.config.clone(),
-        (trial.nodes, trial.loss, trial.seed),
+        trial.nodes,
+        trial.loss,
+        trial.seed,
         |world, rng| preload(world, trial.nodes, trial.instances, rng),
     );
+
     nodes.shuffle(&mut rng);
-    nodes
-        .drain(..trial.crashed)
-        .for_each(|id| world.fail_host(id));
+    for id in nodes.drain(..trial.crashed) {
+        world.fail_host(id);
+    }
     world.track_versions();
 
     let sent = |world: &World, id| wire_bytes(world.process(id).node.stats());
     let bytes_before: Vec<u64> = nodes.iter().map(|&id| sent(&world, id)).collect();
     let datagrams_before = world.tally().sent;
     change_health(&mut world, &nodes, trial, &mut rng);
-    let (seconds, members) = (trial.duration.as_secs_f64(), nodes.len() as f64);
+
+    let seconds = trial.duration.as_secs_f64();
+    let members = nodes.len() as f64;
     let rate = |(&id, before): (_, u64)| (sent(&world, id) - before) as f64 / seconds;
-    let rates: Vec<f64> = nodes.iter().zip(bytes_before).map(rate).collect();
+    let byte_rates: Vec<f64> = nodes.iter().zip(bytes_before).map(rate).collect();
     let datagrams = (world.tally().sent - datagrams_before) as f64 / seconds / members;
 
     let end = world.now() + timeout(environment);
     while world.versions.pending() > 0 && world.now() < end {
-        world.run_for(POLL);
+        world.run_for(POLL_INTERVAL);
     }
+
     let mut zones = ZoneResults {
         traffic: world.network.topology.traffic,
         ..ZoneResults::default()
@@ -100,13 +106,16 @@ pub fn measure(environment: &Environment, trial: &Trial) -> Outcome {
     for (owner, receipts) in &world.versions.last_receipts {
         zones.record(&world, *owner, receipts.iter().copied());
     }
+
     let latencies = world.versions.latencies.iter();
     let fetch = (Direction::Sent, MessageKind::Pull, Transport::Stream);
     Outcome {
         lost: trial.changes.saturating_sub(latencies.len()),
-        milliseconds: latencies.map(|it| it.as_secs_f64() * 1000.0).collect(),
-        bytes: rates.iter().sum::<f64>() / members,
-        bytes_busiest: rates.into_iter().fold(0.0, f64::max),
+        milliseconds: latencies
+            .map(|latency| latency.as_secs_f64() * 1000.0)
+            .collect(),
+        bytes: byte_rates.iter().sum::<f64>() / members,
+        bytes_busiest: byte_rates.into_iter().fold(0.0, f64::max),
         datagrams,
         fetches: world.total(|stats| stats.messages.get(fetch)),
         syncs: world.total(|stats| stats.exchanges),
@@ -115,7 +124,9 @@ pub fn measure(environment: &Environment, trial: &Trial) -> Outcome {
     }
 }
 
-/// Runs for the trial's duration. Half of the changes let a failed check recover, if there is one.
+/// Changes the health of instances at random times throughout the trial's duration.
+///
+/// While any instance is failing, half of the changes are recoveries. The others toggle a random instance.
 fn change_health(
     world: &mut World,
     nodes: &[ProcessId],
@@ -126,20 +137,23 @@ fn change_health(
     let time = |_| start + trial.duration.mul_f64(rng.random());
     let mut times: Vec<_> = (0..trial.changes).map(time).collect();
     times.sort_unstable();
+
+    // Instances are numbered across all members. This list of their numbers stays sorted.
     let mut failed = Vec::new();
     for at in times {
         world.run_for(at.since(world.now()));
-        let check = if !failed.is_empty() && rng.random() {
+        let instance = if !failed.is_empty() && rng.random() {
             failed[rng.random_range(0..failed.len())]
         } else {
             rng.random_range(0..nodes.len() * trial.instances)
         };
-        match failed.binary_search(&check) {
+        match failed.binary_search(&instance) {
             Ok(position) => _ = failed.remove(position),
-            Err(position) => failed.insert(position, check),
+            Err(position) => failed.insert(position, instance),
         }
-        let owner = nodes[check / trial.instances];
-        let change = [health_change(world, owner, check % trial.instances)];
+
+        let owner = nodes[instance / trial.instances];
+        let change = [health_change(world, owner, instance % trial.instances)];
         world.execute(owner, Command::ChangeServices(&change));
     }
     world.run_for((start + trial.duration).since(world.now()));

@@ -1,4 +1,4 @@
-//! Warmed-up clusters for experiments.
+//! The cluster that an experiment starts from: all members know each other and have been probed.
 
 use rand::rngs::Xoshiro256PlusPlus;
 use rumord::protocol::Config;
@@ -25,14 +25,16 @@ impl Settled {
         loss: f64,
         seed: u64,
     ) -> Self {
-        Self::prepared(environment, config, (nodes, loss, seed), |_, _| {})
+        Self::prepared(environment, config, nodes, loss, seed, |_, _| {})
     }
 
     /// Like [`new`](Self::new), but calls `prepare` before the members start.
     pub(crate) fn prepared(
         environment: &Environment,
         config: Config,
-        (nodes, loss, seed): (usize, f64, u64),
+        nodes: usize,
+        loss: f64,
+        seed: u64,
         prepare: impl FnOnce(&mut World, &mut Xoshiro256PlusPlus),
     ) -> Self {
         let seed = seed ^ (nodes as u64).rotate_left(32) ^ loss.to_bits();
@@ -47,8 +49,10 @@ impl Settled {
                 ..environment.options(loss, seed)
             },
         );
+
         let mut rng = fork(seed, Consumer::Scenario);
         prepare(&mut world, &mut rng);
+
         let nodes = world.start_full(nodes);
         world.run_for(warm_up);
         world.network.topology.traffic = Default::default();

@@ -112,22 +112,22 @@ impl StallSchedule {
         self.members.contains(&member)
     }
 
-    /// Advances the contender's time, and pauses its members on the way.
-    pub fn run_for(&mut self, contender: &mut dyn Implementation, length: Duration) {
-        let end = contender.now() + length;
+    /// Advances the simulation by `length`, and pauses each member whose stall is due.
+    pub fn run_for(&mut self, implementation: &mut dyn Implementation, length: Duration) {
+        let end = implementation.now() + length;
         while let Some(&(start, member)) = self.upcoming.first()
             && start < end
         {
             let stall = self
                 .rng
                 .random_range(self.stalls.shortest..=self.stalls.longest);
-            contender.run_for(start.since(contender.now()));
-            contender.pause(member, stall);
+            implementation.run_for(start.since(implementation.now()));
+            implementation.pause(member, stall);
 
             let next = start + stall + self.stalls.draw_gap(&mut self.rng);
             self.upcoming.pop_first();
             self.upcoming.insert((next, member));
         }
-        contender.run_for(end.since(contender.now()));
+        implementation.run_for(end.since(implementation.now()));
     }
 }

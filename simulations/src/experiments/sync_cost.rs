@@ -1,4 +1,6 @@
-//! The exact cost of an anti-entropy sync between two cores on a lossless link.
+//! The exact cost of an anti-entropy sync between two nodes on a lossless link.
+//!
+//! The two protocol cores, called sides 0 and 1, are driven directly, without a simulated world.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -17,14 +19,12 @@ use rumord::wire::{
     self, Age, Carrier, ClusterTag, Message, MessageKind, RecordUpdate, Sender, Table,
 };
 
-/// One-way latency.
-const TRIP: Duration = Duration::from_micros(250);
+const ONE_WAY_LATENCY: Duration = Duration::from_micros(250);
 const CLUSTER: &str = "default";
 const GENERATION: Generation = Generation(1_764_000_000);
-/// Records in one frame.
-const FRAME_RECORDS: usize = 2000;
+const RECORDS_PER_FRAME: usize = 2000;
 /// Time for piggybacked gossip to drain.
-const SETTLED: Duration = Duration::from_secs(20);
+const DRAIN_TIME: Duration = Duration::from_secs(20);
 /// The measurement window.
 pub const WINDOW: Duration = Duration::from_secs(20);
 
@@ -44,7 +44,7 @@ pub struct SyncCost {
 }
 
 impl SyncCost {
-    /// Bytes of the exchanges.
+    /// Bytes of the sync's own messages: digests, differences and deltas.
     #[must_use]
     pub fn exchange_bytes(&self) -> u64 {
         let kinds = [
@@ -60,22 +60,30 @@ impl SyncCost {
 }
 
 /// An input in flight to one side.
-enum Arriving {
+enum Delivery {
     Datagram(Vec<u8>),
     Request(StreamId, Vec<Vec<u8>>),
     Reply(ExchangeId, Vec<Vec<u8>>),
     Closed(StreamId),
 }
 
+struct InFlight {
+    arrives_at: Instant,
+    /// The receiving side.
+    to: usize,
+    delivery: Delivery,
+}
+
+/// Two nodes and the link between them.
 struct Pair {
     now: Instant,
     sides: [Node; 2],
-    /// Messages in flight, with arrival time and destination.
-    wire: Vec<(Instant, usize, Arriving)>,
-    /// The caller and exchange id of each stream.
+    in_flight: Vec<InFlight>,
+    /// The opening side and the exchange id of each stream, indexed by stream id.
     streams: Vec<(usize, ExchangeId)>,
+    /// The number of calls to [`Pair::load`], each of which uses a new seed address.
     seeds_used: u16,
-    spent: SyncCost,
+    cost: SyncCost,
 }
 
 /// Syncs two tables of `count` records, of which `differing` are newer on alternating sides.
@@ -90,36 +98,42 @@ pub fn exchange(count: usize, differing: usize) -> SyncCost {
 /// both check for differences at the same instant too, and their syncs cross.
 pub(crate) fn exchange_with_initiators(count: usize, differing: usize) -> (SyncCost, usize) {
     let mut pair = Pair::new();
-    let batch: Vec<RecordUpdate> = (0..count - 2).map(|n| record(n, Incarnation(0))).collect();
+    // The two sides' own records make up the rest of `count`.
+    let batch: Vec<RecordUpdate> = (0..count - 2)
+        .map(|n| departed_record(n, Incarnation(0)))
+        .collect();
     pair.load(0, &batch);
     pair.load(1, &batch);
-    pair.run(SETTLED);
+    pair.run(DRAIN_TIME);
     assert_eq!(pair.sides[0].fingerprint(), pair.sides[1].fingerprint());
+
     for side in [0, 1] {
         let newer: Vec<RecordUpdate> = (0..differing.min(count - 2))
             .filter(|n| n % 2 == side)
-            .map(|n| record(n * (count - 2) / differing.max(1), Incarnation(1)))
+            .map(|n| departed_record(n * (count - 2) / differing.max(1), Incarnation(1)))
             .collect();
         pair.load(side, &newer);
     }
-    let began = pair.now;
+
+    let start = pair.now;
     let syncs = |pair: &Pair| pair.sides.each_ref().map(|side| side.stats().exchanges);
-    let (before, mut initiators) = (syncs(&pair), 0);
-    pair.spent = SyncCost {
+    let syncs_before = syncs(&pair);
+    let mut initiators = 0;
+    pair.cost = SyncCost {
         whole_tables: pair.whole_tables(),
         ..SyncCost::default()
     };
-    while pair.now.since(began) < WINDOW {
+    while pair.now.since(start) < WINDOW {
         let equal = pair.sides[0].fingerprint() == pair.sides[1].fingerprint();
-        if pair.spent.equal_after.is_none() {
-            initiators = std::iter::zip(before, syncs(&pair))
+        if pair.cost.equal_after.is_none() {
+            initiators = std::iter::zip(syncs_before, syncs(&pair))
                 .filter(|(old, new)| new > old)
                 .count();
-            pair.spent.equal_after = equal.then(|| pair.now.since(began));
+            pair.cost.equal_after = equal.then(|| pair.now.since(start));
         }
         pair.run(Duration::from_millis(1));
     }
-    (pair.spent, initiators)
+    (pair.cost, initiators)
 }
 
 impl Pair {
@@ -134,23 +148,25 @@ impl Pair {
                 tags: Tags::new(),
                 services: Vec::new(),
             };
-            let made = Node::new(
+            Node::new(
                 identity,
                 Config::lan(),
                 Bootstrap::Alone,
                 side as u64 + 1,
                 Instant::ORIGIN,
-            );
-            made.unwrap_or_else(|error| panic!("{error}"))
+            )
+            .unwrap_or_else(|error| panic!("{error}"))
         };
+
         let mut pair = Pair {
             now: Instant::ORIGIN,
             sides: [node(0), node(1)],
-            wire: Vec::new(),
+            in_flight: Vec::new(),
             streams: Vec::new(),
             seeds_used: 0,
-            spent: SyncCost::default(),
+            cost: SyncCost::default(),
         };
+
         let addresses = [address(1)];
         let join = Input::Join {
             addresses: &addresses,
@@ -170,17 +186,19 @@ impl Pair {
             addresses: &addresses,
         };
         self.sides[side].handle(self.now, join, &mut outbox);
-        let asked = outbox.transmits.iter().find_map(|transmit| match transmit {
+
+        let opened = outbox.transmits.iter().find_map(|transmit| match transmit {
             Transmit::Open { exchange, to, .. } if *to == seed => Some(*exchange),
             _ => None,
         });
-        let exchange = asked.unwrap_or_else(|| panic!("{side} does not ask {seed}"));
-        let parts = records.len().div_ceil(FRAME_RECORDS).max(1);
+        let exchange = opened.unwrap_or_else(|| panic!("{side} does not ask {seed}"));
+
+        let parts = records.len().div_ceil(RECORDS_PER_FRAME).max(1);
         for part in 0..parts {
-            let from = (part * FRAME_RECORDS).min(records.len());
-            let until = (from + FRAME_RECORDS).min(records.len());
+            let from = (part * RECORDS_PER_FRAME).min(records.len());
+            let until = (from + RECORDS_PER_FRAME).min(records.len());
             let table = Message::Table(Table {
-                sender: stranger(),
+                sender: fake_seed(),
                 records: records[from..until].to_vec().into(),
                 last: part + 1 == parts,
             });
@@ -192,18 +210,23 @@ impl Pair {
     fn run(&mut self, length: Duration) {
         let end = self.now + length;
         loop {
-            let arriving = self.wire.iter().map(|&(at, ..)| at).min();
+            let arrival = self.in_flight.iter().map(|input| input.arrives_at).min();
             let deadline = self.sides.iter().map(Node::next_deadline).min();
-            let next = [arriving, deadline].into_iter().flatten().min();
+            let next = [arrival, deadline].into_iter().flatten().min();
             let Some(at) = next.filter(|&at| at <= end) else {
                 self.now = end;
                 return;
             };
             self.now = self.now.max(at);
-            match self.wire.iter().position(|&(due, ..)| due == at) {
-                Some(place) => {
-                    let (_, side, arriving) = self.wire.remove(place);
-                    self.arrive(side, arriving);
+
+            match self
+                .in_flight
+                .iter()
+                .position(|input| input.arrives_at == at)
+            {
+                Some(index) => {
+                    let input = self.in_flight.remove(index);
+                    self.deliver(input.to, input.delivery);
                 }
                 None => {
                     for side in [0, 1] {
@@ -216,14 +239,14 @@ impl Pair {
         }
     }
 
-    fn arrive(&mut self, side: usize, arriving: Arriving) {
+    fn deliver(&mut self, side: usize, delivery: Delivery) {
         let from = address(1 - side);
-        match arriving {
-            Arriving::Datagram(payload) => {
+        match delivery {
+            Delivery::Datagram(payload) => {
                 let payload = &payload;
                 self.feed(side, Input::Datagram { from, payload });
             }
-            Arriving::Request(stream, frames) => {
+            Delivery::Request(stream, frames) => {
                 for frame in &frames {
                     let request = Input::Request {
                         stream,
@@ -233,25 +256,28 @@ impl Pair {
                     self.feed(side, request);
                 }
             }
-            Arriving::Reply(exchange, frames) => {
+            Delivery::Reply(exchange, frames) => {
                 for frame in &frames {
                     self.feed(side, Input::Reply { exchange, frame });
                 }
                 self.feed(side, Input::ExchangeEnded { exchange });
             }
-            Arriving::Closed(stream) => self.feed(side, Input::StreamClosed { stream }),
+            Delivery::Closed(stream) => self.feed(side, Input::StreamClosed { stream }),
         }
     }
 
+    /// Passes `input` to a side, and sends on whatever it transmits to the other side.
     fn feed(&mut self, side: usize, input: Input<'_>) {
         let mut outbox = Outbox::new();
         self.sides[side].handle(self.now, input, &mut outbox);
-        let (soon, other) = (self.now + TRIP, 1 - side);
+
+        let arrival = self.now + ONE_WAY_LATENCY;
+        let other = 1 - side;
         for transmit in outbox.transmits {
             match transmit {
                 Transmit::Datagram { to, payload } if to == address(other) => {
                     self.count(&payload, Carrier::Datagram);
-                    self.wire.push((soon, other, Arriving::Datagram(payload)));
+                    self.send(arrival, other, Delivery::Datagram(payload));
                 }
                 Transmit::Open {
                     exchange,
@@ -259,19 +285,23 @@ impl Pair {
                     frames,
                     ..
                 } if to == address(other) => {
-                    frames.iter().for_each(|it| self.count(it, Carrier::Stream));
+                    for frame in &frames {
+                        self.count(frame, Carrier::Stream);
+                    }
                     let stream = StreamId(self.streams.len() as u64);
                     self.streams.push((side, exchange));
-                    let request = Arriving::Request(stream, frames);
-                    self.wire.push((soon + TRIP, other, request));
+                    let request = Delivery::Request(stream, frames);
+                    self.send(arrival + ONE_WAY_LATENCY, other, request);
                 }
                 Transmit::Answer { stream, frames } => {
                     let opened = self.streams.get(stream.0 as usize).copied();
                     if let Some((opener, exchange)) = opened {
-                        frames.iter().for_each(|it| self.count(it, Carrier::Stream));
-                        let reply = Arriving::Reply(exchange, frames);
-                        self.wire.push((soon, opener, reply));
-                        self.wire.push((soon, side, Arriving::Closed(stream)));
+                        for frame in &frames {
+                            self.count(frame, Carrier::Stream);
+                        }
+                        let reply = Delivery::Reply(exchange, frames);
+                        self.send(arrival, opener, reply);
+                        self.send(arrival, side, Delivery::Closed(stream));
                     }
                 }
                 Transmit::Datagram { .. } | Transmit::Open { .. } => {}
@@ -279,26 +309,35 @@ impl Pair {
         }
     }
 
+    fn send(&mut self, arrives_at: Instant, to: usize, delivery: Delivery) {
+        self.in_flight.push(InFlight {
+            arrives_at,
+            to,
+            delivery,
+        });
+    }
+
+    /// Adds one message to the cost.
     fn count(&mut self, frame: &[u8], carrier: Carrier) {
         let decoded = wire::decode(ClusterTag::of(CLUSTER), frame, carrier);
         let message = decoded.unwrap_or_else(|error| panic!("{error:?}"));
         let kind = message.kind().as_str();
-        *self.spent.bytes.entry(kind).or_default() += frame.len() as u64;
-        *self.spent.messages.entry(kind).or_default() += 1;
-        self.spent.records += match message {
+        *self.cost.bytes.entry(kind).or_default() += frame.len() as u64;
+        *self.cost.messages.entry(kind).or_default() += 1;
+        self.cost.records += match message {
             Message::Difference(batch) => batch.records.len(),
             Message::Delta(batch) => batch.records.len(),
             _ => 0,
         };
     }
 
-    /// Bytes of both tables in frames.
+    /// The encoded size of both whole tables.
     fn whole_tables(&self) -> u64 {
         let bytes = |node: &Node| {
             let records: Vec<RecordUpdate> = node.records().map(update).collect();
-            let frames = records.chunks(FRAME_RECORDS).map(|part| {
+            let frames = records.chunks(RECORDS_PER_FRAME).map(|part| {
                 let table = Message::Table(Table {
-                    sender: stranger(),
+                    sender: fake_seed(),
                     records: part.to_vec().into(),
                     last: true,
                 });
@@ -318,7 +357,8 @@ fn address(side: usize) -> SocketAddr {
     ([10, 0, 0, side as u8 + 1], 7480).into()
 }
 
-fn stranger() -> Sender {
+/// The sender of the tables that are loaded or measured. It is not a member.
+fn fake_seed() -> Sender {
     Sender {
         member: name("stranger").hash(),
         generation: GENERATION,
@@ -335,8 +375,8 @@ fn update(record: &std::sync::Arc<Record>) -> RecordUpdate {
     }
 }
 
-/// A member that has left, so that the two ping nobody but each other.
-fn record(number: usize, incarnation: Incarnation) -> RecordUpdate {
+/// The record of a member that has left. The two sides do not probe such members.
+fn departed_record(number: usize, incarnation: Incarnation) -> RecordUpdate {
     let standing = Standing {
         incarnation,
         ..Standing::alive(GENERATION, NodeId(number as u64 + 100)).with_status(Status::Left)

@@ -16,15 +16,15 @@ pub fn predicted_rounds(nodes: usize) -> f64 {
 /// Spreads one change, and returns the number of informed members at the start and after each round.
 pub fn informed_per_round(nodes: usize, seed: u64) -> Vec<usize> {
     let mut rng = fork(seed ^ (nodes as u64).rotate_left(32), Consumer::Scenario);
-    let mut knows = vec![false; nodes];
-    knows[0] = true;
+    let mut is_informed = vec![false; nodes];
+    is_informed[0] = true;
     let mut informed = vec![0];
 
     let mut counts = vec![1];
     while informed.len() < nodes {
         for sender in 0..informed.len() {
             let peer = (informed[sender] + rng.random_range(1..nodes)) % nodes;
-            if !std::mem::replace(&mut knows[peer], true) {
+            if !std::mem::replace(&mut is_informed[peer], true) {
                 informed.push(peer);
             }
         }

@@ -1,4 +1,4 @@
-//! Traffic totals of a simulated cluster.
+//! Adds up the traffic of a simulated cluster, with estimates for headers and encryption.
 
 use rumord::protocol::{Direction, Stats, Transport};
 use rumord::wire::{MessageKind, SEALING_BYTES};
@@ -6,7 +6,7 @@ use rumord::wire::{MessageKind, SEALING_BYTES};
 use crate::engine::world::World;
 
 /// IPv4 and UDP headers of one datagram.
-const HEADER_BYTES: u64 = 28;
+const DATAGRAM_HEADER_BYTES: u64 = 28;
 /// IPv4 and TCP headers of one segment, with timestamps.
 const SEGMENT_HEADER_BYTES: u64 = 52;
 const SEGMENT_PAYLOAD_BYTES: u64 = 1448;
@@ -21,10 +21,11 @@ pub fn wire_bytes(stats: &Stats) -> u64 {
         let payload = stats.bytes.get((Direction::Sent, transport));
         (messages, payload + messages * SEALING_BYTES as u64)
     };
-    let (datagrams, udp) = sent(Transport::Datagram);
-    let (frames, tcp) = sent(Transport::Stream);
-    let segments = frames * SEGMENTS_PER_FRAME + tcp / SEGMENT_PAYLOAD_BYTES;
-    udp + datagrams * HEADER_BYTES + tcp + segments * SEGMENT_HEADER_BYTES
+
+    let (datagrams, udp_bytes) = sent(Transport::Datagram);
+    let (frames, tcp_bytes) = sent(Transport::Stream);
+    let segments = frames * SEGMENTS_PER_FRAME + tcp_bytes / SEGMENT_PAYLOAD_BYTES;
+    udp_bytes + datagrams * DATAGRAM_HEADER_BYTES + tcp_bytes + segments * SEGMENT_HEADER_BYTES
 }
 
 /// The traffic sent by all members of an unencrypted cluster.
@@ -38,10 +39,11 @@ pub struct Traffic {
 impl Traffic {
     pub fn of(world: &World) -> Self {
         let tally = world.tally();
-        let streams = world.total(|stats| stats.bytes.get((Direction::Sent, Transport::Stream)));
+        let stream_bytes =
+            world.total(|stats| stats.bytes.get((Direction::Sent, Transport::Stream)));
         Traffic {
             datagrams: tally.sent,
-            bytes: tally.bytes + HEADER_BYTES * tally.sent + streams,
+            bytes: tally.bytes + DATAGRAM_HEADER_BYTES * tally.sent + stream_bytes,
         }
     }
 

@@ -7,7 +7,6 @@
 //! favourable order.
 
 mod host;
-mod identity;
 
 use std::num::NonZeroU32;
 use std::time::Duration;
@@ -17,21 +16,19 @@ use rand::rngs::Xoshiro256PlusPlus;
 use rand::{Rng, RngExt, SeedableRng};
 use rumord::time::Instant;
 
-pub use identity::Identity;
-
-use super::host::{Condition, Cuts, Gate, address_of, member_at};
+use super::host::{Condition, Gate, Partitions, Process, address_of, member_at};
 use super::implementation::{Change, Implementation, Member, Sent, Setting};
 use crate::engine::queue::{Class, Queue};
 use crate::net::network::{Dropped, Network, Packet};
 use crate::rng::{Consumer, fork};
-use host::{Core, Host, Scheduled, SimRuntime, Timer};
+use host::{Core, Host, Identity, Scheduled, SimRuntime, Timer};
 
-/// The initial identity number. foca's example uses the Unix time.
+/// The [`Identity::bump`] at the start of the simulation. foca's example uses the Unix time.
 const EPOCH_SECONDS: u64 = rumord::protocol::RELEASE_UNIX_SECONDS;
-/// Members that a restarted one announces itself to.
-const CONTACTS: usize = 3;
+/// The number of peers to which a restarted member announces itself.
+const RESTART_CONTACTS: usize = 3;
 /// The retry interval of a member without peers.
-const ANNOUNCE_AGAIN: Duration = Duration::from_secs(1);
+const ANNOUNCE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// foca members in simulated time.
 pub struct FocaWorld {
@@ -41,14 +38,15 @@ pub struct FocaWorld {
     queue: Queue<Scheduled>,
     pub(super) network: Network,
     hosts: Vec<Host>,
-    cuts: Cuts,
-    told: Option<(Member, u64)>,
+    partitions: Partitions,
+    /// The member and its new [`Identity::bump`] from the last [`Implementation::tell_change`].
+    last_change: Option<(Member, u64)>,
     changes: Vec<Change>,
     rng: Xoshiro256PlusPlus,
 }
 
 impl FocaWorld {
-    fn new_host(&mut self, member: Member, run: u64) -> Host {
+    fn new_host(&mut self, member: Member, restarts: u32) -> Host {
         let identity = Identity {
             address: address_of(member),
             bump: EPOCH_SECONDS + self.now.as_nanos() / 1_000_000_000,
@@ -56,8 +54,8 @@ impl FocaWorld {
         let rng = Xoshiro256PlusPlus::seed_from_u64(self.rng.next_u64());
         Host {
             foca: Foca::new(identity, self.config.clone(), rng, PostcardCodec),
-            run,
-            shown: vec![None; self.hosts.len()],
+            restarts,
+            active: vec![None; self.hosts.len()],
             rejoins: 0,
             gate: Gate::default(),
         }
@@ -70,8 +68,20 @@ impl FocaWorld {
         member
     }
 
+    /// The member's current process.
+    fn process(&self, member: Member) -> Process {
+        Process {
+            member,
+            restarts: self.hosts[member.0].restarts,
+        }
+    }
+
+    fn is_current(&self, process: Process) -> bool {
+        self.process(process.member) == process
+    }
+
     /// Calls a member's foca instance and applies the effects. New timers are postponed by `delay`.
-    fn act(
+    fn drive(
         &mut self,
         member: Member,
         delay: Duration,
@@ -79,127 +89,132 @@ impl FocaWorld {
     ) {
         let Host {
             foca,
-            run,
-            shown,
+            restarts,
+            active,
             rejoins,
             gate,
         } = &mut self.hosts[member.0];
         let runtime = SimRuntime {
             now: self.now,
-            member,
-            run: *run,
+            process: Process {
+                member,
+                restarts: *restarts,
+            },
             delay,
             queue: &mut self.queue,
             network: &mut self.network,
             gate,
-            shown,
+            active,
             rejoins,
             changes: self.setting.keeping.then_some(&mut self.changes),
         };
         action(foca, runtime);
     }
 
+    /// Handles the next event. If none is due by `end`, advances the clock to `end` and returns false.
     fn step_until(&mut self, end: Instant) -> bool {
-        let Some((at, scheduled_event)) = self.queue.pop_until(end) else {
+        let Some((at, event)) = self.queue.pop_until(end) else {
             self.now = end;
             return false;
         };
         self.now = at;
-        match scheduled_event {
-            Scheduled::Datagram(packet) => self.arrive(packet),
-            Scheduled::Timer(member, run, timer) => self.on_timer(member, run, timer),
-            Scheduled::Resume(member, run) => self.on_resume(member, run),
-            Scheduled::Announce(member, run, contacts) => self.announce(member, run, contacts),
+        match event {
+            Scheduled::Datagram(packet) => self.on_datagram(packet),
+            Scheduled::Timer(process, timer) if self.is_current(process) => {
+                self.on_timer(process.member, timer)
+            }
+            Scheduled::Resume(process) if self.is_current(process) => self.resume(process.member),
+            Scheduled::Announce(process, contacts) if self.is_current(process) => {
+                self.announce(process.member, contacts)
+            }
+            // The member has restarted since the event was scheduled.
+            _ => {}
         }
         true
     }
 
-    fn arrive(&mut self, packet: Packet) {
+    fn on_datagram(&mut self, packet: Packet) {
         let member = member_at(packet.to);
         let Some(host) = self.hosts.get_mut(member.0) else {
             self.network.drop(Dropped::NoListener);
             return;
         };
         if let Some(packet) = host.gate.receive(packet, &mut self.network) {
-            self.take(member, &packet);
+            self.deliver(member, &packet);
         }
     }
 
-    fn take(&mut self, member: Member, packet: &Packet) {
+    fn deliver(&mut self, member: Member, packet: &Packet) {
         self.network.note_delivered();
-        self.act(member, Duration::ZERO, |foca, runtime| {
+        self.drive(member, Duration::ZERO, |foca, runtime| {
             // Invalid packets are dropped, as in foca's example agent.
             let _ = foca.handle_data(&packet.payload, runtime);
         });
     }
 
-    fn on_timer(&mut self, member: Member, run: u64, timer: Timer) {
-        let host = &mut self.hosts[member.0];
-        if host.run == run
-            && let Some(timer) = host.gate.run_out(timer)
-        {
+    fn on_timer(&mut self, member: Member, timer: Timer) {
+        if let Some(timer) = self.hosts[member.0].gate.on_timer(timer) {
             self.fire(member, timer);
         }
     }
 
     fn fire(&mut self, member: Member, timer: Timer) {
-        self.act(member, Duration::ZERO, |foca, runtime| {
+        self.drive(member, Duration::ZERO, |foca, runtime| {
             // Errors report late timers, from which foca recovers by itself.
             let _ = foca.handle_timer(timer, runtime);
         });
     }
 
-    fn impair(&mut self, member: Member, condition: Condition, length: Duration) {
-        let host = &mut self.hosts[member.0];
-        if host.gate.impair(condition) {
-            let resume = Scheduled::Resume(member, host.run);
+    fn stall(&mut self, member: Member, condition: Condition, length: Duration) {
+        if self.hosts[member.0].gate.stall(condition) {
+            let resume = Scheduled::Resume(self.process(member));
             self.queue.push(self.now + length, Class::Fault, resume);
         }
     }
 
-    fn on_resume(&mut self, member: Member, run: u64) {
-        let host = &mut self.hosts[member.0];
-        if host.run != run {
-            return;
-        }
-        let waiting = host.gate.resume();
-        for packet in waiting.unsent {
+    /// Sends queued packets, then handles received ones, then expired timers.
+    fn resume(&mut self, member: Member) {
+        let backlog = self.hosts[member.0].gate.resume();
+        for packet in backlog.unsent {
             host::send(self.now, packet, &mut self.network, &mut self.queue);
         }
-        for packet in waiting.inbox {
-            self.take(member, &packet);
+        for packet in backlog.inbox {
+            self.deliver(member, &packet);
         }
-        for timer in waiting.late {
+        for timer in backlog.expired_timers {
             self.fire(member, timer);
         }
     }
 
     /// Announces a member without peers and schedules a retry. foca leaves this to its driver
     /// (caio/foca#17).
-    fn announce(&mut self, member: Member, run: u64, contacts: Vec<Member>) {
+    fn announce(&mut self, member: Member, contacts: Vec<Member>) {
         let host = &self.hosts[member.0];
-        if host.run != run || !host.gate.is_up() || host.foca.num_members() > 0 {
+        if !host.gate.is_up() || host.foca.num_members() > 0 {
             return;
         }
-        if host.gate.is_open() {
+
+        if host.gate.is_running() {
             for &contact in &contacts {
                 let to = *self.hosts[contact.0].foca.identity();
-                self.act(member, Duration::ZERO, |foca, runtime| {
+                self.drive(member, Duration::ZERO, |foca, runtime| {
                     // An identity always fits into a datagram.
                     let _ = foca.announce(to, runtime);
                 });
             }
         }
-        let again = Scheduled::Announce(member, run, contacts);
+
+        let retry = Scheduled::Announce(self.process(member), contacts);
         self.queue
-            .push(self.now + ANNOUNCE_AGAIN, Class::Deadline, again);
+            .push(self.now + ANNOUNCE_INTERVAL, Class::Deadline, retry);
     }
 
-    /// The other running members.
+    /// The other members that have not crashed.
     fn others(&self, member: Member) -> impl Iterator<Item = &Host> {
-        let up = move |(place, host): &(usize, &Host)| *place != member.0 && host.gate.is_up();
+        let is_other_and_up =
+            move |(index, host): &(usize, &Host)| *index != member.0 && host.gate.is_up();
         let hosts = self.hosts.iter().enumerate();
-        hosts.filter(up).map(|(_, host)| host)
+        hosts.filter(is_other_and_up).map(|(_, host)| host)
     }
 }
 
@@ -213,8 +228,8 @@ impl Implementation for FocaWorld {
             queue: Queue::new(),
             network: Network::new(setting.seed, setting.link),
             hosts: Vec::new(),
-            cuts: Cuts::default(),
-            told: None,
+            partitions: Partitions::default(),
+            last_change: None,
             changes: Vec::new(),
             rng: fork(setting.seed, Consumer::Nodes),
         }
@@ -225,12 +240,13 @@ impl Implementation for FocaWorld {
         let members: Vec<Member> = (0..count).map(|_| self.start()).collect();
         let identity = |member: &Member| *self.hosts[member.0].foca.identity();
         let all: Vec<Identity> = members.iter().map(identity).collect();
+
         for &member in &members {
             let delay = self.config.probe_period.mul_f64(self.rng.random::<f64>());
             let own = address_of(member);
             let others = all.iter().filter(|other| other.address != own);
             let others = others.map(|&other| ::foca::Member::alive(other));
-            self.act(member, delay, |foca, runtime| {
+            self.drive(member, delay, |foca, runtime| {
                 // Nothing is broadcast, so nothing has to fit into a datagram.
                 let _ = foca.apply_many(others, false, runtime);
             });
@@ -240,7 +256,7 @@ impl Implementation for FocaWorld {
 
     fn start_joining(&mut self, through: Member) -> Member {
         let member = self.start();
-        self.announce(member, 0, vec![through]);
+        self.announce(member, vec![through]);
         member
     }
 
@@ -250,37 +266,41 @@ impl Implementation for FocaWorld {
 
     fn restart(&mut self, member: Member) {
         let others = (0..self.hosts.len()).map(Member);
-        let up = |&other: &Member| other != member && self.hosts[other.0].gate.is_up();
-        let contacts: Vec<Member> = others.filter(up).take(CONTACTS).collect();
-        let run = self.hosts[member.0].run + 1;
-        self.hosts[member.0] = self.new_host(member, run);
-        self.announce(member, run, contacts);
+        let is_other_and_up = |&other: &Member| other != member && self.hosts[other.0].gate.is_up();
+        let contacts: Vec<Member> = others
+            .filter(is_other_and_up)
+            .take(RESTART_CONTACTS)
+            .collect();
+
+        let restarts = self.hosts[member.0].restarts + 1;
+        self.hosts[member.0] = self.new_host(member, restarts);
+        self.announce(member, contacts);
     }
 
     fn pause(&mut self, member: Member, length: Duration) {
-        self.impair(member, Condition::Paused, length);
+        self.stall(member, Condition::Paused, length);
     }
 
     fn block_io(&mut self, member: Member, length: Duration) {
-        self.impair(member, Condition::Blocked, length);
+        self.stall(member, Condition::Blocked, length);
     }
 
     fn isolate(&mut self, side: &[Member]) {
-        self.cuts.isolate(side, &mut self.network);
+        self.partitions.isolate(side, &mut self.network);
     }
 
     fn reconnect(&mut self) {
-        self.cuts.heal(&mut self.network);
+        self.partitions.heal(&mut self.network);
     }
 
-    /// An identity that carries something that changes is changed with `change_identity`: "intended
-    /// to be used when identities carry metadata that occasionally changes".
+    /// Renews the member's identity. foca's `change_identity` is "intended to be used when identities
+    /// carry metadata that occasionally changes".
     fn tell_change(&mut self, member: Member) {
         let Some(new) = ::foca::Identity::renew(self.hosts[member.0].foca.identity()) else {
             return;
         };
-        self.told = Some((member, new.bump));
-        self.act(member, Duration::ZERO, |foca, runtime| {
+        self.last_change = Some((member, new.bump));
+        self.drive(member, Duration::ZERO, |foca, runtime| {
             // The new identity differs from the old one and fits into a datagram.
             let _ = foca.change_identity(new, runtime);
         });
@@ -296,21 +316,21 @@ impl Implementation for FocaWorld {
     }
 
     fn is_change_known(&self) -> bool {
-        self.told.is_some_and(|(member, life)| {
+        self.last_change.is_some_and(|(member, bump)| {
             self.others(member)
-                .all(|other| other.shows(member) >= Some(life))
+                .all(|other| other.active_bump(member) >= Some(bump))
         })
     }
 
     fn is_shown_alive(&self, member: Member) -> bool {
-        let life = self.hosts[member.0].life();
+        let bump = self.hosts[member.0].bump();
         self.others(member)
-            .all(|other| other.shows(member) == Some(life))
+            .all(|other| other.active_bump(member) == Some(bump))
     }
 
     fn is_held_dead(&self, member: Member) -> bool {
         self.others(member)
-            .all(|other| other.shows(member).is_none())
+            .all(|other| other.active_bump(member).is_none())
     }
 
     fn take_changes(&mut self) -> Vec<Change> {

@@ -18,7 +18,7 @@ pub fn address_of(member: Member) -> SocketAddrV4 {
     SocketAddrV4::new([10, a, b, c].into(), PORT)
 }
 
-/// The member that listens at `address`: addresses count as members do.
+/// The inverse of [`address_of`]. The caller must check that the member exists.
 #[must_use]
 pub fn member_at(address: SocketAddr) -> Member {
     let SocketAddr::V4(address) = address else {
@@ -27,6 +27,14 @@ pub fn member_at(address: SocketAddr) -> Member {
     let [_, a, b, c] = address.ip().octets();
     let number = u32::from_be_bytes([0, a, b, c]);
     Member((number as usize).wrapping_sub(1))
+}
+
+/// One process of a member. Scheduled events name it, so that they are ignored after a restart.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Process {
+    pub member: Member,
+    /// The number of times that the member had restarted when this process began.
+    pub restarts: u32,
 }
 
 /// The state of a host.
@@ -47,26 +55,26 @@ pub enum Condition {
 #[derive(Debug)]
 pub struct Gate<T> {
     condition: Condition,
-    waiting: Waiting<T>,
+    backlog: Backlog<T>,
 }
 
 /// The backlog of a stalled host.
 #[derive(Debug)]
-pub struct Waiting<T> {
+pub struct Backlog<T> {
     /// Datagrams to be sent.
     pub unsent: Vec<Packet>,
     /// Datagrams in the socket.
     pub inbox: VecDeque<Packet>,
-    /// Timers that have run out.
-    pub late: Vec<T>,
+    /// Timers that expired during the stall.
+    pub expired_timers: Vec<T>,
 }
 
-impl<T> Default for Waiting<T> {
+impl<T> Default for Backlog<T> {
     fn default() -> Self {
-        Waiting {
+        Backlog {
             unsent: Vec::new(),
             inbox: VecDeque::new(),
-            late: Vec::new(),
+            expired_timers: Vec::new(),
         }
     }
 }
@@ -75,13 +83,13 @@ impl<T> Default for Gate<T> {
     fn default() -> Self {
         Gate {
             condition: Condition::default(),
-            waiting: Waiting::default(),
+            backlog: Backlog::default(),
         }
     }
 }
 
 impl<T> Gate<T> {
-    /// Whether the host has not ended.
+    /// Whether the process exists, even if it is stalled.
     #[must_use]
     pub fn is_up(&self) -> bool {
         self.condition != Condition::Stopped
@@ -89,7 +97,7 @@ impl<T> Gate<T> {
 
     /// Whether the host is running normally.
     #[must_use]
-    pub fn is_open(&self) -> bool {
+    pub fn is_running(&self) -> bool {
         self.condition == Condition::Running
     }
 
@@ -99,8 +107,8 @@ impl<T> Gate<T> {
         if self.condition != Condition::Blocked {
             return Some(packet);
         }
-        if self.waiting.unsent.len() < UNSENT_PACKETS_MAX {
-            self.waiting.unsent.push(packet);
+        if self.backlog.unsent.len() < UNSENT_PACKETS_MAX {
+            self.backlog.unsent.push(packet);
         }
         None
     }
@@ -113,20 +121,20 @@ impl<T> Gate<T> {
             Condition::Stopped => {
                 network.drop(Dropped::NoListener);
             }
-            _ if self.waiting.inbox.len() >= SOCKET_PACKETS_MAX => {
+            _ if self.backlog.inbox.len() >= SOCKET_PACKETS_MAX => {
                 network.drop(Dropped::SocketFull);
             }
-            _ => self.waiting.inbox.push_back(packet),
+            _ => self.backlog.inbox.push_back(packet),
         }
         None
     }
 
     /// Returns the expired timer if it can be handled now.
     #[must_use]
-    pub fn run_out(&mut self, timer: T) -> Option<T> {
+    pub fn on_timer(&mut self, timer: T) -> Option<T> {
         match self.condition {
             Condition::Running | Condition::Blocked => return Some(timer),
-            Condition::Paused => self.waiting.late.push(timer),
+            Condition::Paused => self.backlog.expired_timers.push(timer),
             Condition::Stopped => {}
         }
         None
@@ -134,27 +142,27 @@ impl<T> Gate<T> {
 
     /// Stalls a running host. Returns false, changing nothing, if it was not running normally.
     #[must_use]
-    pub fn impair(&mut self, condition: Condition) -> bool {
-        let open = self.is_open();
-        if open {
+    pub fn stall(&mut self, condition: Condition) -> bool {
+        let was_running = self.is_running();
+        if was_running {
             self.condition = condition;
         }
-        open
+        was_running
     }
 
     /// Resumes the host unless it has stopped, and returns its backlog.
     #[must_use]
-    pub fn resume(&mut self) -> Waiting<T> {
+    pub fn resume(&mut self) -> Backlog<T> {
         if self.is_up() {
             self.condition = Condition::Running;
         }
-        std::mem::take(&mut self.waiting)
+        std::mem::take(&mut self.backlog)
     }
 
     /// Crashes the host and drops its backlog.
     pub fn crash(&mut self, network: &mut Network) {
         self.condition = Condition::Stopped;
-        for _ in std::mem::take(&mut self.waiting).inbox {
+        for _ in std::mem::take(&mut self.backlog).inbox {
             network.drop(Dropped::NoListener);
         }
     }
@@ -162,16 +170,18 @@ impl<T> Gate<T> {
 
 /// The active partition rules.
 #[derive(Debug, Default)]
-pub struct Cuts(Vec<RuleId>);
+pub struct Partitions(Vec<RuleId>);
 
-impl Cuts {
+impl Partitions {
     /// Partitions `side` from all other members.
     pub fn isolate(&mut self, side: &[Member], network: &mut Network) {
         let addresses = side
             .iter()
             .map(|&member| SocketAddr::V4(address_of(member)));
         let addresses: BTreeSet<SocketAddr> = addresses.collect();
-        let [inside, outside] = [Hosts::Only(addresses.clone()), Hosts::AllBut(addresses)];
+        let inside = Hosts::Only(addresses.clone());
+        let outside = Hosts::AllBut(addresses);
+
         for (from, to) in [(&inside, &outside), (&outside, &inside)] {
             self.0.push(network.add_rule(Rule {
                 from: from.clone(),
@@ -184,9 +194,9 @@ impl Cuts {
 
     /// Heals all partitions.
     pub fn heal(&mut self, network: &mut Network) {
-        for cut in self.0.drain(..) {
-            // A cut loses datagrams and holds none back.
-            network.remove_rule(cut);
+        for rule in self.0.drain(..) {
+            // A partition drops datagrams, so removing it releases none.
+            network.remove_rule(rule);
         }
     }
 }

@@ -116,7 +116,7 @@ pub enum View {
     Dead,
 }
 
-/// An observer's view of a subject has changed.
+/// A change in the status that one member lists for another.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Change {
     /// The time of the change.
@@ -134,15 +134,15 @@ pub struct Change {
 /// Total traffic sent by all members.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Sent {
-    /// Datagrams.
+    /// The number of datagrams.
     pub datagrams: u64,
-    /// Payload bytes, those of streams included.
+    /// Payload bytes of datagrams and streams.
     pub bytes: u64,
 }
 
-/// A protocol in its own world of simulated time.
+/// A simulated cluster of one protocol, with its own clock and network.
 pub trait Implementation {
-    /// An empty world.
+    /// Creates a cluster without members.
     fn empty(setting: &Setting) -> Self
     where
         Self: Sized;
@@ -162,7 +162,7 @@ pub trait Implementation {
         self.crash(member);
     }
 
-    /// Starts a crashed member again at its address; it joins through others that run.
+    /// Restarts a crashed member at its old address. It joins through running members.
     fn restart(&mut self, member: Member);
 
     /// Suspends a member for `length`. It then handles queued packets, followed by its timers.
@@ -184,7 +184,7 @@ pub trait Implementation {
     /// Advances virtual time.
     fn run_for(&mut self, length: Duration);
 
-    /// The world's time.
+    /// The current virtual time.
     fn now(&self) -> Instant;
 
     /// Whether the last [`tell_change`](Implementation::tell_change) has reached all members.

@@ -8,7 +8,6 @@
 //! bytes per message and 18 per update.
 
 mod broadcasts;
-mod host;
 mod message;
 mod node;
 mod settings;
@@ -20,11 +19,10 @@ use rand::rngs::Xoshiro256PlusPlus;
 use rand::{Rng, SeedableRng};
 use rumord::time::Instant;
 
-use self::host::{Host, Scheduled};
 use self::message::{Message, UPDATE_BYTES, Update};
-use self::node::{Node, Out, Timer};
+use self::node::{Effects, Node, Timer};
 pub use self::settings::{Logarithm, Settings, Suspicion};
-use super::host::{Condition, Cuts, Gate, address_of, member_at};
+use super::host::{Condition, Gate, Partitions, Process, address_of, member_at};
 use super::implementation::{Change, Implementation, Member, Sent, Setting, View};
 use crate::engine::queue::{Class, Queue};
 use crate::net::network::{Content, Dropped, Network, Packet};
@@ -32,20 +30,48 @@ use crate::net::rules::TransportFilter;
 use crate::rng::{Consumer, fork};
 
 /// The retry interval of a member without peers.
-const JOIN_AGAIN: Duration = Duration::from_secs(1);
-/// The range of incarnations reserved for each run of a member.
-const LIFE: u32 = 1 << 16;
+const JOIN_INTERVAL: Duration = Duration::from_secs(1);
+/// The range of incarnations reserved for each process of a member.
+const INCARNATIONS_PER_PROCESS: u32 = 1 << 16;
 
-/// Members in simulated time.
+/// An event in the simulation's queue.
+#[derive(Debug)]
+enum Scheduled {
+    /// A datagram arrives.
+    Datagram(Packet),
+    /// A timer expires.
+    Timer(Process, Timer),
+    /// A stalled member resumes.
+    Resume(Process),
+    /// One half of a push-pull sync arrives over a stream. Only the first half asks for a reply.
+    Table {
+        to: Process,
+        table: Vec<Update>,
+        reply_to: Option<Member>,
+    },
+    /// A member without peers retries its join through this contact.
+    Join(Process, Member),
+}
+
+/// A member's protocol state and its process.
+struct Host {
+    node: Node,
+    restarts: u32,
+    /// Buffers IO and timers during stalls.
+    gate: Gate<Timer>,
+}
+
+/// SWIM or Lifeguard members in simulated time.
 pub struct LifeguardWorld {
     settings: Settings,
-    keeping: bool,
+    records_changes: bool,
     now: Instant,
     queue: Queue<Scheduled>,
     pub(super) network: Network,
     hosts: Vec<Host>,
-    cuts: Cuts,
-    told: Option<(Member, u32)>,
+    partitions: Partitions,
+    /// The member and its new incarnation from the last [`Implementation::tell_change`].
+    last_change: Option<(Member, u32)>,
     changes: Vec<Change>,
     stream_bytes: u64,
     rng: Xoshiro256PlusPlus,
@@ -57,46 +83,63 @@ impl LifeguardWorld {
     pub fn with(setting: &Setting, settings: Settings) -> Self {
         LifeguardWorld {
             settings,
-            keeping: setting.keeping,
+            records_changes: setting.keeping,
             now: Instant::ORIGIN,
             queue: Queue::new(),
             network: Network::new(setting.seed, setting.link),
             hosts: Vec::new(),
-            cuts: Cuts::default(),
-            told: None,
+            partitions: Partitions::default(),
+            last_change: None,
             changes: Vec::new(),
             stream_bytes: 0,
             rng: fork(setting.seed, Consumer::Nodes),
         }
     }
 
-    fn host(&mut self, member: Member, run: u32) -> Host {
+    fn new_host(&mut self, member: Member, restarts: u32) -> Host {
         let rng = Xoshiro256PlusPlus::seed_from_u64(self.rng.next_u64());
         Host {
-            node: Node::new(self.settings, member, run * LIFE + 1, rng),
-            run,
+            node: Node::new(
+                self.settings,
+                member,
+                restarts * INCARNATIONS_PER_PROCESS + 1,
+                rng,
+            ),
+            restarts,
             gate: Gate::default(),
         }
     }
 
     fn start(&mut self) -> Member {
         let member = Member(self.hosts.len());
-        let host = self.host(member, 0);
+        let host = self.new_host(member, 0);
         self.hosts.push(host);
         member
     }
 
-    /// Calls a member and applies the effects.
-    fn act(&mut self, member: Member, action: impl FnOnce(&mut Node, Instant, &mut Out)) {
-        let mut out = Out::default();
-        let host = &mut self.hosts[member.0];
-        action(&mut host.node, self.now, &mut out);
-        let run = host.run;
-        for (at, timer) in out.timers {
-            let scheduled_event = Scheduled::Timer(member, run, timer);
-            self.queue.push(at, Class::Deadline, scheduled_event);
+    /// The member's current process.
+    fn process(&self, member: Member) -> Process {
+        Process {
+            member,
+            restarts: self.hosts[member.0].restarts,
         }
-        for (to, message) in out.sends {
+    }
+
+    fn is_current(&self, process: Process) -> bool {
+        self.process(process.member) == process
+    }
+
+    /// Calls a member and applies the effects.
+    fn drive(&mut self, member: Member, action: impl FnOnce(&mut Node, Instant, &mut Effects)) {
+        let mut effects = Effects::default();
+        action(&mut self.hosts[member.0].node, self.now, &mut effects);
+
+        let process = self.process(member);
+        for (at, timer) in effects.timers {
+            let event = Scheduled::Timer(process, timer);
+            self.queue.push(at, Class::Deadline, event);
+        }
+        for (to, message) in effects.sends {
             let packet = Packet {
                 from: SocketAddr::V4(address_of(member)),
                 to: SocketAddr::V4(address_of(to)),
@@ -105,19 +148,11 @@ impl LifeguardWorld {
             };
             self.send(member, packet);
         }
-        for peer in out.exchanges {
-            self.exchange(member, peer);
+        for peer in effects.push_pulls {
+            self.push_pull(member, peer);
         }
-        if self.keeping {
-            let (at, observer) = (self.now, member);
-            let change = |(subject, to, why)| Change {
-                at,
-                observer,
-                subject,
-                to,
-                why,
-            };
-            self.changes.extend(out.changes.into_iter().map(change));
+        if self.records_changes {
+            self.changes.extend(effects.changes);
         }
     }
 
@@ -131,116 +166,136 @@ impl LifeguardWorld {
         }
     }
 
-    /// A member sends its table to another over a stream, and gets that one's.
-    fn exchange(&mut self, member: Member, peer: Member) {
-        let table = self.hosts[member.0].node.all();
-        if self.hosts[member.0].gate.is_open() {
+    /// Starts a push-pull sync: `member` sends its table over a stream, and `peer` replies with its own.
+    fn push_pull(&mut self, member: Member, peer: Member) {
+        let table = self.hosts[member.0].node.full_state();
+        if self.hosts[member.0].gate.is_running() {
             self.send_table(member, peer, table, Some(member));
         }
     }
 
-    fn send_table(&mut self, from: Member, to: Member, table: Vec<Update>, asker: Option<Member>) {
-        let Some(run) = self.hosts.get(to.0).map(|host| host.run) else {
+    fn send_table(
+        &mut self,
+        from: Member,
+        to: Member,
+        table: Vec<Update>,
+        reply_to: Option<Member>,
+    ) {
+        if to.0 >= self.hosts.len() {
             return;
-        };
+        }
         let bytes = UPDATE_BYTES * table.len();
         self.stream_bytes += bytes as u64;
-        let [from, address] = [from, to].map(|member| SocketAddr::V4(address_of(member)));
-        let rules = self.network.rules();
-        let cut = rules.is_cut(from, address, TransportFilter::Streams)
-            || rules.is_cut(address, from, TransportFilter::Streams);
-        if !cut {
-            let delay = self.network.stream_delay(from, address, bytes);
-            let table = Scheduled::Table(to, run, table, asker);
-            self.queue.push(self.now + delay, Class::Delivery, table);
-        }
-    }
 
-    fn on_table(&mut self, member: Member, table: &[Update], asker: Option<Member>) {
-        // A stream to a stalled process times out.
-        if !self.hosts[member.0].gate.is_open() {
+        let source = SocketAddr::V4(address_of(from));
+        let destination = SocketAddr::V4(address_of(to));
+        let rules = self.network.rules();
+        let is_cut = rules.is_cut(source, destination, TransportFilter::Streams)
+            || rules.is_cut(destination, source, TransportFilter::Streams);
+        if is_cut {
             return;
         }
-        if let Some(asker) = asker {
-            let own = self.hosts[member.0].node.all();
-            self.send_table(member, asker, own, None);
-        }
-        self.act(member, |node, now, out| node.merge(now, table, out));
+
+        let delay = self.network.stream_delay(source, destination, bytes);
+        let event = Scheduled::Table {
+            to: self.process(to),
+            table,
+            reply_to,
+        };
+        self.queue.push(self.now + delay, Class::Delivery, event);
     }
 
+    fn on_table(&mut self, member: Member, table: &[Update], reply_to: Option<Member>) {
+        // A stream to a stalled process times out.
+        if !self.hosts[member.0].gate.is_running() {
+            return;
+        }
+
+        if let Some(reply_to) = reply_to {
+            let own = self.hosts[member.0].node.full_state();
+            self.send_table(member, reply_to, own, None);
+        }
+        self.drive(member, |node, now, effects| node.merge(now, table, effects));
+    }
+
+    /// Handles the next event. If none is due by `end`, advances the clock to `end` and returns false.
     fn step_until(&mut self, end: Instant) -> bool {
-        let Some((at, scheduled_event)) = self.queue.pop_until(end) else {
+        let Some((at, event)) = self.queue.pop_until(end) else {
             self.now = end;
             return false;
         };
         self.now = at;
-        let runs = |world: &Self, member: Member, run| world.hosts[member.0].run == run;
-        match scheduled_event {
-            Scheduled::Datagram(packet) => self.arrive(packet),
-            Scheduled::Timer(member, run, timer) if runs(self, member, run) => {
-                self.on_timer(member, timer);
+
+        match event {
+            Scheduled::Datagram(packet) => self.on_datagram(packet),
+            Scheduled::Timer(process, timer) if self.is_current(process) => {
+                self.on_timer(process.member, timer)
             }
-            Scheduled::Resume(member, run) if runs(self, member, run) => self.resume(member),
-            Scheduled::Table(member, run, table, asker) if runs(self, member, run) => {
-                self.on_table(member, &table, asker);
+            Scheduled::Resume(process) if self.is_current(process) => self.resume(process.member),
+            Scheduled::Table {
+                to,
+                table,
+                reply_to,
+            } if self.is_current(to) => self.on_table(to.member, &table, reply_to),
+            Scheduled::Join(process, contact) if self.is_current(process) => {
+                self.join(process.member, contact)
             }
-            Scheduled::Join(member, run, contact) if runs(self, member, run) => {
-                self.join(member, contact);
-            }
+            // The member has restarted since the event was scheduled.
             _ => {}
         }
         true
     }
 
-    fn arrive(&mut self, packet: Packet) {
+    fn on_datagram(&mut self, packet: Packet) {
         let member = member_at(packet.to);
         let Some(host) = self.hosts.get_mut(member.0) else {
             self.network.drop(Dropped::NoListener);
             return;
         };
         if let Some(packet) = host.gate.receive(packet, &mut self.network) {
-            self.take(member, &packet);
+            self.deliver(member, &packet);
         }
     }
 
-    fn take(&mut self, member: Member, packet: &Packet) {
+    fn deliver(&mut self, member: Member, packet: &Packet) {
         self.network.note_delivered();
         let from = member_at(packet.from);
         if let Some(message) = Message::decode(&packet.payload) {
-            self.act(member, |node, now, out| {
-                node.handle(now, from, &message, out)
+            self.drive(member, |node, now, effects| {
+                node.on_message(now, from, &message, effects)
             });
         }
     }
 
     fn on_timer(&mut self, member: Member, timer: Timer) {
-        if let Some(timer) = self.hosts[member.0].gate.run_out(timer) {
+        if let Some(timer) = self.hosts[member.0].gate.on_timer(timer) {
             self.fire(member, timer);
         }
     }
 
     fn fire(&mut self, member: Member, timer: Timer) {
-        self.act(member, |node, now, out| node.fire(now, timer, out));
+        self.drive(member, |node, now, effects| {
+            node.on_timer(now, timer, effects)
+        });
     }
 
-    fn impair(&mut self, member: Member, condition: Condition, length: Duration) {
-        let host = &mut self.hosts[member.0];
-        if host.gate.impair(condition) {
-            let resume = Scheduled::Resume(member, host.run);
+    fn stall(&mut self, member: Member, condition: Condition, length: Duration) {
+        if self.hosts[member.0].gate.stall(condition) {
+            let resume = Scheduled::Resume(self.process(member));
             self.queue.push(self.now + length, Class::Fault, resume);
         }
     }
 
     /// Sends queued packets, then handles received ones, then expired timers.
     fn resume(&mut self, member: Member) {
-        let waiting = self.hosts[member.0].gate.resume();
-        for packet in waiting.unsent {
+        let backlog = self.hosts[member.0].gate.resume();
+        for packet in backlog.unsent {
             self.send(member, packet);
         }
-        for packet in waiting.inbox {
-            self.take(member, &packet);
+        for packet in backlog.inbox {
+            self.deliver(member, &packet);
         }
-        for timer in waiting.late {
+        for timer in backlog.expired_timers {
             self.fire(member, timer);
         }
     }
@@ -251,17 +306,19 @@ impl LifeguardWorld {
         if !host.node.is_alone() || !host.gate.is_up() {
             return;
         }
-        self.exchange(member, contact);
-        let again = Scheduled::Join(member, self.hosts[member.0].run, contact);
+
+        self.push_pull(member, contact);
+        let retry = Scheduled::Join(self.process(member), contact);
         self.queue
-            .push(self.now + JOIN_AGAIN, Class::Deadline, again);
+            .push(self.now + JOIN_INTERVAL, Class::Deadline, retry);
     }
 
-    /// The other running members.
+    /// The other members that have not crashed.
     fn others(&self, member: Member) -> impl Iterator<Item = &Host> {
-        let up = move |(place, host): &(usize, &Host)| *place != member.0 && host.gate.is_up();
+        let is_other_and_up =
+            move |(index, host): &(usize, &Host)| *index != member.0 && host.gate.is_up();
         let hosts = self.hosts.iter().enumerate();
-        hosts.filter(up).map(|(_, host)| host)
+        hosts.filter(is_other_and_up).map(|(_, host)| host)
     }
 }
 
@@ -274,11 +331,11 @@ impl Implementation for LifeguardWorld {
         let members: Vec<Member> = (0..count).map(|_| self.start()).collect();
         for &member in &members {
             let others = members.clone();
-            self.act(member, |node, now, out| {
+            self.drive(member, |node, now, effects| {
                 for other in others {
-                    node.know(other, 1, now);
+                    node.add_peer(other, 1, now);
                 }
-                node.begin(now, out);
+                node.start_timers(now, effects);
             });
         }
         members
@@ -286,7 +343,7 @@ impl Implementation for LifeguardWorld {
 
     fn start_joining(&mut self, through: Member) -> Member {
         let member = self.start();
-        self.act(member, Node::begin);
+        self.drive(member, Node::start_timers);
         self.join(member, through);
         member
     }
@@ -297,36 +354,37 @@ impl Implementation for LifeguardWorld {
 
     /// The restarted member takes a higher incarnation, as if it had been stored.
     fn restart(&mut self, member: Member) {
-        let run = self.hosts[member.0].run + 1;
-        self.hosts[member.0] = self.host(member, run);
-        self.act(member, Node::begin);
-        let others = (0..self.hosts.len()).map(Member);
-        let up = |other: &Member| *other != member && self.hosts[other.0].gate.is_up();
-        if let Some(contact) = others.into_iter().find(up) {
+        let restarts = self.hosts[member.0].restarts + 1;
+        self.hosts[member.0] = self.new_host(member, restarts);
+        self.drive(member, Node::start_timers);
+
+        let mut others = (0..self.hosts.len()).map(Member);
+        let is_other_and_up = |other: &Member| *other != member && self.hosts[other.0].gate.is_up();
+        if let Some(contact) = others.find(is_other_and_up) {
             self.join(member, contact);
         }
     }
 
     fn pause(&mut self, member: Member, length: Duration) {
-        self.impair(member, Condition::Paused, length);
+        self.stall(member, Condition::Paused, length);
     }
 
     fn block_io(&mut self, member: Member, length: Duration) {
-        self.impair(member, Condition::Blocked, length);
+        self.stall(member, Condition::Blocked, length);
     }
 
     fn isolate(&mut self, side: &[Member]) {
-        self.cuts.isolate(side, &mut self.network);
+        self.partitions.isolate(side, &mut self.network);
     }
 
     fn reconnect(&mut self) {
-        self.cuts.heal(&mut self.network);
+        self.partitions.heal(&mut self.network);
     }
 
     fn tell_change(&mut self, member: Member) {
         let node = &mut self.hosts[member.0].node;
         node.broadcast_alive();
-        self.told = Some((member, node.incarnation()));
+        self.last_change = Some((member, node.incarnation()));
     }
 
     fn run_for(&mut self, length: Duration) {
@@ -339,26 +397,29 @@ impl Implementation for LifeguardWorld {
     }
 
     fn is_change_known(&self) -> bool {
-        self.told.is_some_and(|(member, told)| {
-            let knows = |other: &Host| other.node.shows(member).is_some_and(|it| it.1 >= told);
-            self.others(member).all(knows)
+        self.last_change.is_some_and(|(member, incarnation)| {
+            self.others(member).all(|other| {
+                let status = other.node.status_of(member);
+                status.is_some_and(|status| status.incarnation >= incarnation)
+            })
         })
     }
 
     fn is_shown_alive(&self, member: Member) -> bool {
-        let life = self.hosts[member.0].run * LIFE;
+        // Incarnations up to this one belong to the member's earlier processes.
+        let stale_max = self.hosts[member.0].restarts * INCARNATIONS_PER_PROCESS;
         self.others(member).all(|other| {
-            let shown = other.node.shows(member);
-            shown.is_some_and(|(view, incarnation)| view == View::Alive && incarnation > life)
+            let status = other.node.status_of(member);
+            status
+                .is_some_and(|status| status.view == View::Alive && status.incarnation > stale_max)
         })
     }
 
     fn is_held_dead(&self, member: Member) -> bool {
-        let dead = |host: &Host| {
-            let shown = host.node.shows(member);
-            shown.is_none_or(|(view, _)| view == View::Dead)
-        };
-        self.others(member).all(dead)
+        self.others(member).all(|other| {
+            let status = other.node.status_of(member);
+            status.is_none_or(|status| status.view == View::Dead)
+        })
     }
 
     fn take_changes(&mut self) -> Vec<Change> {

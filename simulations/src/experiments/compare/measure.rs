@@ -1,4 +1,6 @@
-//! The framework for taking a measure on any protocol.
+//! The framework that takes the same measurement on every protocol.
+//!
+//! A [`Measure`] acts on a warmed-up cluster, the [`Stage`], and returns one value per [`Figure`].
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -25,7 +27,7 @@ const POLL_DIVISOR: u32 = 1000;
 /// A protocol that is simulated.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Protocol {
-    /// Our own core.
+    /// rumord's protocol core.
     Rumord,
     /// rumord with SWIM's shuffled round-robin probe schedule.
     RoundRobin,
@@ -70,7 +72,9 @@ impl Protocol {
     /// The name used on the command line.
     #[must_use]
     pub fn word(self) -> &'static str {
-        let found = Self::DETECTORS.iter().find(|(_, it)| *it == self);
+        let found = Self::DETECTORS
+            .iter()
+            .find(|(_, protocol)| *protocol == self);
         found.map_or("", |(word, _)| word)
     }
 
@@ -85,7 +89,7 @@ impl Protocol {
         self.empty_in(&setting.profile.environment(), setting)
     }
 
-    /// Other protocols take only the network from `environment`.
+    /// Like [`empty`](Self::empty), in `environment`. Protocols other than rumord use only its network.
     pub(crate) fn empty_in(
         self,
         environment: &Environment,
@@ -97,6 +101,7 @@ impl Protocol {
             world.network.topology = environment.topology(setting.nodes);
             Box::new(world)
         };
+
         match self {
             Protocol::Rumord => rumord(environment.config.schedule),
             Protocol::RoundRobin => rumord(Schedule::RoundRobin),
@@ -114,9 +119,9 @@ impl Protocol {
 /// The parameters of one run.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub struct Trial {
-    /// Members, 4 or more.
+    /// The cluster size, at least 4.
     pub nodes: usize,
-    /// Share of datagrams that is lost, 0 to 1.
+    /// The share of datagrams that are lost, from 0 to 1.
     pub loss: f64,
     /// The seed.
     pub seed: u64,
@@ -135,7 +140,7 @@ pub enum Unit {
     Share,
 }
 
-/// One line of the table.
+/// A quantity that a [`Measure`] reports, which is one row of the comparison table.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Figure {
     /// The key in exported data.
@@ -204,9 +209,9 @@ impl Measure {
 
 /// A warmed-up cluster and its change log.
 pub struct Stage {
-    /// The protocol in its world.
+    /// The simulated cluster of the protocol under test.
     pub contender: Box<dyn Implementation>,
-    /// The members with which it began.
+    /// The initial members.
     pub members: Vec<Member>,
     log: Vec<Change>,
     rng: Xoshiro256PlusPlus,
@@ -215,13 +220,14 @@ pub struct Stage {
 impl Stage {
     pub(crate) fn settled(environment: &Environment, protocol: Protocol, trial: &Trial) -> Self {
         let setting = Setting::of(environment, trial.nodes, trial.loss, trial.seed);
-        let mut contender = protocol.empty_in(environment, &setting);
-        let members = contender.start_full(trial.nodes);
+        let mut implementation = protocol.empty_in(environment, &setting);
+        let members = implementation.start_full(trial.nodes);
+
         let mut rng = fork(trial.seed, Consumer::Scenario);
-        let moment = Duration::from_micros(rng.random_range(0..1_000_000));
-        contender.run_for(WARM_UP + moment);
+        let offset = Duration::from_micros(rng.random_range(0..1_000_000));
+        implementation.run_for(WARM_UP + offset);
         Stage {
-            contender,
+            contender: implementation,
             members,
             log: Vec::new(),
             rng,
@@ -234,7 +240,7 @@ impl Stage {
         &self.log
     }
 
-    /// Verdicts of death since `since`.
+    /// The dead verdicts at or after `since`.
     fn verdicts(&mut self, since: Instant) -> impl Iterator<Item = &Change> {
         let log = self.log().iter();
         log.filter(move |change| change.to == View::Dead && change.at >= since)
@@ -254,31 +260,31 @@ impl Stage {
         chosen.into_iter().collect()
     }
 
-    /// Runs until `holds` and returns the seconds elapsed, or `None` after `limit`.
+    /// Runs until `condition` holds. Returns the seconds elapsed, or `None` after `limit`.
     pub fn until(
         &mut self,
         limit: Duration,
-        mut holds: impl FnMut(&dyn Implementation) -> bool,
+        mut condition: impl FnMut(&dyn Implementation) -> bool,
     ) -> Option<f64> {
         let start = self.contender.now();
         loop {
-            let passed = self.contender.now().since(start);
-            if holds(self.contender.as_ref()) {
-                return Some(passed.as_secs_f64());
+            let elapsed = self.contender.now().since(start);
+            if condition(self.contender.as_ref()) {
+                return Some(elapsed.as_secs_f64());
             }
-            if passed >= limit {
+            if elapsed >= limit {
                 return None;
             }
             self.contender
-                .run_for(POLL_INTERVAL.max(passed / POLL_DIVISOR));
+                .run_for(POLL_INTERVAL.max(elapsed / POLL_DIVISOR));
         }
     }
 
     /// Seconds from `since` until any of `subjects` was first declared dead.
     #[must_use]
     pub fn first_verdict(&mut self, since: Instant, subjects: &[Member]) -> Option<f64> {
-        let about = |change: &&Change| subjects.contains(&change.subject);
-        let first = self.verdicts(since).find(about)?;
+        let is_about_subject = |change: &&Change| subjects.contains(&change.subject);
+        let first = self.verdicts(since).find(is_about_subject)?;
         Some(first.at.since(since).as_secs_f64())
     }
 
@@ -287,17 +293,17 @@ impl Stage {
     pub fn held_dead(&mut self, since: Instant, except: &[Member]) -> f64 {
         let subjects = self.verdicts(since).map(|verdict| verdict.subject);
         let subjects: BTreeSet<Member> = subjects.collect();
-        let wrongly = subjects.iter().filter(|subject| !except.contains(subject));
-        wrongly.count() as f64
+        let falsely_dead = subjects.iter().filter(|subject| !except.contains(subject));
+        falsely_dead.count() as f64
     }
 
     /// False suspicions and false deaths since `since`, assuming no crashes.
     #[must_use]
     pub fn mistakes(&mut self, since: Instant) -> [Mistakes; 2] {
         let mut ledger = Ledger::default();
-        let log = self.log().iter();
-        log.filter(|change| change.at >= since)
-            .for_each(|change| ledger.note(change));
+        for change in self.log().iter().filter(|change| change.at >= since) {
+            ledger.note(change);
+        }
         let (suspicions, deaths, _) = ledger.close(self.contender.now());
         [suspicions, deaths]
     }

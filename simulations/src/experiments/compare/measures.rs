@@ -1,4 +1,4 @@
-//! The measures, one per file.
+//! The measurements by which the protocols are compared, one per file.
 
 mod change;
 mod crash;

@@ -34,9 +34,9 @@ pub struct Mistakes {
 pub struct FalsePositive {
     /// Seconds since the start of the run.
     pub at: f64,
-    /// The observer's index.
+    /// The observer's number, counted from 1.
     pub observer: usize,
-    /// The live member's index.
+    /// The live member's number, counted from 1.
     pub subject: usize,
     /// Whether it was declared dead, not only suspected.
     pub dead: bool,
@@ -44,49 +44,66 @@ pub struct FalsePositive {
     pub why: String,
 }
 
-/// Ongoing mistakes.
+/// A mistake about one member that some observers have not cleared yet.
+#[derive(Debug)]
+struct OpenMistake {
+    since: Instant,
+    observers: usize,
+}
+
+/// Tracks the mistakes of one kind: false suspicions or false deaths.
 #[derive(Debug, Default)]
-struct Held {
-    found: Mistakes,
-    /// The start time for each subject and observer.
+struct Tracker {
+    totals: Mistakes,
+    /// Since when an observer has been wrong about a subject, keyed by `(subject, observer)`.
     pairs: BTreeMap<(Member, Member), Instant>,
-    /// The start time and number of mistaken observers for each subject.
-    about: BTreeMap<Member, (Instant, usize)>,
+    /// The open mistake about each subject.
+    open: BTreeMap<Member, OpenMistake>,
     /// The number of mistakes about each subject, including those that have ended.
     counts: BTreeMap<Member, usize>,
 }
 
-impl Held {
+impl Tracker {
     fn begin(&mut self, subject: Member, observer: Member, at: Instant) {
         if self.pairs.contains_key(&(subject, observer)) {
             return;
         }
         self.pairs.insert((subject, observer), at);
-        if !self.about.contains_key(&subject) {
+
+        if !self.open.contains_key(&subject) {
             *self.counts.entry(subject).or_default() += 1;
         }
-        self.about.entry(subject).or_insert((at, 0)).1 += 1;
+        let mistake = self.open.entry(subject).or_insert(OpenMistake {
+            since: at,
+            observers: 0,
+        });
+        mistake.observers += 1;
     }
 
     fn end(&mut self, subject: Member, observer: Member, at: Instant) {
         let Some(since) = self.pairs.remove(&(subject, observer)) else {
             return;
         };
-        self.found.pair_seconds += at.since(since).as_secs_f64();
-        let Some((since, observers)) = self.about.get_mut(&subject) else {
+        self.totals.pair_seconds += at.since(since).as_secs_f64();
+
+        let Some(mistake) = self.open.get_mut(&subject) else {
             return;
         };
-        *observers -= 1;
-        if *observers == 0 {
-            self.found.lengths.push(at.since(*since).as_secs_f64());
-            self.about.remove(&subject);
+        mistake.observers -= 1;
+        if mistake.observers == 0 {
+            self.totals
+                .lengths
+                .push(at.since(mistake.since).as_secs_f64());
+            self.open.remove(&subject);
         }
     }
 
-    /// Ends the mistakes that match `ends`.
-    fn end_all(&mut self, at: Instant, ends: impl Fn(Member, Member) -> bool) {
+    /// Ends the mistakes whose subject and observer satisfy `matches`.
+    fn end_matching(&mut self, at: Instant, matches: impl Fn(Member, Member) -> bool) {
         let pairs = self.pairs.keys().copied();
-        let ended: Vec<_> = pairs.filter(|pair| ends(pair.0, pair.1)).collect();
+        let ended: Vec<_> = pairs
+            .filter(|&(subject, observer)| matches(subject, observer))
+            .collect();
         for (subject, observer) in ended {
             self.end(subject, observer, at);
         }
@@ -96,14 +113,14 @@ impl Held {
 /// Compares observers' views with the true state.
 #[derive(Debug, Default)]
 pub struct Ledger {
-    suspicions: Held,
-    deaths: Held,
-    down: BTreeSet<Member>,
-    told: Vec<FalsePositive>,
+    suspicions: Tracker,
+    deaths: Tracker,
+    crashed: BTreeSet<Member>,
+    examples: Vec<FalsePositive>,
 }
 
 impl Ledger {
-    /// A view has changed. Changes come in the order of time.
+    /// Records a status change. Changes must be passed in chronological order.
     pub fn note(&mut self, change: &Change) {
         let Change {
             at,
@@ -112,26 +129,29 @@ impl Ledger {
             to,
             ref why,
         } = *change;
-        if self.down.contains(&subject) || observer == subject {
+        if self.crashed.contains(&subject) || observer == subject {
             return;
         }
-        for (held, from) in [
+
+        for (tracker, threshold) in [
             (&mut self.suspicions, View::Suspect),
             (&mut self.deaths, View::Dead),
         ] {
-            if to >= from {
-                held.begin(subject, observer, at);
+            if to >= threshold {
+                tracker.begin(subject, observer, at);
             } else {
-                held.end(subject, observer, at);
+                tracker.end(subject, observer, at);
             }
         }
+
+        // Only a verdict from the observer's own evidence is an accusation.
         let Some(why) = why else { return };
         match to {
             View::Alive => return,
-            View::Suspect => self.suspicions.found.accusations += 1,
-            View::Dead => self.deaths.found.accusations += 1,
+            View::Suspect => self.suspicions.totals.accusations += 1,
+            View::Dead => self.deaths.totals.accusations += 1,
         }
-        self.tell(FalsePositive {
+        self.record_example(FalsePositive {
             at: at.since(Instant::ORIGIN).as_secs_f64(),
             observer: observer.0 + 1,
             subject: subject.0 + 1,
@@ -141,20 +161,20 @@ impl Ledger {
     }
 
     /// Records an example. When the list is full, a death replaces a suspicion.
-    fn tell(&mut self, wrong: FalsePositive) {
-        if self.told.len() == EXAMPLES_MAX {
-            let suspicion = self.told.iter().rposition(|told| !told.dead);
+    fn record_example(&mut self, example: FalsePositive) {
+        if self.examples.len() == EXAMPLES_MAX {
+            let suspicion = self.examples.iter().rposition(|example| !example.dead);
             match suspicion {
-                Some(place) if wrong.dead => self.told.remove(place),
+                Some(index) if example.dead => self.examples.remove(index),
                 _ => return,
             };
         }
-        self.told.push(wrong);
+        self.examples.push(example);
     }
 
     /// Whether an observer wrongly suspects `member` at present.
     pub(crate) fn is_suspected(&self, member: Member) -> bool {
-        self.suspicions.about.contains_key(&member)
+        self.suspicions.open.contains_key(&member)
     }
 
     /// The number of false suspicions of `member` so far.
@@ -164,9 +184,9 @@ impl Ledger {
 
     /// Records a crash, which ends the mistakes about and by that member.
     pub fn crashed(&mut self, member: Member, at: Instant) {
-        self.down.insert(member);
-        for held in [&mut self.suspicions, &mut self.deaths] {
-            held.end_all(at, |subject, observer| {
+        self.crashed.insert(member);
+        for tracker in [&mut self.suspicions, &mut self.deaths] {
+            tracker.end_matching(at, |subject, observer| {
                 subject == member || observer == member
             });
         }
@@ -174,15 +194,15 @@ impl Ledger {
 
     /// Records that all crashed members have restarted.
     pub fn returned(&mut self) {
-        self.down.clear();
+        self.crashed.clear();
     }
 
     /// Ends the run and returns the false suspicions, false deaths and examples.
     pub fn close(mut self, at: Instant) -> (Mistakes, Mistakes, Vec<FalsePositive>) {
-        for held in [&mut self.suspicions, &mut self.deaths] {
-            held.end_all(at, |_, _| true);
+        for tracker in [&mut self.suspicions, &mut self.deaths] {
+            tracker.end_matching(at, |_, _| true);
         }
-        (self.suspicions.found, self.deaths.found, self.told)
+        (self.suspicions.totals, self.deaths.totals, self.examples)
     }
 }
 
@@ -217,12 +237,12 @@ mod tests {
         ] {
             ledger.note(&change(seconds, observer, 2, to));
         }
-        let (suspicions, deaths, told) = ledger.close(at(21));
+        let (suspicions, deaths, examples) = ledger.close(at(21));
         assert_eq!(suspicions.accusations, 2);
         assert_eq!(suspicions.lengths, [5.0, 1.0]);
         assert_eq!(suspicions.pair_seconds, 3.0 + 4.0 + 1.0);
         assert_eq!((deaths.accusations, deaths.lengths), (1, vec![1.0]));
-        assert_eq!(told.len(), 3);
+        assert_eq!(examples.len(), 3);
     }
 
     #[test]
@@ -238,14 +258,14 @@ mod tests {
     }
 
     #[test]
-    fn deaths_are_listed_before_suspicions() {
+    fn a_death_replaces_a_suspicion_in_a_full_list_of_examples() {
         let mut ledger = Ledger::default();
         for second in 0..EXAMPLES_MAX as u64 + 5 {
             ledger.note(&change(second, 0, 2, View::Suspect));
         }
         ledger.note(&change(90, 0, 2, View::Dead));
-        let (_, _, told) = ledger.close(at(91));
-        assert_eq!(told.len(), EXAMPLES_MAX);
-        assert!(told.last().is_some_and(|wrong| wrong.dead));
+        let (_, _, examples) = ledger.close(at(91));
+        assert_eq!(examples.len(), EXAMPLES_MAX);
+        assert!(examples.last().is_some_and(|example| example.dead));
     }
 }

@@ -9,15 +9,15 @@ use super::implementation::{Implementation, Setting};
 use super::{FocaWorld, RumordWorld};
 
 /// The probe interval of both protocols.
-const PERIOD: Duration = Duration::from_secs(1);
+const PROBE_PERIOD: Duration = Duration::from_secs(1);
 /// Untimed warm-up, during which timers and buffers are allocated.
 const WARM_UP: Duration = Duration::from_secs(5);
-/// Node-periods in one measurement, about.
+/// The approximate number of node-periods in one measurement.
 const NODE_PERIODS: usize = 200_000;
-/// Periods in one measurement, at least.
+/// The minimum number of periods in one measurement.
 const PERIODS_MIN: usize = 30;
 
-/// Node-periods per second of wall time, each turn's.
+/// The node-periods per second of wall time in each turn.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Speeds {
     /// rumord's speeds.
@@ -41,13 +41,14 @@ pub fn speeds(nodes: usize, turns: usize, seed: u64) -> Speeds {
     speeds
 }
 
-fn speed<C: Implementation>(setting: &Setting) -> f64 {
-    let mut contender = C::empty(setting);
-    contender.start_full(setting.nodes);
-    contender.run_for(WARM_UP);
+fn speed<I: Implementation>(setting: &Setting) -> f64 {
+    let mut implementation = I::empty(setting);
+    implementation.start_full(setting.nodes);
+    implementation.run_for(WARM_UP);
+
     let periods = (NODE_PERIODS / setting.nodes.max(1)).max(PERIODS_MIN);
     let started = WallInstant::now();
-    contender.run_for(PERIOD * periods as u32);
+    implementation.run_for(PROBE_PERIOD * periods as u32);
     let wall = started.elapsed().as_secs_f64();
     (periods * setting.nodes) as f64 / wall.max(f64::MIN_POSITIVE)
 }

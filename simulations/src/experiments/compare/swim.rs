@@ -1,17 +1,17 @@
-//! SWIM by its formulas; nothing here is simulated.
+//! SWIM's expected performance, calculated from formulas instead of simulated.
 //!
-//! Detection and load: Das, Gupta and Motivala, "SWIM: Scalable Weakly-consistent Infection-style
-//! Process Group Membership Protocol", DSN 2002, with a probe per second and three helpers as in
-//! Lifeguard's evaluation (Dadgar, Phillips and Currey, DSN 2018, arXiv 1707.00788), whose default
-//! time-out of suspicion is used too.
+//! The formulas for detection and load are from Das, Gupta and Motivala, "SWIM: Scalable
+//! Weakly-consistent Infection-style Process Group Membership Protocol", DSN 2002. The parameters
+//! (one probe per second, three relays and the suspicion timeout) are from Lifeguard's evaluation:
+//! Dadgar, Phillips and Currey, DSN 2018, arXiv 1707.00788.
 
 /// Seconds from one probe to the next.
 const PERIOD: f64 = 1.0;
-/// Members that are asked to ping one that did not answer.
-const HELPERS: f64 = 3.0;
-/// Lifeguard's default of the factor before log10(N).
+/// The number of relays that are asked for an indirect probe.
+const RELAYS: f64 = 3.0;
+/// Lifeguard's default multiplier for the suspicion timeout.
 const ALPHA: f64 = 5.0;
-/// A message without news, in bytes (section 5 of the SWIM paper: at most 15).
+/// The size of a message without updates, in bytes (section 5 of the SWIM paper: at most 15).
 pub const MESSAGE_BYTES: f64 = 15.0;
 
 /// Expected seconds from a crash to the first failed probe, with `share` of the members running:
@@ -21,8 +21,7 @@ pub fn detection_seconds(share: f64) -> f64 {
     PERIOD / (1.0 - libm::exp(-share))
 }
 
-/// How long a suspicion lasts before it is a verdict: alpha log10(N) periods, one log at least, as
-/// in memberlist.
+/// The suspicion timeout in seconds: alpha max(1, log10 N) periods, as in memberlist.
 #[must_use]
 pub fn suspicion_seconds(nodes: usize) -> f64 {
     ALPHA * libm::log10(nodes.max(1) as f64).max(1.0) * PERIOD
@@ -30,59 +29,60 @@ pub fn suspicion_seconds(nodes: usize) -> f64 {
 
 /// Expected seconds for an update to reach all `nodes` by piggybacking alone (section 4.1).
 ///
-/// With memoryless clocks the i-th to know is followed by the next at the rate c i (N - i) / (N -
-/// 1), where c = q + q^2 is how often a ping carries a thing forth or its ack carries it back: in
-/// sum 2 (N - 1) H(N - 1) / (c N) periods, H being the harmonic number.
+/// With memoryless clocks and i informed members, the next is informed at the rate
+/// c i (N - i) / (N - 1). Here c = q + q^2 for a delivery rate q, because the update travels on a
+/// ping or back on its ack. The waits add up to 2 (N - 1) H(N - 1) / (c N) periods, where H is the
+/// harmonic number.
 #[must_use]
 pub fn infection_seconds(nodes: usize, loss: f64) -> f64 {
-    let through = 1.0 - loss;
-    let carried = through + through * through;
+    let delivery_rate = 1.0 - loss;
+    let contact_rate = delivery_rate + delivery_rate * delivery_rate;
     let harmonic: f64 = (1..nodes).map(|i| 1.0 / i as f64).sum();
     let others = nodes.saturating_sub(1) as f64;
-    2.0 * others * harmonic / (carried * nodes.max(1) as f64) * PERIOD
+    2.0 * others * harmonic / (contact_rate * nodes.max(1) as f64) * PERIOD
 }
 
 /// The probability that a probe of a live member fails, directly and through every helper (section
 /// 3.1).
 #[must_use]
 pub fn probe_failure(loss: f64, helpers: f64) -> f64 {
-    let through = 1.0 - loss;
-    let [there_and_back, by_helper] = [2.0, 4.0].map(|hops| libm::pow(through, hops));
-    (1.0 - there_and_back) * libm::pow(1.0 - by_helper, helpers)
+    let delivery_rate = 1.0 - loss;
+    let [direct_success, indirect_success] = [2.0, 4.0].map(|hops| libm::pow(delivery_rate, hops));
+    (1.0 - direct_success) * libm::pow(1.0 - indirect_success, helpers)
 }
 
 /// False suspicions per member and hour.
 #[must_use]
 pub fn suspicions_per_hour(loss: f64) -> f64 {
-    probe_failure(loss, HELPERS) * 3600.0 / PERIOD
+    probe_failure(loss, RELAYS) * 3600.0 / PERIOD
 }
 
-/// Datagrams that a member sends per second: ping and ack, and the helpers' four each when the
-/// direct probe fails.
+/// The datagrams sent per member and second: a ping and an ack, plus four per relay when the direct
+/// probe fails.
 #[must_use]
 pub fn datagrams_per_second(loss: f64) -> f64 {
-    let failed = probe_failure(loss, 0.0);
-    (2.0 + 4.0 * HELPERS * failed) / PERIOD
+    let direct_failure = probe_failure(loss, 0.0);
+    (2.0 + 4.0 * RELAYS * direct_failure) / PERIOD
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn close(value: f64, expected: f64, within: f64) {
-        let off = (value / expected - 1.0).abs();
-        assert!(off < within, "{value} instead of {expected}");
+    fn assert_close(value: f64, expected: f64, within: f64) {
+        let error = (value / expected - 1.0).abs();
+        assert!(error < within, "{value} instead of {expected}");
     }
 
     #[test]
     fn the_first_detection_takes_e_over_e_minus_one_periods() {
-        close(detection_seconds(1.0), 1.582, 1e-3);
+        assert_close(detection_seconds(1.0), 1.582, 1e-3);
         assert!(detection_seconds(0.75) > detection_seconds(1.0));
     }
 
     #[test]
     fn a_suspicion_lasts_as_long_as_lifeguards_shortest() {
-        close(suspicion_seconds(128), 10.536, 1e-4);
+        assert_close(suspicion_seconds(128), 10.536, 1e-4);
         assert_eq!(suspicion_seconds(4), 5.0);
     }
 
@@ -96,13 +96,13 @@ mod tests {
         ];
         for (nodes, times) in table {
             for (loss, expected) in [0.0, 0.1, 0.3].into_iter().zip(times) {
-                close(infection_seconds(nodes, loss), expected, 1e-3);
+                assert_close(infection_seconds(nodes, loss), expected, 1e-3);
             }
         }
     }
 
     #[test]
-    fn probes_fail_as_often_as_the_products_say() {
+    fn probe_failure_rates_match_the_formula() {
         let table = [
             (0.01, [7.84e-4, 1.218e-6, 1.89e-9]),
             (0.1, [0.06534, 0.007_728, 9.14e-4]),
@@ -110,15 +110,15 @@ mod tests {
         ];
         for (loss, shares) in table {
             for (helpers, expected) in [1.0, 3.0, 5.0].into_iter().zip(shares) {
-                close(probe_failure(loss, helpers), expected, 2e-3);
+                assert_close(probe_failure(loss, helpers), expected, 2e-3);
             }
         }
-        close(suspicions_per_hour(0.1), 27.8, 2e-3);
+        assert_close(suspicions_per_hour(0.1), 27.8, 2e-3);
     }
 
     #[test]
-    fn a_member_sends_two_messages_a_period_and_few_more() {
+    fn a_member_sends_two_messages_per_period_and_more_under_loss() {
         assert_eq!(datagrams_per_second(0.0), 2.0);
-        close(datagrams_per_second(0.01), 2.24, 1e-3);
+        assert_close(datagrams_per_second(0.01), 2.24, 1e-3);
     }
 }

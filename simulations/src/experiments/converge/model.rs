@@ -38,15 +38,22 @@ pub struct Prediction {
     pub informed: Vec<u64>,
 }
 
-/// Returns `None` for the tree, for concurrent pushes, which members batch, and if no datagram arrives.
+/// Predicts a trial, or returns `None` if the model does not cover it.
+///
+/// The model leaves out health changes, which travel along a tree, concurrent pushes, which members
+/// batch, and total loss.
 pub fn predict(environment: &Environment, trial: &Trial, change: Change) -> Option<Prediction> {
+    if trial.loss >= 1.0 || change == Change::Health {
+        return None;
+    }
+
     let (full_pushes, forwards) = match trial.spreader {
-        _ if trial.loss >= 1.0 || change == Change::Health => return None,
         Spreader::Product if trial.concurrency() > 1 => return None,
-        Spreader::Product => (
-            pushes(environment, trial, false),
-            pushes(environment, trial, change == Change::Tag),
-        ),
+        Spreader::Product => {
+            let full = push_schedule(environment, trial, false);
+            let is_routine = change == Change::Tag;
+            (full, push_schedule(environment, trial, is_routine))
+        }
         Spreader::Infection => Default::default(),
     };
 
@@ -78,36 +85,56 @@ pub fn predict(environment: &Environment, trial: &Trial, change: Change) -> Opti
 /// The receivers of one push.
 #[derive(Clone, Copy)]
 struct Push {
+    /// The number of random members.
     random: usize,
+    /// The number of successors on the ring.
     ring: usize,
-    /// The successors that are skipped.
+    /// The successors that earlier pushes have covered, and that this one skips.
     offset: usize,
 }
 
-/// rumord's push schedule, as in `protocol::common::fanout`.
-fn pushes(environment: &Environment, trial: &Trial, is_routine: bool) -> Vec<Push> {
-    let acked = (1.0 - trial.loss) * (1.0 - trial.loss);
-    let mut schedule = if 1.0 - acked >= LOSSY {
-        vec![(4, 4, 0), (2, 4, 4)]
-    } else if is_routine && 1.0 - acked < LOW_LOSS {
-        vec![(1, 3, 0), (2, 4, 3), (0, 4, 7)]
+impl Push {
+    fn new(random: usize, ring: usize, offset: usize) -> Self {
+        Push {
+            random,
+            ring,
+            offset,
+        }
+    }
+
+    fn peer_count(self) -> usize {
+        self.ring + self.random
+    }
+}
+
+/// rumord's push schedule, as in `protocol::common::fanout`. Forwarding a tag change is routine.
+fn push_schedule(environment: &Environment, trial: &Trial, is_routine: bool) -> Vec<Push> {
+    // A probe is acknowledged only if both the ping and the ack arrive.
+    let miss_rate = 1.0 - (1.0 - trial.loss) * (1.0 - trial.loss);
+    let mut schedule = if miss_rate >= LOSSY {
+        vec![Push::new(4, 4, 0), Push::new(2, 4, 4)]
+    } else if is_routine && miss_rate < LOW_LOSS {
+        vec![Push::new(1, 3, 0), Push::new(2, 4, 3), Push::new(0, 4, 7)]
     } else if trial.nodes > NARROW_MAX {
-        vec![(3, 4, 0), (0, 2, 4), (0, 2, 6)]
+        vec![Push::new(3, 4, 0), Push::new(0, 2, 4), Push::new(0, 2, 6)]
     } else {
-        vec![(2, 3, 0), (1, 2, 3), (0, 2, 5)]
+        vec![Push::new(2, 3, 0), Push::new(1, 2, 3), Push::new(0, 2, 5)]
     };
 
     if let Some(fanout) = environment.spec.fanout {
         let fanout = usize::from(fanout.get());
         let random = (fanout / 2).max(1);
-        schedule[0] = (random, fanout - random, 0);
+        schedule[0] = Push::new(random, fanout - random, 0);
     }
-    let push = |(random, ring, offset)| Push {
-        random,
-        ring,
-        offset,
-    };
-    schedule.into_iter().map(push).collect()
+    schedule
+}
+
+/// A pending step. The derived order is by time, then member, then step.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct PlannedStep {
+    at: Duration,
+    member: usize,
+    step: Step,
 }
 
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
@@ -118,7 +145,7 @@ enum Step {
     Probe,
 }
 
-/// A cluster whose members are numbered by their place on the ring.
+/// A cluster whose members are numbered by their position on the ring.
 struct Model<'a> {
     environment: &'a Environment,
     trial: &'a Trial,
@@ -130,8 +157,7 @@ struct Model<'a> {
     /// The ring of each tagged zone.
     rings: Vec<Vec<usize>>,
     rng: Xoshiro256PlusPlus,
-    /// The pending steps, with their times and members.
-    steps: BinaryHeap<Reverse<(Duration, usize, Step)>>,
+    steps: BinaryHeap<Reverse<PlannedStep>>,
 }
 
 impl Model<'_> {
@@ -152,8 +178,13 @@ impl Model<'_> {
         let mut informed = vec![false; nodes];
         let mut times = Vec::new();
         while times.len() < nodes
-            && let Some(Reverse((now, member, step))) = self.steps.pop()
+            && let Some(Reverse(planned)) = self.steps.pop()
         {
+            let PlannedStep {
+                at: now,
+                member,
+                step,
+            } = planned;
             match step {
                 Step::Receive if informed[member] => {}
                 Step::Receive => {
@@ -187,6 +218,7 @@ impl Model<'_> {
         }
     }
 
+    /// Pings a random member. The change travels on the ping, or back on the ack.
     fn probe(&mut self, now: Duration, member: usize, informed: &[bool]) {
         let target = (member + self.rng.random_range(1..informed.len())) % informed.len();
         if informed[member] {
@@ -198,69 +230,80 @@ impl Model<'_> {
         }
     }
 
+    /// Shuffles the members of each tagged zone into a ring, and shuffles the order of the zones.
     fn draw_rings(&mut self) {
-        if self.environment.has_tagged_zones() {
-            self.rings = vec![Vec::new(); self.topology.latencies.len()];
-            for (member, &zone) in self.topology.zones.iter().enumerate() {
-                self.rings[zone].push(member);
-            }
-            self.rings.retain(|ring| !ring.is_empty());
-            self.rings
-                .iter_mut()
-                .for_each(|ring| ring.shuffle(&mut self.rng));
-            self.rings.shuffle(&mut self.rng);
+        if !self.environment.has_tagged_zones() {
+            return;
         }
+
+        self.rings = vec![Vec::new(); self.topology.latencies.len()];
+        for (member, &zone) in self.topology.zones.iter().enumerate() {
+            self.rings[zone].push(member);
+        }
+        self.rings.retain(|ring| !ring.is_empty());
+
+        for ring in &mut self.rings {
+            ring.shuffle(&mut self.rng);
+        }
+        self.rings.shuffle(&mut self.rng);
     }
 
     /// The receivers of a push, as in `protocol::context::push_peers`.
     fn peers(&mut self, member: usize, push: Push) -> Vec<usize> {
         let mut peers = self.peers_by_zone(member, push).unwrap_or_default();
         for peer in self.on_ring(member, self.trial.nodes, push) {
-            if peers.len() < push.ring + push.random && !peers.contains(&peer) {
+            if peers.len() < push.peer_count() && !peers.contains(&peer) {
                 peers.push(peer);
             }
         }
         peers
     }
 
+    /// The receivers in the member's own zone and in others, or `None` with fewer than two zones.
     fn peers_by_zone(&mut self, member: usize, mut push: Push) -> Option<Vec<usize>> {
-        let count = Some(self.rings.len()).filter(|&count| count > 1)?;
+        let zone_count = self.rings.len();
+        if zone_count <= 1 {
+            return None;
+        }
+
         let locate = |(zone, ring): (usize, &Vec<usize>)| {
-            Some((
-                zone,
-                ring.iter().position(|&other| other == member)?,
-                ring.len(),
-            ))
+            let rank = ring.iter().position(|&other| other == member)?;
+            Some((zone, rank))
         };
-        let (zone, rank, size) = self.rings.iter().enumerate().find_map(locate)?;
+        let (zone, rank) = self.rings.iter().enumerate().find_map(locate)?;
+        let zone_size = self.rings[zone].len();
 
         // The members of a zone take turns to send its copies to other zones.
         let copies = self
-            .on_ring(zone, count, push)
+            .on_ring(zone, zone_count, push)
             .into_iter()
             .cycle()
-            .take(push.ring + push.random);
-        let share = copies
+            .take(push.peer_count());
+        let own_copies = copies
             .zip(2 * push.offset..)
-            .filter(|(_, turn)| turn % size == rank);
-        let mut zones = BTreeSet::from_iter(share.map(|(zone, _)| zone));
+            .filter(|(_, turn)| turn % zone_size == rank);
+        let mut zones = BTreeSet::from_iter(own_copies.map(|(zone, _)| zone));
+
         if member == 0 && push.offset == 0 {
-            zones.extend([1, 2, count - 1, count - 2].map(|distance| (zone + distance) % count));
+            // The origin's first push also goes to the two nearest zones in each direction.
+            let distances = [1, 2, zone_count - 1, zone_count - 2];
+            zones.extend(distances.map(|distance| (zone + distance) % zone_count));
             zones.remove(&zone);
         } else {
-            let left = (push.ring + push.random - zones.len()).max(1);
-            push.ring = push.ring.min(left);
-            push.random = left - push.ring;
+            // Copies for other zones replace local ones, but at least one copy stays in the zone.
+            let local_copies = (push.peer_count() - zones.len()).max(1);
+            push.ring = push.ring.min(local_copies);
+            push.random = local_copies - push.ring;
         }
 
-        let near = self
-            .on_ring(rank, size, push)
+        let local_peers = self
+            .on_ring(rank, zone_size, push)
             .into_iter()
             .map(|rank| self.rings[zone][rank]);
-        let far = zones
+        let remote_peers = zones
             .iter()
             .filter_map(|&zone| self.rings[zone].choose(&mut self.rng).copied());
-        Some(near.chain(far).collect())
+        Some(local_peers.chain(remote_peers).collect())
     }
 
     /// The successors and random peers of `position` on a ring of `size`.
@@ -269,7 +312,7 @@ impl Model<'_> {
         let peer = |distance: usize| (position + 1 + distance % others) % size;
         let ring = push.offset..push.offset + push.ring.min(others);
         let mut peers: Vec<usize> = ring.map(peer).collect();
-        while peers.len() < others.min(push.ring + push.random) {
+        while peers.len() < others.min(push.peer_count()) {
             let random = peer(self.rng.random_range(0..others));
             if !peers.contains(&random) {
                 peers.push(random);
@@ -292,6 +335,6 @@ impl Model<'_> {
     }
 
     fn plan(&mut self, at: Duration, member: usize, step: Step) {
-        self.steps.push(Reverse((at, member, step)));
+        self.steps.push(Reverse(PlannedStep { at, member, step }));
     }
 }

@@ -2,39 +2,51 @@
 
 use super::message::Update;
 
+#[derive(Debug)]
+struct Broadcast {
+    update: Update,
+    /// The number of messages that have carried it so far.
+    transmits: u32,
+}
+
 /// Pending broadcasts.
 #[derive(Debug, Default)]
 pub struct Broadcasts {
-    waiting: Vec<(u32, Update)>,
+    queue: Vec<Broadcast>,
 }
 
 impl Broadcasts {
     /// Queues an update, replacing any other about the same member.
     pub fn add(&mut self, update: Update) {
-        self.waiting
-            .retain(|(_, told)| told.subject != update.subject);
-        self.waiting.push((0, update));
+        self.queue
+            .retain(|queued| queued.update.subject != update.subject);
+        self.queue.push(Broadcast {
+            update,
+            transmits: 0,
+        });
     }
 
     /// Whether the queue is empty.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.waiting.is_empty()
+        self.queue.is_empty()
     }
 
-    /// Takes up to `most` updates for a message. Each is sent `limit` times in total.
-    pub fn next(&mut self, most: usize, limit: u32) -> Vec<Update> {
-        if self.waiting.len() > most {
+    /// Takes up to `count` updates for a message. Each is sent `transmit_limit` times in total.
+    pub fn next(&mut self, count: usize, transmit_limit: u32) -> Vec<Update> {
+        if self.queue.len() > count {
             // The sort is stable, so older updates win ties.
-            self.waiting.sort_by_key(|(times, _)| *times);
+            self.queue.sort_by_key(|broadcast| broadcast.transmits);
         }
-        let told = self.waiting.iter_mut().take(most);
-        let updates = told.map(|(times, update)| {
-            *times += 1;
-            *update
-        });
-        let updates = updates.collect();
-        self.waiting.retain(|(times, _)| *times < limit);
+
+        let mut updates = Vec::with_capacity(count.min(self.queue.len()));
+        for broadcast in self.queue.iter_mut().take(count) {
+            broadcast.transmits += 1;
+            updates.push(broadcast.update);
+        }
+
+        self.queue
+            .retain(|broadcast| broadcast.transmits < transmit_limit);
         updates
     }
 }
@@ -52,19 +64,19 @@ mod tests {
             incarnation,
             accuser: Member(0),
         };
-        let mut news = Broadcasts::default();
+        let mut broadcasts = Broadcasts::default();
         for subject in [1, 2, 3] {
-            news.add(update(subject, 0));
+            broadcasts.add(update(subject, 0));
         }
-        news.add(update(1, 1));
-        let told = |news: &mut Broadcasts| -> Vec<_> {
-            let next = news.next(2, 2).into_iter();
+        broadcasts.add(update(1, 1));
+        let next_message = |broadcasts: &mut Broadcasts| -> Vec<_> {
+            let next = broadcasts.next(2, 2).into_iter();
             next.map(|update| (update.subject.0, update.incarnation))
                 .collect()
         };
-        assert_eq!(told(&mut news), [(2, 0), (3, 0)]);
-        assert_eq!(told(&mut news), [(1, 1), (2, 0)]);
-        assert_eq!(told(&mut news), [(1, 1), (3, 0)]);
-        assert!(news.is_empty());
+        assert_eq!(next_message(&mut broadcasts), [(2, 0), (3, 0)]);
+        assert_eq!(next_message(&mut broadcasts), [(1, 1), (2, 0)]);
+        assert_eq!(next_message(&mut broadcasts), [(1, 1), (3, 0)]);
+        assert!(broadcasts.is_empty());
     }
 }

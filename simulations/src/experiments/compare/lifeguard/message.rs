@@ -1,4 +1,4 @@
-//! Messages, encoded at their estimated size: 24 bytes plus 18 per update.
+//! The messages of the SWIM and Lifeguard models, padded to their estimated size: 24 bytes plus 18 per update.
 
 use crate::experiments::compare::implementation::{Member, View};
 
@@ -7,7 +7,7 @@ const HEADER_BYTES: usize = 24;
 /// Bytes of one update.
 pub const UPDATE_BYTES: usize = 18;
 
-/// A claim about a member.
+/// Gossip about one member's status.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Update {
     /// The member concerned.
@@ -25,7 +25,7 @@ pub struct Update {
 pub enum Kind {
     /// A direct probe.
     Ping,
-    /// An answer to the ping of this number.
+    /// The answer to the ping with the same sequence number.
     Ack,
     /// A request to probe this member.
     PingReq(Member),
@@ -35,13 +35,13 @@ pub enum Kind {
     Gossip,
 }
 
-/// A message.
+/// The content of one datagram.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Message {
     /// The message type.
     pub kind: Kind,
     /// The requester's sequence number.
-    pub number: u32,
+    pub sequence: u32,
     /// Piggybacked updates.
     pub updates: Vec<Update>,
 }
@@ -57,20 +57,22 @@ impl Message {
             Kind::Nack => (3, 0),
             Kind::Gossip => (4, 0),
         };
+
         let mut bytes = Vec::with_capacity(HEADER_BYTES + UPDATE_BYTES * self.updates.len());
         bytes.push(kind);
-        bytes.extend(self.number.to_be_bytes());
+        bytes.extend(self.sequence.to_be_bytes());
         bytes.extend(target.to_be_bytes());
         bytes.resize(HEADER_BYTES, 0);
+
         for update in &self.updates {
             let end = bytes.len() + UPDATE_BYTES;
             bytes.push(update.view as u8);
-            let numbers = [
+            let fields = [
                 update.subject.0 as u32,
                 update.incarnation,
                 update.accuser.0 as u32,
             ];
-            bytes.extend(numbers.iter().flat_map(|number| number.to_be_bytes()));
+            bytes.extend(fields.iter().flat_map(|field| field.to_be_bytes()));
             bytes.resize(end, 0);
         }
         bytes
@@ -83,11 +85,12 @@ impl Message {
         let kind = match header[0] {
             0 => Kind::Ping,
             1 => Kind::Ack,
-            2 => Kind::PingReq(Member(number(header, 5)? as usize)),
+            2 => Kind::PingReq(Member(read_u32(header, 5)? as usize)),
             3 => Kind::Nack,
             4 => Kind::Gossip,
             _ => return None,
         };
+
         let update = |bytes: &[u8]| {
             let view = match bytes[0] {
                 0 => View::Alive,
@@ -96,22 +99,22 @@ impl Message {
                 _ => return None,
             };
             Some(Update {
-                subject: Member(number(bytes, 1)? as usize),
+                subject: Member(read_u32(bytes, 1)? as usize),
                 view,
-                incarnation: number(bytes, 5)?,
-                accuser: Member(number(bytes, 9)? as usize),
+                incarnation: read_u32(bytes, 5)?,
+                accuser: Member(read_u32(bytes, 9)? as usize),
             })
         };
         let updates: Option<Vec<Update>> = rest.chunks_exact(UPDATE_BYTES).map(update).collect();
         Some(Message {
             kind,
-            number: number(header, 1)?,
+            sequence: read_u32(header, 1)?,
             updates: updates?,
         })
     }
 }
 
-fn number(bytes: &[u8], at: usize) -> Option<u32> {
+fn read_u32(bytes: &[u8], at: usize) -> Option<u32> {
     let bytes = bytes.get(at..at + 4)?.try_into().ok()?;
     Some(u32::from_be_bytes(bytes))
 }
@@ -121,7 +124,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn messages_are_read_as_they_were_written() {
+    fn messages_survive_a_round_trip() {
         let update = Update {
             subject: Member(70_000),
             view: View::Suspect,
@@ -138,7 +141,7 @@ mod tests {
         for kind in kinds {
             let message = Message {
                 kind,
-                number: 77,
+                sequence: 77,
                 updates: vec![update; 3],
             };
             let bytes = message.encode();

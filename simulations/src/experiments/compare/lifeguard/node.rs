@@ -1,6 +1,6 @@
-//! One member of SWIM or Lifeguard: its table, its probes, its suspicions.
+//! One member of SWIM or Lifeguard: its member table, probes and gossip.
 
-mod claims;
+mod updates;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,7 +13,7 @@ use rumord::time::Instant;
 use super::broadcasts::Broadcasts;
 use super::message::{Kind, Message, Update};
 use super::settings::Settings;
-use crate::experiments::compare::implementation::{Member, View};
+use crate::experiments::compare::implementation::{Change, Member, View};
 
 /// The time for which dead members still receive gossip, as in memberlist.
 const GOSSIP_TO_DEAD: Duration = Duration::from_secs(30);
@@ -23,69 +23,89 @@ const NACK_AFTER: f64 = 0.8;
 /// A member's timer.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Timer {
-    /// A probe is over, and the next begins.
+    /// The current probe ends, and the next begins.
     Probe,
-    /// The direct ping of the probe of this number has taken too long.
-    Direct(u32),
-    /// A ping for another has taken too long.
-    Relay(u32),
-    /// A suspicion may be old enough for a verdict.
+    /// The direct ping with this sequence number has timed out.
+    DirectTimeout(u32),
+    /// The ping with this sequence number, sent on another member's behalf, has timed out.
+    RelayTimeout(u32),
+    /// The suspicion of this member may have expired.
     Suspicion(Member),
     /// A gossip round is due.
     Gossip,
-    /// A table is exchanged.
-    Exchange,
+    /// A push-pull sync is due.
+    PushPull,
 }
 
 /// The effects of one input.
 #[derive(Debug, Default)]
-pub struct Out {
-    /// Messages, and to whom.
+pub struct Effects {
+    /// The messages to send, with their recipients.
     pub sends: Vec<(Member, Message)>,
-    /// Timers.
+    /// The timers to set, with their deadlines.
     pub timers: Vec<(Instant, Timer)>,
     /// Members to exchange tables with.
-    pub exchanges: Vec<Member>,
+    pub push_pulls: Vec<Member>,
     /// Status changes, with evidence for the member's own verdicts.
-    pub changes: Vec<(Member, View, Option<String>)>,
+    pub changes: Vec<Change>,
+}
+
+/// What a member lists about a peer.
+#[derive(Clone, Copy, Debug)]
+pub struct PeerStatus {
+    pub view: View,
+    pub incarnation: u32,
 }
 
 /// A member table entry.
 #[derive(Clone, Debug)]
-struct Entry {
+struct Peer {
     view: View,
     incarnation: u32,
-    /// The time of the change.
+    /// The time of the last accepted update.
     since: Instant,
     /// The original accuser and the members that confirmed the suspicion.
     accusers: Vec<Member>,
     /// The suspicion's deadline.
-    ends: Instant,
+    deadline: Instant,
 }
 
 #[derive(Clone, Copy, Debug)]
 struct Probe {
     target: Member,
-    number: u32,
+    sequence: u32,
     answered: bool,
-    nacks_due: u32,
+    nacks_expected: u32,
     nacks: u32,
 }
 
-/// A member.
+/// A ping that this member has sent on another's behalf.
+#[derive(Clone, Copy, Debug)]
+struct RelayedProbe {
+    requester: Member,
+    /// The requester's sequence number, which the ack or nack must carry.
+    sequence: u32,
+}
+
+/// The protocol state of one member.
 pub struct Node {
     settings: Settings,
     me: Member,
     incarnation: u32,
-    table: Vec<Option<Entry>>,
-    order: Vec<Member>,
-    place: usize,
-    health: u32,
-    number: u32,
+    /// The known peers, by member index.
+    table: Vec<Option<Peer>>,
+    /// All known peers, including dead ones.
+    probe_order: Vec<Member>,
+    /// The position of the next target in `probe_order`.
+    probe_index: usize,
+    /// Lifeguard's local health multiplier. 0 is healthy, and higher values slow probing down.
+    local_health: u32,
+    /// The last sequence number used.
+    sequence: u32,
     probe: Option<Probe>,
-    /// Indirect probes in progress, with requester and sequence number.
-    relays: BTreeMap<u32, (Member, u32)>,
-    news: Broadcasts,
+    /// Relayed probes in progress, by this member's own sequence number.
+    relays: BTreeMap<u32, RelayedProbe>,
+    broadcasts: Broadcasts,
     rng: Xoshiro256PlusPlus,
 }
 
@@ -98,13 +118,13 @@ impl Node {
             me,
             incarnation,
             table: Vec::new(),
-            order: Vec::new(),
-            place: 0,
-            health: 0,
-            number: 0,
+            probe_order: Vec::new(),
+            probe_index: 0,
+            local_health: 0,
+            sequence: 0,
             probe: None,
             relays: BTreeMap::new(),
-            news: Broadcasts::default(),
+            broadcasts: Broadcasts::default(),
             rng,
         }
     }
@@ -117,123 +137,143 @@ impl Node {
 
     /// The status and incarnation listed for `other`.
     #[must_use]
-    pub fn shows(&self, other: Member) -> Option<(View, u32)> {
-        let entry = self.table.get(other.0)?.as_ref()?;
-        Some((entry.view, entry.incarnation))
+    pub fn status_of(&self, other: Member) -> Option<PeerStatus> {
+        let peer = self.peer(other)?;
+        Some(PeerStatus {
+            view: peer.view,
+            incarnation: peer.incarnation,
+        })
+    }
+
+    fn peer(&self, member: Member) -> Option<&Peer> {
+        self.table.get(member.0)?.as_ref()
+    }
+
+    fn peer_mut(&mut self, member: Member) -> Option<&mut Peer> {
+        self.table.get_mut(member.0)?.as_mut()
     }
 
     /// Whether it has no peers.
     #[must_use]
     pub fn is_alone(&self) -> bool {
-        self.order.is_empty()
+        self.probe_order.is_empty()
     }
 
-    /// Preloads a peer.
-    pub fn know(&mut self, other: Member, incarnation: u32, now: Instant) {
+    /// Adds a live peer at a random position in the probe order.
+    pub fn add_peer(&mut self, other: Member, incarnation: u32, now: Instant) {
         if other == self.me {
             return;
         }
+
         if self.table.len() <= other.0 {
             self.table.resize(other.0 + 1, None);
         }
-        self.table[other.0] = Some(Entry {
+        self.table[other.0] = Some(Peer {
             view: View::Alive,
             incarnation,
             since: now,
             accusers: Vec::new(),
-            ends: now,
+            deadline: now,
         });
-        let place = self.rng.random_range(0..=self.order.len());
-        self.order.insert(place, other);
+
+        let position = self.rng.random_range(0..=self.probe_order.len());
+        self.probe_order.insert(position, other);
     }
 
     /// Starts the periodic timers at random offsets.
-    pub fn begin(&mut self, now: Instant, out: &mut Out) {
-        let mut first = |period: Duration, timer: Timer| {
+    pub fn start_timers(&mut self, now: Instant, effects: &mut Effects) {
+        let mut start_timer = |period: Duration, timer: Timer| {
             let at = now + period.mul_f64(self.rng.random::<f64>());
-            out.timers.push((at, timer));
+            effects.timers.push((at, timer));
         };
-        first(self.settings.period, Timer::Probe);
+        start_timer(self.settings.period, Timer::Probe);
         if let Some((period, _)) = self.settings.gossip {
-            first(period, Timer::Gossip);
+            start_timer(period, Timer::Gossip);
         }
         if let Some(period) = self.settings.exchange_period(self.table.len()) {
-            first(period, Timer::Exchange);
+            start_timer(period, Timer::PushPull);
         }
     }
 
-    /// Members that it knows, itself and the dead included.
-    fn members(&self) -> usize {
-        self.order.len() + 1
+    /// The number of known members, including this one and the dead.
+    fn member_count(&self) -> usize {
+        self.probe_order.len() + 1
     }
 
-    /// A timer has run out.
-    pub fn fire(&mut self, now: Instant, timer: Timer, out: &mut Out) {
+    /// Handles an expired timer.
+    pub fn on_timer(&mut self, now: Instant, timer: Timer, effects: &mut Effects) {
         match timer {
             Timer::Probe => {
-                self.conclude(now, out);
-                self.begin_probe(now, out);
+                self.finish_probe(now, effects);
+                self.begin_probe(now, effects);
             }
-            Timer::Direct(number) => self.ask_helpers(number, out),
-            Timer::Relay(number) => {
-                let relay = self.relays.remove(&number);
-                if let Some((asker, number)) = relay.filter(|_| self.settings.nacks) {
-                    self.send(asker, Kind::Nack, number, out);
+            Timer::DirectTimeout(sequence) => self.probe_indirectly(sequence, effects),
+            Timer::RelayTimeout(sequence) => {
+                if let Some(relayed) = self.relays.remove(&sequence)
+                    && self.settings.nacks
+                {
+                    self.send(relayed.requester, Kind::Nack, relayed.sequence, effects);
                 }
             }
-            Timer::Suspicion(subject) => self.judge(now, subject, out),
-            Timer::Gossip => self.gossip(now, out),
-            Timer::Exchange => {
-                let peer = self.some(1, |_, entry| entry.view == View::Alive);
-                out.exchanges.extend(peer);
-                if let Some(period) = self.settings.exchange_period(self.members()) {
-                    out.timers.push((now + period, Timer::Exchange));
+            Timer::Suspicion(subject) => self.on_suspicion_timeout(now, subject, effects),
+            Timer::Gossip => self.gossip(now, effects),
+            Timer::PushPull => {
+                let partner = self.random_peers(1, |_, peer| peer.view == View::Alive);
+                effects.push_pulls.extend(partner);
+                if let Some(period) = self.settings.exchange_period(self.member_count()) {
+                    effects.timers.push((now + period, Timer::PushPull));
                 }
             }
         }
     }
 
+    /// Stretches a probe interval or timeout by the local health multiplier.
     fn scaled(&self, length: Duration) -> Duration {
-        length * (self.health + 1)
+        length * (self.local_health + 1)
     }
 
-    /// The local health multiplier rises with what this member fails at, and falls with successes.
-    fn adjust_health(&mut self, by: i64) {
-        let health = i64::from(self.health) + by;
-        self.health = health.clamp(0, i64::from(self.settings.health_max)) as u32;
+    /// Changes the local health multiplier. Failed probes and refutations raise it, and acks lower it.
+    fn adjust_health(&mut self, delta: i64) {
+        let adjusted = i64::from(self.local_health) + delta;
+        self.local_health = adjusted.clamp(0, i64::from(self.settings.health_max)) as u32;
     }
 
-    fn begin_probe(&mut self, now: Instant, out: &mut Out) {
+    fn begin_probe(&mut self, now: Instant, effects: &mut Effects) {
         let next = now + self.scaled(self.settings.period);
-        out.timers.push((next, Timer::Probe));
+        effects.timers.push((next, Timer::Probe));
         let Some(target) = self.next_target() else {
             return;
         };
-        self.number += 1;
+
+        self.sequence += 1;
         self.probe = Some(Probe {
             target,
-            number: self.number,
+            sequence: self.sequence,
             answered: false,
-            nacks_due: 0,
+            nacks_expected: 0,
             nacks: 0,
         });
-        self.ping(target, self.number, out);
-        let late = now + self.scaled(self.settings.direct);
-        out.timers.push((late, Timer::Direct(self.number)));
+
+        self.ping(target, self.sequence, effects);
+        let timeout = now + self.scaled(self.settings.direct);
+        effects
+            .timers
+            .push((timeout, Timer::DirectTimeout(self.sequence)));
     }
 
     /// Round-robin over a shuffled list: SWIM, section 4.3.
     fn next_target(&mut self) -> Option<Member> {
-        for _ in 0..=self.order.len() {
-            if self.place >= self.order.len() {
-                self.place = 0;
-                self.order.shuffle(&mut self.rng);
+        for _ in 0..=self.probe_order.len() {
+            if self.probe_index >= self.probe_order.len() {
+                self.probe_index = 0;
+                self.probe_order.shuffle(&mut self.rng);
             }
-            let target = *self.order.get(self.place)?;
-            self.place += 1;
+
+            let target = *self.probe_order.get(self.probe_index)?;
+            self.probe_index += 1;
             if self
-                .shows(target)
-                .is_some_and(|(view, _)| view != View::Dead)
+                .status_of(target)
+                .is_some_and(|status| status.view != View::Dead)
             {
                 return Some(target);
             }
@@ -241,104 +281,127 @@ impl Node {
         None
     }
 
-    fn ping(&mut self, target: Member, number: u32, out: &mut Out) {
+    fn ping(&mut self, target: Member, sequence: u32, effects: &mut Effects) {
         let mut updates = self.next_broadcasts();
-        if let Some((View::Suspect, incarnation)) = self.shows(target)
+
+        // Lifeguard's buddy system: a ping tells a suspect about the suspicion, so that it can refute.
+        if let Some(status) = self.status_of(target)
+            && status.view == View::Suspect
             && self.settings.buddy
         {
             updates.retain(|update| update.subject != target);
             updates.truncate(self.settings.piggyback - 1);
-            updates.insert(
-                0,
-                Update {
-                    subject: target,
-                    view: View::Suspect,
-                    incarnation,
-                    accuser: self.me,
-                },
-            );
+            updates.insert(0, self.suspicion_of(target, status.incarnation));
         }
-        let kind = Kind::Ping;
+
         let message = Message {
-            kind,
-            number,
+            kind: Kind::Ping,
+            sequence,
             updates,
         };
-        out.sends.push((target, message));
+        effects.sends.push((target, message));
+    }
+
+    /// The update by which this member accuses `subject`.
+    fn suspicion_of(&self, subject: Member, incarnation: u32) -> Update {
+        Update {
+            subject,
+            view: View::Suspect,
+            incarnation,
+            accuser: self.me,
+        }
     }
 
     fn next_broadcasts(&mut self) -> Vec<Update> {
-        let limit = self.settings.retransmit.of(self.members());
-        self.news.next(self.settings.piggyback, limit)
+        let limit = self.settings.retransmit.of(self.member_count());
+        self.broadcasts.next(self.settings.piggyback, limit)
     }
 
-    fn send(&mut self, to: Member, kind: Kind, number: u32, out: &mut Out) {
+    fn send(&mut self, to: Member, kind: Kind, sequence: u32, effects: &mut Effects) {
         let updates = self.next_broadcasts();
         let message = Message {
             kind,
-            number,
+            sequence,
             updates,
         };
-        out.sends.push((to, message));
+        effects.sends.push((to, message));
     }
 
-    fn ask_helpers(&mut self, number: u32, out: &mut Out) {
-        let waiting = |probe: &Probe| probe.number == number && !probe.answered;
-        let Some(target) = self.probe.filter(waiting).map(|probe| probe.target) else {
+    /// Asks relays to ping the target, unless the probe has been answered or has ended.
+    fn probe_indirectly(&mut self, sequence: u32, effects: &mut Effects) {
+        let is_unanswered = |probe: &Probe| probe.sequence == sequence && !probe.answered;
+        let Some(target) = self.probe.filter(is_unanswered).map(|probe| probe.target) else {
             return;
         };
-        let fit = |other, entry: &Entry| other != target && entry.view == View::Alive;
-        let helpers = self.some(self.settings.helpers, fit);
+
+        let is_eligible = |other, peer: &Peer| other != target && peer.view == View::Alive;
+        let relays = self.random_peers(self.settings.helpers, is_eligible);
         if let Some(probe) = self.probe.as_mut().filter(|_| self.settings.nacks) {
-            probe.nacks_due = helpers.len() as u32;
+            probe.nacks_expected = relays.len() as u32;
         }
-        for helper in helpers {
-            self.send(helper, Kind::PingReq(target), number, out);
+        for relay in relays {
+            self.send(relay, Kind::PingReq(target), sequence, effects);
         }
     }
 
-    /// The probe's time is over.
-    fn conclude(&mut self, now: Instant, out: &mut Out) {
+    /// Ends the current probe, and suspects its target if no ack has arrived.
+    fn finish_probe(&mut self, now: Instant, effects: &mut Effects) {
         let Some(probe) = self.probe.take().filter(|probe| !probe.answered) else {
             return;
         };
-        let missing = probe.nacks_due.saturating_sub(probe.nacks);
-        self.adjust_health(match probe.nacks_due {
+
+        // A nack shows that this member's own network works, so only missing nacks count against it.
+        let penalty = match probe.nacks_expected {
             0 => 1,
-            _ => i64::from(missing),
-        });
-        if let Some((view, incarnation)) = self.shows(probe.target)
-            && view != View::Dead
+            expected => expected.saturating_sub(probe.nacks),
+        };
+        self.adjust_health(i64::from(penalty));
+
+        if let Some(status) = self.status_of(probe.target)
+            && status.view != View::Dead
         {
-            let update = Update {
-                subject: probe.target,
-                view: View::Suspect,
-                incarnation,
-                accuser: self.me,
-            };
-            self.hear(now, update, out);
+            let update = self.suspicion_of(probe.target, status.incarnation);
+            self.apply(now, update, effects);
         }
     }
 
-    /// A message has come.
-    pub fn handle(&mut self, now: Instant, from: Member, message: &Message, out: &mut Out) {
+    /// Applies a message's updates, and then answers it.
+    pub fn on_message(
+        &mut self,
+        now: Instant,
+        from: Member,
+        message: &Message,
+        effects: &mut Effects,
+    ) {
         for &update in &message.updates {
-            self.hear(now, update, out);
+            self.apply(now, update, effects);
         }
-        let number = message.number;
+
+        let sequence = message.sequence;
         match message.kind {
-            Kind::Ping => self.send(from, Kind::Ack, number, out),
-            Kind::Ack => self.on_ack(number, out),
+            Kind::Ping => self.send(from, Kind::Ack, sequence, effects),
+            Kind::Ack => self.on_ack(sequence, effects),
             Kind::PingReq(target) => {
-                self.number += 1;
-                self.relays.insert(self.number, (from, number));
-                self.ping(target, self.number, out);
+                self.sequence += 1;
+                let relayed = RelayedProbe {
+                    requester: from,
+                    sequence,
+                };
+                self.relays.insert(self.sequence, relayed);
+                self.ping(target, self.sequence, effects);
+
                 let share = if self.settings.nacks { NACK_AFTER } else { 1.0 };
-                let late = now + self.settings.direct.mul_f64(share);
-                out.timers.push((late, Timer::Relay(self.number)));
+                let timeout = now + self.settings.direct.mul_f64(share);
+                effects
+                    .timers
+                    .push((timeout, Timer::RelayTimeout(self.sequence)));
             }
             Kind::Nack => {
-                if let Some(probe) = self.probe.as_mut().filter(|probe| probe.number == number) {
+                if let Some(probe) = self
+                    .probe
+                    .as_mut()
+                    .filter(|probe| probe.sequence == sequence)
+                {
                     probe.nacks += 1;
                 }
             }
@@ -346,42 +409,51 @@ impl Node {
         }
     }
 
-    fn on_ack(&mut self, number: u32, out: &mut Out) {
-        if let Some(probe) = self.probe.as_mut().filter(|probe| probe.number == number) {
+    fn on_ack(&mut self, sequence: u32, effects: &mut Effects) {
+        if let Some(probe) = self
+            .probe
+            .as_mut()
+            .filter(|probe| probe.sequence == sequence)
+        {
             if !probe.answered {
                 probe.answered = true;
                 self.adjust_health(-1);
             }
-        } else if let Some((asker, number)) = self.relays.remove(&number) {
-            self.send(asker, Kind::Ack, number, out);
+        } else if let Some(relayed) = self.relays.remove(&sequence) {
+            self.send(relayed.requester, Kind::Ack, relayed.sequence, effects);
         }
     }
 
-    fn gossip(&mut self, now: Instant, out: &mut Out) {
-        let Some((period, count)) = self.settings.gossip else {
+    fn gossip(&mut self, now: Instant, effects: &mut Effects) {
+        let Some((period, fanout)) = self.settings.gossip else {
             return;
         };
-        out.timers.push((now + period, Timer::Gossip));
-        if self.news.is_empty() {
+        effects.timers.push((now + period, Timer::Gossip));
+        if self.broadcasts.is_empty() {
             return;
         }
-        let told =
-            |_, entry: &Entry| entry.view != View::Dead || now.since(entry.since) < GOSSIP_TO_DEAD;
-        for peer in self.some(count, told) {
-            self.send(peer, Kind::Gossip, 0, out);
+
+        let is_eligible =
+            |_, peer: &Peer| peer.view != View::Dead || now.since(peer.since) < GOSSIP_TO_DEAD;
+        for peer in self.random_peers(fanout, is_eligible) {
+            self.send(peer, Kind::Gossip, 0, effects);
         }
     }
 
-    /// Picks up to `count` random peers that satisfy `fit`.
-    fn some(&mut self, count: usize, fit: impl Fn(Member, &Entry) -> bool) -> Vec<Member> {
+    /// Picks up to `count` random peers that satisfy `is_eligible`, in a bounded number of draws.
+    fn random_peers(
+        &mut self,
+        count: usize,
+        is_eligible: impl Fn(Member, &Peer) -> bool,
+    ) -> Vec<Member> {
         let mut chosen = Vec::new();
-        for _ in 0..3 * self.order.len() {
+        for _ in 0..3 * self.probe_order.len() {
             if chosen.len() == count {
                 break;
             }
-            let other = self.order[self.rng.random_range(0..self.order.len())];
-            let entry = self.table.get(other.0).and_then(Option::as_ref);
-            if entry.is_some_and(|entry| fit(other, entry)) && !chosen.contains(&other) {
+            let other = self.probe_order[self.rng.random_range(0..self.probe_order.len())];
+            let peer = self.peer(other);
+            if peer.is_some_and(|peer| is_eligible(other, peer)) && !chosen.contains(&other) {
                 chosen.push(other);
             }
         }

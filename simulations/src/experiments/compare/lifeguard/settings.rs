@@ -14,7 +14,7 @@ pub struct Settings {
     pub period: Duration,
     /// The ack timeout before indirect probes are sent.
     pub direct: Duration,
-    /// Members that are asked to ping one that did not answer: k.
+    /// The number of relays that are asked for an indirect probe (k).
     pub helpers: usize,
     /// Highest local health multiplier; 0 switches it off.
     pub health_max: u32,
@@ -26,7 +26,7 @@ pub struct Settings {
     pub suspicion: Suspicion,
     /// The gossip interval and fanout. `None` uses piggybacking only.
     pub gossip: Option<(Duration, usize)>,
-    /// Updates on one message.
+    /// The maximum number of updates on one message.
     pub piggyback: usize,
     /// The number of transmissions per update.
     pub retransmit: Logarithm,
@@ -47,10 +47,10 @@ impl Logarithm {
     /// The value for a cluster of `members`.
     #[must_use]
     pub fn of(self, members: usize) -> u32 {
-        let more = members as f64 + 1.0;
+        let argument = members as f64 + 1.0;
         let value = match self {
-            Logarithm::Natural(factor) => factor * libm::ceil(libm::log(more)),
-            Logarithm::Decimal(factor) => factor * libm::ceil(libm::log10(more)),
+            Logarithm::Natural(factor) => factor * libm::ceil(libm::log(argument)),
+            Logarithm::Decimal(factor) => factor * libm::ceil(libm::log10(argument)),
         };
         value as u32
     }
@@ -59,31 +59,73 @@ impl Logarithm {
 /// The timeout after which a suspect is declared dead.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub enum Suspicion {
-    /// A number of periods: SWIM, figure 3c.
+    /// A fixed number of periods, as in SWIM, figure 3c.
     Fixed(Logarithm),
-    /// From alpha max(1, log10 N) periods, with all confirmations, to beta times that, without any.
+    /// Lifeguard's timeout. It is alpha max(1, log10 N) periods with all confirmations, and beta
+    /// times that with none.
     Confirmed {
         /// The factor before the logarithm.
         alpha: f64,
         /// The timeout multiplier for an unconfirmed suspicion.
         beta: f64,
-        /// Confirmations that count.
+        /// The number of confirmations at which the timeout is shortest.
         confirmations: usize,
     },
 }
 
+/// The settings of memberlist that depend on the kind of network.
+struct MemberlistPreset {
+    period_ms: u64,
+    direct_ms: u64,
+    alpha: f64,
+    gossip_ms: u64,
+    gossip_fanout: usize,
+    push_pull_seconds: u64,
+}
+
+impl MemberlistPreset {
+    fn of(profile: Profile) -> Self {
+        match profile {
+            Profile::Local => MemberlistPreset {
+                period_ms: 1000,
+                direct_ms: 200,
+                alpha: 3.0,
+                gossip_ms: 100,
+                gossip_fanout: 3,
+                push_pull_seconds: 15,
+            },
+            Profile::Lan => MemberlistPreset {
+                period_ms: 1000,
+                direct_ms: 500,
+                alpha: 4.0,
+                gossip_ms: 200,
+                gossip_fanout: 3,
+                push_pull_seconds: 30,
+            },
+            Profile::Wan => MemberlistPreset {
+                period_ms: 5000,
+                direct_ms: 3000,
+                alpha: 6.0,
+                gossip_ms: 500,
+                gossip_fanout: 4,
+                push_pull_seconds: 60,
+            },
+        }
+    }
+}
+
 impl Settings {
-    /// SWIM with suspicion, as its paper has it: three helpers, six updates on a message.
+    /// SWIM with suspicion, with the paper's three relays and six updates per message.
     #[must_use]
     pub fn swim(profile: Profile) -> Self {
-        let (period, direct) = match profile {
-            Profile::Local | Profile::Lan => (1000, 300),
-            Profile::Wan => (1000, 500),
+        let direct_ms = match profile {
+            Profile::Local | Profile::Lan => 300,
+            Profile::Wan => 500,
         };
         let logarithm = Logarithm::Natural(3.0);
         Settings {
-            period: Duration::from_millis(period),
-            direct: Duration::from_millis(direct),
+            period: Duration::from_secs(1),
+            direct: Duration::from_millis(direct_ms),
             helpers: 3,
             health_max: 0,
             nacks: false,
@@ -96,30 +138,29 @@ impl Settings {
         }
     }
 
-    /// Lifeguard with the settings of memberlist for such a network.
+    /// Lifeguard with memberlist's settings for `profile`.
     #[must_use]
     pub fn lifeguard(profile: Profile) -> Self {
-        let (period, direct, alpha, gossip, exchange) = match profile {
-            Profile::Local => (1000, 200, 3.0, (100, 3), 15),
-            Profile::Lan => (1000, 500, 4.0, (200, 3), 30),
-            Profile::Wan => (5000, 3000, 6.0, (500, 4), 60),
-        };
+        let preset = MemberlistPreset::of(profile);
         Settings {
-            period: Duration::from_millis(period),
-            direct: Duration::from_millis(direct),
+            period: Duration::from_millis(preset.period_ms),
+            direct: Duration::from_millis(preset.direct_ms),
             helpers: 3,
             health_max: 7,
             nacks: true,
             buddy: true,
             suspicion: Suspicion::Confirmed {
-                alpha,
+                alpha: preset.alpha,
                 beta: 6.0,
-                confirmations: alpha as usize - 2,
+                confirmations: preset.alpha as usize - 2,
             },
-            gossip: Some((Duration::from_millis(gossip.0), gossip.1)),
+            gossip: Some((
+                Duration::from_millis(preset.gossip_ms),
+                preset.gossip_fanout,
+            )),
             piggyback: UPDATES_MAX,
             retransmit: Logarithm::Decimal(4.0),
-            exchange: Some(Duration::from_secs(exchange)),
+            exchange: Some(Duration::from_secs(preset.push_pull_seconds)),
         }
     }
 
@@ -129,32 +170,36 @@ impl Settings {
         match self.suspicion {
             Suspicion::Fixed(_) => 0,
             Suspicion::Confirmed { confirmations, .. } => {
-                let able = members >= confirmations + 2;
-                if able { confirmations } else { 0 }
+                let has_enough_peers = members >= confirmations + 2;
+                if has_enough_peers { confirmations } else { 0 }
             }
         }
     }
 
-    /// The suspicion timeout after `confirmed` confirmations (Lifeguard, section IV.B): max - (max
-    /// - min) log(C + 1) / log(K + 1).
+    /// The suspicion timeout after `confirmed` confirmations (Lifeguard, section IV.B).
+    ///
+    /// With C of K expected confirmations, it is `max - (max - min) log(C + 1) / log(K + 1)`.
     #[must_use]
     pub fn suspicion_length(&self, members: usize, confirmed: usize) -> Duration {
         let (alpha, beta) = match self.suspicion {
             Suspicion::Fixed(logarithm) => return self.period * logarithm.of(members),
             Suspicion::Confirmed { alpha, beta, .. } => (alpha, beta),
         };
+
         let shortest = alpha * libm::log10(members.max(1) as f64).max(1.0);
-        let counting = self.confirmations(members);
-        if counting == 0 {
+        let expected = self.confirmations(members);
+        if expected == 0 {
             return self.period.mul_f64(shortest);
         }
+
         let longest = beta * shortest;
-        let [confirmed, counting] = [confirmed, counting].map(|n| libm::log(n as f64 + 1.0));
-        let length = longest - (longest - shortest) * confirmed / counting;
+        let log_confirmed = libm::log(confirmed as f64 + 1.0);
+        let log_expected = libm::log(expected as f64 + 1.0);
+        let length = longest - (longest - shortest) * log_confirmed / log_expected;
         self.period.mul_f64(length.max(shortest))
     }
 
-    /// The push-pull interval for a cluster of `members`.
+    /// The push-pull interval for a cluster of `members`. It grows with each doubling beyond 32.
     #[must_use]
     pub fn exchange_period(&self, members: usize) -> Option<Duration> {
         let doublings = libm::ceil(libm::log2(members.max(1) as f64) - 5.0).max(0.0);
@@ -190,11 +235,15 @@ mod tests {
     }
 
     #[test]
-    fn updates_and_exchanges_follow_the_size() {
+    fn retransmits_and_the_push_pull_interval_grow_with_the_cluster() {
         assert_eq!(Settings::swim(Profile::Lan).retransmit.of(128), 15);
         let lifeguard = Settings::lifeguard(Profile::Lan);
         assert_eq!(lifeguard.retransmit.of(128), 12);
-        let every = |members| lifeguard.exchange_period(members).map(|it| it.as_secs());
+        let every = |members| {
+            lifeguard
+                .exchange_period(members)
+                .map(|period| period.as_secs())
+        };
         assert_eq!([20, 64, 1000].map(every), [30, 60, 180].map(Some));
         assert_eq!(Settings::swim(Profile::Lan).exchange_period(64), None);
     }

@@ -1,8 +1,8 @@
-//! A member changes something about itself.
+//! The time that a member's change to its own state takes to spread.
 //!
 //! A rumord member raises its incarnation by refuting a suspicion. A foca member changes its
 //! identity, which is how foca handles changing metadata. Either way, the member starts to spread
-//! one new claim.
+//! one update.
 
 use std::time::Duration;
 
@@ -23,5 +23,5 @@ pub const MEASURE: Measure = Measure {
 fn take(stage: &mut Stage) -> Values {
     let member = stage.any();
     stage.contender.tell_change(member);
-    vec![stage.until(LIMIT, |contender| contender.is_change_known())]
+    vec![stage.until(LIMIT, |cluster| cluster.is_change_known())]
 }

@@ -20,10 +20,11 @@ pub const MEASURE: Measure = Measure {
 };
 
 fn take(stage: &mut Stage) -> Values {
-    let (victim, crashed) = (stage.any(), stage.contender.now());
+    let victim = stage.any();
+    let crashed_at = stage.contender.now();
     stage.contender.crash(victim);
-    let known = stage.until(LIMIT, |contender| contender.is_held_dead(victim));
-    vec![stage.first_verdict(crashed, &[victim]), known]
+    let known = stage.until(LIMIT, |cluster| cluster.is_held_dead(victim));
+    vec![stage.first_verdict(crashed_at, &[victim]), known]
 }
 
 fn formula(nodes: usize, loss: f64) -> Values {

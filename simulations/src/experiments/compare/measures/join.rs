@@ -1,4 +1,4 @@
-//! A new member joins through one that is there.
+//! A new member joins through an existing one.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use crate::experiments::compare::swim;
 /// A timeout longer than any protocol's anti-entropy interval.
 const LIMIT: Duration = Duration::from_secs(120);
 
-/// The time until all members have the change.
+/// The time until all members list the new one as alive.
 pub const MEASURE: Measure = Measure {
     word: "join",
     figures: &[Figure::seconds("one joins, known to all")],
@@ -17,7 +17,7 @@ pub const MEASURE: Measure = Measure {
 };
 
 fn take(stage: &mut Stage) -> Values {
-    let through = stage.any();
-    let new = stage.contender.start_joining(through);
-    vec![stage.until(LIMIT, |contender| contender.is_shown_alive(new))]
+    let seed = stage.any();
+    let joiner = stage.contender.start_joining(seed);
+    vec![stage.until(LIMIT, |cluster| cluster.is_shown_alive(joiner))]
 }

@@ -1,4 +1,4 @@
-//! A quarter of the cluster crashes at one moment, as with a rack.
+//! A quarter of the cluster crashes at once, as when a rack fails.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use crate::experiments::compare::measure::{Figure, Measure, Stage, Values};
 /// A crash not detected by then counts as missed.
 const LIMIT: Duration = Duration::from_secs(180);
 /// One in this many members crashes.
-const ONE_IN: usize = 4;
+const CRASH_ONE_IN: usize = 4;
 
 /// The time until all survivors detect all crashes, and the number of false deaths.
 pub const MEASURE: Measure = Measure {
@@ -23,18 +23,23 @@ pub const MEASURE: Measure = Measure {
 };
 
 fn take(stage: &mut Stage) -> Values {
-    let victims = stage.some(stage.members.len() / ONE_IN);
-    let crashed = stage.contender.now();
+    let victims = stage.some(stage.members.len() / CRASH_ONE_IN);
+    let crashed_at = stage.contender.now();
     for &victim in &victims {
         stage.contender.crash(victim);
     }
-    let mut left = victims.clone();
-    let known = stage.until(LIMIT, |contender| {
-        while left.last().is_some_and(|&one| contender.is_held_dead(one)) {
-            left.pop();
+
+    let mut undetected = victims.clone();
+    let known = stage.until(LIMIT, |cluster| {
+        while undetected
+            .last()
+            .is_some_and(|&victim| cluster.is_held_dead(victim))
+        {
+            undetected.pop();
         }
-        left.is_empty()
+        undetected.is_empty()
     });
-    let first = stage.first_verdict(crashed, &victims);
-    vec![first, known, Some(stage.held_dead(crashed, &victims))]
+
+    let first = stage.first_verdict(crashed_at, &victims);
+    vec![first, known, Some(stage.held_dead(crashed_at, &victims))]
 }

@@ -5,8 +5,7 @@ use std::time::Duration;
 use crate::experiments::compare::implementation::{Implementation, Member};
 use crate::experiments::compare::measure::{Figure, Measure, Stage, Values};
 
-/// The duration of the partition.
-const APART: Duration = Duration::from_secs(30);
+const PARTITION_LENGTH: Duration = Duration::from_secs(30);
 /// A cluster still split by then counts as never recovering.
 const LIMIT: Duration = Duration::from_secs(300);
 
@@ -22,22 +21,26 @@ fn take(stage: &mut Stage) -> Values {
     let members = stage.members.clone();
     let side = stage.some(members.len() / 2);
     stage.contender.isolate(&side);
-    stage.contender.run_for(APART);
+    stage.contender.run_for(PARTITION_LENGTH);
     stage.contender.reconnect();
+
     let mut missing = 0;
-    vec![stage.until(LIMIT, |contender| {
-        one_view(contender, &members, &mut missing)
+    vec![stage.until(LIMIT, |cluster| {
+        has_converged(cluster, &members, &mut missing)
     })]
 }
 
-/// Whether all members list each other. `missing` caches the last failure, which is checked first.
-fn one_view(contender: &dyn Implementation, members: &[Member], missing: &mut usize) -> bool {
-    if !contender.is_shown_alive(members[*missing]) {
+/// Whether all members list each other.
+///
+/// `missing` is the index of the member that failed the previous check. It is checked first.
+fn has_converged(cluster: &dyn Implementation, members: &[Member], missing: &mut usize) -> bool {
+    if !cluster.is_shown_alive(members[*missing]) {
         return false;
     }
-    let gap = members
+
+    let first_missing = members
         .iter()
-        .position(|&member| !contender.is_shown_alive(member));
-    *missing = gap.unwrap_or(0);
-    gap.is_none()
+        .position(|&member| !cluster.is_shown_alive(member));
+    *missing = first_missing.unwrap_or(0);
+    first_missing.is_none()
 }

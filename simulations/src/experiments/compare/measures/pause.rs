@@ -22,17 +22,18 @@ pub const MEASURE: Measure = Measure {
 };
 
 fn take(stage: &mut Stage) -> Values {
-    let (member, paused) = (stage.any(), stage.contender.now());
-    let rejoins = stage.forced_rejoins();
+    let member = stage.any();
+    let paused_at = stage.contender.now();
+    let rejoins_before = stage.forced_rejoins();
+
     stage.contender.pause(member, PAUSE);
     stage.contender.run_for(PAUSE + AFTERMATH);
-    let (all, healthy) = (
-        stage.held_dead(paused, &[]),
-        stage.held_dead(paused, &[member]),
-    );
+
+    let all_deaths = stage.held_dead(paused_at, &[]);
+    let healthy_deaths = stage.held_dead(paused_at, &[member]);
     vec![
-        Some(all - healthy),
-        Some(healthy),
-        Some(stage.forced_rejoins() - rejoins),
+        Some(all_deaths - healthy_deaths),
+        Some(healthy_deaths),
+        Some(stage.forced_rejoins() - rejoins_before),
     ]
 }

@@ -4,8 +4,7 @@ use std::time::Duration;
 
 use crate::experiments::compare::measure::{Figure, Measure, Stage, Values};
 
-/// The downtime.
-const AWAY: Duration = Duration::from_secs(1);
+const DOWNTIME: Duration = Duration::from_secs(1);
 /// A timeout longer than any protocol's anti-entropy interval.
 const LIMIT: Duration = Duration::from_secs(120);
 
@@ -20,7 +19,7 @@ pub const MEASURE: Measure = Measure {
 fn take(stage: &mut Stage) -> Values {
     let member = stage.any();
     stage.contender.kill(member);
-    stage.contender.run_for(AWAY);
+    stage.contender.run_for(DOWNTIME);
     stage.contender.restart(member);
-    vec![stage.until(LIMIT, |contender| contender.is_shown_alive(member))]
+    vec![stage.until(LIMIT, |cluster| cluster.is_shown_alive(member))]
 }
