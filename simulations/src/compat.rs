@@ -53,6 +53,8 @@ pub mod sync_cost {
 }
 
 pub mod model_check {
+    #[deprecated(since = "0.9.0", note = "renamed to `SearchStats`")]
+    pub type Found = crate::model_check::explore::SearchStats;
     #[deprecated(since = "0.9.0", note = "renamed to `INITIAL_STATES`")]
     pub use crate::model_check::INITIAL_STATES as OPENINGS;
     #[deprecated(since = "0.9.0", note = "renamed to `in_flight`")]
@@ -68,6 +70,25 @@ pub mod cluster {
     pub use crate::model_check::cluster::RestartKind as Again;
     #[deprecated(since = "0.9.0", note = "renamed to `NodeSlot`")]
     pub type Seat = crate::model_check::cluster::NodeSlot;
+}
+
+pub mod explore {
+    #[deprecated(since = "0.9.0", note = "renamed to `Counterexample`")]
+    pub type Broken = crate::model_check::explore::Counterexample;
+    #[deprecated(since = "0.9.0", note = "renamed to `SearchStats`")]
+    pub type Found = crate::model_check::explore::SearchStats;
+}
+
+pub mod invariants {
+    #[deprecated(since = "0.9.0", note = "renamed to `OwnerVersions`")]
+    pub type Owners = crate::model_check::invariants::OwnerVersions;
+    #[deprecated(since = "0.9.0", note = "renamed to `NodeSnapshot`")]
+    pub type Seen = crate::model_check::invariants::NodeSnapshot;
+}
+
+pub mod merge {
+    #[deprecated(since = "0.9.0", note = "renamed to `MergeStats`")]
+    pub type Merged = crate::model_check::merge::MergeStats;
 }
 
 pub mod in_flight {

@@ -30,7 +30,7 @@ mod transitions;
 mod violation;
 
 pub use crate::compat::model_check::*;
-pub use explore::{Found, Search, search};
+pub use explore::{Search, SearchStats, search};
 pub use initial_states::{INITIAL_STATES, InitialState};
 pub use invariants::{INVARIANTS, Violation};
 pub use steps::{Budget, Step};

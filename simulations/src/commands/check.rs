@@ -9,8 +9,10 @@ use super::arguments::tampering;
 use super::progress::Progress;
 use crate::engine::world::InjectedBug;
 use crate::model_check::explore::{self, Path};
-use crate::model_check::merge::{self, Merged};
-use crate::model_check::{Budget, Found, INITIAL_STATES, INVARIANTS, InitialState, Search, search};
+use crate::model_check::merge::{self, MergeStats};
+use crate::model_check::{
+    Budget, INITIAL_STATES, INVARIANTS, InitialState, Search, SearchStats, search,
+};
 
 #[derive(Debug, Args)]
 pub struct CheckArguments {
@@ -128,7 +130,7 @@ fn search_parameters(initial_state: InitialState, arguments: &CheckArguments) ->
 
 fn print_row(
     initial_state: &InitialState,
-    found: &Found,
+    found: &SearchStats,
     out: &mut impl Write,
 ) -> Result<(), CommandError> {
     writeln!(
@@ -152,7 +154,7 @@ fn check_merge(length: u32, out: &mut impl Write) -> Result<(), CommandError> {
         return Ok(());
     }
 
-    let Merged {
+    let MergeStats {
         records, states, ..
     } = merge::replicas(&merge::bare()).map_err(CommandError::Broken)?;
     writeln!(
@@ -161,7 +163,7 @@ fn check_merge(length: u32, out: &mut impl Write) -> Result<(), CommandError> {
     )?;
 
     let described = merge::sequences(&merge::described(), length).map_err(CommandError::Broken)?;
-    let Merged {
+    let MergeStats {
         updates,
         sequences,
         merges,

@@ -17,7 +17,7 @@ use rumord::time::Instant;
 
 use super::in_flight::{Connection, InFlight};
 pub use super::snapshot::CLUSTER;
-use super::snapshot::{Owners, Seen};
+use super::snapshot::{NodeSnapshot, OwnerVersions};
 use super::transitions;
 use super::violation::Violation;
 pub use crate::compat::cluster::*;
@@ -42,7 +42,7 @@ pub struct NodeSlot {
     /// The process; none after a crash.
     pub node: Option<Rc<Node>>,
     /// A snapshot to compare with after the next step.
-    pub seen: Seen,
+    pub seen: NodeSnapshot,
     /// The number of starts.
     pub(super) starts: u32,
     /// The generation in the data directory.
@@ -77,7 +77,7 @@ pub struct Cluster {
     pub flights: InFlight,
     pub(super) connections: Vec<Connection>,
     /// The highest counters that each instance has reached itself.
-    owners: Rc<Owners>,
+    owners: Rc<OwnerVersions>,
     config: Rc<Config>,
     pub(super) injected_bug: InjectedBug,
 }
@@ -97,7 +97,7 @@ impl Cluster {
             },
             address: ([10, 0, 0, index as u8 + 1], PORT).into(),
             node: None,
-            seen: Seen::default(),
+            seen: NodeSnapshot::default(),
             starts: 0,
             generation: Generation::default(),
             node_id: NodeId::default(),
@@ -124,7 +124,7 @@ impl Cluster {
 
     /// The highest counters that each instance has reached itself.
     #[must_use]
-    pub fn owners(&self) -> &Owners {
+    pub fn owners(&self) -> &OwnerVersions {
         &self.owners
     }
 
@@ -193,7 +193,7 @@ impl Cluster {
             Err(error) => panic!("{}: {error}", slot.name),
         };
 
-        slot.seen = Seen::of(&node, self.now);
+        slot.seen = NodeSnapshot::of(&node, self.now);
         slot.node = Some(Rc::new(node));
         if let Some(own) = slot.seen.own() {
             Rc::make_mut(&mut self.owners).note(own);
@@ -280,7 +280,7 @@ impl Cluster {
             return Ok(());
         };
 
-        let after = Seen::of(node, self.now);
+        let after = NodeSnapshot::of(node, self.now);
         if let Some(own) = after.own().filter(|own| self.owners.lacks(own)) {
             Rc::make_mut(&mut self.owners).note(own);
         }
@@ -406,7 +406,7 @@ impl Cluster {
 pub fn check_step(
     cluster: &Cluster,
     index: usize,
-    after: &Seen,
+    after: &NodeSnapshot,
     input: Input<'_>,
     events: &[Event],
 ) -> Result<(), Violation> {
@@ -424,7 +424,11 @@ pub fn check_step(
 }
 
 /// Checks that every other running node with the same fingerprint has the same table.
-fn check_fingerprint(cluster: &Cluster, index: usize, after: &Seen) -> Result<(), Violation> {
+fn check_fingerprint(
+    cluster: &Cluster,
+    index: usize,
+    after: &NodeSnapshot,
+) -> Result<(), Violation> {
     for (other, slot) in cluster.seats.iter().enumerate() {
         let same_fingerprint = slot.node.is_some() && slot.seen.fingerprint == after.fingerprint;
         if other != index && same_fingerprint && slot.seen.digest != after.digest {

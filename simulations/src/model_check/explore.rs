@@ -11,6 +11,7 @@ use super::cluster::Cluster;
 use super::initial_states::InitialState;
 use super::steps::{Budget, Step};
 use super::violation::Violation;
+pub use crate::compat::explore::*;
 use crate::engine::world::InjectedBug;
 
 /// Search parameters.
@@ -30,7 +31,7 @@ pub struct Search {
 
 /// Statistics of a search to one depth.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Found {
+pub struct SearchStats {
     /// The maximum number of steps from the initial state.
     pub depth: usize,
     /// Distinct states visited.
@@ -88,7 +89,7 @@ impl FromStr for Path {
 
 /// A counterexample.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Broken {
+pub struct Counterexample {
     /// The violated invariant.
     pub violation: Violation,
     /// The path to the violation.
@@ -97,7 +98,7 @@ pub struct Broken {
     pub story: Vec<String>,
 }
 
-impl fmt::Display for Broken {
+impl fmt::Display for Counterexample {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "{}", self.violation)?;
         writeln!(f, "  after {}", self.path)?;
@@ -110,15 +111,15 @@ impl fmt::Display for Broken {
 ///
 /// # Errors
 /// An invariant was violated.
-pub fn search(search: &Search, depth: usize) -> Result<Found, Box<Broken>> {
+pub fn search(search: &Search, depth: usize) -> Result<SearchStats, Box<Counterexample>> {
     let started_at = Instant::now();
     let mut explorer = Explorer {
         search,
         visited: HashMap::new(),
         path: Vec::new(),
-        found: Found {
+        found: SearchStats {
             depth,
-            ..Found::default()
+            ..SearchStats::default()
         },
     };
 
@@ -183,7 +184,7 @@ struct Explorer<'a> {
     /// The index of each step from the initial state to the current one. After a violation it
     /// leads to the violating state.
     path: Vec<usize>,
-    found: Found,
+    found: SearchStats,
 }
 
 impl Explorer<'_> {
@@ -246,7 +247,7 @@ impl Explorer<'_> {
     }
 
     /// Builds the counterexample for the current path.
-    fn counterexample(&self, violation: Violation) -> Broken {
+    fn counterexample(&self, violation: Violation) -> Counterexample {
         let path = Path {
             opening: self.search.opening.name.to_owned(),
             places: self.path.clone(),
@@ -256,7 +257,7 @@ impl Explorer<'_> {
         let _same_violation = follow(self.search, &path, |description, _| {
             descriptions.push(description.to_owned())
         });
-        Broken {
+        Counterexample {
             violation,
             path,
             story: descriptions,

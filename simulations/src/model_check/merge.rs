@@ -8,10 +8,11 @@ use rumord::member::{
 };
 
 use super::snapshot::rank;
+pub use crate::compat::merge::*;
 
 /// Statistics of a merge check.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Merged {
+pub struct MergeStats {
     /// Distinct updates.
     pub updates: usize,
     /// Update sequences, each applied to three replicas in different orders.
@@ -24,11 +25,11 @@ pub struct Merged {
     pub states: u64,
 }
 
-impl Merged {
+impl MergeStats {
     fn of(updates: &[Record]) -> Self {
-        Merged {
+        MergeStats {
             updates: updates.len(),
-            ..Merged::default()
+            ..MergeStats::default()
         }
     }
 }
@@ -104,8 +105,8 @@ fn metadata(standing: Standing, port: u16) -> Arc<Metadata> {
 ///
 /// # Errors
 /// The replicas diverged, or a record moved backwards.
-pub fn sequences(updates: &[Record], length: u32) -> Result<Merged, String> {
-    let mut stats = Merged::of(updates);
+pub fn sequences(updates: &[Record], length: u32) -> Result<MergeStats, String> {
+    let mut stats = MergeStats::of(updates);
     check_sequences(updates, length, &mut Vec::new(), &mut stats)?;
     Ok(stats)
 }
@@ -114,8 +115,8 @@ pub fn sequences(updates: &[Record], length: u32) -> Result<Merged, String> {
 ///
 /// # Errors
 /// The replicas diverged, or a record moved backwards.
-pub fn replicas(updates: &[Record]) -> Result<Merged, String> {
-    let mut stats = Merged::of(updates);
+pub fn replicas(updates: &[Record]) -> Result<MergeStats, String> {
+    let mut stats = MergeStats::of(updates);
     let records = reachable_records(updates, &mut stats)?;
     stats.records = records.len();
     sync_replicas(&records, &mut stats)?;
@@ -127,7 +128,7 @@ fn check_sequences<'a>(
     updates: &'a [Record],
     remaining: u32,
     prefix: &mut Vec<&'a Record>,
-    stats: &mut Merged,
+    stats: &mut MergeStats,
 ) -> Result<(), String> {
     if remaining == 0 {
         stats.sequences += 1;
@@ -141,7 +142,7 @@ fn check_sequences<'a>(
     })
 }
 
-fn apply_in_three_orders(sequence: &[&Record], stats: &mut Merged) -> Result<(), String> {
+fn apply_in_three_orders(sequence: &[&Record], stats: &mut MergeStats) -> Result<(), String> {
     let in_order = apply_all(sequence.iter().copied(), stats)?;
     let reversed = apply_all(sequence.iter().rev().copied(), stats)?;
     let doubled = sequence.iter().flat_map(|update| [*update, *update]);
@@ -158,7 +159,7 @@ fn apply_in_three_orders(sequence: &[&Record], stats: &mut Merged) -> Result<(),
 /// The record that an empty replica stores after it has received `updates`.
 fn apply_all<'a>(
     mut updates: impl Iterator<Item = &'a Record>,
-    stats: &mut Merged,
+    stats: &mut MergeStats,
 ) -> Result<Option<Record>, String> {
     let Some(mut stored) = updates.next().cloned() else {
         return Ok(None);
@@ -170,7 +171,11 @@ fn apply_all<'a>(
 }
 
 /// Merges two records and checks that neither claim nor metadata moves backwards.
-fn checked_merge(stored: &Record, received: &Record, stats: &mut Merged) -> Result<Record, String> {
+fn checked_merge(
+    stored: &Record,
+    received: &Record,
+    stats: &mut MergeStats,
+) -> Result<Record, String> {
     stats.merges += 1;
     let mut result = stored.clone();
     result.merge(received);
@@ -186,7 +191,7 @@ fn checked_merge(stored: &Record, received: &Record, stats: &mut Merged) -> Resu
 }
 
 /// Every record that a replica can store after any sequence of `updates`.
-fn reachable_records(updates: &[Record], stats: &mut Merged) -> Result<Vec<Record>, String> {
+fn reachable_records(updates: &[Record], stats: &mut MergeStats) -> Result<Vec<Record>, String> {
     let mut known: Vec<Record> = Vec::new();
     let mut pending: Vec<Record> = updates.to_vec();
     while let Some(record) = pending.pop() {
@@ -205,7 +210,7 @@ fn reachable_records(updates: &[Record], stats: &mut Merged) -> Result<Vec<Recor
 }
 
 /// Checks that three replicas converge from any records, and that further syncs change nothing.
-fn sync_replicas(records: &[Record], stats: &mut Merged) -> Result<(), String> {
+fn sync_replicas(records: &[Record], stats: &mut MergeStats) -> Result<(), String> {
     let table = merge_table(records, stats)?;
     let size = records.len();
     let merge = |one: usize, other: usize| usize::from(table[one * size + other]);
@@ -248,7 +253,7 @@ const SYNC_ORDERS: [[(usize, usize); 3]; 6] = [
 ];
 
 /// The merge of each pair of `records`, as an index into `records`, in row-major order.
-fn merge_table(records: &[Record], stats: &mut Merged) -> Result<Vec<u16>, String> {
+fn merge_table(records: &[Record], stats: &mut MergeStats) -> Result<Vec<u16>, String> {
     let mut table = Vec::with_capacity(records.len().pow(2));
     for one in records {
         for other in records {

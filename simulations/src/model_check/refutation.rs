@@ -5,11 +5,15 @@ use rumord::member::{NameHash, Standing, Status};
 use rumord::protocol::Input;
 use rumord::wire::{self, Carrier, ClusterTag, Gossip, Message, RecordUpdate, Update};
 
-use super::snapshot::{CLUSTER, Own, Seen, rank};
+use super::snapshot::{CLUSTER, NodeSnapshot, Own, rank};
 use super::violation::Violation;
 
 /// Checks one step of a node, in which it handled `input`.
-pub fn check(before: &Seen, after: &Seen, input: Input<'_>) -> Result<(), Violation> {
+pub fn check(
+    before: &NodeSnapshot,
+    after: &NodeSnapshot,
+    input: Input<'_>,
+) -> Result<(), Violation> {
     let (Some(old), Some(new)) = (before.own(), after.own()) else {
         return Ok(());
     };

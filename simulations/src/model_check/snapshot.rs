@@ -39,9 +39,9 @@ impl Instance {
 /// The highest incarnation and heartbeat that each instance has reached itself. No other node may
 /// store higher ones for it.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
-pub struct Owners(BTreeMap<Instance, (Incarnation, Version)>);
+pub struct OwnerVersions(BTreeMap<Instance, (Incarnation, Version)>);
 
-impl Owners {
+impl OwnerVersions {
     /// Records a node's own counters.
     pub fn note(&mut self, own: &Own) {
         let (incarnation, heartbeat) = self.0.entry(own.instance()).or_default();
@@ -129,7 +129,7 @@ impl fmt::Debug for StoredHeartbeat {
 
 /// A snapshot of a node after its last step.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Seen {
+pub struct NodeSnapshot {
     pub(super) claims: Vec<StoredClaim>,
     pub(super) heartbeats: Vec<StoredHeartbeat>,
     pub(super) own: Option<Own>,
@@ -139,7 +139,7 @@ pub struct Seen {
     pub(super) digest: u64,
 }
 
-impl Seen {
+impl NodeSnapshot {
     /// Takes a snapshot of `node`.
     #[must_use]
     pub fn of(node: &Node, now: Instant) -> Self {
@@ -148,11 +148,11 @@ impl Seen {
             name: record.name.clone(),
             standing: record.standing,
         });
-        let mut snapshot = Seen {
+        let mut snapshot = NodeSnapshot {
             claims: claims.collect(),
             fingerprint: node.fingerprint(),
             digest: digest(node.records().map(AsRef::as_ref)),
-            ..Seen::default()
+            ..NodeSnapshot::default()
         };
 
         let state = node.state();

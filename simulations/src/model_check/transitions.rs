@@ -8,14 +8,16 @@ use rumord::protocol::{Event, EventKind, Input};
 use rumord::wire::{self, Carrier, ClusterTag, SEALING_BYTES, STREAM_FRAME_BYTES_MAX};
 
 use super::refutation;
-use super::snapshot::{CLUSTER, Instance, Owners, Seen, StoredClaim, StoredHeartbeat, rank};
+use super::snapshot::{
+    CLUSTER, Instance, NodeSnapshot, OwnerVersions, StoredClaim, StoredHeartbeat, rank,
+};
 use super::violation::Violation;
 
 /// Compares a node's state before and after it handled `input`.
 pub fn check(
-    before: &Seen,
-    after: &Seen,
-    owners: &Owners,
+    before: &NodeSnapshot,
+    after: &NodeSnapshot,
+    owners: &OwnerVersions,
     input: Input<'_>,
     events: &[Event],
 ) -> Result<(), Violation> {
@@ -27,7 +29,7 @@ pub fn check(
 }
 
 /// Checks that every stored claim has stayed or moved forwards.
-fn check_claims(before: &Seen, after: &Seen) -> Result<(), Violation> {
+fn check_claims(before: &NodeSnapshot, after: &NodeSnapshot) -> Result<(), Violation> {
     for StoredClaim {
         member,
         name,
@@ -63,7 +65,7 @@ fn check_claims(before: &Seen, after: &Seen) -> Result<(), Violation> {
 }
 
 /// Checks that the node stores no incarnation or heartbeat that its member has not reached.
-fn check_owners(owners: &Owners, after: &Seen) -> Result<(), Violation> {
+fn check_owners(owners: &OwnerVersions, after: &NodeSnapshot) -> Result<(), Violation> {
     for StoredClaim {
         member,
         name,
@@ -89,7 +91,7 @@ fn check_owners(owners: &Owners, after: &Seen) -> Result<(), Violation> {
 }
 
 /// Checks that no instance's heartbeat has decreased.
-fn check_heartbeats(before: &Seen, after: &Seen) -> Result<(), Violation> {
+fn check_heartbeats(before: &NodeSnapshot, after: &NodeSnapshot) -> Result<(), Violation> {
     for old in &before.heartbeats {
         let decreased = after
             .heartbeats
@@ -105,8 +107,8 @@ fn check_heartbeats(before: &Seen, after: &Seen) -> Result<(), Violation> {
 
 /// Checks that only the node's own decisions have changed its own record.
 fn check_self(
-    before: &Seen,
-    after: &Seen,
+    before: &NodeSnapshot,
+    after: &NodeSnapshot,
     input: Input<'_>,
     events: &[Event],
 ) -> Result<(), Violation> {

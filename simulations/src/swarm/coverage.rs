@@ -10,12 +10,12 @@ use rumord::protocol::{
 use rumord::wire::MessageKind;
 use serde::{Deserialize, Serialize};
 
-use super::plan::events::Sending;
+use super::plan::events::PlannedEvents;
 use super::plan::fault::{ANNOUNCE_RESTART, Fault};
 use super::plan::key_changes::Step as KeyChange;
-use super::plan::metadata::What;
+use super::plan::metadata::MetadataEdit;
 use super::plan::operations::{FleetOperation, OperationKind};
-use super::plan::reports::Reporting;
+use super::plan::reports::PlannedReport;
 use crate::engine::world::World;
 use crate::net::network::Dropped;
 
@@ -144,7 +144,7 @@ impl Coverage {
         ]);
         required.push(("situation", "unsynced-writes-are-lost"));
 
-        required.extend(What::WORDS.map(|word| ("saying", word)));
+        required.extend(MetadataEdit::WORDS.map(|word| ("saying", word)));
         required.extend(OperationKind::ALL.map(|kind| ("command", kind.label())));
         required.extend(FleetOperation::ALL.map(|operation| ("command", operation.label())));
         required.extend(
@@ -165,9 +165,9 @@ impl Coverage {
         required.extend(outcomes.map(|word| ("query", word)));
         required.extend(["coordinate-moved", "watched"].map(|word| ("event", word)));
 
-        required.extend(Sending::WORDS.map(|word| ("sending", word)));
+        required.extend(PlannedEvents::WORDS.map(|word| ("sending", word)));
         required.extend(KeyChange::WORDS.map(|word| ("rekeying", word)));
-        required.extend(Reporting::WORDS.map(|word| ("reporting", word)));
+        required.extend(PlannedReport::WORDS.map(|word| ("reporting", word)));
         required.extend(
             MessageKind::ALL
                 .iter()

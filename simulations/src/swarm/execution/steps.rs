@@ -13,9 +13,9 @@ use crate::swarm::checks::failure::Failure;
 use crate::swarm::plan::events::Batch;
 use crate::swarm::plan::fault::{Slot, first_address, name};
 use crate::swarm::plan::key_changes;
-use crate::swarm::plan::metadata::What;
+use crate::swarm::plan::metadata::MetadataEdit;
 use crate::swarm::plan::operations::{FleetOperation, OperationKind};
-use crate::swarm::plan::reports::Reporting;
+use crate::swarm::plan::reports::PlannedReport;
 use crate::swarm::plan::script::Step;
 
 impl Run<'_> {
@@ -76,7 +76,12 @@ impl Run<'_> {
         self.slots[slot] = Some(id);
     }
 
-    fn change_metadata(&mut self, slot: Slot, change: What, number: usize) -> Result<(), Failure> {
+    fn change_metadata(
+        &mut self,
+        slot: Slot,
+        change: MetadataEdit,
+        number: usize,
+    ) -> Result<(), Failure> {
         if let Some(id) = self.healthy(slot) {
             let catalog = &mut self.application.catalog;
             let changed = catalog.change_metadata(&mut self.world, id, change.change(number));
@@ -132,7 +137,7 @@ impl Run<'_> {
             self.world
                 .report_traffic(id, about, answered.into(), (!answered).into());
             self.coverage
-                .count("reporting", Reporting::WORDS[usize::from(answered)]);
+                .count("reporting", PlannedReport::WORDS[usize::from(answered)]);
         }
     }
 

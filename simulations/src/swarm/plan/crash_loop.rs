@@ -6,7 +6,7 @@ use std::time::Duration;
 use rand::RngExt;
 use rumord::member::Delivery;
 
-use super::events::Sending;
+use super::events::PlannedEvents;
 use super::fault::{Fault, Planned};
 use crate::engine::world::{NodeIdChoice, Restart};
 use crate::rng::{Consumer, fork};
@@ -17,7 +17,7 @@ const SHARE: f64 = 0.3;
 /// The faults and events of one crash loop.
 pub struct CrashLoop {
     pub faults: Vec<Planned>,
-    pub sendings: Vec<Sending>,
+    pub sendings: Vec<PlannedEvents>,
     /// A retention short enough for events to expire during the absence.
     pub retention: Option<Duration>,
     pub ends: Duration,
@@ -56,7 +56,7 @@ pub fn draw(seed: u64, nodes: usize, begin: Duration) -> Option<CrashLoop> {
         });
 
         at += Duration::from_millis(rng.random_range(500..4000));
-        sendings.push(Sending {
+        sendings.push(PlannedEvents {
             at,
             slot: sender,
             delivery: Delivery::AtLeastOnce,

@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use rumord::protocol::Config;
 
-use super::events::Sending;
+use super::events::PlannedEvents;
 use super::fault::{Planned, Slot, name};
-use super::key_changes::Rekeying;
-use super::metadata::Saying;
+use super::key_changes::PlannedKeyChange;
+use super::metadata::PlannedMetadata;
 use super::operations::{Operation, draw_operations};
-use super::reports::Reporting;
+use super::reports::PlannedReport;
 use super::script::Statement;
 use super::storage;
 use crate::net::link::{Link, Loss};
@@ -43,13 +43,13 @@ pub struct Plan {
     /// The faults, in time order.
     pub faults: Vec<Planned>,
     /// The metadata changes, in time order.
-    pub sayings: Vec<Saying>,
+    pub sayings: Vec<PlannedMetadata>,
     /// The user events, in time order.
-    pub sendings: Vec<Sending>,
+    pub sendings: Vec<PlannedEvents>,
     /// The key changes, in time order.
-    pub rekeyings: Vec<Rekeying>,
+    pub rekeyings: Vec<PlannedKeyChange>,
     /// The application reports, in time order.
-    pub reportings: Vec<Reporting>,
+    pub reportings: Vec<PlannedReport>,
     /// The time at which all faults end.
     pub ends: Duration,
     /// The nodes that must agree in the end; the others are down then.

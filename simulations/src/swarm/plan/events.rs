@@ -18,7 +18,7 @@ const EVENTS_MAX: usize = 6;
 
 /// A batch of events to publish.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Sending {
+pub struct PlannedEvents {
     /// The time since the start of the run.
     pub at: Duration,
     /// The node that acts.
@@ -31,7 +31,7 @@ pub struct Sending {
     pub bytes: usize,
 }
 
-impl Sending {
+impl PlannedEvents {
     /// All coverage labels.
     pub const WORDS: [&'static str; 4] = [
         "at-most-once",
@@ -78,7 +78,7 @@ impl Batch {
             Delivery::AtMostOnce => 0,
             Delivery::AtLeastOnce => 2,
         };
-        Sending::WORDS[index + large]
+        PlannedEvents::WORDS[index + large]
     }
 
     /// Payloads that are distinct for each `number`.
@@ -88,7 +88,7 @@ impl Batch {
     }
 }
 
-impl fmt::Display for Sending {
+impl fmt::Display for PlannedEvents {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let name = name(self.slot);
         let word = self.delivery.as_str();
@@ -100,12 +100,12 @@ impl fmt::Display for Sending {
 
 /// Generates the workload up to `ends`, in time order.
 #[must_use]
-pub fn draw_event_batches(seed: u64, nodes: usize, ends: Duration) -> Vec<Sending> {
+pub fn draw_event_batches(seed: u64, nodes: usize, ends: Duration) -> Vec<PlannedEvents> {
     let mut rng = fork(seed, Consumer::Sendings);
     let count = rng.random_range(0..=BATCHES_MAX);
 
     let mut batches: Vec<_> = (0..count)
-        .map(|_| Sending {
+        .map(|_| PlannedEvents {
             at: ends.mul_f64(rng.random_range(0.05..1.0)),
             slot: rng.random_range(0..nodes),
             delivery: if rng.random_bool(0.7) {

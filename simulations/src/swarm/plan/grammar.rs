@@ -13,7 +13,7 @@ use rumord::protocol::Schedule;
 use super::events::Batch;
 use super::fault::{Fault, name, slot_of};
 use super::key_changes::Step as KeyChange;
-use super::metadata::What;
+use super::metadata::MetadataEdit;
 use super::operations::{Edit, FleetOperation, OperationKind};
 use super::phrase::{Phrase, phrases};
 use super::script::{
@@ -140,7 +140,7 @@ phrases! { OperationKind:
     [Self::Fleet(FleetOperation::BecomeEphemeral)] ["becomes ephemeral"]
 }
 
-phrases! { What:
+phrases! { MetadataEdit:
     [Self::Tags(bytes)]     ["sets" {bytes} "bytes of tags"]
     [Self::Absence(length)] ["begins maintenance for" length]
     [Self::Presence]        ["ends maintenance"]
@@ -264,7 +264,7 @@ fn is_within_limits(statement: &Statement) -> bool {
         Statement::At(_, ref step) => match *step {
             Step::Start(_, _, ppm) => ppm.unsigned_abs() < 1_000_000,
             Step::Fault(Fault::StepClock(_, seconds)) => i32::try_from(seconds).is_ok(),
-            Step::ChangeMetadata(_, What::Tags(bytes)) => bytes <= METADATA_BYTES_MAX,
+            Step::ChangeMetadata(_, MetadataEdit::Tags(bytes)) => bytes <= METADATA_BYTES_MAX,
             Step::Publish(_, batch) => {
                 batch.events <= COUNT_MAX && batch.bytes <= EVENT_PAYLOAD_BYTES_MAX
             }

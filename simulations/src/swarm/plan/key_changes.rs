@@ -20,7 +20,7 @@ const KEYS: u8 = 4;
 
 /// A scheduled change or poll of the cluster's keyring.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Rekeying {
+pub struct PlannedKeyChange {
     /// The time since the start of the run.
     pub at: Duration,
     /// The node that acts.
@@ -70,7 +70,7 @@ impl Step {
     }
 }
 
-impl fmt::Display for Rekeying {
+impl fmt::Display for PlannedKeyChange {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let name = name(self.slot);
         let word = self.what.word();
@@ -85,14 +85,14 @@ impl fmt::Display for Rekeying {
 
 /// Generates the workload up to `ends`, in time order.
 #[must_use]
-pub fn draw_key_changes(seed: u64, nodes: usize, ends: Duration) -> Vec<Rekeying> {
+pub fn draw_key_changes(seed: u64, nodes: usize, ends: Duration) -> Vec<PlannedKeyChange> {
     let mut rng = fork(seed, Consumer::Rekeyings);
     let count = rng.random_range(0..=CHANGES_MAX);
 
     let mut changes: Vec<_> = (0..count)
         .map(|_| {
             let number = rng.random_range(0..KEYS);
-            Rekeying {
+            PlannedKeyChange {
                 at: ends.mul_f64(rng.random_range(0.1..1.0)),
                 slot: rng.random_range(0..nodes),
                 what: match rng.random_range(0..8) {

@@ -18,18 +18,18 @@ const MAINTENANCE_MS_MAX: u64 = 30_000;
 
 /// A scheduled metadata change.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Saying {
+pub struct PlannedMetadata {
     /// The time since the start of the run.
     pub at: Duration,
     /// The node that acts.
     pub slot: Slot,
     /// The change.
-    pub what: What,
+    pub what: MetadataEdit,
 }
 
 /// A change of a member's metadata.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum What {
+pub enum MetadataEdit {
     /// Set tags of this size in bytes.
     Tags(usize),
     /// Start maintenance.
@@ -38,7 +38,7 @@ pub enum What {
     Presence,
 }
 
-impl What {
+impl MetadataEdit {
     /// All coverage labels.
     pub const WORDS: [&'static str; 4] = ["tags", "large-tags", "absence", "presence"];
 
@@ -46,10 +46,10 @@ impl What {
     #[must_use]
     pub fn word(self) -> &'static str {
         let index = match self {
-            What::Tags(..=256) => 0,
-            What::Tags(_) => 1,
-            What::Absence(_) => 2,
-            What::Presence => 3,
+            MetadataEdit::Tags(..=256) => 0,
+            MetadataEdit::Tags(_) => 1,
+            MetadataEdit::Absence(_) => 2,
+            MetadataEdit::Presence => 3,
         };
         Self::WORDS[index]
     }
@@ -57,7 +57,7 @@ impl What {
     /// The metadata change, with distinct tags for each `number`.
     pub(crate) fn change(self, number: usize) -> MetadataChange {
         match self {
-            What::Tags(bytes) => {
+            MetadataEdit::Tags(bytes) => {
                 let key = format!("k{number}");
                 // Random text cannot be compressed or patched, so large tags must be fetched.
                 let rng = fork(number as u64, Consumer::Sayings);
@@ -65,16 +65,16 @@ impl What {
                 let value = text.take(bytes.saturating_sub(key.len())).collect();
                 MetadataChange::Tags(Tags::from([(key, value)]))
             }
-            What::Absence(length) => MetadataChange::BeginMaintenance(Lease {
+            MetadataEdit::Absence(length) => MetadataChange::BeginMaintenance(Lease {
                 length,
                 reason: String::new(),
             }),
-            What::Presence => MetadataChange::EndMaintenance,
+            MetadataEdit::Presence => MetadataChange::EndMaintenance,
         }
     }
 }
 
-impl Saying {
+impl PlannedMetadata {
     /// The metadata change, with distinct tags for each `number`.
     #[must_use]
     pub fn change(&self, number: usize) -> MetadataChange {
@@ -82,38 +82,40 @@ impl Saying {
     }
 }
 
-impl fmt::Display for Saying {
+impl fmt::Display for PlannedMetadata {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let name = name(self.slot);
         match self.what {
-            What::Tags(bytes) => write!(f, "{name} says {bytes} bytes of tags"),
-            What::Absence(length) => write!(f, "{name} says that it is away for {length:?}"),
-            What::Presence => write!(f, "{name} says that it is not away"),
+            MetadataEdit::Tags(bytes) => write!(f, "{name} says {bytes} bytes of tags"),
+            MetadataEdit::Absence(length) => {
+                write!(f, "{name} says that it is away for {length:?}")
+            }
+            MetadataEdit::Presence => write!(f, "{name} says that it is not away"),
         }
     }
 }
 
 /// Generates the workload up to `ends`, in time order.
 #[must_use]
-pub fn draw_metadata_changes(seed: u64, nodes: usize, ends: Duration) -> Vec<Saying> {
+pub fn draw_metadata_changes(seed: u64, nodes: usize, ends: Duration) -> Vec<PlannedMetadata> {
     let mut rng = fork(seed, Consumer::Sayings);
     let count = rng.random_range(0..=CHANGES_MAX);
 
     let mut changes: Vec<_> = (0..count)
-        .map(|_| Saying {
+        .map(|_| PlannedMetadata {
             at: ends.mul_f64(rng.random_range(0.1..1.0)),
             slot: rng.random_range(0..nodes),
             what: match rng.random_range(0..10) {
-                0..4 => What::Tags(rng.random_range(8..=256)),
+                0..4 => MetadataEdit::Tags(rng.random_range(8..=256)),
                 4..7 => {
                     let log2_max = libm::log2(METADATA_BYTES_MAX as f64);
-                    What::Tags(libm::exp2(rng.random_range(8.1..log2_max)) as usize)
+                    MetadataEdit::Tags(libm::exp2(rng.random_range(8.1..log2_max)) as usize)
                 }
                 7 | 8 => {
                     let millis = rng.random_range(1000..MAINTENANCE_MS_MAX);
-                    What::Absence(Duration::from_millis(millis))
+                    MetadataEdit::Absence(Duration::from_millis(millis))
                 }
-                _ => What::Presence,
+                _ => MetadataEdit::Presence,
             },
         })
         .collect();

@@ -14,7 +14,7 @@ const REPORTS_MAX: usize = 300;
 
 /// An application's report about another member.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Reporting {
+pub struct PlannedReport {
     /// The time since the start of the run.
     pub at: Duration,
     /// The node that acts.
@@ -25,7 +25,7 @@ pub struct Reporting {
     pub answered: bool,
 }
 
-impl Reporting {
+impl PlannedReport {
     /// All coverage labels.
     pub const WORDS: [&'static str; 2] = ["failed", "answered"];
 
@@ -36,7 +36,7 @@ impl Reporting {
     }
 }
 
-impl fmt::Display for Reporting {
+impl fmt::Display for PlannedReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let own = name(self.slot);
         let about = name(self.about);
@@ -47,7 +47,7 @@ impl fmt::Display for Reporting {
 
 /// Generates the workload up to `ends`, in time order. Half of the runs have no reports.
 #[must_use]
-pub fn draw_reports(seed: u64, nodes: usize, ends: Duration) -> Vec<Reporting> {
+pub fn draw_reports(seed: u64, nodes: usize, ends: Duration) -> Vec<PlannedReport> {
     let mut rng = fork(seed, Consumer::Reportings);
     let count = match rng.random_bool(0.5) {
         true => rng.random_range(1..=REPORTS_MAX),
@@ -55,7 +55,7 @@ pub fn draw_reports(seed: u64, nodes: usize, ends: Duration) -> Vec<Reporting> {
     };
 
     let mut reports: Vec<_> = (0..count)
-        .map(|_| Reporting {
+        .map(|_| PlannedReport {
             at: ends.mul_f64(rng.random_range(0.0..1.0)),
             slot: rng.random_range(0..nodes),
             about: rng.random_range(0..nodes),

@@ -8,7 +8,7 @@ use rumord::protocol::{Config, Schedule};
 use super::events::Batch;
 use super::fault::{Fault, Slot};
 use super::key_changes;
-use super::metadata::What;
+use super::metadata::MetadataEdit;
 use super::operations::{FleetOperation, OperationKind};
 use crate::net::link::{Latency, Link, Loss};
 
@@ -126,7 +126,7 @@ pub(crate) enum Step {
     /// Hands over the events, and stops without an announcement.
     HandOver(Slot),
     ExpectScaleDowns(Slot),
-    ChangeMetadata(Slot, What),
+    ChangeMetadata(Slot, MetadataEdit),
     /// Sets or removes the tag `zone`, until the node restarts or replaces its tags.
     SetZone(Slot, Option<u8>),
     Publish(Slot, Batch),

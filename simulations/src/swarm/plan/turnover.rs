@@ -9,7 +9,7 @@ use rand::seq::IndexedRandom;
 use rumord::member::Delivery;
 
 use super::definition::Plan;
-use super::events::Sending;
+use super::events::PlannedEvents;
 use super::fault::{Fault, Planned, Slot};
 use crate::engine::world::{NodeIdChoice, Restart};
 use crate::rng::{Consumer, fork};
@@ -103,7 +103,7 @@ impl Turnover<'_> {
     }
 
     fn publish(&mut self, slot: Slot) {
-        self.plan.sendings.push(Sending {
+        self.plan.sendings.push(PlannedEvents {
             at: self.plan.ends,
             slot,
             delivery: Delivery::AtLeastOnce,
