@@ -9,7 +9,9 @@ use syn::{ItemMod, ItemUse, UseTree};
 use super::{Files, read_files};
 
 /// Modules and the order of all their children. A child must not import a later one.
-const LAYERS: &[(&str, &str)] = &[
+type Layers = &'static [(&'static str, &'static str)];
+
+const LAYERS: Layers = &[
     (
         "crate",
         "situation time sorted value member wire protocol api system node connector follower daemon cli",
@@ -41,6 +43,25 @@ const LAYERS: &[(&str, &str)] = &[
         "problem budgets held work pattern render response_cache extract openapi table page state \
          caller blocking access anonymous agent server middleware route routes status compat locks \
          fuzz router serve",
+    ),
+];
+
+/// The same for the simulator's swarm.
+const SWARM_LAYERS: Layers = &[
+    ("crate::swarm", "plan coverage checks execution shrink"),
+    (
+        "crate::swarm::plan",
+        "fault metadata events key_changes reports operations script phrase grammar random_faults \
+         crash_loop storage outages sites definition turnover draw expand",
+    ),
+    (
+        "crate::swarm::checks",
+        "failure history liveness verdicts answers delivery claims idempotency catalog checkpoints \
+         queries subscribers",
+    ),
+    (
+        "crate::swarm::execution",
+        "run inject fleet application steps agenda heal requests trials snapshot phases",
     ),
 ];
 
@@ -188,7 +209,7 @@ fn is_within(path: &str, module: &str) -> bool {
 }
 
 fn is_forbidden(module: &str, import: &str) -> bool {
-    let upward = LAYERS.iter().any(|(parent, children)| {
+    let upward = LAYERS.iter().chain(SWARM_LAYERS).any(|(parent, children)| {
         let rank = |path| {
             children
                 .split_whitespace()
@@ -215,6 +236,28 @@ static PRODUCTION: LazyLock<Imports> = LazyLock::new(|| {
 #[test]
 fn imports_follow_the_layers() {
     let violations = PRODUCTION.forbidden();
+    assert!(violations.is_empty(), "forbidden imports: {violations:#?}");
+}
+
+#[test]
+fn the_swarm_follows_its_layers() {
+    let files = read_files("simulations/src/swarm/", ".rs").into_iter();
+    let sources =
+        Files::from_iter(files.map(|(file, text)| (file.replacen("simulations/", "", 1), text)));
+    let imports = Imports::of(&sources);
+
+    for (parent, children) in SWARM_LAYERS {
+        let child =
+            |module: &String| Some(module.strip_prefix(parent)?.strip_prefix("::")?.to_owned());
+        let mut found = Vec::from_iter(imports.paths.keys().filter_map(child));
+        found.retain(|child| !child.contains("::"));
+
+        let mut listed = Vec::from_iter(children.split_whitespace());
+        listed.sort_unstable();
+        assert_eq!(found, listed, "the children of {parent}");
+    }
+
+    let violations = imports.forbidden();
     assert!(violations.is_empty(), "forbidden imports: {violations:#?}");
 }
 
