@@ -1,4 +1,16 @@
 //! The `rumord-sim` commands. Their output depends only on the arguments, not on the thread count.
+//!
+//! Each command has a module of its name. These modules are shared:
+//!
+//! | Module | Purpose |
+//! |---|---|
+//! | `measurement` | executes a command's independent runs in parallel, and reports on them |
+//! | `arguments` | value parsers, and the flags for seeds, threads and the output directory |
+//! | `conditions` | the flags for cluster size, network and protocol settings |
+//! | `stalls` | the flags for recurring stalls |
+//! | `zones` | tables of results by zone |
+//! | `files` | JSON Lines, CSV and other files in the output directory |
+//! | `progress` | the progress bar |
 
 mod arguments;
 mod check;
@@ -11,13 +23,11 @@ mod exchange;
 mod files;
 mod interval;
 mod measurement;
-mod part;
 mod progress;
 mod report;
 mod scale;
 mod scenario;
 mod services;
-mod shard;
 mod stalls;
 mod swarm;
 mod sweep;
@@ -33,7 +43,7 @@ use clap::{Parser, Subcommand};
 
 pub use crate::compat::commands::*;
 pub use arguments::Span;
-use measurement::perform;
+use measurement::run_and_report;
 
 /// The `rumord-sim` command line.
 #[derive(Debug, Parser)]
@@ -130,16 +140,16 @@ impl From<std::io::Error> for CommandError {
 /// A bound or invariant was violated, the arguments are invalid, or IO failed.
 pub fn run(command_line: &CommandLine, out: &mut impl Write) -> Result<(), CommandError> {
     match &command_line.command {
-        Command::Report(arguments) => perform(arguments, out),
-        Command::Swarm(arguments) => perform(arguments, out),
+        Command::Report(arguments) => run_and_report(arguments, out),
+        Command::Swarm(arguments) => run_and_report(arguments, out),
         Command::Replay(arguments) => swarm::replay(arguments, out),
-        Command::Converge(arguments) => perform(arguments, out),
-        Command::Textbook(arguments) => perform(arguments, out),
-        Command::Events(arguments) => perform(arguments, out),
-        Command::Services(arguments) => perform(arguments, out),
-        Command::Detect(arguments) => perform(arguments, out),
+        Command::Converge(arguments) => run_and_report(arguments, out),
+        Command::Textbook(arguments) => run_and_report(arguments, out),
+        Command::Events(arguments) => run_and_report(arguments, out),
+        Command::Services(arguments) => run_and_report(arguments, out),
+        Command::Detect(arguments) => run_and_report(arguments, out),
         Command::Tune(arguments) => tune::tune(arguments, out),
-        Command::Interval(arguments) => perform(arguments, out),
+        Command::Interval(arguments) => run_and_report(arguments, out),
         Command::Sweep(arguments) => sweep::sweep(arguments, out),
         Command::Merge(arguments) => sweep::merge(arguments, out),
         Command::Compare(arguments) => compare::compare(arguments, out),

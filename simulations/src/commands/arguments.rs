@@ -39,18 +39,20 @@ pub struct Seeded {
 }
 
 impl Seeded {
-    /// The seeds for `runs` runs (at least one), each used `times` times.
+    /// The seeds of `runs` runs (at least one). The caller repeats them for each of its
+    /// `configurations`, which count towards the run limit.
     ///
     /// # Errors
     /// The total exceeds the run limit, or the seeds overflow.
-    pub fn seeds(&self, runs: u64, times: usize) -> Result<Vec<u64>, CommandError> {
+    pub fn seeds(&self, runs: u64, configurations: usize) -> Result<Vec<u64>, CommandError> {
         let first = self.seed;
-        if runs.saturating_mul(times as u64) > RUNS_MAX {
+        if runs.saturating_mul(configurations as u64) > RUNS_MAX {
             let text = format!(
-                "{runs} runs of {times} configurations exceed the limit of {RUNS_MAX} runs"
+                "{runs} runs of {configurations} configurations exceed the limit of {RUNS_MAX} runs"
             );
             return Err(CommandError::Usage(text));
         }
+
         let Some(last) = first.checked_add(runs.max(1) - 1) else {
             let text = format!(
                 "{runs} runs from seed {first} overflow the seed range; give a smaller --seed"
@@ -71,9 +73,9 @@ const YEAR_SECONDS: f64 = 365.0 * 24.0 * 3600.0;
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(into = "String", try_from = "String")]
 pub struct Span {
-    /// The first.
+    /// The lowest number in the range.
     pub first: u64,
-    /// The last.
+    /// The highest number in the range.
     pub last: u64,
 }
 
@@ -143,11 +145,11 @@ impl TryFrom<String> for Span {
     }
 }
 
-/// A length of time in seconds, above 0 and at most a year.
+/// Parses a duration in seconds, from a millisecond to a year.
 pub fn positive_seconds(text: &str) -> Result<f64, String> {
     let length = text.parse().ok();
-    let fits = |length: &f64| (0.001..=YEAR_SECONDS).contains(length);
-    length.filter(fits).ok_or_else(|| {
+    let is_in_range = |length: &f64| (0.001..=YEAR_SECONDS).contains(length);
+    length.filter(is_in_range).ok_or_else(|| {
         format!("invalid duration {text:?}: expected seconds, from 0.001 up to one year")
     })
 }
@@ -160,7 +162,7 @@ pub fn seconds(text: &str) -> Result<f64, String> {
     }
 }
 
-/// Numbers of faults, as `3,7,9`; `none` for no fault.
+/// Parses a selection of a run's faults by number, such as `3,7,9`, or `none`.
 pub fn fault_numbers(text: &str) -> Result<BTreeSet<usize>, String> {
     if text == "none" {
         return Ok(BTreeSet::new());
@@ -195,11 +197,11 @@ pub fn detector(word: &str) -> Result<String, String> {
 
 /// The protocols for names validated by [`detector`].
 pub fn detectors(words: &[String]) -> impl Iterator<Item = Protocol> {
-    let named = |word: &String| {
-        let found = Protocol::DETECTORS.iter().find(|(named, _)| named == word);
+    let protocol_of = |word: &String| {
+        let found = Protocol::DETECTORS.iter().find(|(name, _)| name == word);
         found.map(|(_, protocol)| *protocol)
     };
-    words.iter().filter_map(named)
+    words.iter().filter_map(protocol_of)
 }
 
 /// Validates an anomaly name.
@@ -238,6 +240,7 @@ pub fn share(name: &str, text: &str) -> Result<f64, String> {
         .trim()
         .parse()
         .map_err(|_| format!("{text:?} is not a number"))?;
+
     let share = number / scale;
     if (0.0..=0.9).contains(&share) {
         Ok(share)
@@ -256,13 +259,13 @@ pub fn cluster(count: usize) -> Result<usize, String> {
     Ok(count)
 }
 
-/// An amount of memory.
+/// Parses a positive amount of memory in GiB.
 pub fn gibibytes(text: &str) -> Result<f64, String> {
     let amount = text.parse().ok().filter(|amount| *amount > 0.0);
     amount.ok_or_else(|| format!("invalid memory size {text:?}: expected GiB, such as 18"))
 }
 
-/// A range of sizes of clusters.
+/// Parses a range of cluster sizes.
 pub fn clusters(text: &str) -> Result<Span, String> {
     let span: Span = text.parse()?;
     match usize::try_from(span.last) {

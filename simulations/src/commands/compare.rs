@@ -1,4 +1,4 @@
-//! The `compare` command.
+//! The `compare` command: takes the same measures on rumord, foca, Lifeguard and SWIM.
 
 mod chart;
 mod labels;
@@ -14,13 +14,13 @@ use serde_json::Value;
 
 use super::arguments::{Running, Seeded, measure};
 use super::conditions::{Conditions, defaults};
-use super::measurement::{Measurement, Output, perform};
+use super::measurement::{Measurement, Output, run_and_report};
 use super::{CommandError, files};
 use crate::experiments::compare::measure::{Measure, Protocol, Stage, Trial, Values};
 use crate::experiments::compare::measures;
 use outcome::Outcome;
 
-const TOO_FEW: &str = "the cluster is too small to split into quarters";
+const TOO_FEW_MEMBERS: &str = "the cluster is too small to split into quarters";
 
 /// The method, printed with the results.
 const NOTES: &str = "\
@@ -63,7 +63,7 @@ pub fn compare(arguments: &CompareArguments, out: &mut impl Write) -> Result<(),
             let text = "--speed simulates the default LAN; give only --nodes, --runs and --seed";
             return Err(CommandError::Usage(text.to_owned()));
         }
-        conditions.require_nodes(4, TOO_FEW)?;
+        conditions.require_nodes(4, TOO_FEW_MEMBERS)?;
         conditions.concurrency(0)?;
         return speed::print(
             &conditions.nodes,
@@ -72,7 +72,7 @@ pub fn compare(arguments: &CompareArguments, out: &mut impl Write) -> Result<(),
             out,
         );
     }
-    perform(arguments, out)
+    run_and_report(arguments, out)
 }
 
 /// One run of one measure on one protocol.
@@ -96,17 +96,18 @@ impl Measurement for CompareArguments {
         Some(&self.conditions)
     }
 
-    fn changing(&self) -> usize {
+    fn changing_members(&self) -> usize {
         usize::MAX
     }
 
     fn runs(&self) -> Result<Vec<Job>, CommandError> {
-        self.conditions.require_nodes(4, TOO_FEW)?;
-        let kinds = self.conditions.nodes.len()
+        self.conditions.require_nodes(4, TOO_FEW_MEMBERS)?;
+        let configurations = self.conditions.nodes.len()
             * self.conditions.loss.len()
             * self.measures().len()
             * Protocol::ALL.len();
-        let seeds = self.seeded.seeds(self.runs, kinds)?;
+        let seeds = self.seeded.seeds(self.runs, configurations)?;
+
         let mut jobs = Vec::new();
         for &nodes in &self.conditions.nodes {
             for &loss in &self.conditions.loss {
@@ -130,14 +131,15 @@ impl Measurement for CompareArguments {
     }
 
     /// A table for each size and loss.
-    fn report(&self, found: &[(Job, Values)], output: &mut Output) -> Result<(), CommandError> {
+    fn report(&self, results: &[(Job, Values)], output: &mut Output) -> Result<(), CommandError> {
         let outcome = |(job, values): &(Job, Values)| Outcome {
             measure: job.measure,
             protocol: job.protocol,
             trial: job.trial,
             values: values.clone(),
         };
-        let outcomes: Vec<Outcome> = found.iter().map(outcome).collect();
+        let outcomes: Vec<Outcome> = results.iter().map(outcome).collect();
+
         write!(output.text, "{NOTES}")?;
         for &nodes in &self.conditions.nodes {
             for &loss in &self.conditions.loss {
@@ -151,11 +153,11 @@ impl Measurement for CompareArguments {
                 )?;
             }
         }
+
         let records: Vec<Value> = outcomes.iter().map(Outcome::record).collect();
         files::export(output.directory, "compare", &records)?;
-        let picture =
-            chart::chart(&self.conditions.nodes, self.conditions.loss[0], &outcomes).draw();
-        files::write(output.directory, "compare.svg", &picture)
+        let svg = chart::chart(&self.conditions.nodes, self.conditions.loss[0], &outcomes).draw();
+        files::write(output.directory, "compare.svg", &svg)
     }
 
     /// Comparisons have no bounds.
@@ -177,10 +179,11 @@ impl CompareArguments {
         Ok(())
     }
 
+    /// The measures that `--measures` selects, or all of them.
     fn measures(&self) -> Vec<Measure> {
-        let wanted = |each: &Measure| {
-            self.measures.is_empty() || self.measures.iter().any(|word| word == each.word)
+        let is_selected = |measure: &Measure| {
+            self.measures.is_empty() || self.measures.iter().any(|word| word == measure.word)
         };
-        measures::ALL.into_iter().filter(wanted).collect()
+        measures::ALL.into_iter().filter(is_selected).collect()
     }
 }

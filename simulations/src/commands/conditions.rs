@@ -1,4 +1,7 @@
-//! The options that all experiments share.
+//! The flags that all experiments share: cluster sizes, loss rates, the network and protocol settings.
+//!
+//! [`Flags`] is the command line as typed. [`Conditions`] is the validated result, which a shard's
+//! header also stores.
 
 use std::num::NonZeroU8;
 use std::path::PathBuf;
@@ -75,12 +78,12 @@ impl Flags {
     }
 
     pub fn has_only_sizes_and_losses(&self) -> bool {
-        let bare = Flags {
+        let sizes_and_losses_only = Flags {
             nodes: self.nodes.clone(),
             loss: self.loss.clone(),
             ..Flags::default()
         };
-        *self == bare
+        *self == sizes_and_losses_only
     }
 
     /// Reads the input files and applies the other flags on top.
@@ -102,12 +105,14 @@ impl Flags {
             zone_latency: self.zone_latency.clone(),
             ..Spec::default()
         });
+
         if self.untagged && spec.zones.is_empty() {
             return Err(
                 "--untagged needs --zones or --from; in a scenario file, set `zone_tags`".into(),
             );
         }
         spec.zone_tags = spec.zones.len() > 1 && !self.untagged;
+
         for pair in &self.set {
             let (key, value) = pair.split_once('=').ok_or_else(|| {
                 format!("invalid --set {pair:?}: expected KEY=VALUE, such as relays=5")
@@ -119,6 +124,7 @@ impl Flags {
                 "{key:?} is not a protocol setting; `rumord config default` lists them"
             ));
         }
+
         for (key, value) in [
             ("probe_period", &self.probe_period),
             ("pause_tolerance", &self.pause_tolerance),
@@ -173,7 +179,7 @@ pub fn defaults(nodes: &'static str, loss: &'static str) -> impl Fn(Arg) -> Arg 
 
 /// The validated [`Flags`] of an experiment.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-#[serde(try_from = "Saved", into = "Saved")]
+#[serde(try_from = "SavedConditions", into = "SavedConditions")]
 pub struct Conditions {
     pub nodes: Vec<usize>,
     pub loss: Vec<f64>,
@@ -188,21 +194,21 @@ impl Conditions {
             .flat_map(|&nodes| self.loss.iter().map(move |&loss| (nodes, loss)))
     }
 
-    /// Rejects sizes below `least`.
-    pub fn require_nodes(&self, least: usize, reason: &str) -> Result<(), CommandError> {
-        if self.nodes.iter().any(|&nodes| nodes < least) {
+    /// Rejects sizes below `minimum`.
+    pub fn require_nodes(&self, minimum: usize, reason: &str) -> Result<(), CommandError> {
+        if self.nodes.iter().any(|&nodes| nodes < minimum) {
             return Err(CommandError::Usage(format!(
-                "{reason}; give --nodes {least} or more"
+                "{reason}; give --nodes {minimum} or more"
             )));
         }
         Ok(())
     }
 
-    /// The number of runs of the largest size that fit in memory if `changing` members change.
-    pub fn concurrency(&self, changing: usize) -> Result<usize, CommandError> {
+    /// The number of runs of the largest size that fit in memory at once.
+    pub fn concurrency(&self, changing_members: usize) -> Result<usize, CommandError> {
         let footprint = Footprint {
             nodes: self.nodes.iter().copied().max().unwrap_or(0),
-            changing,
+            changing: changing_members,
             metadata_bytes: self.environment.metadata_bytes(),
             has_zone_tags: self.environment.spec.zone_tags,
         };
@@ -211,35 +217,39 @@ impl Conditions {
 
     /// Flags and values that reproduce these conditions without the configuration files.
     pub fn to_flags(&self) -> Vec<(&'static str, String)> {
-        fn list(items: impl IntoIterator<Item = impl ToString>) -> String {
-            let items: Vec<String> = items.into_iter().map(|it| it.to_string()).collect();
+        fn comma_separated(items: impl IntoIterator<Item = impl ToString>) -> String {
+            let items: Vec<String> = items.into_iter().map(|item| item.to_string()).collect();
             items.join(",")
         }
+
         let spec = &self.environment.spec;
         let mut flags = vec![
-            ("--nodes", list(&self.nodes)),
-            ("--loss", list(&self.loss)),
-            ("--profile", list(&spec.profile)),
-            ("--fanout", list(spec.fanout)),
+            ("--nodes", comma_separated(&self.nodes)),
+            ("--loss", comma_separated(&self.loss)),
+            ("--profile", comma_separated(&spec.profile)),
+            ("--fanout", comma_separated(spec.fanout)),
             (
                 "--latency",
-                list(spec.latency.map(humantime::format_duration)),
+                comma_separated(spec.latency.map(humantime::format_duration)),
             ),
-            ("--jitter", list(spec.jitter)),
+            ("--jitter", comma_separated(spec.jitter)),
         ];
+
         match &spec.source {
             Some(source) => flags.extend([
                 ("--from", source.path.clone()),
-                ("--zone-tag", list(&source.zone_tag)),
+                ("--zone-tag", comma_separated(&source.zone_tag)),
             ]),
-            None => flags.push(("--zones", list(&spec.zones))),
+            None => flags.push(("--zones", comma_separated(&spec.zones))),
         }
-        flags.push(("--zone-latency", list(&spec.zone_latency)));
+        flags.push(("--zone-latency", comma_separated(&spec.zone_latency)));
         flags.extend(
             spec.settings
                 .iter()
                 .map(|(key, value)| ("--set", format!("{key}={value}"))),
         );
+
+        // An option that is not set has become an empty list.
         flags.retain(|(_, value)| !value.is_empty());
         if spec.zones.len() > 1 && !spec.zone_tags {
             flags.push(("--untagged", String::new()));
@@ -253,9 +263,11 @@ impl FromArgMatches for Conditions {
         let invalid = |problem: String| clap::Error::raw(ErrorKind::ValueValidation, problem);
         let flags = Flags::from_arg_matches(matches)?;
         let spec = flags.spec().map_err(invalid)?;
-        let explicit = matches.value_source("nodes") == Some(ValueSource::CommandLine);
+
+        // A size that follows from the zones or the member list replaces only the default of --nodes.
+        let has_explicit_nodes = matches.value_source("nodes") == Some(ValueSource::CommandLine);
         let nodes = match spec.size() {
-            Some(size) if !explicit => vec![cluster(size).map_err(invalid)?],
+            Some(size) if !has_explicit_nodes => vec![cluster(size).map_err(invalid)?],
             _ => flags.sizes(),
         };
         Ok(Conditions {
@@ -283,7 +295,7 @@ impl Args for Conditions {
 
 /// The conditions in a shard's header.
 #[derive(Serialize, Deserialize)]
-struct Saved {
+struct SavedConditions {
     nodes: SavedSizes,
     loss: Option<Vec<f64>>,
     #[serde(flatten)]
@@ -299,9 +311,9 @@ enum SavedSizes {
     Range(Span),
 }
 
-impl From<Conditions> for Saved {
+impl From<Conditions> for SavedConditions {
     fn from(conditions: Conditions) -> Self {
-        Saved {
+        SavedConditions {
             nodes: SavedSizes::List(conditions.nodes),
             loss: Some(conditions.loss),
             spec: conditions.environment.spec,
@@ -309,10 +321,10 @@ impl From<Conditions> for Saved {
     }
 }
 
-impl TryFrom<Saved> for Conditions {
+impl TryFrom<SavedConditions> for Conditions {
     type Error = String;
 
-    fn try_from(saved: Saved) -> Result<Self, String> {
+    fn try_from(saved: SavedConditions) -> Result<Self, String> {
         Ok(Conditions {
             nodes: match saved.nodes {
                 SavedSizes::List(sizes) => sizes,

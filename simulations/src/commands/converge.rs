@@ -1,4 +1,4 @@
-//! The `converge` command.
+//! The `converge` command: how long a change takes to reach all members, by cluster size and loss rate.
 
 pub(super) mod chart;
 pub(super) mod conclusion;
@@ -68,7 +68,7 @@ impl Measurement for ConvergeArguments {
         Some(&self.conditions)
     }
 
-    fn changing(&self) -> usize {
+    fn changing_members(&self) -> usize {
         self.workload().changes()
     }
 
@@ -96,13 +96,12 @@ impl Measurement for ConvergeArguments {
         Ok(trials)
     }
 
+    /// Orders rows by protocol (rumord first), then by loss rate as given, then by size.
     fn row(&self, trial: &Trial) -> Option<impl Ord> {
-        let loss = self
-            .conditions
-            .loss
-            .iter()
-            .position(|&loss| loss == trial.loss);
-        Some((trial.spreader == Spreader::Infection, loss, trial.nodes))
+        let losses = &self.conditions.loss;
+        let loss_index = losses.iter().position(|&loss| loss == trial.loss);
+        let is_piggybacking = trial.spreader == Spreader::Infection;
+        Some((is_piggybacking, loss_index, trial.nodes))
     }
 
     fn cost(&self, trial: &Trial) -> u64 {
@@ -121,14 +120,18 @@ impl Measurement for ConvergeArguments {
         let groups = groups(&self.conditions, self.change(), results);
         let group = &groups[groups.len() - 1];
         let (trial, _) = &results[results.len() - 1];
-        let nodes = self.conditions.nodes.iter().copied().max().unwrap_or(0);
+        let largest_size = self.conditions.nodes.iter().copied().max().unwrap_or(0);
 
         if group.rows.len() == 1 {
-            table::head(group, Trial { nodes, ..*trial }.concurrency(), output.text)?;
+            let largest_trial = Trial {
+                nodes: largest_size,
+                ..*trial
+            };
+            table::print_heading(group, largest_trial.concurrency(), output.text)?;
         }
-        table::row(&group.rows[group.rows.len() - 1], output.text)?;
-        if trial.nodes == nodes {
-            table::foot(group, output.text)?;
+        table::print_row(&group.rows[group.rows.len() - 1], output.text)?;
+        if trial.nodes == largest_size {
+            table::print_fits(group, output.text)?;
         }
         Ok(())
     }
@@ -161,7 +164,7 @@ impl Measurement for ConvergeArguments {
         for (name, chart) in [
             ("converge.svg", chart::by_size(&groups, main_metric)),
             ("converge-hops.svg", chart::by_size(&groups, Metric::Hops)),
-            ("converge-rounds.svg", chart::informed(&groups)),
+            ("converge-rounds.svg", chart::informed_per_round(&groups)),
         ] {
             files::write(output.directory, name, &chart.draw())?;
         }
@@ -232,6 +235,7 @@ pub(super) fn export(name: &str, groups: &[Group], output: &Output) -> Result<()
         &format!("{name}-fits"),
         &fits(&Metric::ALL),
     )?;
+
     let rounds: Vec<Value> = groups.iter().flat_map(Group::round_records).collect();
     files::export(output.directory, &format!("{name}-rounds"), &rounds)
 }

@@ -1,4 +1,4 @@
-//! The `detect` command.
+//! The `detect` command: the time to detect a crash, and the rate of false suspicions and deaths.
 
 mod bounds;
 pub(super) mod cell;
@@ -84,7 +84,7 @@ impl Measurement for DetectArguments {
         Some(&self.conditions)
     }
 
-    fn changing(&self) -> usize {
+    fn changing_members(&self) -> usize {
         (self.crashes as usize).saturating_mul(self.together as usize)
     }
 
@@ -104,7 +104,7 @@ impl Measurement for DetectArguments {
                         nodes,
                         loss,
                         burst: self.burst.map(Duration::from_secs_f64),
-                        course: self.course(),
+                        course: self.workload(),
                         seed,
                     }));
                 }
@@ -162,7 +162,7 @@ impl Measurement for DetectArguments {
         let cells = Cell::all(results);
         cells
             .iter()
-            .flat_map(|cell| bounds::broken(cell, &self.conditions.environment))
+            .flat_map(|cell| bounds::violations(cell, &self.conditions.environment))
             .collect()
     }
 }
@@ -171,6 +171,7 @@ impl Measurement for DetectArguments {
 pub type Run = (DetectionTrial, Observation);
 
 impl DetectArguments {
+    /// Rejects combinations of flags that cannot be simulated.
     fn check(&self) -> Result<(), CommandError> {
         let reason = "no member would survive to detect the crash";
         self.conditions
@@ -189,10 +190,9 @@ impl DetectArguments {
         }
 
         let is_below_background = |&&loss: &&f64| loss > 0.0 && loss <= LOSS_GOOD;
-        if let (Some(_), Some(loss)) = (
-            self.burst,
-            self.conditions.loss.iter().find(is_below_background),
-        ) {
+        if self.burst.is_some()
+            && let Some(loss) = self.conditions.loss.iter().find(is_below_background)
+        {
             let text = format!(
                 "loss {loss} is too low for bursts, which lose {LOSS_GOOD} in between; give \
                  a higher --loss, or no --burst"
@@ -216,7 +216,7 @@ impl DetectArguments {
         }
     }
 
-    fn course(&self) -> Workload {
+    fn workload(&self) -> Workload {
         match self.healthy {
             Some(seconds) => Workload::Healthy(Duration::from_secs_f64(seconds)),
             None => Workload::Crashes {

@@ -1,4 +1,4 @@
-//! The `events` command.
+//! The `events` command: the time and traffic until all members have acknowledged an event.
 
 use clap::{Args, value_parser};
 use serde::{Deserialize, Serialize};
@@ -13,12 +13,26 @@ use crate::report::fit::Sample;
 use crate::report::number::fixed;
 use crate::report::svg::short;
 
-/// Bounds on the median latency in milliseconds, by maximum loss rate.
-const MEDIANS: [(f64, f64); 2] = [(0.0, 100.0), (0.1, 500.0)];
+/// A bound on the median latency, for loss rates up to `loss_max`.
+struct LatencyBound {
+    loss_max: f64,
+    median_ms: f64,
+}
+
+const LATENCY_BOUNDS: [LatencyBound; 2] = [
+    LatencyBound {
+        loss_max: 0.0,
+        median_ms: 100.0,
+    },
+    LatencyBound {
+        loss_max: 0.1,
+        median_ms: 500.0,
+    },
+];
 /// Bound on the mean bytes per member and event.
 const BYTES_MEAN_MAX: f64 = 10_000.0;
 /// The largest cluster to which the bounds apply.
-const PROMISED_NODES: usize = 1000;
+const BOUNDED_NODES_MAX: usize = 1000;
 
 #[derive(Debug, Args, Serialize, Deserialize)]
 #[command(mut_args(defaults("1000", "0,0.1,0.3")))]
@@ -64,8 +78,8 @@ impl Measurement for EventsArguments {
         spread_in(&self.conditions.environment, trial)
     }
 
-    fn report(&self, found: &[(Trial, Spread)], output: &mut Output) -> Result<(), CommandError> {
-        let cells = self.cells(found);
+    fn report(&self, results: &[(Trial, Spread)], output: &mut Output) -> Result<(), CommandError> {
+        let cells = self.cells(results);
         for cells in cells.chunk_by(|one, other| one.nodes == other.nodes) {
             writeln!(
                 output.text,
@@ -89,7 +103,7 @@ impl Measurement for EventsArguments {
                     "{:>5}% {:>5} {median:>10} {max:>9} {:>7.1} {:>12.1} {:>16.0} {:>14} {:>6}",
                     short(cell.loss * 100.0),
                     cell.runs,
-                    cell.asked,
+                    cell.retries,
                     cell.acks,
                     cell.bytes_mean,
                     cell.bytes_busiest,
@@ -97,13 +111,17 @@ impl Measurement for EventsArguments {
                 )?;
             }
         }
+
         let records: Vec<Value> = cells.iter().map(|cell| self.record(cell)).collect();
         files::export(output.directory, "events", &records)
     }
 
-    fn broken(&self, found: &[(Trial, Spread)]) -> Vec<String> {
-        let cells = self.cells(found);
-        cells.iter().flat_map(|cell| self.broken_in(cell)).collect()
+    fn broken(&self, results: &[(Trial, Spread)]) -> Vec<String> {
+        let cells = self.cells(results);
+        cells
+            .iter()
+            .flat_map(|cell| self.violations_in(cell))
+            .collect()
     }
 }
 
@@ -113,8 +131,11 @@ struct Cell {
     loss: f64,
     runs: usize,
     times: Sample,
+    /// The runs in which some member did not acknowledge in time.
     failed: usize,
-    asked: f64,
+    /// The mean number of retries sent to members that had not acknowledged.
+    retries: f64,
+    /// The mean number of ack messages that the sender received.
     acks: f64,
     bytes_mean: f64,
     bytes_busiest: u64,
@@ -128,45 +149,53 @@ impl Cell {
 }
 
 impl EventsArguments {
-    fn cells(&self, found: &[(Trial, Spread)]) -> Vec<Cell> {
-        let at = |(nodes, loss)| {
-            let of_loss = found
+    fn cells(&self, results: &[(Trial, Spread)]) -> Vec<Cell> {
+        let cell_at = |(nodes, loss)| {
+            let matching = results
                 .iter()
                 .filter(|(trial, _)| (trial.nodes, trial.loss) == (nodes, loss));
-            let runs: Vec<&Spread> = of_loss.map(|(_, spread)| spread).collect();
+            let runs: Vec<&Spread> = matching.map(|(_, spread)| spread).collect();
             (!runs.is_empty()).then(|| cell(nodes, loss, &runs))
         };
-        self.conditions.grid().filter_map(at).collect()
+        self.conditions.grid().filter_map(cell_at).collect()
     }
 
-    fn broken_in(&self, cell: &Cell) -> Vec<String> {
-        let (nodes, percent) = (cell.nodes, short(cell.loss * 100.0));
-        let mut broken = Vec::new();
+    fn violations_in(&self, cell: &Cell) -> Vec<String> {
+        let percent = short(cell.loss * 100.0);
+        let mut violations = Vec::new();
         if cell.failed > 0 {
-            broken.push(format!(
+            violations.push(format!(
                 "at {percent} % loss {} events were not acknowledged by all in {} s",
                 cell.failed,
                 KNOWN_LATEST.as_secs()
             ));
         }
-        if nodes > PROMISED_NODES || !self.conditions.environment.is_default() {
-            return broken;
+
+        if cell.nodes > BOUNDED_NODES_MAX || !self.conditions.environment.is_default() {
+            return violations;
         }
+        let Some(bound) = LATENCY_BOUNDS
+            .iter()
+            .find(|bound| cell.loss <= bound.loss_max)
+        else {
+            return violations;
+        };
+
         let median = cell.times.quantile(0.5);
-        let promised = MEDIANS.iter().find(|(loss, _)| cell.loss <= *loss);
-        if let Some((_, most)) = promised.filter(|(_, most)| median > *most) {
-            broken.push(format!(
-                "at {percent} % loss the median is {median:.1} ms, above {most} ms"
+        if median > bound.median_ms {
+            violations.push(format!(
+                "at {percent} % loss the median is {median:.1} ms, above {} ms",
+                bound.median_ms
             ));
         }
-        if promised.is_some() && cell.bytes_mean > BYTES_MEAN_MAX {
-            broken.push(format!(
+        if cell.bytes_mean > BYTES_MEAN_MAX {
+            violations.push(format!(
                 "at {percent} % loss an event costs {:.0} bytes per member, above \
                  {BYTES_MEAN_MAX}",
                 cell.bytes_mean
             ));
         }
-        broken
+        violations
     }
 
     fn record(&self, cell: &Cell) -> Value {
@@ -178,7 +207,7 @@ impl EventsArguments {
             "failed": cell.failed,
             "p50_ms": cell.time(0.5),
             "max_ms": cell.time(1.0),
-            "asked": cell.asked,
+            "asked": cell.retries,
             "acks": cell.acks,
             "bytes_mean": cell.bytes_mean,
             "bytes_busiest": cell.bytes_busiest,
@@ -188,17 +217,18 @@ impl EventsArguments {
 
 fn cell(nodes: usize, loss: f64, runs: &[&Spread]) -> Cell {
     let count = runs.len() as f64;
-    let mean = |of: &dyn Fn(&Spread) -> f64| runs.iter().map(|it| of(it)).sum::<f64>() / count;
-    let times: Vec<f64> = runs.iter().filter_map(|it| it.milliseconds).collect();
+    let mean =
+        |field: &dyn Fn(&Spread) -> f64| runs.iter().map(|run| field(run)).sum::<f64>() / count;
+    let times: Vec<f64> = runs.iter().filter_map(|run| run.milliseconds).collect();
     Cell {
         nodes,
         loss,
         runs: runs.len(),
         failed: runs.len() - times.len(),
         times: Sample::new(times),
-        asked: mean(&|it| it.asked as f64),
-        acks: mean(&|it| it.acks as f64),
-        bytes_mean: mean(&|it| it.bytes_mean),
-        bytes_busiest: runs.iter().map(|it| it.bytes_busiest).max().unwrap_or(0),
+        retries: mean(&|run| run.asked as f64),
+        acks: mean(&|run| run.acks as f64),
+        bytes_mean: mean(&|run| run.bytes_mean),
+        bytes_busiest: runs.iter().map(|run| run.bytes_busiest).max().unwrap_or(0),
     }
 }

@@ -1,4 +1,4 @@
-//! The `exchange` command.
+//! The `exchange` command: the traffic of an anti-entropy sync between two members whose tables differ.
 
 use std::io::Write;
 
@@ -11,13 +11,13 @@ use crate::experiments::sync_cost::{SyncCost, WINDOW, exchange_with_initiators};
 
 /// The largest table.
 const RECORDS_MAX: usize = 50_000;
-/// Bytes that equal tables may cost in a probe period.
-const QUIET_BYTES_MAX: u64 = 64;
+/// Bound on the bytes per probe period spent on comparing equal tables.
+const IDLE_BYTES_MAX: u64 = 64;
 /// Bytes of the fingerprint and the flags in a ping or an ack.
 const FINGERPRINT_BYTES: u64 = 9;
 /// Bound on the records sent per sync and differing record. A digest shows that two versions differ
 /// but not which is newer, so each side may send its own, once.
-const VERSIONS: usize = 2;
+const SENDS_PER_RECORD_MAX: usize = 2;
 
 #[derive(Debug, Args)]
 pub struct ExchangeArguments {
@@ -40,8 +40,9 @@ pub fn exchange_tables(
         let text = format!("the table size is out of range; give --nodes 3 to {RECORDS_MAX}");
         return Err(CommandError::Usage(text));
     }
+
     for members in sizes {
-        table(members, &arguments.differing, out)?;
+        measure_size(members, &arguments.differing, out)?;
     }
     Ok(writeln!(
         out,
@@ -50,7 +51,12 @@ pub fn exchange_tables(
     )?)
 }
 
-fn table(members: usize, differing: &[u32], out: &mut impl Write) -> Result<(), CommandError> {
+/// Measures and prints a row for each number of `differing` records.
+fn measure_size(
+    members: usize,
+    differing: &[u32],
+    out: &mut impl Write,
+) -> Result<(), CommandError> {
     writeln!(
         out,
         "two members with {members} records each, profile lan, 250µs one way, no loss"
@@ -67,60 +73,64 @@ fn table(members: usize, differing: &[u32], out: &mut impl Write) -> Result<(), 
         "equal after",
         "full tables"
     )?;
-    for differing in distinct(differing.iter().map(|&it| (it as usize).min(members - 2))) {
-        let (spent, initiators) = exchange_with_initiators(members, differing);
-        print(differing, initiators, &spent, out)?;
-        judge(differing, initiators, &spent)?;
+
+    // The records of the two members themselves never differ.
+    let capped = |&count: &u32| (count as usize).min(members - 2);
+    for differing in distinct(differing.iter().map(capped)) {
+        let (cost, initiators) = exchange_with_initiators(members, differing);
+        print_row(differing, initiators, &cost, out)?;
+        check_bounds(differing, initiators, &cost)?;
     }
     Ok(())
 }
 
-fn print(
+fn print_row(
     differing: usize,
     initiators: usize,
-    spent: &SyncCost,
+    cost: &SyncCost,
     out: &mut impl Write,
 ) -> Result<(), CommandError> {
-    let of = |kind: &str| spent.bytes.get(kind).copied().unwrap_or_default();
-    let equal = spent.equal_after.map_or("never".to_owned(), |length| {
+    let bytes_of = |kind: &str| cost.bytes.get(kind).copied().unwrap_or_default();
+    let equal = cost.equal_after.map_or("never".to_owned(), |length| {
         format!("{:.2} s", length.as_secs_f64())
     });
     writeln!(
         out,
         "{differing:>9} {:>12} {:>8} {:>10} {:>8} {:>8} {equal:>11} {:>11} {initiators:>10}",
-        spent.records,
-        of("digest"),
-        of("difference"),
-        of("delta"),
-        spent.exchange_bytes(),
-        spent.whole_tables
+        cost.records,
+        bytes_of("digest"),
+        bytes_of("difference"),
+        bytes_of("delta"),
+        cost.exchange_bytes(),
+        cost.whole_tables
     )?;
+
     if differing == 0 {
         writeln!(
             out,
             "          comparing equal tables costs {} bytes per probe period",
-            quiet_bytes(spent)
+            idle_bytes(cost)
         )?;
     }
     Ok(())
 }
 
 /// The bytes per probe period spent on comparing equal tables.
-fn quiet_bytes(spent: &SyncCost) -> u64 {
-    let of = |kind: &str| spent.messages.get(kind).copied().unwrap_or_default();
-    let carried = (of("ping") + of("ack")) * FINGERPRINT_BYTES + spent.exchange_bytes();
-    carried.div_ceil(WINDOW.as_secs())
+fn idle_bytes(cost: &SyncCost) -> u64 {
+    let count_of = |kind: &str| cost.messages.get(kind).copied().unwrap_or_default();
+    let total = (count_of("ping") + count_of("ack")) * FINGERPRINT_BYTES + cost.exchange_bytes();
+    total.div_ceil(WINDOW.as_secs())
 }
 
-fn judge(differing: usize, initiators: usize, spent: &SyncCost) -> Result<(), CommandError> {
-    let broken = if differing == 0 && quiet_bytes(spent) > QUIET_BYTES_MAX {
-        format!("{} bytes a period between equal tables", quiet_bytes(spent))
-    } else if spent.equal_after.is_none() {
+fn check_bounds(differing: usize, initiators: usize, cost: &SyncCost) -> Result<(), CommandError> {
+    let violation = if differing == 0 && idle_bytes(cost) > IDLE_BYTES_MAX {
+        format!("{} bytes a period between equal tables", idle_bytes(cost))
+    } else if cost.equal_after.is_none() {
         format!("{differing} differing: the tables stay different")
-    } else if spent.records > VERSIONS * differing * initiators {
-        format!("{differing} differing: {} records were sent", spent.records)
+    } else if cost.records > SENDS_PER_RECORD_MAX * differing * initiators {
+        format!("{differing} differing: {} records were sent", cost.records)
     } else {
         return Ok(());
     };
-    Err(CommandError::Broken(broken))
+    Err(CommandError::Broken(violation))
 }

@@ -11,16 +11,14 @@ use super::CommandError;
 
 /// Creates `directory` up front, so that a permission error does not waste a long run.
 pub fn prepare(directory: Option<&Path>) -> Result<(), CommandError> {
-    let directory = directory.and_then(|path| {
-        if is_page(path) {
-            path.parent()
-        } else {
-            Some(path)
-        }
-    });
-    directory.map_or(Ok(()), |path| {
-        fs::create_dir_all(path).map_err(file_error(path))
-    })
+    let directory = match directory {
+        Some(page) if is_page(page) => page.parent(),
+        other => other,
+    };
+    match directory {
+        Some(path) => fs::create_dir_all(path).map_err(file_error(path)),
+        None => Ok(()),
+    }
 }
 
 /// Whether `--out` names an HTML file instead of a directory.
@@ -36,13 +34,15 @@ pub fn write(directory: Option<&Path>, name: &str, text: &str) -> Result<(), Com
         return Ok(());
     };
     fs::create_dir_all(directory).map_err(file_error(directory))?;
-    let (path, part) = (directory.join(name), directory.join(format!("{name}.part")));
-    write_through(&part, text).map_err(file_error(&part))?;
-    fs::rename(&part, &path).map_err(file_error(&path))
+
+    let path = directory.join(name);
+    let temporary = directory.join(format!("{name}.part"));
+    write_synced(&temporary, text).map_err(file_error(&temporary))?;
+    fs::rename(&temporary, &path).map_err(file_error(&path))
 }
 
 /// Writes and syncs a file, so that a later rename cannot overtake the data.
-fn write_through(path: &Path, text: &str) -> std::io::Result<()> {
+fn write_synced(path: &Path, text: &str) -> std::io::Result<()> {
     let mut file = fs::File::create(path)?;
     file.write_all(text.as_bytes())?;
     file.sync_all()
@@ -53,7 +53,7 @@ fn file_error(path: &Path) -> impl FnOnce(std::io::Error) -> CommandError {
     move |error| CommandError::File(path, error)
 }
 
-/// One value per line.
+/// Formats `values` as JSON Lines.
 pub fn lines(values: &[Value]) -> String {
     values.iter().map(|value| format!("{value}\n")).collect()
 }
@@ -87,9 +87,10 @@ pub fn blank(record: &mut Value, pointers: &[&str]) {
 pub fn csv(records: &[Value]) -> std::io::Result<String> {
     let rows: Vec<BTreeMap<String, String>> = records
         .iter()
-        .map(|record| cells("", record).into_iter().collect())
+        .map(|record| flatten("", record).into_iter().collect())
         .collect();
     let columns: BTreeSet<&String> = rows.iter().flat_map(BTreeMap::keys).collect();
+
     let mut writer = csv::Writer::from_writer(Vec::new());
     if !columns.is_empty() {
         writer.write_record(&columns)?;
@@ -105,13 +106,14 @@ pub fn csv(records: &[Value]) -> std::io::Result<String> {
     Ok(String::from_utf8_lossy(writer.get_ref()).into_owned())
 }
 
-fn cells(column: &str, value: &Value) -> Vec<(String, String)> {
+/// The CSV cells of `value`, as column name and text. An object yields a cell for each leaf.
+fn flatten(column: &str, value: &Value) -> Vec<(String, String)> {
     let text = match value {
         Value::Object(fields) => {
             let dot = if column.is_empty() { "" } else { "." };
             return fields
                 .iter()
-                .flat_map(|(key, value)| cells(&format!("{column}{dot}{key}"), value))
+                .flat_map(|(key, value)| flatten(&format!("{column}{dot}{key}"), value))
                 .collect();
         }
         Value::Null => String::new(),

@@ -1,4 +1,6 @@
-//! The `interval` command.
+//! The `interval` command: the experiment of the Lifeguard paper, in which one host fails while other
+//! members stall repeatedly. The paper calls the number of slow members C, the length of a stall D,
+//! and the time between stalls I.
 
 use std::io::Write;
 use std::time::Duration;
@@ -19,22 +21,23 @@ use crate::report::number::fixed;
 use crate::report::svg::{Chart, Series, Shape, short};
 
 /// The default numbers of slow members. The paper stalls at most a quarter of its cluster.
-const SLOW: [usize; 3] = [1, 4, 8];
+const DEFAULT_SLOW_COUNTS: [usize; 3] = [1, 4, 8];
 /// IP and UDP headers of one datagram.
 const HEADER_BYTES: f64 = 28.0;
 /// Bound on the mean verdict delay beyond the pause tolerance, in probe periods. It applies only if
 /// few members are slow, since those cannot act as observers.
-const VERDICT: f64 = 0.75;
+const VERDICT_PERIODS_MAX: f64 = 0.75;
+/// The slow members count as few if they are at most one in this many.
 const SLOW_ONE_IN: usize = 8;
 /// Minimum sample size for checking the mean.
-const MEAN_FROM: usize = 40;
+const MEAN_SAMPLES_MIN: usize = 40;
 /// The published results over the paper's whole parameter grid.
-const PAPER: &str = "\
+const PAPER_RESULTS: &str = "\
 For comparison, the Lifeguard paper (128 Consul agents, all its parameters, alpha 5) counts 339,002
 false deaths with SWIM (1,326 involving healthy members) and 5,193 (25) with Lifeguard, which
 sends 110.6 % of SWIM's messages and 98.0 % of its bytes.
 ";
-const HEAD: &str = concat!(
+const HEADING: &str = concat!(
     "                                 false |  verdicts on healthy members | seconds to first dead verdict  | per member and s\n",
     "stall    detector    slow  runs deaths |   dead  with gossip  suspect |   mean  median     p99 missed  | datagrams  bytes"
 );
@@ -79,7 +82,19 @@ pub struct IntervalArguments {
 }
 
 /// An experiment and its loss rate.
-type Trial = (Experiment, f64);
+#[derive(Clone, Copy)]
+pub struct Trial {
+    experiment: Experiment,
+    loss: f64,
+}
+
+/// One combination of the paper's parameters C, D and I.
+struct StallPattern {
+    slow: usize,
+    length: Duration,
+    between: Duration,
+}
+
 type Run = (Trial, Finding);
 
 impl Measurement for IntervalArguments {
@@ -95,96 +110,106 @@ impl Measurement for IntervalArguments {
         Some(&self.conditions)
     }
 
-    fn changing(&self) -> usize {
+    fn changing_members(&self) -> usize {
         let sizes = self.conditions.nodes.iter();
-        sizes.flat_map(|&nodes| self.slow(nodes)).max().unwrap_or(0)
+        sizes
+            .flat_map(|&nodes| self.slow_counts(nodes))
+            .max()
+            .unwrap_or(0)
     }
 
     fn runs(&self) -> Result<Vec<Trial>, CommandError> {
         let mut trials = Vec::new();
         for (nodes, loss) in self.conditions.grid() {
-            trials.extend(self.experiments(nodes)?.into_iter().map(|it| (it, loss)));
+            for experiment in self.experiments(nodes)? {
+                trials.push(Trial { experiment, loss });
+            }
         }
         Ok(trials)
     }
 
-    fn measure(&self, (experiment, loss): &Trial) -> Finding {
+    fn measure(&self, Trial { experiment, loss }: &Trial) -> Finding {
         interval_in(&self.conditions.environment, *loss, experiment)
     }
 
-    fn report(&self, found: &[Run], output: &mut Output) -> Result<(), CommandError> {
-        let cells = cells(found);
+    fn report(&self, results: &[Run], output: &mut Output) -> Result<(), CommandError> {
+        let cells = cells(results);
         for group in
             cells.chunk_by(|a, b| (a.experiment.nodes, a.loss) == (b.experiment.nodes, b.loss))
         {
             self.print(group, output)?;
         }
-        write!(output.text, "{PAPER}")?;
-        let records: Vec<Value> = found.iter().map(record).collect();
+        write!(output.text, "{PAPER_RESULTS}")?;
+
+        let records: Vec<Value> = results.iter().map(record).collect();
         files::export(output.directory, "interval", &records)?;
         files::write(output.directory, "interval.svg", &chart(&cells).draw())
     }
 
-    fn broken(&self, found: &[Run]) -> Vec<String> {
-        let default = self.conditions.environment.is_default();
-        cells(found)
+    fn broken(&self, results: &[Run]) -> Vec<String> {
+        let is_default_lan = self.conditions.environment.is_default();
+        cells(results)
             .iter()
-            .flat_map(|cell| cell.broken(default))
+            .flat_map(|cell| cell.violations(is_default_lan))
             .collect()
     }
 }
 
 impl IntervalArguments {
-    fn slow(&self, nodes: usize) -> Vec<usize> {
+    /// The numbers of slow members to try in a cluster of this size.
+    fn slow_counts(&self, nodes: usize) -> Vec<usize> {
         let fits = |&slow: &usize| slow <= (nodes / 4).max(1);
         match self.slow.is_empty() {
-            true => SLOW.into_iter().filter(fits).collect(),
+            true => DEFAULT_SLOW_COUNTS.into_iter().filter(fits).collect(),
             false => self.slow.clone(),
         }
     }
 
     fn experiments(&self, nodes: usize) -> Result<Vec<Experiment>, CommandError> {
-        let slow = self.slow(nodes);
-        if let Some(slow) = slow.iter().find(|slow| slow.saturating_add(2) > nodes) {
+        let slow_counts = self.slow_counts(nodes);
+        if let Some(slow) = slow_counts
+            .iter()
+            .find(|slow| slow.saturating_add(2) > nodes)
+        {
             let text = format!(
                 "{slow} of {nodes} members cannot be slow: two must be left; give a smaller --slow"
             );
             return Err(CommandError::Usage(text));
         }
-        let grid = self.length.len() * self.between.len() * slow.len();
+
+        let pattern_count = self.length.len() * self.between.len() * slow_counts.len();
         let repeats = self.anomaly.len() * self.detector.len() * self.conditions.grid().count();
-        // Each combination has seeds of its own, and every detector the same ones.
-        let count = self.runs.saturating_mul(grid as u64);
-        let seeds = self.seeded.seeds(count, repeats)?;
-        let mut runs = Vec::new();
-        for anomaly in self
+        // Each pattern has seeds of its own, and all detectors and anomalies get the same ones.
+        let seed_count = self.runs.saturating_mul(pattern_count as u64);
+        let seeds = self.seeded.seeds(seed_count, repeats)?;
+
+        let patterns = self.stall_patterns(&slow_counts);
+        let anomalies = self
             .anomaly
             .iter()
-            .filter_map(|word| Anomaly::from_word(word))
-        {
+            .filter_map(|word| Anomaly::from_word(word));
+        let mut experiments = Vec::new();
+        for anomaly in anomalies {
             for protocol in detectors(&self.detector) {
                 let mut seeds = seeds.iter();
-                for (slow, length, between) in self.grid(&slow) {
-                    runs.extend(
-                        seeds
-                            .by_ref()
-                            .take(self.runs as usize)
-                            .map(|&seed| Experiment {
-                                protocol,
-                                anomaly,
-                                nodes,
-                                slow,
-                                length: Duration::from_millis(length),
-                                between: Duration::from_millis(between),
-                                lasting: Duration::from_secs(self.lasting),
-                                apart: self.apart,
-                                seed,
-                            }),
-                    );
+                for pattern in &patterns {
+                    for &seed in seeds.by_ref().take(self.runs as usize) {
+                        experiments.push(Experiment {
+                            protocol,
+                            anomaly,
+                            nodes,
+                            slow: pattern.slow,
+                            length: pattern.length,
+                            between: pattern.between,
+                            lasting: Duration::from_secs(self.lasting),
+                            apart: self.apart,
+                            seed,
+                        });
+                    }
                 }
             }
         }
-        Ok(runs)
+        Ok(experiments)
     }
 
     /// Prints the table of one size and loss.
@@ -196,7 +221,7 @@ impl IntervalArguments {
         };
         writeln!(
             output.text,
-            "{} members, loss {} %: slow members stall {together} for {} s, and one host fails\n{HEAD}",
+            "{} members, loss {} %: slow members stall {together} for {} s, and one host fails\n{HEADING}",
             cells[0].experiment.nodes,
             short(cells[0].loss * 100.0),
             self.lasting
@@ -205,16 +230,20 @@ impl IntervalArguments {
     }
 
     /// Every combination of C, D and I.
-    fn grid(&self, slow: &[usize]) -> impl Iterator<Item = (usize, u64, u64)> {
-        let of_length = |&slow: &usize, &length: &u64| {
-            let combination = move |&between: &u64| (slow, length, between);
-            self.between.iter().map(combination)
-        };
-        let of_slow = move |slow| {
-            let lengths = self.length.iter();
-            lengths.flat_map(move |length| of_length(slow, length))
-        };
-        slow.iter().flat_map(of_slow)
+    fn stall_patterns(&self, slow_counts: &[usize]) -> Vec<StallPattern> {
+        let mut patterns = Vec::new();
+        for &slow in slow_counts {
+            for &length in &self.length {
+                for &between in &self.between {
+                    patterns.push(StallPattern {
+                        slow,
+                        length: Duration::from_millis(length),
+                        between: Duration::from_millis(between),
+                    });
+                }
+            }
+        }
+        patterns
     }
 }
 
@@ -225,8 +254,8 @@ struct Cell<'a> {
     runs: &'a [Run],
 }
 
-fn cells(found: &[Run]) -> Vec<Cell<'_>> {
-    let kind = |&(experiment, loss): &Trial| {
+fn cells(results: &[Run]) -> Vec<Cell<'_>> {
+    let key = |&Trial { experiment, loss }: &Trial| {
         (
             experiment.nodes,
             loss,
@@ -235,10 +264,10 @@ fn cells(found: &[Run]) -> Vec<Cell<'_>> {
             experiment.slow,
         )
     };
-    let chunks = found.chunk_by(|(one, _), (other, _)| kind(one) == kind(other));
+    let chunks = results.chunk_by(|(one, _), (other, _)| key(one) == key(other));
     chunks
         .map(|runs| {
-            let ((experiment, loss), _) = runs[0];
+            let (Trial { experiment, loss }, _) = runs[0];
             Cell {
                 experiment,
                 loss,
@@ -249,8 +278,8 @@ fn cells(found: &[Run]) -> Vec<Cell<'_>> {
 }
 
 impl Cell<'_> {
-    fn sum(&self, of: fn(&Finding) -> u64) -> u64 {
-        self.runs.iter().map(|(_, finding)| of(finding)).sum()
+    fn sum(&self, count: fn(&Finding) -> u64) -> u64 {
+        self.runs.iter().map(|(_, finding)| count(finding)).sum()
     }
 
     fn detector(&self) -> &'static str {
@@ -260,13 +289,14 @@ impl Cell<'_> {
         }
     }
 
-    fn declared(&self) -> Sample {
+    fn first_verdict_times(&self) -> Sample {
         let times = self.runs.iter().filter_map(|(_, finding)| finding.declared);
         Sample::new(times.collect())
     }
 
+    /// The number of runs in which no member declared the failed host dead.
     fn missed(&self) -> usize {
-        self.runs.len() - self.declared().len()
+        self.runs.len() - self.first_verdict_times().len()
     }
 
     fn print(&self, out: &mut dyn Write) -> Result<(), CommandError> {
@@ -274,7 +304,7 @@ impl Cell<'_> {
         let seconds: f64 = seconds.sum();
         let datagrams = self.sum(|finding| finding.datagrams) as f64;
         let bytes = self.sum(|finding| finding.bytes) as f64 + HEADER_BYTES * datagrams;
-        let declared = self.declared();
+        let declared = self.first_verdict_times();
         // foca reports neither suspicions nor who has reached a verdict.
         let observed =
             |count: fn(&Finding) -> u64| match self.experiment.protocol.reports_suspicions() {
@@ -305,44 +335,51 @@ impl Cell<'_> {
     }
 
     /// Describes every violated bound. The time bound applies to the lossless default LAN.
-    fn broken(&self, default_lan: bool) -> Vec<String> {
+    fn violations(&self, is_default_lan: bool) -> Vec<String> {
         if self.experiment.protocol != Protocol::Rumord {
             return Vec::new();
         }
-        let mut broken = Vec::new();
-        let held = self.sum(|finding| finding.held_healthy);
-        if held > 0 {
-            broken.push(format!(
-                "members that never stalled were marked dead {held} times"
+
+        let mut violations = Vec::new();
+        let marked_dead = self.sum(|finding| finding.held_healthy);
+        if marked_dead > 0 {
+            violations.push(format!(
+                "members that never stalled were marked dead {marked_dead} times"
             ));
         }
         if self.missed() > 0 {
-            broken.push(format!("{} crashes were missed", self.missed()));
+            violations.push(format!("{} crashes were missed", self.missed()));
         }
-        broken.extend(self.late().filter(|_| default_lan && self.loss == 0.0));
-        let place = format!(
+        violations.extend(
+            self.late_verdicts()
+                .filter(|_| is_default_lan && self.loss == 0.0),
+        );
+
+        let context = format!(
             "{} slow members ({})",
             self.experiment.slow,
             self.experiment.anomaly.as_str()
         );
-        broken
+        violations
             .iter()
-            .map(|bound| format!("{place}: {bound}"))
+            .map(|bound| format!("{context}: {bound}"))
             .collect()
     }
 
-    /// Checks the time to the first verdict.
-    fn late(&self) -> Option<String> {
-        let (declared, config) = (self.declared(), Profile::Lan.config());
-        let bound = config.pause_tolerance + config.probe_period.mul_f64(VERDICT);
-        let few = self.experiment.slow * SLOW_ONE_IN <= self.experiment.nodes;
-        let late = declared.mean() > bound.as_secs_f64() && declared.len() >= MEAN_FROM;
-        let mean = declared.mean();
-        (few && late).then(|| format!("the mean detection time was {mean:.3} s"))
+    /// Describes the mean time to the first verdict, if it exceeds its bound.
+    fn late_verdicts(&self) -> Option<String> {
+        let config = Profile::Lan.config();
+        let bound = config.pause_tolerance + config.probe_period.mul_f64(VERDICT_PERIODS_MAX);
+        let has_few_slow = self.experiment.slow * SLOW_ONE_IN <= self.experiment.nodes;
+
+        let times = self.first_verdict_times();
+        let mean = times.mean();
+        let is_late = mean > bound.as_secs_f64() && times.len() >= MEAN_SAMPLES_MIN;
+        (has_few_slow && is_late).then(|| format!("the mean detection time was {mean:.3} s"))
     }
 }
 
-fn record(((experiment, loss), finding): &Run) -> Value {
+fn record((Trial { experiment, loss }, finding): &Run) -> Value {
     let observed = |count: u64| experiment.protocol.reports_suspicions().then_some(count);
     json!({
         "detector": experiment.protocol.word(),
@@ -366,7 +403,7 @@ fn record(((experiment, loss), finding): &Run) -> Value {
     })
 }
 
-/// FP- against the number of slow members.
+/// False deaths of members that never stalled (FP- in the paper) against the number of slow members.
 fn chart(cells: &[Cell]) -> Chart {
     let mut lines: Vec<(String, Vec<(f64, f64)>)> = Vec::new();
     let is_observable = |cell: &&Cell| cell.experiment.protocol.reports_suspicions();
@@ -385,6 +422,7 @@ fn chart(cells: &[Cell]) -> Chart {
             None => lines.push((name, vec![point])),
         }
     }
+
     let slow = distinct(cells.iter().map(|cell| cell.experiment.slow));
     let mark = |&slow: &usize| (slow as f64, slow.to_string());
     let series = lines.into_iter().enumerate();

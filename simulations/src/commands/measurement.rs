@@ -17,14 +17,17 @@ use crate::parallel::in_order;
 
 /// The width at which sentences are wrapped.
 const WIDTH: usize = 96;
-/// No line ends at the first space of these, so that a unit stays with its number.
-const UNBROKEN: [&str; 4] = [" %", " ms ", " s ", "log N"];
+/// Phrases whose first space is no line break, so that a unit stays with its number.
+const NON_BREAKING: [&str; 4] = [" %", " ms ", " s ", "log N"];
 
 /// Breaks a paragraph into lines.
 pub fn wrap(text: &str) -> String {
+    let mut text = text.to_owned();
+    for phrase in NON_BREAKING {
+        text = text.replace(phrase, &phrase.replacen(' ', "\u{a0}", 1));
+    }
+
     let mut lines: Vec<String> = Vec::new();
-    let join = |text: String, part: &&str| text.replace(*part, &part.replacen(' ', "\u{a0}", 1));
-    let text = UNBROKEN.iter().fold(text.to_owned(), join);
     for word in text.split(' ') {
         match lines.last_mut() {
             Some(line) if line.chars().count() + word.chars().count() < WIDTH => {
@@ -38,7 +41,7 @@ pub fn wrap(text: &str) -> String {
 
 /// The destinations of a report.
 pub struct Output<'a> {
-    /// The tables.
+    /// Receives the tables and sentences.
     pub text: &'a mut dyn Write,
     /// The directory for files; none are written without one.
     pub directory: Option<&'a Path>,
@@ -75,7 +78,7 @@ pub trait Measurement: Serialize + DeserializeOwned + Sync {
     }
 
     /// The number of members that change status in one run, for the memory estimate.
-    fn changing(&self) -> usize {
+    fn changing_members(&self) -> usize {
         1
     }
 
@@ -85,8 +88,8 @@ pub trait Measurement: Serialize + DeserializeOwned + Sync {
     /// The arguments are invalid.
     fn runs(&self) -> Result<Vec<Self::Run>, CommandError>;
 
-    /// The row of the output to which a run belongs. Rows are executed in ascending order. By
-    /// default, each run is a row and keeps its place.
+    /// The sort key of the table row to which a run belongs. Runs are executed in ascending order
+    /// of this key. With `None`, each run is a row of its own and keeps its position.
     fn row(&self, _: &Self::Run) -> Option<impl Ord> {
         None::<()>
     }
@@ -99,11 +102,12 @@ pub trait Measurement: Serialize + DeserializeOwned + Sync {
     /// Executes one run.
     fn measure(&self, run: &Self::Run) -> Self::Finding;
 
-    /// Prints a row once it has finished, given its runs preceded by those of all earlier rows.
+    /// Prints a row as soon as its runs have finished. It receives all results so far, of which the
+    /// row's own come last.
     ///
     /// # Errors
     /// The output cannot be written.
-    fn show(&self, _: &[Found<Self>], _: &mut Output) -> Result<(), CommandError> {
+    fn show(&self, _: &[RunResult<Self>], _: &mut Output) -> Result<(), CommandError> {
         Ok(())
     }
 
@@ -111,63 +115,67 @@ pub trait Measurement: Serialize + DeserializeOwned + Sync {
     ///
     /// # Errors
     /// The output cannot be written.
-    fn report(&self, found: &[Found<Self>], output: &mut Output) -> Result<(), CommandError>;
+    fn report(&self, results: &[RunResult<Self>], output: &mut Output) -> Result<(), CommandError>;
 
     /// The sentences with which the output ends.
-    fn conclusion(&self, _: &[Found<Self>]) -> Vec<String> {
+    fn conclusion(&self, _: &[RunResult<Self>]) -> Vec<String> {
         Vec::new()
     }
 
     /// Describes every violated bound.
-    fn broken(&self, found: &[Found<Self>]) -> Vec<String>;
+    fn broken(&self, results: &[RunResult<Self>]) -> Vec<String>;
 }
 
 /// A run and its result.
-pub type Found<M> = (<M as Measurement>::Run, <M as Measurement>::Finding);
+pub type RunResult<M> = (<M as Measurement>::Run, <M as Measurement>::Finding);
 
 /// Executes all runs and prints the report.
 ///
 /// # Errors
 /// A bound or invariant was violated, the arguments are invalid, or IO failed.
-pub fn perform<M: Measurement>(measurement: &M, text: &mut dyn Write) -> Result<(), CommandError> {
+pub fn run_and_report<M: Measurement>(
+    measurement: &M,
+    text: &mut dyn Write,
+) -> Result<(), CommandError> {
     let directory = measurement.running().out.as_deref();
     files::prepare(directory)?;
     let mut output = Output { text, directory };
+
     let mut runs = measurement.runs()?;
     runs.sort_by(|one, other| measurement.row(one).cmp(&measurement.row(other)));
-    let found = measure(measurement, runs, |found, next| {
-        show_row(measurement, found, next, &mut output)
+    let results = execute_runs(measurement, runs, |results, next| {
+        show_row_if_complete(measurement, results, next, &mut output)
     })?;
-    conclude(measurement, &found, &mut output)
+    finish_report(measurement, &results, &mut output)
 }
 
-/// Prints what [`perform`] would, from the results of all runs.
+/// Prints what [`run_and_report`] would, from the results of all runs.
 ///
 /// # Errors
 /// A bound was violated, or IO failed.
-pub fn present<M: Measurement>(
+pub fn report_merged<M: Measurement>(
     measurement: &M,
-    mut found: Vec<Found<M>>,
+    mut results: Vec<RunResult<M>>,
     output: &mut Output,
 ) -> Result<(), CommandError> {
-    found.sort_by(|(one, _), (other, _)| measurement.row(one).cmp(&measurement.row(other)));
-    for count in 1..=found.len() {
-        let next = found.get(count).map(|(run, _)| run);
-        show_row(measurement, &found[..count], next, output)?;
+    results.sort_by(|(one, _), (other, _)| measurement.row(one).cmp(&measurement.row(other)));
+    for count in 1..=results.len() {
+        let next = results.get(count).map(|(run, _)| run);
+        show_row_if_complete(measurement, &results[..count], next, output)?;
     }
-    conclude(measurement, &found, output)
+    finish_report(measurement, &results, output)
 }
 
-/// Prints the last row of `found`, unless the `next` run belongs to it.
-fn show_row<M: Measurement>(
+/// Prints the last row of `results`, unless the `next` run belongs to it.
+fn show_row_if_complete<M: Measurement>(
     measurement: &M,
-    found: &[Found<M>],
+    results: &[RunResult<M>],
     next: Option<&M::Run>,
     output: &mut Output,
 ) -> Result<(), CommandError> {
-    let row = found.last().and_then(|(run, _)| measurement.row(run));
+    let row = results.last().and_then(|(run, _)| measurement.row(run));
     if row.is_none() || row != next.and_then(|run| measurement.row(run)) {
-        measurement.show(found, output)?;
+        measurement.show(results, output)?;
         output.text.flush()?;
     }
     Ok(())
@@ -177,62 +185,67 @@ fn show_row<M: Measurement>(
 ///
 /// # Errors
 /// A bound was violated, or IO failed.
-pub fn conclude<M: Measurement>(
+pub fn finish_report<M: Measurement>(
     measurement: &M,
-    found: &[Found<M>],
+    results: &[RunResult<M>],
     output: &mut Output,
 ) -> Result<(), CommandError> {
-    measurement.report(found, output)?;
+    measurement.report(results, output)?;
     if let Some(conditions) = measurement.conditions() {
         output.state_assumptions(&conditions.environment)?;
     }
-    for sentence in measurement.conclusion(found) {
+    for sentence in measurement.conclusion(results) {
         writeln!(output.text, "\n{}", wrap(&sentence))?;
     }
-    judge(measurement, found)
+    check_bounds(measurement, results)
 }
 
 /// Executes `runs` in order. After each, `show` gets the results so far and the next run.
 ///
 /// # Errors
 /// A run would not fit in memory, or `show` failed.
-pub fn measure<M: Measurement>(
+pub fn execute_runs<M: Measurement>(
     measurement: &M,
     runs: Vec<M::Run>,
-    mut show: impl FnMut(&[Found<M>], Option<&M::Run>) -> Result<(), CommandError>,
-) -> Result<Vec<Found<M>>, CommandError> {
+    mut show: impl FnMut(&[RunResult<M>], Option<&M::Run>) -> Result<(), CommandError>,
+) -> Result<Vec<RunResult<M>>, CommandError> {
     let mut threads = measurement.running().threads;
     if let Some(conditions) = measurement.conditions() {
-        threads = threads.min(conditions.concurrency(measurement.changing())?);
+        threads = threads.min(conditions.concurrency(measurement.changing_members())?);
     }
+
     let progress = Progress::of(M::NAME, runs.iter().map(|run| measurement.cost(run)).sum());
-    let mut found = Vec::with_capacity(runs.len());
-    let mut shown = Ok(());
-    let work = |run: &M::Run| {
+    let mut results = Vec::with_capacity(runs.len());
+    let mut show_result = Ok(());
+    let execute = |run: &M::Run| {
         let finding = measurement.measure(run);
         progress.advance(measurement.cost(run));
         finding
     };
-    in_order(&runs, threads, work, |run, finding| {
-        found.push((run.clone(), finding));
-        shown = progress.aside(|| show(&found, runs.get(found.len())));
-        match shown {
+    in_order(&runs, threads, execute, |run, finding| {
+        results.push((run.clone(), finding));
+        show_result = progress.aside(|| show(&results, runs.get(results.len())));
+        match show_result {
             Ok(()) => ControlFlow::Continue(()),
             Err(_) => ControlFlow::Break(()),
         }
     });
-    shown?;
-    Ok(found)
+
+    show_result?;
+    Ok(results)
 }
 
 /// Checks the results against their bounds.
 ///
 /// # Errors
 /// A bound was violated.
-pub fn judge<M: Measurement>(measurement: &M, found: &[Found<M>]) -> Result<(), CommandError> {
-    let broken = measurement.broken(found);
-    match broken.is_empty() {
+pub fn check_bounds<M: Measurement>(
+    measurement: &M,
+    results: &[RunResult<M>],
+) -> Result<(), CommandError> {
+    let violations = measurement.broken(results);
+    match violations.is_empty() {
         true => Ok(()),
-        false => Err(CommandError::Broken(broken.join("; "))),
+        false => Err(CommandError::Broken(violations.join("; "))),
     }
 }

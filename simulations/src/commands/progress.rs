@@ -13,14 +13,14 @@ use crate::engine::odometer;
 const TEMPLATE: &str = "{prefix} [{bar:30}] {percent} %, {elapsed} elapsed, {eta} left{simulated}";
 /// The bar's refresh interval.
 const TICK: Duration = Duration::from_secs(1);
-/// The interval between lines. Shorter commands print none.
+/// The interval between progress lines if stderr is no terminal. Shorter commands print none.
 const LINE_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The progress of a command.
 pub struct Progress {
     bar: ProgressBar,
     /// Dropping this ends the thread that prints lines.
-    _lines: Option<Sender<()>>,
+    _line_printer: Option<Sender<()>>,
 }
 
 impl Progress {
@@ -37,13 +37,17 @@ impl Progress {
             .with_style(style.progress_chars("=> "))
             .with_prefix(command)
             .with_finish(ProgressFinish::AndClear);
-        let lines = if bar.is_hidden() {
+
+        let line_printer = if bar.is_hidden() {
             Some(print_lines(bar.clone(), LINE_INTERVAL, std::io::stderr()))
         } else {
             bar.enable_steady_tick(TICK);
             None
         };
-        Progress { bar, _lines: lines }
+        Progress {
+            bar,
+            _line_printer: line_printer,
+        }
     }
 
     /// Counts finished units of work.
@@ -71,7 +75,7 @@ fn print_lines(
     interval: Duration,
     mut out: impl Write + Send + 'static,
 ) -> Sender<()> {
-    let (running, stopped) = mpsc::channel();
+    let (keep_printing, stopped) = mpsc::channel();
     thread::spawn(move || {
         while stopped.recv_timeout(interval) == Err(RecvTimeoutError::Timeout) {
             let percent = 100 * bar.position() / bar.length().unwrap_or(0).max(1);
@@ -87,7 +91,7 @@ fn print_lines(
             }
         }
     });
-    running
+    keep_printing
 }
 
 #[cfg(test)]
@@ -102,13 +106,13 @@ mod tests {
         progress.advance(2);
         assert_eq!(progress.aside(|| "written"), "written");
         let (reader, writer) = std::io::pipe().unwrap();
-        let running = print_lines(progress.bar.clone(), Duration::from_millis(1), writer);
+        let keep_printing = print_lines(progress.bar.clone(), Duration::from_millis(1), writer);
         let mut lines = BufReader::new(reader).lines().map(Result::unwrap);
         let first = lines.next().unwrap();
         assert!(first.starts_with("progress: detect is 25 % done after "));
         progress.advance(2);
         assert!(lines.any(|line| line.contains(" 50 % ")));
-        drop(running);
+        drop(keep_printing);
         assert!(lines.all(|line| line.contains(" 50 % ")));
     }
 }

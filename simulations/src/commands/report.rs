@@ -27,7 +27,7 @@ use crate::experiments::idle::idle;
 use crate::experiments::stalls::Portion;
 use crate::report::svg::short;
 
-const HEAD: &str = "members  loss, %  convergence, ms  detection, s  idle bytes per s";
+const HEADING: &str = "members  loss, %  convergence, ms  detection, s  idle bytes per s";
 const STALLS_HELP: &str = "Length of the recurring stalls under which thresholds are compared";
 
 #[derive(Debug, Args, Serialize, Deserialize)]
@@ -71,7 +71,7 @@ impl Measurement for ReportArguments {
         Some(&self.conditions)
     }
 
-    fn changing(&self) -> usize {
+    fn changing_members(&self) -> usize {
         CHANGES.max(self.conditions.nodes.iter().max().unwrap_or(&0) / CRASH_ONE_IN)
     }
 
@@ -86,6 +86,7 @@ impl Measurement for ReportArguments {
             runs: self.runs,
             ..ChangeWorkload::default()
         };
+
         let mut jobs = Vec::new();
         let mut health_jobs = Vec::new();
         for &(nodes, loss) in &grid {
@@ -122,6 +123,7 @@ impl Measurement for ReportArguments {
                     .map(|&phi| Job::Threshold(experiment, phi)),
             );
         }
+        // Health runs come last, so that the other runs have the same numbers with and without them.
         if self.has_health {
             jobs.extend(health_jobs);
         }
@@ -130,21 +132,21 @@ impl Measurement for ReportArguments {
 
     fn row(&self, job: &Job) -> Option<impl Ord> {
         let (nodes, loss) = job.size_and_loss();
-        Some((
-            // Thresholds come last, so that they do not delay the table.
-            matches!(job, Job::Threshold(..)),
-            nodes,
-            self.conditions.loss.iter().position(|&it| it == loss),
-        ))
+        let loss_index = self.conditions.loss.iter().position(|&given| given == loss);
+        // Thresholds come last, so that they do not delay the table.
+        let is_threshold = matches!(job, Job::Threshold(..));
+        Some((is_threshold, nodes, loss_index))
     }
 
     fn cost(&self, job: &Job) -> u64 {
+        let (nodes, _) = job.size_and_loss();
         let runs = match job {
-            // Each kind of host has its failures, in runs about three times as long as the others.
+            // Steady and stalling hosts each have their failures, in runs that are about three times
+            // as long as the others.
             Job::Threshold(experiment, _) => 2 * 3 * experiment.failures,
             _ => 1,
         };
-        runs * job.size_and_loss().0 as u64
+        runs * nodes as u64
     }
 
     fn measure(&self, job: &Job) -> Outcome {
@@ -170,19 +172,19 @@ impl Measurement for ReportArguments {
         }
     }
 
-    fn show(&self, found: &[(Job, Outcome)], output: &mut Output) -> Result<(), CommandError> {
-        let (nodes, loss) = match &found[found.len() - 1].0 {
+    fn show(&self, results: &[(Job, Outcome)], output: &mut Output) -> Result<(), CommandError> {
+        let (nodes, loss) = match &results[results.len() - 1].0 {
             Job::Threshold(..) => return Ok(()),
             job => job.size_and_loss(),
         };
 
-        let first = found.partition_point(|(job, _)| job.size_and_loss() != (nodes, loss));
+        let first = results.partition_point(|(job, _)| job.size_and_loss() != (nodes, loss));
         if first == 0 {
-            writeln!(output.text, "{HEAD}")?;
+            writeln!(output.text, "{HEADING}")?;
         }
         let Summary {
             convergence, cells, ..
-        } = Summary::new(&self.conditions, &found[first..]);
+        } = Summary::new(&self.conditions, &results[first..]);
         if let (Some(rumord), Some(cell)) = (convergence.first(), cells.first()) {
             writeln!(
                 output.text,
@@ -196,8 +198,9 @@ impl Measurement for ReportArguments {
         Ok(())
     }
 
-    fn report(&self, found: &[(Job, Outcome)], output: &mut Output) -> Result<(), CommandError> {
-        let summary = Summary::new(&self.conditions, found);
+    fn report(&self, results: &[(Job, Outcome)], output: &mut Output) -> Result<(), CommandError> {
+        let summary = Summary::new(&self.conditions, results);
+        // If --out names the page itself, taking it leaves no directory, so no data is exported.
         let path = match output.directory.take_if(|path| files::is_page(path)) {
             Some(path) => path.to_owned(),
             None => output
@@ -216,6 +219,7 @@ impl Measurement for ReportArguments {
             &path.file_name().unwrap_or_default().to_string_lossy(),
             &html,
         )?;
+
         converge::export("converge", &summary.convergence, output)?;
         converge::export("converge-health", &summary.health, output)?;
         files::export(output.directory, "report", &summary.records())?;
@@ -229,12 +233,12 @@ impl Measurement for ReportArguments {
         Ok(writeln!(output.text, "wrote {}", path.display())?)
     }
 
-    fn conclusion(&self, found: &[(Job, Outcome)]) -> Vec<String> {
-        let summary = Summary::new(&self.conditions, found);
-        let of_rumord = |groups: Vec<_>| converge::conclusion::conclusions(&groups).pop();
+    fn conclusion(&self, results: &[(Job, Outcome)]) -> Vec<String> {
+        let summary = Summary::new(&self.conditions, results);
+        let rumord_conclusion = |groups: Vec<_>| converge::conclusion::conclusions(&groups).pop();
         [summary.health, summary.convergence]
             .into_iter()
-            .filter_map(of_rumord)
+            .filter_map(rumord_conclusion)
             .collect()
     }
 
@@ -250,7 +254,7 @@ impl ReportArguments {
         let stalls = self.stalls.get()?;
         let smallest = *self.conditions.nodes.iter().min()?;
         let nodes = match stalls.members {
-            // A count would be another share of a smaller cluster.
+            // The cluster is not shrunk, because that would change the share of stalling members.
             Portion::Count(_) => smallest,
             Portion::Percent(_) => smallest.min(thresholds::NODES_MAX),
         };
@@ -277,10 +281,10 @@ impl ReportArguments {
 
         let mut command = "rumord-sim report".to_owned();
         for (flag, value) in flags {
-            let plain = value
+            let needs_no_quotes = value
                 .chars()
-                .all(|it| it.is_ascii_alphanumeric() || "%,-./:=_".contains(it));
-            command += &match plain {
+                .all(|symbol| symbol.is_ascii_alphanumeric() || "%,-./:=_".contains(symbol));
+            command += &match needs_no_quotes {
                 _ if value.is_empty() => format!(" {flag}"),
                 true => format!(" {flag} {value}"),
                 false => format!(" {flag} '{}'", value.replace('\'', r"'\''")),

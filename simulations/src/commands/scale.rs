@@ -1,4 +1,4 @@
-//! The `scale` command.
+//! The `scale` command: the wall-clock time and memory that the simulation of a large cluster needs.
 
 use std::io::Write;
 use std::path::PathBuf;
@@ -38,21 +38,26 @@ pub struct ScaleArguments {
 
 /// Runs one cluster at a time and prints its machine-dependent time and memory use.
 pub fn scale(arguments: &ScaleArguments, out: &mut impl Write) -> Result<(), CommandError> {
-    let (conditions, directory) = (&arguments.conditions, arguments.out.as_deref());
+    let conditions = &arguments.conditions;
+    let directory = arguments.out.as_deref();
     let environment = &conditions.environment;
     conditions.require_nodes(3, "two members must survive the crash")?;
     conditions.concurrency(1)?;
     files::prepare(directory)?;
+
+    // The run must be long enough for the failure to be detected.
     let seconds = arguments
         .seconds
         .max(detection_time(environment).as_secs() + 1);
     // Peak memory is per process, so smaller clusters must run first.
     let mut grid: Vec<_> = conditions.grid().collect();
     grid.sort_by_key(|&(nodes, _)| nodes);
-    let (mut records, mut verdict) = (Vec::new(), Ok(()));
+
+    let mut records = Vec::new();
+    let mut outcome = Ok(());
     for (nodes, loss) in grid {
         let progress = Progress::of("scale", seconds);
-        let found = scale_in(
+        let result = scale_in(
             environment,
             nodes,
             loss,
@@ -61,75 +66,79 @@ pub fn scale(arguments: &ScaleArguments, out: &mut impl Write) -> Result<(), Com
             || progress.advance(1),
         );
         drop(progress);
+
         let percent = short(loss * 100.0);
         writeln!(
             out,
             "{nodes} members, {seconds} virtual seconds, one host failure, loss {percent} %"
         )?;
-        print(nodes, seconds, &found, out)?;
+        print(nodes, seconds, &result, out)?;
         records.push(json!({
             "nodes": nodes,
             "loss": loss,
-            "setup_seconds": found.setup,
-            "run_seconds": found.wall,
-            "events": found.events,
-            "peak_bytes": found.peak,
-            "detected_seconds": found.buried,
+            "setup_seconds": result.setup,
+            "run_seconds": result.wall,
+            "events": result.events,
+            "peak_bytes": result.peak,
+            "detected_seconds": result.buried,
         }));
-        verdict = verdict.and(judge(arguments, &found));
+        outcome = outcome.and(check_bounds(arguments, &result));
     }
+
     files::export(directory, "scale", &records)?;
     Output {
         text: out,
         directory,
     }
     .state_assumptions(environment)?;
-    verdict
+    outcome
 }
 
 fn print(
     nodes: usize,
     seconds: u64,
-    found: &Scale,
+    result: &Scale,
     out: &mut impl Write,
 ) -> Result<(), CommandError> {
-    let mut line = |what: &str, figure: String| writeln!(out, "  {what:<36} {figure}");
-    line("setup time", format!("{:.1} s", found.setup))?;
-    line("run time", format!("{:.1} s", found.wall))?;
-    let rate = found.events as f64 / found.wall.max(f64::MIN_POSITIVE);
-    line("events", found.events.to_string())?;
-    line("events per second", format!("{rate:.0}"))?;
-    let periods = nodes as f64 * seconds as f64 / found.wall.max(f64::MIN_POSITIVE);
+    let mut line = |label: &str, figure: String| writeln!(out, "  {label:<36} {figure}");
+    line("setup time", format!("{:.1} s", result.setup))?;
+    line("run time", format!("{:.1} s", result.wall))?;
+    let event_rate = result.events as f64 / result.wall.max(f64::MIN_POSITIVE);
+    line("events", result.events.to_string())?;
+    line("events per second", format!("{event_rate:.0}"))?;
+    let member_seconds_rate = nodes as f64 * seconds as f64 / result.wall.max(f64::MIN_POSITIVE);
     line(
         "member-seconds simulated per second",
-        format!("{periods:.0}"),
+        format!("{member_seconds_rate:.0}"),
     )?;
-    if let (Some(empty), Some(peak)) = (found.empty, found.peak) {
-        let pairs = nodes as f64 * nodes as f64;
-        let each = peak.saturating_sub(empty) as f64 / pairs;
+
+    if let (Some(empty), Some(peak)) = (result.empty, result.peak) {
+        let entries = nodes as f64 * nodes as f64;
+        let bytes_per_entry = peak.saturating_sub(empty) as f64 / entries;
         line("peak memory", format!("{:.2} GiB", peak as f64 / GIBIBYTE))?;
-        line("bytes per table entry", format!("{each:.1}"))?;
+        line("bytes per table entry", format!("{bytes_per_entry:.1}"))?;
     }
-    let buried = found
+
+    let detected = result
         .buried
-        .map_or("never".to_owned(), |s| format!("{s:.2} s"));
-    line("failure detected by all after", buried)?;
+        .map_or("never".to_owned(), |seconds| format!("{seconds:.2} s"));
+    line("failure detected by all after", detected)?;
     line(
         "all tables equal",
-        if found.agreed { "yes" } else { "no" }.to_owned(),
+        if result.agreed { "yes" } else { "no" }.to_owned(),
     )?;
     Ok(())
 }
 
-fn judge(arguments: &ScaleArguments, found: &Scale) -> Result<(), CommandError> {
-    let peak = found.peak.map(|peak| peak as f64 / GIBIBYTE);
-    let broken = match (peak, arguments.memory_max) {
-        (Some(peak), Some(most)) if peak > most => {
-            format!("peak memory of {peak:.2} GiB exceeds {most} GiB")
+fn check_bounds(arguments: &ScaleArguments, result: &Scale) -> Result<(), CommandError> {
+    let peak = result.peak.map(|peak| peak as f64 / GIBIBYTE);
+    let violation = match (peak, arguments.memory_max) {
+        (Some(peak), Some(limit)) if peak > limit => {
+            format!("peak memory of {peak:.2} GiB exceeds {limit} GiB")
         }
-        _ if found.buried.is_none() => "the crash was not detected by all members".to_owned(),
-        _ if !found.agreed => "the tables differ".to_owned(),
+        _ if result.buried.is_none() => "the crash was not detected by all members".to_owned(),
+        _ if !result.agreed => "the tables differ".to_owned(),
         _ => return Ok(()),
     };
-    Err(CommandError::Broken(broken))
+    Err(CommandError::Broken(violation))
 }

@@ -1,4 +1,4 @@
-//! The `scenario` command.
+//! The `scenario` command: runs built-in scenarios or a scenario file, and prints what they measured.
 
 use std::io::Write;
 use std::path::{Path, PathBuf};
@@ -36,12 +36,40 @@ pub struct ScenarioArguments {
 
 /// A scenario that is ready to run.
 enum Selected {
+    /// A TOML file, which may be built in.
     File(Box<Script>),
+    /// A built-in scenario that is written in Rust. Its cluster and network are fixed.
     Coded(Scenario),
+    /// The `cold-start` scenario with the user's sizes and loss rates.
     ColdStart(ColdStart),
 }
 
-/// Runs one scenario, or all.
+impl Selected {
+    fn description(&self) -> &str {
+        match self {
+            Selected::File(script) => &script.about,
+            Selected::Coded(scenario) => scenario.story,
+            Selected::ColdStart(_) => "all members start within 1 s, with different join lists",
+        }
+    }
+
+    fn environment(&self) -> Environment {
+        match self {
+            Selected::File(script) => script.environment.clone(),
+            Selected::Coded(_) | Selected::ColdStart(_) => Environment::default(),
+        }
+    }
+
+    fn play(&self, stage: &mut Stage) -> Result<(), String> {
+        match self {
+            Selected::File(script) => script.play(stage),
+            Selected::Coded(scenario) => (scenario.play)(stage),
+            Selected::ColdStart(scenario) => scenario.play(stage),
+        }
+    }
+}
+
+/// Runs one scenario or all of them. Without a name, it lists the built-in ones.
 pub fn scenario(arguments: &ScenarioArguments, out: &mut impl Write) -> Result<(), CommandError> {
     let Some(name) = &arguments.name else {
         for Scenario { name, story, .. } in &SCENARIOS {
@@ -49,37 +77,26 @@ pub fn scenario(arguments: &ScenarioArguments, out: &mut impl Write) -> Result<(
         }
         return Ok(());
     };
+
     let selected = select(name, &arguments.flags).map_err(CommandError::Usage)?;
     let directory = arguments.out.as_deref();
     files::prepare(directory)?;
-    let (mut records, mut failed) = (Vec::new(), Vec::new());
-    let built_in = name == "all" || SCENARIOS.iter().any(|it| it.name == name);
+
+    let mut records = Vec::new();
+    let mut failures = Vec::new();
+    let is_built_in = name == "all" || SCENARIOS.iter().any(|scenario| scenario.name == name);
     let progress = Progress::of("scenario", selected.len() as u64);
     for (name, scenario) in selected {
         let mut stage = Stage::new(arguments.seed);
-        let (about, environment, result) = match &scenario {
-            Selected::File(script) => (
-                &*script.about,
-                script.environment.clone(),
-                script.play(&mut stage),
-            ),
-            Selected::Coded(scenario) => (
-                scenario.story,
-                Environment::default(),
-                (scenario.play)(&mut stage),
-            ),
-            Selected::ColdStart(scenario) => (
-                "all members start within 1 s, with different join lists",
-                Environment::default(),
-                scenario.play(&mut stage),
-            ),
-        };
+        let environment = scenario.environment();
+        let result = scenario.play(&mut stage);
         let violation = stage.world.violations().first().map(ToString::to_string);
         let failure = violation.or(result.err());
         progress.advance(1);
+
         progress.aside(|| {
-            writeln!(out, "{name}: {about}")?;
-            print_figures(&stage, built_in, out)?;
+            writeln!(out, "{name}: {}", scenario.description())?;
+            print_figures(&stage, is_built_in, out)?;
             match &failure {
                 None => writeln!(out, "  all checks passed")?,
                 Some(reason) => writeln!(out, "  FAILED {reason}")?,
@@ -90,6 +107,7 @@ pub fn scenario(arguments: &ScenarioArguments, out: &mut impl Write) -> Result<(
             }
             .state_assumptions(&environment)
         })?;
+
         let figures: serde_json::Value = stage.figures.into_iter().collect();
         records.push(json!({
             "scenario": name,
@@ -97,22 +115,27 @@ pub fn scenario(arguments: &ScenarioArguments, out: &mut impl Write) -> Result<(
             "figures": figures,
             "failure": failure,
         }));
-        failed.extend(failure.map(|reason| format!("{name}: {reason}")));
+        failures.extend(failure.map(|reason| format!("{name}: {reason}")));
     }
+
     files::export(directory, "scenario", &records)?;
-    match failed.is_empty() {
+    match failures.is_empty() {
         true => Ok(()),
-        false => Err(CommandError::Broken(failed.join("; "))),
+        false => Err(CommandError::Broken(failures.join("; "))),
     }
 }
 
-fn print_figures(stage: &Stage, built_in: bool, out: &mut impl Write) -> Result<(), CommandError> {
-    let label = |label: &String| match built_in {
+fn print_figures(
+    stage: &Stage,
+    is_built_in: bool,
+    out: &mut impl Write,
+) -> Result<(), CommandError> {
+    let label = |label: &String| match is_built_in {
         true => reword(label),
         false => label.clone(),
     };
     let labels: Vec<String> = stage.labels.iter().map(label).collect();
-    let width = labels.iter().map(|it| it.chars().count()).max();
+    let width = labels.iter().map(|label| label.chars().count()).max();
     let width = width.unwrap_or(0).min(LABEL_WIDTH_MAX);
     for (label, (_, figure)) in labels.iter().zip(&stage.figures) {
         writeln!(out, "  {label:<width$}  {figure}")?;
@@ -132,10 +155,11 @@ fn select<'a>(name: &'a str, flags: &Flags) -> Result<Vec<(&'a str, Selected)>, 
             .map(Box::new)
             .map(Selected::File)
     };
+
     let mut selected = Vec::new();
     for scenario in SCENARIOS
         .into_iter()
-        .filter(|it| name == "all" || name == it.name)
+        .filter(|scenario| name == "all" || name == scenario.name)
     {
         let name = scenario.name;
         selected.push(match source(name) {
@@ -149,6 +173,8 @@ fn select<'a>(name: &'a str, flags: &Flags) -> Result<Vec<(&'a str, Selected)>, 
             }
         });
     }
+
+    // No built-in scenario has this name, so it must be a path.
     if selected.is_empty() {
         let path = Path::new(name);
         if !path.exists() && path.extension().is_none() {

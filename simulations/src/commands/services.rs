@@ -1,4 +1,4 @@
-//! The `services` command.
+//! The `services` command: the latency and traffic of health changes in a cluster with many services.
 
 use std::time::Duration;
 
@@ -59,7 +59,7 @@ impl Measurement for ServicesArguments {
         Some(&self.conditions)
     }
 
-    fn changing(&self) -> usize {
+    fn changing_members(&self) -> usize {
         self.changes()
     }
 
@@ -71,6 +71,7 @@ impl Measurement for ServicesArguments {
                 "a run must have 1 to {CHANGES_MAX} changes; adjust --rate or --duration"
             )));
         }
+
         let seeds = self
             .seeded
             .seeds(self.runs, self.conditions.grid().count())?;
@@ -81,6 +82,7 @@ impl Measurement for ServicesArguments {
                 instances: self.instances.into(),
                 changes: self.changes(),
                 duration: Duration::from_secs_f64(self.duration),
+                // Two members must survive: the one that changes, and a receiver.
                 crashed: ((self.crashed * nodes as f64).round() as usize).min(nodes - 2),
                 seed,
             })
@@ -92,7 +94,11 @@ impl Measurement for ServicesArguments {
         measure(&self.conditions.environment, trial)
     }
 
-    fn report(&self, found: &[(Trial, Outcome)], output: &mut Output) -> Result<(), CommandError> {
+    fn report(
+        &self,
+        results: &[(Trial, Outcome)],
+        output: &mut Output,
+    ) -> Result<(), CommandError> {
         writeln!(
             output.text,
             "network time for a health change to reach all members, in ms; traffic per member and second\n\
@@ -104,7 +110,8 @@ impl Measurement for ServicesArguments {
             self.duration,
             short(self.crashed * 100.0)
         )?;
-        let rows = rows(found);
+
+        let rows = rows(results);
         for row in &rows {
             writeln!(
                 output.text,
@@ -125,18 +132,20 @@ impl Measurement for ServicesArguments {
                 row.false_deaths
             )?;
         }
-        let runs = Vec::from_iter(found.iter().map(|(trial, run)| zones::Run {
+
+        let runs = Vec::from_iter(results.iter().map(|(trial, run)| zones::Run {
             nodes: trial.nodes,
             loss: trial.loss,
             changes: trial.changes,
             results: &run.zones,
         }));
         zones::report(Self::NAME, &self.conditions, &runs, output)?;
+
         let records: Vec<Value> = rows.iter().map(|row| json!(row)).collect();
         files::export(output.directory, Self::NAME, &records)
     }
 
-    fn broken(&self, found: &[(Trial, Outcome)]) -> Vec<String> {
+    fn broken(&self, results: &[(Trial, Outcome)]) -> Vec<String> {
         let describe = |row: &Row| {
             format!(
                 "with {} members at {} % loss, {} changes did not reach all members and {} \
@@ -147,18 +156,23 @@ impl Measurement for ServicesArguments {
                 row.false_deaths
             )
         };
-        let failed = |row: &&Row| row.lost > 0 || row.false_deaths > 0;
-        rows(found).iter().filter(failed).map(describe).collect()
+        let has_failed = |row: &&Row| row.lost > 0 || row.false_deaths > 0;
+        rows(results)
+            .iter()
+            .filter(has_failed)
+            .map(describe)
+            .collect()
     }
 }
 
 impl ServicesArguments {
+    /// The number of health changes in one run.
     fn changes(&self) -> usize {
         (self.rate * self.duration).round() as usize
     }
 }
 
-/// All runs of one size and loss.
+/// The statistics of all runs at one size and loss rate. The field names are the exported columns.
 #[derive(Serialize)]
 struct Row {
     nodes: usize,
@@ -172,6 +186,7 @@ struct Row {
     p50_ms: f64,
     p99_ms: f64,
     max_ms: f64,
+    /// The share of all changes that reached every member in this time.
     within_500_ms: f64,
     lost: usize,
     bytes_mean: f64,
@@ -184,8 +199,8 @@ struct Row {
     times: Sample,
 }
 
-fn rows(found: &[(Trial, Outcome)]) -> Vec<Row> {
-    found
+fn rows(results: &[(Trial, Outcome)]) -> Vec<Row> {
+    results
         .chunk_by(|(a, _), (b, _)| (a.nodes, a.loss) == (b.nodes, b.loss))
         .map(row)
         .collect()
@@ -194,8 +209,12 @@ fn rows(found: &[(Trial, Outcome)]) -> Vec<Row> {
 fn row(runs: &[(Trial, Outcome)]) -> Row {
     let trial = runs[0].0;
     let outcomes = || runs.iter().map(|(_, outcome)| outcome);
-    let mean = |of: fn(&Outcome) -> f64| outcomes().map(of).sum::<f64>() / runs.len() as f64;
-    let times = Sample::new(outcomes().flat_map(|it| it.milliseconds.clone()).collect());
+    let mean = |field: fn(&Outcome) -> f64| outcomes().map(field).sum::<f64>() / runs.len() as f64;
+    let times = Sample::new(
+        outcomes()
+            .flat_map(|outcome| outcome.milliseconds.clone())
+            .collect(),
+    );
     let changes = trial.changes * runs.len();
     let lost = outcomes().map(|outcome| outcome.lost).sum();
     let time = |share| times.quantile_of_trials(times.len() + lost, share);
@@ -214,12 +233,14 @@ fn row(runs: &[(Trial, Outcome)]) -> Row {
         max_ms: time(1.0),
         within_500_ms: times.sorted().partition_point(|&ms| ms <= 500.0) as f64 / changes as f64,
         lost,
-        bytes_mean: mean(|it| it.bytes),
-        bytes_busiest: outcomes().map(|it| it.bytes_busiest).fold(0.0, f64::max),
-        datagrams: mean(|it| it.datagrams),
-        fetches: outcomes().map(|it| it.fetches).sum(),
-        syncs: outcomes().map(|it| it.syncs).sum(),
-        false_deaths: outcomes().map(|it| it.false_deaths).sum(),
+        bytes_mean: mean(|outcome| outcome.bytes),
+        bytes_busiest: outcomes()
+            .map(|outcome| outcome.bytes_busiest)
+            .fold(0.0, f64::max),
+        datagrams: mean(|outcome| outcome.datagrams),
+        fetches: outcomes().map(|outcome| outcome.fetches).sum(),
+        syncs: outcomes().map(|outcome| outcome.syncs).sum(),
+        false_deaths: outcomes().map(|outcome| outcome.false_deaths).sum(),
         times,
     }
 }

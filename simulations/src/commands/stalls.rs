@@ -29,6 +29,7 @@ pub struct StallArguments {
 }
 
 impl StallArguments {
+    /// The stalls with their defaults applied, or `None` if no member stalls.
     pub fn get(&self) -> Option<Stalls> {
         self.stalls.map(|(shortest, longest)| Stalls {
             shortest,
@@ -74,6 +75,7 @@ fn duration(text: &str) -> Result<Duration, String> {
         .ok_or_else(|| format!("invalid duration {text:?}: expected 1ms to 24h, with a unit"))
 }
 
+/// Parses the shortest and the longest stall from a range, or from a single duration.
 fn lengths(text: &str) -> Result<(Duration, Duration), String> {
     let (first, last) = text.split_once("..").unwrap_or((text, text));
     let shortest = duration(first)?;

@@ -1,4 +1,10 @@
-//! `sweep` and `merge`: the runs of one command, made on several machines.
+//! The `sweep` and `merge` commands, which distribute the runs of one command over several machines.
+//!
+//! `sweep` executes one shard of the runs and writes their results to a file. `merge` reads the
+//! files of all shards and prints the report that a single process would have printed.
+
+mod shard;
+mod shard_file;
 
 use std::io::Write;
 use std::path::PathBuf;
@@ -6,16 +12,18 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand};
 use serde_json::{Map, Value, json};
 
+use self::shard::Shard;
+use self::shard_file::ShardFile;
 use super::compare::CompareArguments;
 use super::converge::ConvergeArguments;
 use super::detect::DetectArguments;
 use super::events::EventsArguments;
 use super::interval::IntervalArguments;
-use super::measurement::{Found, Measurement, Output, judge, measure, present};
-use super::part::{self, Part};
+use super::measurement::{
+    Measurement, Output, RunResult, check_bounds, execute_runs, report_merged,
+};
 use super::report::ReportArguments;
 use super::services::ServicesArguments;
-use super::shard::Shard;
 use super::swarm::SwarmArguments;
 use super::{CommandError, files};
 
@@ -72,21 +80,21 @@ pub fn sweep(arguments: &SweepArguments, text: &mut impl Write) -> Result<(), Co
         return Err(CommandError::Usage(text.to_owned()));
     };
     match &arguments.command {
-        Swept::Swarm(command) => sweep_part(command, shard, text),
-        Swept::Converge(command) => sweep_part(command, shard, text),
-        Swept::Detect(command) => sweep_part(command, shard, text),
-        Swept::Interval(command) => sweep_part(command, shard, text),
-        Swept::Events(command) => sweep_part(command, shard, text),
-        Swept::Services(command) => sweep_part(command, shard, text),
-        Swept::Report(command) => sweep_part(command, shard, text),
+        Swept::Swarm(command) => run_shard(command, shard, text),
+        Swept::Converge(command) => run_shard(command, shard, text),
+        Swept::Detect(command) => run_shard(command, shard, text),
+        Swept::Interval(command) => run_shard(command, shard, text),
+        Swept::Events(command) => run_shard(command, shard, text),
+        Swept::Services(command) => run_shard(command, shard, text),
+        Swept::Report(command) => run_shard(command, shard, text),
         Swept::Compare(command) => {
             command.refuse_speed()?;
-            sweep_part(command, shard, text)
+            run_shard(command, shard, text)
         }
     }
 }
 
-fn sweep_part<M: Measurement>(
+fn run_shard<M: Measurement>(
     measurement: &M,
     shard: Shard,
     text: &mut impl Write,
@@ -96,106 +104,115 @@ fn sweep_part<M: Measurement>(
         return Err(CommandError::Usage(text));
     };
     files::prepare(Some(directory))?;
+
     let runs = measurement.runs()?;
-    let all = runs.len();
-    let part: Vec<M::Run> = runs
+    let total = runs.len();
+    let own_runs: Vec<M::Run> = runs
         .into_iter()
         .skip(shard.index)
         .step_by(shard.count)
         .collect();
-    let found = measure(measurement, part, |_, _| Ok(()))?;
-    part::write(measurement, shard, &found, directory)?;
-    let path = directory.join(part::name(M::NAME, shard));
-    let (command, count) = (M::NAME, found.len());
+    let results = execute_runs(measurement, own_runs, |_, _| Ok(()))?;
+    shard_file::write(measurement, shard, &results, directory)?;
+
+    let path = directory.join(shard_file::name(M::NAME, shard));
+    let command = M::NAME;
+    let count = results.len();
     writeln!(
         text,
-        "{command}, shard {shard}: {count} of {all} runs in {}",
+        "{command}, shard {shard}: {count} of {total} runs in {}",
         path.display()
     )?;
-    judge(measurement, &found)
+    check_bounds(measurement, &results)
 }
 
-/// Reports on all parts of a sweep as the command itself would have.
+/// Reports on all shards of a sweep as the command itself would have.
 ///
 /// # Errors
 /// A bound was violated, or the files do not form one complete sweep.
 pub fn merge(arguments: &MergeArguments, text: &mut impl Write) -> Result<(), CommandError> {
-    let paths = paths(&arguments.parts)?;
-    let parts: Result<Vec<Part>, CommandError> =
-        paths.iter().map(|path| Part::read(path)).collect();
-    let mut parts = parts?;
-    parts.sort_by_key(|part| part.header.shard);
-    let Some(first) = parts.first() else {
+    let mut shards = Vec::new();
+    for path in expand_directories(&arguments.parts)? {
+        shards.push(ShardFile::read(&path)?);
+    }
+    shards.sort_by_key(|file| file.header.shard);
+    let Some(first) = shards.first() else {
         return Err(CommandError::Usage(
             "nothing to merge; give a sweep's directory".to_owned(),
         ));
     };
-    for other in &parts[1..] {
+
+    for other in &shards[1..] {
         check_same_sweep(first, other)?;
     }
-    check_all_shards(&parts)?;
+    check_all_shards(&shards)?;
+
     let mut output = Output {
         text,
         directory: arguments.out.as_deref(),
     };
     match first.header.sweep.as_str() {
-        SwarmArguments::NAME => merge_parts::<SwarmArguments>(&parts, &mut output),
-        ConvergeArguments::NAME => merge_parts::<ConvergeArguments>(&parts, &mut output),
-        ServicesArguments::NAME => merge_parts::<ServicesArguments>(&parts, &mut output),
-        DetectArguments::NAME => merge_parts::<DetectArguments>(&parts, &mut output),
-        IntervalArguments::NAME => merge_parts::<IntervalArguments>(&parts, &mut output),
-        CompareArguments::NAME => merge_parts::<CompareArguments>(&parts, &mut output),
-        EventsArguments::NAME => merge_parts::<EventsArguments>(&parts, &mut output),
-        ReportArguments::NAME => merge_parts::<ReportArguments>(&parts, &mut output),
+        SwarmArguments::NAME => merge_shards::<SwarmArguments>(&shards, &mut output),
+        ConvergeArguments::NAME => merge_shards::<ConvergeArguments>(&shards, &mut output),
+        ServicesArguments::NAME => merge_shards::<ServicesArguments>(&shards, &mut output),
+        DetectArguments::NAME => merge_shards::<DetectArguments>(&shards, &mut output),
+        IntervalArguments::NAME => merge_shards::<IntervalArguments>(&shards, &mut output),
+        CompareArguments::NAME => merge_shards::<CompareArguments>(&shards, &mut output),
+        EventsArguments::NAME => merge_shards::<EventsArguments>(&shards, &mut output),
+        ReportArguments::NAME => merge_shards::<ReportArguments>(&shards, &mut output),
         other => {
             let text = format!("the command {other:?} cannot be sharded; see sweep --help");
-            Err(part::at(&first.path, 1, &text))
+            Err(shard_file::error_at(&first.path, 1, &text))
         }
     }
 }
 
 /// Expands directories to their shard files.
-fn paths(given: &[PathBuf]) -> Result<Vec<PathBuf>, CommandError> {
+fn expand_directories(given: &[PathBuf]) -> Result<Vec<PathBuf>, CommandError> {
     let mut paths = Vec::new();
     for path in given {
         if !path.is_dir() {
             paths.push(path.clone());
             continue;
         }
-        let found = files::list(path)?;
-        let part = |path: &&PathBuf| {
-            let name = path.file_name().and_then(|name| name.to_str());
-            name.is_some_and(part::is_name)
-        };
-        let before = paths.len();
-        paths.extend(found.iter().filter(part).cloned());
-        if paths.len() == before {
+
+        let mut entries = files::list(path)?;
+        entries.retain(|entry| {
+            let name = entry.file_name().and_then(|name| name.to_str());
+            name.is_some_and(shard_file::is_name)
+        });
+        if entries.is_empty() {
             let path = path.display();
             let text =
                 format!("{path} contains no sweep files; give the directory passed to sweep --out");
             return Err(CommandError::Usage(text));
         }
+        paths.extend(entries);
     }
     Ok(paths)
 }
 
-fn check_same_sweep(one: &Part, other: &Part) -> Result<(), CommandError> {
-    let (ours, theirs) = (shared_fields(one), shared_fields(other));
+fn check_same_sweep(one: &ShardFile, other: &ShardFile) -> Result<(), CommandError> {
+    let ours = shared_fields(one);
+    let theirs = shared_fields(other);
     let mut keys = ours.keys().chain(theirs.keys());
     let Some(key) = keys.find(|&key| ours.get(key) != theirs.get(key)) else {
         return Ok(());
     };
-    let [ours, theirs] = [&ours, &theirs].map(|it| it.get(key).cloned().unwrap_or_default());
-    let (one, other) = (one.path.display(), other.path.display());
+
+    let our_value = ours.get(key).cloned().unwrap_or_default();
+    let their_value = theirs.get(key).cloned().unwrap_or_default();
+    let one = one.path.display();
+    let other = other.path.display();
     Err(CommandError::Usage(format!(
-        "{one} and {other} are of different sweeps: {key} is {ours} and {theirs}; merge one \
+        "{one} and {other} are of different sweeps: {key} is {our_value} and {their_value}; merge one \
          sweep at a time"
     )))
 }
 
 /// The header fields that all shards of a sweep share.
-fn shared_fields(part: &Part) -> Map<String, Value> {
-    let header = &part.header;
+fn shared_fields(file: &ShardFile) -> Map<String, Value> {
+    let header = &file.header;
     let mut shared_fields = header.arguments.as_object().cloned().unwrap_or_default();
     shared_fields.insert("command".to_owned(), json!(header.sweep));
     shared_fields.insert("version".to_owned(), json!(header.version));
@@ -203,23 +220,28 @@ fn shared_fields(part: &Part) -> Map<String, Value> {
     shared_fields
 }
 
-/// `parts` are sorted by their shards, and all of one sweep.
-fn check_all_shards(parts: &[Part]) -> Result<(), CommandError> {
-    let doubled = parts
+/// Checks that every shard is present exactly once. The files must be of one sweep, sorted by shard.
+fn check_all_shards(shards: &[ShardFile]) -> Result<(), CommandError> {
+    let duplicate = shards
         .windows(2)
         .find(|pair| pair[0].header.shard == pair[1].header.shard);
-    if let Some([one, other]) = doubled {
-        let (shard, one, other) = (one.header.shard, one.path.display(), other.path.display());
+    if let Some([one, other]) = duplicate {
+        let shard = one.header.shard;
+        let one = one.path.display();
+        let other = other.path.display();
         let text = format!("{one} and {other} are both shard {shard}; give one of them");
         return Err(CommandError::Usage(text));
     }
-    let count = parts.first().map_or(0, |part| part.header.shard.count);
-    let missing = count - parts.len();
+
+    let count = shards.first().map_or(0, |file| file.header.shard.count);
+    let missing = count - shards.len();
     if missing == 0 {
         return Ok(());
     }
-    let there = |index: &usize| parts.binary_search_by_key(index, |part| part.header.shard.index);
-    let absent = (0..count).filter(|index| there(index).is_err());
+
+    let position =
+        |index: &usize| shards.binary_search_by_key(index, |file| file.header.shard.index);
+    let absent = (0..count).filter(|index| position(index).is_err());
     let listed = absent
         .take(LISTED_MAX)
         .map(|index| Shard { index, count }.to_string());
@@ -234,17 +256,20 @@ fn check_all_shards(parts: &[Part]) -> Result<(), CommandError> {
     )))
 }
 
-fn merge_parts<M: Measurement>(parts: &[Part], output: &mut Output) -> Result<(), CommandError> {
-    let measurement: M = measurement(&parts[0])?;
-    let found = gather(&measurement, parts)?;
-    present(&measurement, found, output)
+fn merge_shards<M: Measurement>(
+    shards: &[ShardFile],
+    output: &mut Output,
+) -> Result<(), CommandError> {
+    let measurement: M = parse_arguments(&shards[0])?;
+    let results = interleave(&measurement, shards)?;
+    report_merged(&measurement, results, output)
 }
 
 /// Reconstructs the command from a shard's header.
-fn measurement<M: Measurement>(part: &Part) -> Result<M, CommandError> {
-    let arguments = &part.header.arguments;
+fn parse_arguments<M: Measurement>(file: &ShardFile) -> Result<M, CommandError> {
+    let arguments = &file.header.arguments;
     let measurement = serde_json::from_value(arguments.clone()).ok();
-    // Unknown arguments are missing after a round trip.
+    // Serde skips arguments that this version does not know, so they are missing after a round trip.
     let known = measurement.filter(|measurement| {
         let understood = json!(measurement);
         let mut given = arguments.as_object().into_iter().flatten();
@@ -255,18 +280,27 @@ fn measurement<M: Measurement>(part: &Part) -> Result<M, CommandError> {
             "{arguments} are not valid arguments of {}; merge with the version that wrote them",
             M::NAME
         );
-        part::at(&part.path, 1, &text)
+        shard_file::error_at(&file.path, 1, &text)
     })
 }
 
-/// All runs in the order of the command; `parts` are all shards in their order.
-fn gather<M: Measurement>(measurement: &M, parts: &[Part]) -> Result<Vec<Found<M>>, CommandError> {
+/// Interleaves the results of all shards, which must be sorted, into the order of the command's runs.
+fn interleave<M: Measurement>(
+    measurement: &M,
+    shards: &[ShardFile],
+) -> Result<Vec<RunResult<M>>, CommandError> {
     let runs = measurement.runs()?;
-    let mut columns = Vec::with_capacity(parts.len());
-    for part in parts {
-        columns.push(part.findings::<M>(runs.len())?.into_iter());
+    let mut results_by_shard = Vec::with_capacity(shards.len());
+    for file in shards {
+        results_by_shard.push(file.findings::<M>(runs.len())?.into_iter());
     }
-    let count = columns.len();
-    let next = |(number, run): (usize, M::Run)| Some((run, columns[number % count].next()?));
-    Ok(runs.into_iter().enumerate().filter_map(next).collect())
+
+    let count = results_by_shard.len();
+    let with_result =
+        |(number, run): (usize, M::Run)| Some((run, results_by_shard[number % count].next()?));
+    Ok(runs
+        .into_iter()
+        .enumerate()
+        .filter_map(with_result)
+        .collect())
 }

@@ -1,4 +1,4 @@
-//! The `textbook` command.
+//! The `textbook` command: simulates plain push gossip, and compares its rounds with log2 N + ln N.
 
 use std::io::{self, Write};
 
@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::arguments::{Running, Seeded, Span, clusters};
 use super::conditions::sizes;
-use super::measurement::{Found, Measurement, Output};
+use super::measurement::{Measurement, Output, RunResult};
 use super::{CommandError, files};
 use crate::experiments::textbook::{informed_per_round, predicted_rounds};
 use crate::report::fit::Sample;
@@ -17,8 +17,8 @@ use crate::report::svg::{Chart, Series, Shape};
 /// The default number of runs per size.
 pub const RUNS: u64 = 500;
 /// The formula omits a constant, so means within this many rounds agree with it.
-const CONSTANT_MAX: f64 = 2.0;
-const HEAD: &str = "\
+const DIFFERENCE_MAX: f64 = 2.0;
+const HEADING: &str = "\
 rounds to reach all members if each informed member tells one random member per round
 members    runs    mean  max  log2 N + ln N  difference";
 
@@ -116,6 +116,7 @@ impl Measurement for TextbookArguments {
             let text = "a change needs two members to spread; give --nodes 2 or more";
             return Err(CommandError::Usage(text.to_owned()));
         }
+        // This only checks the run limit. Each row derives its own seeds.
         self.seeded.seeds(self.runs, sizes.len())?;
         Ok(sizes)
     }
@@ -128,11 +129,11 @@ impl Measurement for TextbookArguments {
         Row::measure(nodes, self.runs, self.seeded.seed)
     }
 
-    fn show(&self, found: &[Found<Self>], output: &mut Output) -> Result<(), CommandError> {
-        if found.len() == 1 {
-            writeln!(output.text, "{HEAD}")?;
+    fn show(&self, results: &[RunResult<Self>], output: &mut Output) -> Result<(), CommandError> {
+        if results.len() == 1 {
+            writeln!(output.text, "{HEADING}")?;
         }
-        let (nodes, row) = &found[found.len() - 1];
+        let (nodes, row) = &results[results.len() - 1];
         Ok(writeln!(
             output.text,
             "{nodes:>7} {:>7} {:>7.2} {:>4} {:>14.2} {:>+11.2}",
@@ -144,8 +145,8 @@ impl Measurement for TextbookArguments {
         )?)
     }
 
-    fn report(&self, found: &[Found<Self>], output: &mut Output) -> Result<(), CommandError> {
-        let rows = rows(found);
+    fn report(&self, results: &[RunResult<Self>], output: &mut Output) -> Result<(), CommandError> {
+        let rows = rows(results);
         let records = Vec::from_iter(rows.iter().map(Row::record));
         files::export(output.directory, "textbook", &records)?;
         files::write(output.directory, "textbook.svg", &chart(&rows).draw())?;
@@ -156,22 +157,22 @@ impl Measurement for TextbookArguments {
         print_rounds(largest, output.text)?;
         let records = Vec::from_iter(rows.iter().flat_map(Row::round_records));
         files::export(output.directory, "textbook-rounds", &records)?;
-        let picture = doubling_chart(largest).draw_logarithmic();
-        files::write(output.directory, "textbook-rounds.svg", &picture)
+        let svg = doubling_chart(largest).draw_logarithmic();
+        files::write(output.directory, "textbook-rounds.svg", &svg)
     }
 
-    fn conclusion(&self, found: &[Found<Self>]) -> Vec<String> {
-        vec![conclusion(&rows(found))]
+    fn conclusion(&self, results: &[RunResult<Self>]) -> Vec<String> {
+        vec![conclusion(&rows(results))]
     }
 
     /// The command does not run rumord, so it has no bounds.
-    fn broken(&self, _: &[Found<Self>]) -> Vec<String> {
+    fn broken(&self, _: &[RunResult<Self>]) -> Vec<String> {
         Vec::new()
     }
 }
 
-fn rows(found: &[(usize, Row)]) -> Vec<Row> {
-    found.iter().map(|(_, row)| row.clone()).collect()
+fn rows(results: &[(usize, Row)]) -> Vec<Row> {
+    results.iter().map(|(_, row)| row.clone()).collect()
 }
 
 fn print_rounds(row: &Row, out: &mut dyn Write) -> io::Result<()> {
@@ -195,29 +196,17 @@ fn doubling_chart(row: &Row) -> Chart {
     let point = |round: usize| (round as f64, libm::log2(row.informed[round] as f64));
     let last_doubling = libm::log2(row.nodes as f64);
 
-    let series = [
-        (
-            "2^k",
-            1,
-            Shape::Line(vec![(0.0, 0.0), (last_doubling, last_doubling)]),
-        ),
-        (
-            "median",
-            0,
-            Shape::Points(rounds.clone().map(point).collect()),
-        ),
-    ];
-    let series = series.map(|(name, colour, shape)| Series {
-        name: name.to_owned(),
-        colour,
-        shape,
-    });
+    let doubling = Shape::Line(vec![(0.0, 0.0), (last_doubling, last_doubling)]);
+    let medians = Shape::Points(rounds.clone().map(point).collect());
     Chart {
         title: format!("Textbook push gossip among {} members", row.nodes),
         across: "round k".to_owned(),
         up: "informed members (logarithmic)".to_owned(),
         marks: rounds.map(|k| (k as f64, k.to_string())).collect(),
-        series: series.into(),
+        series: vec![
+            Series::new("2^k", 1, doubling),
+            Series::new("median", 0, medians),
+        ],
     }
 }
 
@@ -225,7 +214,7 @@ fn doubling_chart(row: &Row) -> Chart {
 pub fn conclusion(rows: &[Row]) -> String {
     let differences = rows.iter().map(|row| row.difference().abs());
     let largest = differences.fold(0.0, f64::max);
-    match largest <= CONSTANT_MAX {
+    match largest <= DIFFERENCE_MAX {
         true => format!(
             "Textbook push gossip agrees with log2 N + ln N + O(1) rounds: the mean is within \
              {largest:.2} rounds of log2 N + ln N at every size."
@@ -242,19 +231,14 @@ pub fn chart(rows: &[Row]) -> Chart {
         let point = |row: &Row| (libm::log2(row.nodes as f64), value(row));
         rows.iter().map(point).collect()
     };
-    let series = [
-        ("mean", 0, Shape::Points(points(|row| row.mean_rounds))),
-        (
+    let series = vec![
+        Series::new("mean", 0, Shape::Points(points(|row| row.mean_rounds))),
+        Series::new(
             "log2 N + ln N",
             1,
             Shape::Line(points(|row| row.predicted_rounds)),
         ),
     ];
-    let series = series.map(|(name, colour, shape)| Series {
-        name: name.to_owned(),
-        colour,
-        shape,
-    });
     let sizes: Vec<usize> = rows.iter().map(|row| row.nodes).collect();
-    Chart::by_size("Textbook push gossip", "rounds", &sizes, series.into())
+    Chart::by_size("Textbook push gossip", "rounds", &sizes, series)
 }

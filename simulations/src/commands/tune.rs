@@ -1,4 +1,4 @@
-//! The `tune` command: the `detect` experiment for several candidate settings.
+//! The `tune` command: runs the `detect` experiment for several candidate settings and recommends one.
 
 mod candidates;
 mod choice;
@@ -11,11 +11,11 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use self::candidates::{TUNED, candidates, to_toml};
-use self::choice::{Limits, Resolved, Score, choose};
+use self::choice::{EffectiveLimits, GIVEN, Limits, Score, choose};
 use super::arguments::{Running, Seeded};
 use super::conditions::{Conditions, defaults};
 use super::detect::cell::Cell;
-use super::measurement::{Found, Measurement, Output, conclude, measure};
+use super::measurement::{Measurement, Output, RunResult, execute_runs, finish_report};
 use super::stalls::StallArguments;
 use super::{CommandError, files};
 use crate::environment::Environment;
@@ -30,12 +30,12 @@ use crate::report::svg::short;
 /// The shortest observation of a healthy cluster.
 const HEALTHY_MIN: Duration = Duration::from_secs(30);
 /// The approximate length of a run with a failure, for showing progress.
-const FAILURE_RUN: Duration = Duration::from_secs(50);
+const FAILURE_RUN_LENGTH: Duration = Duration::from_secs(50);
 
 /// The typical one-way latency from which the `wan` profile is worth a try.
-const DISTANT: Duration = Duration::from_millis(10);
+const WAN_LATENCY_MIN: Duration = Duration::from_millis(10);
 
-const HEAD: &str = concat!(
+const HEADING: &str = concat!(
     "   probe     pause     ack       first  dead on all, s        false   bytes\n",
     "  period tolerance timeout  suspect, s    mean   worst   suspicions   per s"
 );
@@ -68,32 +68,41 @@ pub(crate) struct TuneArguments {
 pub fn tune(arguments: &TuneArguments, out: &mut impl Write) -> Result<(), CommandError> {
     let directory = arguments.running().out.as_deref();
     files::prepare(directory)?;
-    let found = measure(arguments, arguments.runs()?, |_, _| Ok(()))?;
+    let results = execute_runs(arguments, arguments.runs()?, |_, _| Ok(()))?;
+
+    // The report is buffered, so that each of its lines can become a TOML comment.
     let mut report = Vec::new();
     let mut output = Output {
         text: &mut report,
         directory,
     };
-    let verdict = conclude(arguments, &found, &mut output);
+    let outcome = finish_report(arguments, &results, &mut output);
+
     let mut text = String::new();
     for line in String::from_utf8_lossy(&report).lines() {
         // Paths and zone names may contain characters that would end or invalidate a comment.
         text += format!("# {}", line.replace(char::is_control, " ")).trim_end();
         text += "\n";
     }
-    if let Some(choice) = choose(&scores(&found), arguments.limits()) {
+    if let Some(choice) = choose(&scores(&results), arguments.limits()) {
         text += &to_toml(
             &arguments.candidates()[choice.index],
             &arguments.conditions.environment,
         );
     }
+
     out.write_all(text.as_bytes())?;
     files::write(directory, "tune.toml", &text)?;
-    verdict
+    outcome
 }
 
-/// A candidate's index and one of its runs.
-type Job = (usize, DetectionTrial);
+/// One run of one candidate.
+#[derive(Clone)]
+pub(crate) struct Job {
+    /// An index into the candidates.
+    candidate: usize,
+    trial: DetectionTrial,
+}
 
 impl Measurement for TuneArguments {
     const NAME: &'static str = "tune";
@@ -108,7 +117,7 @@ impl Measurement for TuneArguments {
         Some(&self.conditions)
     }
 
-    fn changing(&self) -> usize {
+    fn changing_members(&self) -> usize {
         let largest = self.conditions.nodes.iter().max();
         largest.map_or(1, |nodes| nodes.div_ceil(CRASH_ONE_IN))
     }
@@ -120,41 +129,47 @@ impl Measurement for TuneArguments {
         self.stalls.check(&self.conditions)?;
 
         let candidates = self.candidates();
-        let kinds = candidates.len() * self.conditions.grid().count();
+        let configurations = candidates.len() * self.conditions.grid().count();
         let mut jobs = Vec::new();
         for (index, candidate) in candidates.iter().enumerate() {
             for (nodes, loss) in self.conditions.grid() {
-                let trial = |course, seed| DetectionTrial {
-                    protocol: Protocol::Rumord,
-                    profile: Profile::of(candidate),
-                    nodes,
-                    loss,
-                    burst: None,
-                    course,
-                    seed,
+                let job = |workload, seed| Job {
+                    candidate: index,
+                    trial: DetectionTrial {
+                        protocol: Protocol::Rumord,
+                        profile: Profile::of(candidate),
+                        nodes,
+                        loss,
+                        burst: None,
+                        course: workload,
+                        seed,
+                    },
                 };
-                let total = Duration::from_secs(3600) * self.member_hours;
-                let healthy = Workload::Healthy(HEALTHY_MIN.max(total / nodes as u32));
-                jobs.push((index, trial(healthy, self.seeded.seed)));
+
+                // One run without failures counts false suspicions and traffic.
+                let member_time = Duration::from_secs(3600) * self.member_hours;
+                let healthy = Workload::Healthy(HEALTHY_MIN.max(member_time / nodes as u32));
+                jobs.push(job(healthy, self.seeded.seed));
+
                 let together = nodes.div_ceil(CRASH_ONE_IN);
                 let runs = u64::from(self.failures).div_ceil(together as u64);
-                for seed in self.seeded.seeds(runs, kinds)? {
-                    jobs.push((index, trial(Workload::Crashes { times: 1, together }, seed)));
+                for seed in self.seeded.seeds(runs, configurations)? {
+                    jobs.push(job(Workload::Crashes { times: 1, together }, seed));
                 }
             }
         }
         Ok(jobs)
     }
 
-    fn cost(&self, (_, trial): &Job) -> u64 {
+    fn cost(&self, Job { trial, .. }: &Job) -> u64 {
         let length = match trial.course {
             Workload::Healthy(length) => length,
-            Workload::Crashes { .. } => FAILURE_RUN,
+            Workload::Crashes { .. } => FAILURE_RUN_LENGTH,
         };
         trial.nodes as u64 * length.as_secs()
     }
 
-    fn measure(&self, (index, trial): &Job) -> Observation {
+    fn measure(&self, Job { candidate, trial }: &Job) -> Observation {
         let stalls = self.stalls.get();
         let warm_up = match (stalls, trial.course) {
             (Some(stalls), _) => stalls.warm_up(),
@@ -168,10 +183,10 @@ impl Measurement for TuneArguments {
             stalls,
             ..Method::default()
         };
-        detect_in(&self.candidates()[*index], trial, method)
+        detect_in(&self.candidates()[*candidate], trial, method)
     }
 
-    fn report(&self, found: &[Found<Self>], output: &mut Output) -> Result<(), CommandError> {
+    fn report(&self, results: &[RunResult<Self>], output: &mut Output) -> Result<(), CommandError> {
         let Conditions { nodes, loss, .. } = &self.conditions;
         let nodes: Vec<String> = nodes.iter().map(usize::to_string).collect();
         let losses: Vec<String> = loss.iter().map(|loss| short(loss * 100.0)).collect();
@@ -179,6 +194,7 @@ impl Measurement for TuneArguments {
             1 => "",
             _ => "; each figure is the worst of these",
         };
+
         if let Some(stalls) = self.stalls.get() {
             writeln!(
                 output.text,
@@ -189,14 +205,16 @@ impl Measurement for TuneArguments {
         writeln!(
             output.text,
             "{} members at {} % loss{worst}\n{} host failures and at least {} healthy member-hours \
-             per candidate\nCandidate 1 has the given settings.\n{HEAD}",
+             per candidate\nCandidate 1 has the given settings.\n{HEADING}",
             nodes.join(", "),
             losses.join(", "),
             self.failures,
             self.member_hours
         )?;
+
         let mut records: Vec<Value> = Vec::new();
-        for (index, (candidate, score)) in self.candidates().iter().zip(scores(found)).enumerate() {
+        for (index, (candidate, score)) in self.candidates().iter().zip(scores(results)).enumerate()
+        {
             let exceeded = self.limits().exceeded(&score);
             let phi = candidate.config.phi_suspect;
             let threshold = match phi == self.conditions.environment.config.phi_suspect {
@@ -206,7 +224,7 @@ impl Measurement for TuneArguments {
             writeln!(
                 output.text,
                 "{} {threshold}{}",
-                row(index, candidate, &score),
+                format_row(index, candidate, &score),
                 exceeded.join(", ")
             )?;
             records.push(json!({
@@ -224,9 +242,11 @@ impl Measurement for TuneArguments {
         files::export(output.directory, Self::NAME, &records)
     }
 
-    fn conclusion(&self, found: &[Found<Self>]) -> Vec<String> {
-        let advice = match choose(&scores(found), self.limits()) {
-            Some(choice) if choice.index == 0 => format!("{} Keep your settings.", choice.reason),
+    fn conclusion(&self, results: &[RunResult<Self>]) -> Vec<String> {
+        let advice = match choose(&scores(results), self.limits()) {
+            Some(choice) if choice.index == GIVEN => {
+                format!("{} Keep your settings.", choice.reason)
+            }
             Some(choice) => format!("{} Use these settings on all members.", choice.reason),
             None => format!(
                 "No candidate is within the limits, so none is recommended. Relax a limit, or try \
@@ -235,6 +255,7 @@ impl Measurement for TuneArguments {
                 self.conditions.environment.config.pause_tolerance
             ),
         };
+
         let environment = &self.conditions.environment;
         let mut sentences = vec![self.limits().describe()];
         let mut keys = environment.spec.settings.keys();
@@ -243,7 +264,7 @@ impl Measurement for TuneArguments {
                 "The results assume that you also keep the other settings listed above.".to_owned(),
             );
         }
-        if environment.spec.profile() != "wan" && environment.typical_latency() >= DISTANT {
+        if environment.spec.profile() != "wan" && environment.typical_latency() >= WAN_LATENCY_MIN {
             sentences.push(
                 "At this latency, also try --profile wan. It adapts locks, events and gossip too, \
                  which tune does not measure."
@@ -254,8 +275,8 @@ impl Measurement for TuneArguments {
         sentences
     }
 
-    fn broken(&self, found: &[Found<Self>]) -> Vec<String> {
-        match choose(&scores(found), self.limits()) {
+    fn broken(&self, results: &[RunResult<Self>]) -> Vec<String> {
+        match choose(&scores(results), self.limits()) {
             Some(_) => Vec::new(),
             None => vec!["no candidate is within the limits".to_owned()],
         }
@@ -267,18 +288,18 @@ impl TuneArguments {
         candidates(&self.conditions.environment, self.stalls.get().is_some())
     }
 
-    fn limits(&self) -> Resolved {
+    fn limits(&self) -> EffectiveLimits {
         let tolerance = self.conditions.environment.config.pause_tolerance;
         self.limits.resolve(tolerance)
     }
 }
 
 /// The score of each candidate.
-fn scores(found: &[(Job, Observation)]) -> Vec<Score> {
+fn scores(results: &[(Job, Observation)]) -> Vec<Score> {
     let score = |runs: &[(Job, Observation)]| {
         let runs: Vec<_> = runs
             .iter()
-            .map(|((_, trial), it)| (*trial, it.clone()))
+            .map(|(job, observation)| (job.trial, observation.clone()))
             .collect();
         let mut score = Score::default();
         for cell in Cell::all(&runs) {
@@ -286,30 +307,24 @@ fn scores(found: &[(Job, Observation)]) -> Vec<Score> {
         }
         score
     };
-    let candidates = found.chunk_by(|((one, _), _), ((other, _), _)| one == other);
+    let candidates = results.chunk_by(|(one, _), (other, _)| one.candidate == other.candidate);
     candidates.map(score).collect()
 }
 
-fn row(index: usize, candidate: &Environment, score: &Score) -> String {
+fn format_row(index: usize, candidate: &Environment, score: &Score) -> String {
     let config = &candidate.config;
-    let [period, tolerance, timeout] = [
-        config.probe_period,
-        config.pause_tolerance,
-        config.ack_timeout,
-    ]
-    .map(|it| format!("{it:?}"));
-    let [suspected, mean, worst] = [
-        score.suspected_mean_seconds,
-        score.known_mean_seconds,
-        score.known_max_seconds,
-    ]
-    .map(|it| {
-        if it > 0.0 {
-            format!("{it:.2}")
-        } else {
-            "never".to_owned()
-        }
-    });
+    let period = format!("{:?}", config.probe_period);
+    let tolerance = format!("{:?}", config.pause_tolerance);
+    let timeout = format!("{:?}", config.ack_timeout);
+
+    let seconds_or_never = |seconds: f64| match seconds > 0.0 {
+        true => format!("{seconds:.2}"),
+        false => "never".to_owned(),
+    };
+    let suspected = seconds_or_never(score.suspected_mean_seconds);
+    let mean = seconds_or_never(score.known_mean_seconds);
+    let worst = seconds_or_never(score.known_max_seconds);
+
     format!(
         "{} {period:>6} {tolerance:>9} {timeout:>7} {suspected:>11} {mean:>7} {worst:>7} \
          {:>12} {:>7.0}",

@@ -1,4 +1,4 @@
-//! The results by zone, which `converge` and `services` share.
+//! Tables of dissemination time and traffic between zones, which `converge` and `services` print.
 
 use std::collections::BTreeMap;
 use std::io::{self, Write};
@@ -32,11 +32,12 @@ pub fn report(
     if zones.len() < 2 {
         return Ok(());
     }
+
     let mut records = Vec::new();
     for cell in conditions.grid() {
         let is_wanted =
-            |it: &&Run<'_>| (it.nodes, it.loss) == cell && !it.results.delays.is_empty();
-        records.extend(table(
+            |run: &&Run<'_>| (run.nodes, run.loss) == cell && !run.results.delays.is_empty();
+        records.extend(print_table(
             zones,
             &Vec::from_iter(runs.iter().filter(is_wanted)),
             output.text,
@@ -45,23 +46,22 @@ pub fn report(
     files::export(output.directory, &format!("{command}-zones"), &records)
 }
 
-fn table(zones: &[Zone], runs: &[&Run<'_>], out: &mut dyn Write) -> io::Result<Vec<Value>> {
+/// Prints the table for `runs` of one size and loss rate, and returns its rows for export.
+fn print_table(zones: &[Zone], runs: &[&Run<'_>], out: &mut dyn Write) -> io::Result<Vec<Value>> {
     let Some(Run { nodes, loss, .. }) = runs.first() else {
         return Ok(Vec::new());
     };
-    let total = |of: fn(&Run<'_>) -> u64| runs.iter().map(|it| of(it) as f64).sum::<f64>();
-    let (changes, bytes) = (
-        total(|it| it.changes as u64),
-        total(|it| it.results.traffic.crossing_bytes),
-    );
-    let share = bytes / total(|it| it.results.traffic.bytes);
-    let (bytes, pushes) = (
-        bytes / changes,
-        total(|it| it.results.traffic.crossing_pushes) / changes,
-    );
+
+    let total = |count: fn(&Run<'_>) -> u64| runs.iter().map(|run| count(run) as f64).sum::<f64>();
+    let changes = total(|run| run.changes as u64);
+    let crossing_bytes = total(|run| run.results.traffic.crossing_bytes);
+    let crossing_share = crossing_bytes / total(|run| run.results.traffic.bytes);
+    let bytes_per_change = crossing_bytes / changes;
+    let pushes_per_change = total(|run| run.results.traffic.crossing_pushes) / changes;
+
     let width = zones
         .iter()
-        .map(|it| it.name.chars().count())
+        .map(|zone| zone.name.chars().count())
         .fold(4, usize::max);
     writeln!(
         out,
@@ -71,8 +71,9 @@ fn table(zones: &[Zone], runs: &[&Run<'_>], out: &mut dyn Write) -> io::Result<V
         "from",
         "to"
     )?;
+
     let mut delays = BTreeMap::<_, Vec<f64>>::new();
-    for &(from, to, delay) in runs.iter().flat_map(|it| &it.results.delays) {
+    for &(from, to, delay) in runs.iter().flat_map(|run| &run.results.delays) {
         if let (Some(from), Some(to)) = (zones.get(from), zones.get(to)) {
             delays
                 .entry((&from.name, &to.name))
@@ -80,10 +81,13 @@ fn table(zones: &[Zone], runs: &[&Run<'_>], out: &mut dyn Write) -> io::Result<V
                 .push(delay);
         }
     }
+
     let mut records = Vec::new();
     for ((from, to), delays) in delays {
         let delays = Sample::new(delays);
-        let (count, median, p99) = (delays.len(), delays.quantile(0.5), delays.quantile(0.99));
+        let count = delays.len();
+        let median = delays.quantile(0.5);
+        let p99 = delays.quantile(0.99);
         writeln!(
             out,
             "{from:width$} {to:width$} {count:>7} {median:>7.1} {:>7}",
@@ -91,15 +95,15 @@ fn table(zones: &[Zone], runs: &[&Run<'_>], out: &mut dyn Write) -> io::Result<V
         )?;
         records.push(json!({
             "nodes": nodes, "loss": loss, "from": from, "to": to, "changes": count,
-            "p50_ms": median, "p99_ms": p99, "crossing_pushes_per_change": pushes,
-            "crossing_bytes_per_change": bytes, "crossing_share": share,
+            "p50_ms": median, "p99_ms": p99, "crossing_pushes_per_change": pushes_per_change,
+            "crossing_bytes_per_change": bytes_per_change, "crossing_share": crossing_share,
         }));
     }
     writeln!(
         out,
-        "between zones, per change: {pushes:.1} pushes; {bytes:.0} bytes including probes, which is \
+        "between zones, per change: {pushes_per_change:.1} pushes; {bytes_per_change:.0} bytes including probes, which is \
          {:.0} % of all payload\n",
-        share * 100.0
+        crossing_share * 100.0
     )?;
     Ok(records)
 }

@@ -9,7 +9,7 @@ pub struct Sample {
 }
 
 impl Sample {
-    /// Creates a sample, ignoring values that are not numbers.
+    /// Creates a sample, ignoring NaN and infinite values.
     #[must_use]
     pub fn new(mut values: Vec<f64>) -> Self {
         values.retain(|value| value.is_finite());
@@ -23,7 +23,7 @@ impl Sample {
         self.sorted.len()
     }
 
-    /// Whether there are none.
+    /// Whether the sample has no values.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.sorted.is_empty()
@@ -46,8 +46,8 @@ impl Sample {
     #[must_use]
     pub fn quantile(&self, share: f64) -> f64 {
         let rank = libm::ceil(share * self.sorted.len() as f64) as usize;
-        let place = rank.clamp(1, self.sorted.len().max(1)) - 1;
-        self.sorted.get(place).copied().unwrap_or(0.0)
+        let index = rank.clamp(1, self.sorted.len().max(1)) - 1;
+        self.sorted.get(index).copied().unwrap_or(0.0)
     }
 
     /// The mean, or NaN without data, which is exported as null.
@@ -63,8 +63,8 @@ impl Sample {
         self.quantile_of_trials(self.len(), share)
     }
 
-    /// The quantile of so many `trials`, of which those that are not in the sample never finished. It is NaN if it
-    /// falls among those.
+    /// The quantile over `trials` attempts, of which the sample holds those that finished. The others
+    /// count as the longest, and the result is NaN if the quantile falls among them.
     pub(crate) fn quantile_of_trials(&self, trials: usize, share: f64) -> f64 {
         let rank = libm::ceil(share * trials as f64) as usize;
         let value = self.sorted.get(rank.max(1) - 1);
@@ -100,13 +100,22 @@ pub struct Line {
     pub start: f64,
     /// The slope.
     pub slope: f64,
-    /// Share of the variation that it explains, 0 to 1.
+    /// The share of the variance that the line explains, from 0 to 1.
     pub r_squared: f64,
     /// With 95 % confidence the slope lies within this distance of `slope`.
     pub slope_margin: f64,
-    /// Inputs of the confidence band: mean of x, its sum of squared deviations, residual standard
-    /// deviation and number of points.
-    spread: (f64, f64, f64, usize),
+    band: ConfidenceBand,
+}
+
+/// What [`Line::margin`] needs to know about the fitted points.
+#[derive(Clone, Copy, Debug, PartialEq)]
+struct ConfidenceBand {
+    mean_x: f64,
+    /// The sum of the squared deviations of x from its mean.
+    sum_xx: f64,
+    /// The standard deviation of the residuals.
+    residual_deviation: f64,
+    count: usize,
 }
 
 impl Line {
@@ -117,30 +126,41 @@ impl Line {
         if count < 3 {
             return None;
         }
+
         let n = count as f64;
-        let (x, y) = points
-            .iter()
-            .fold((0.0, 0.0), |sum, p| (sum.0 + p.0, sum.1 + p.1));
-        let (x, y) = (x / n, y / n);
-        let sum = |of: fn(f64, f64) -> f64| -> f64 {
+        let mean_x = points.iter().fold(0.0, |sum, (x, _)| sum + x) / n;
+        let mean_y = points.iter().fold(0.0, |sum, (_, y)| sum + y) / n;
+        let sum_over_deviations = |term: fn(f64, f64) -> f64| -> f64 {
             points
                 .iter()
-                .map(|point| of(point.0 - x, point.1 - y))
+                .map(|(x, y)| term(x - mean_x, y - mean_y))
                 .sum()
         };
-        let (xx, xy, yy) = (sum(|a, _| a * a), sum(|a, b| a * b), sum(|_, b| b * b));
-        if xx <= 0.0 {
+        let sum_xx = sum_over_deviations(|dx, _| dx * dx);
+        let sum_xy = sum_over_deviations(|dx, dy| dx * dy);
+        let sum_yy = sum_over_deviations(|_, dy| dy * dy);
+        if sum_xx <= 0.0 {
             return None;
         }
-        let slope = xy / xx;
-        let missed = (yy - slope * xy).max(0.0);
-        let deviation = libm::sqrt(missed / (n - 2.0));
+
+        let slope = sum_xy / sum_xx;
+        let residual_squares = (sum_yy - slope * sum_xy).max(0.0);
+        let residual_deviation = libm::sqrt(residual_squares / (n - 2.0));
         Some(Line {
-            start: y - slope * x,
+            start: mean_y - slope * mean_x,
             slope,
-            r_squared: if yy > 0.0 { 1.0 - missed / yy } else { 1.0 },
-            slope_margin: student(count - 2) * deviation / libm::sqrt(xx),
-            spread: (x, xx, deviation, count),
+            r_squared: if sum_yy > 0.0 {
+                1.0 - residual_squares / sum_yy
+            } else {
+                1.0
+            },
+            slope_margin: student_t(count - 2) * residual_deviation / libm::sqrt(sum_xx),
+            band: ConfidenceBand {
+                mean_x,
+                sum_xx,
+                residual_deviation,
+                count,
+            },
         })
     }
 
@@ -153,20 +173,29 @@ impl Line {
     /// With 95 % confidence the true line at `x` lies within this distance of this one.
     #[must_use]
     pub fn margin(&self, x: f64) -> f64 {
-        let (mean, xx, deviation, count) = self.spread;
-        let away = (x - mean) * (x - mean) / xx;
-        student(count - 2) * deviation * libm::sqrt(1.0 / count as f64 + away)
+        let ConfidenceBand {
+            mean_x,
+            sum_xx,
+            residual_deviation,
+            count,
+        } = self.band;
+        let leverage = 1.0 / count as f64 + (x - mean_x) * (x - mean_x) / sum_xx;
+        student_t(count - 2) * residual_deviation * libm::sqrt(leverage)
     }
 }
 
 /// The 97.5th percentile of Student's t-distribution.
-fn student(freedom: usize) -> f64 {
+fn student_t(degrees_of_freedom: usize) -> f64 {
     const TABLE: [f64; 20] = [
         12.706, 4.303, 3.182, 2.776, 2.571, 2.447, 2.365, 2.306, 2.262, 2.228, 2.201, 2.179, 2.160,
         2.145, 2.131, 2.120, 2.110, 2.101, 2.093, 2.086,
     ];
-    let place = freedom.clamp(1, TABLE.len()) - 1;
-    if freedom > 60 { 1.96 } else { TABLE[place] }
+    let index = degrees_of_freedom.clamp(1, TABLE.len()) - 1;
+    if degrees_of_freedom > 60 {
+        1.96
+    } else {
+        TABLE[index]
+    }
 }
 
 #[cfg(test)]
@@ -219,7 +248,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_through_a_line_is_that_line() {
+    fn collinear_points_are_fitted_exactly() {
         let line = Line::through(&[(4.0, 9.0), (5.0, 11.0), (7.0, 15.0)]).expect("three points");
         assert!((line.slope - 2.0).abs() < 1e-9 && (line.start - 1.0).abs() < 1e-9);
         assert!(line.r_squared > 0.999_999 && line.slope_margin < 1e-6);
@@ -227,7 +256,7 @@ mod tests {
 
     /// Anscombe's first set: 3.00 + 0.500 x, R squared 0.67, standard error of the slope 0.118.
     #[test]
-    fn a_known_set_gives_its_known_line() {
+    fn the_fit_matches_anscombes_published_values() {
         let x = [10.0, 8.0, 13.0, 9.0, 11.0, 14.0, 6.0, 4.0, 12.0, 7.0, 5.0];
         let y = [
             8.04, 6.95, 7.58, 8.81, 8.33, 9.96, 7.24, 4.26, 10.84, 4.82, 5.68,

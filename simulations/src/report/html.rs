@@ -3,48 +3,52 @@
 use super::svg::{Chart, Label};
 
 /// A page under construction.
-pub struct Page(String);
+pub struct Page {
+    html: String,
+}
 
 impl Page {
     pub fn new(title: &str) -> Self {
-        let mut page = Page(include_str!("head.html").to_owned());
+        let mut page = Page {
+            html: include_str!("head.html").to_owned(),
+        };
         page.element("title", title);
-        page.0 += "<main>\n";
+        page.html += "<main>\n";
         page.element("h1", title);
         page
     }
 
     /// Adds an element that contains only text.
     pub fn element(&mut self, tag: &'static str, text: &str) {
-        self.0 += &format!("<{tag}>{}</{tag}>\n", escape(text));
+        self.html += &format!("<{tag}>{}</{tag}>\n", escape(text));
     }
 
     /// Adds terms and their descriptions.
     pub fn definitions(&mut self, entries: &[(&str, String)]) {
-        self.0 += "<dl>\n";
+        self.html += "<dl>\n";
         for (term, description) in entries {
             self.element("dt", term);
             self.element("dd", description);
         }
-        self.0 += "</dl>\n";
+        self.html += "</dl>\n";
     }
 
     /// Adds charts, side by side where there is room.
     pub fn charts(&mut self, charts: &[Chart]) {
-        self.pictures(charts.iter().map(|chart| (chart, chart.draw())));
+        self.add_svgs(charts.iter().map(|chart| (chart, chart.draw())));
     }
 
     pub fn labelled_chart(&mut self, chart: &Chart, labels: &[Label]) {
-        self.pictures([(chart, chart.draw_labelled(labels))]);
+        self.add_svgs([(chart, chart.draw_labelled(labels))]);
     }
 
-    fn pictures<'a>(&mut self, pictures: impl IntoIterator<Item = (&'a Chart, String)>) {
-        self.0 += "<div class=\"charts\">\n";
-        for (chart, svg) in pictures {
+    fn add_svgs<'a>(&mut self, drawn_charts: impl IntoIterator<Item = (&'a Chart, String)>) {
+        self.html += "<div class=\"charts\">\n";
+        for (chart, svg) in drawn_charts {
             let title = escape(&chart.title);
-            self.0 += &format!("<div role=\"img\" aria-label=\"{title}\">{svg}</div>\n");
+            self.html += &format!("<div role=\"img\" aria-label=\"{title}\">{svg}</div>\n");
         }
-        self.0 += "</div>\n";
+        self.html += "</div>\n";
     }
 
     pub fn table<const N: usize>(
@@ -53,19 +57,19 @@ impl Page {
         columns: [&str; N],
         rows: impl Iterator<Item = [String; N]>,
     ) {
-        self.0 += "<div class=\"table\"><table>\n";
+        self.html += "<div class=\"table\"><table>\n";
         self.element("caption", caption);
-        self.0 += "<tr>";
+        self.html += "<tr>";
         columns.iter().for_each(|name| self.element("th", name));
         for row in rows {
-            self.0 += "<tr>";
+            self.html += "<tr>";
             row.iter().for_each(|cell| self.element("td", cell));
         }
-        self.0 += "</table></div>\n";
+        self.html += "</table></div>\n";
     }
 
     pub fn finish(self) -> String {
-        self.0 + "</main>\n</html>\n"
+        self.html + "</main>\n</html>\n"
     }
 }
 

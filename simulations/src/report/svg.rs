@@ -12,10 +12,12 @@ use super::fit::Sample;
 const WIDTH: u32 = 720;
 /// The height without the legend.
 const HEIGHT: u32 = 400;
-const LEGEND_ROW: u32 = 20;
+const LEGEND_ROW_HEIGHT: u32 = 20;
 /// Minimum distance between labels on the x axis, in pixels.
 const LABEL_GAP: i32 = 36;
-const FONT: (&str, u32) = ("sans-serif", 17);
+const FONT_FAMILY: &str = "sans-serif";
+const FONT_SIZE: u32 = 17;
+const FONT: (&str, u32) = (FONT_FAMILY, FONT_SIZE);
 /// Colours that most colour-blind readers can tell apart.
 const COLOURS: [RGBColor; 7] = [
     RGBColor(0x00, 0x72, 0xb2),
@@ -37,7 +39,7 @@ pub enum Shape {
     Points(Vec<(f64, f64)>),
     /// A line from point to point.
     Line(Vec<(f64, f64)>),
-    /// The area between two heights, at each x.
+    /// The area between two heights, as (x, low, high).
     Band(Vec<(f64, f64, f64)>),
     /// Bars as (x, width, height).
     Bars(Vec<(f64, f64, f64)>),
@@ -82,7 +84,7 @@ impl Shape {
             Shape::Points(points) | Shape::Line(points) => points.clone(),
             Shape::Band(band) => band
                 .iter()
-                .flat_map(|&(x, a, b)| [(x, a), (x, b)])
+                .flat_map(|&(x, low, high)| [(x, low), (x, high)])
                 .collect(),
             Shape::Bars(bars) => bars
                 .iter()
@@ -108,9 +110,9 @@ impl Chart {
         self.draw_with(&[], |y| short(libm::exp2(y)))
     }
 
-    fn draw_with(&self, labels: &[Label], y_tick: fn(f64) -> String) -> String {
+    fn draw_with(&self, labels: &[Label], format_y_tick: fn(f64) -> String) -> String {
         let mut svg = String::new();
-        self.render(labels, y_tick, &mut svg)
+        self.render(labels, format_y_tick, &mut svg)
             .expect("drawing into a string cannot fail");
         svg
     }
@@ -122,6 +124,7 @@ impl Chart {
         let (xs, ys): (Vec<f64>, Vec<f64>) = points
             .filter(|(x, y)| x.is_finite() && y.is_finite())
             .unzip();
+
         let low = xs.iter().copied().reduce(f64::min).unwrap_or(0.0);
         let high = xs.into_iter().fold(low, f64::max);
         let padding = if high > low { (high - low) * 0.02 } else { 1.0 };
@@ -135,22 +138,23 @@ impl Chart {
     fn render(
         &self,
         labels: &[Label],
-        y_tick: fn(f64) -> String,
+        format_y_tick: fn(f64) -> String,
         svg: &mut String,
     ) -> Result<(), Box<dyn Error>> {
-        let named: Vec<&Series> = self
+        let legend_entries: Vec<&Series> = self
             .series
             .iter()
-            .filter(|it| !it.name.is_empty())
+            .filter(|series| !series.name.is_empty())
             .collect();
-        let legend_height = LEGEND_ROW * named.len().div_ceil(2) as u32 + 8;
+        let legend_height = LEGEND_ROW_HEIGHT * legend_entries.len().div_ceil(2) as u32 + 8;
         let root =
             SVGBackend::with_string(svg, (WIDTH, HEIGHT + legend_height)).into_drawing_area();
         root.fill(&WHITE)?;
         let (upper, legend) = root.split_vertically(HEIGHT);
+
         let (xs, ys) = self.ranges();
         let mut chart = ChartBuilder::on(&upper)
-            .caption(&self.title, (FONT.0, 21))
+            .caption(&self.title, (FONT_FAMILY, 21))
             .margin(12)
             .margin_right(24)
             .x_label_area_size(44)
@@ -160,23 +164,26 @@ impl Chart {
             .configure_mesh()
             .x_labels(0)
             .y_labels(8)
-            .y_label_formatter(&|y| y_tick(*y))
+            .y_label_formatter(&|y| format_y_tick(*y))
             .max_light_lines(0)
             .bold_line_style(BLACK.mix(0.12))
             .label_style(FONT)
             .x_desc(&self.across)
             .y_desc(&self.up)
             .draw()?;
+
+        // Every tick is drawn, but a label is left out if it would overlap the previous one.
         let centred = TextStyle::from(FONT).pos(Pos::new(HPos::Center, VPos::Top));
-        let mut previous = -LABEL_GAP;
+        let mut last_label_x = -LABEL_GAP;
         for (position, label) in &self.marks {
             let (x, y) = chart.backend_coord(&(*position, 0.0));
             root.draw(&PathElement::new([(x, y), (x, y + 5)], BLACK))?;
-            if (x - previous).abs() >= LABEL_GAP {
+            if (x - last_label_x).abs() >= LABEL_GAP {
                 root.draw_text(label, &centred, (x, y + 10))?;
-                previous = x;
+                last_label_x = x;
             }
         }
+
         for series in &self.series {
             series.draw(chart.plotting_area())?;
         }
@@ -187,8 +194,10 @@ impl Chart {
             root.draw_text(&texts.join(", "), &FONT.into(), (x + 6, y - 18))?;
         }
 
-        for (series, index) in named.iter().zip(0..) {
-            let (x, y) = (76 + 320 * (index % 2), LEGEND_ROW as i32 * (index / 2));
+        // The legend has two columns.
+        for (series, index) in legend_entries.iter().zip(0..) {
+            let x = 76 + 320 * (index % 2);
+            let y = LEGEND_ROW_HEIGHT as i32 * (index / 2);
             legend.draw(&Rectangle::new(
                 [(x, y), (x + 12, y + 12)],
                 series.rgb().filled(),
@@ -212,21 +221,29 @@ impl Chart {
 }
 
 impl Series {
+    pub(crate) fn new(name: impl Into<String>, colour: usize, shape: Shape) -> Self {
+        Series {
+            name: name.into(),
+            colour,
+            shape,
+        }
+    }
+
+    /// A series that has no entry in the legend.
+    pub(crate) fn unnamed(colour: usize, shape: Shape) -> Self {
+        Series::new("", colour, shape)
+    }
+
     /// Dots connected by a line.
     pub(crate) fn curve(name: String, colour: usize, points: Vec<(f64, f64)>) -> [Series; 2] {
         [
-            (String::new(), Shape::Line(points.clone())),
-            (name, Shape::Points(points)),
+            Series::unnamed(colour, Shape::Line(points.clone())),
+            Series::new(name, colour, Shape::Points(points)),
         ]
-        .map(|(name, shape)| Series {
-            name,
-            colour,
-            shape,
-        })
     }
 
     /// The means of `samples` by cluster size, in a band from their minima to their maxima.
-    pub(crate) fn spread<'a>(
+    pub(crate) fn mean_and_range<'a>(
         name: &str,
         colour: usize,
         samples: impl Iterator<Item = (usize, &'a Sample)>,
@@ -239,11 +256,7 @@ impl Series {
             ranges.push((x, sample.quantile(0.0), sample.quantile(1.0)));
         }
 
-        let band = Series {
-            name: String::new(),
-            colour,
-            shape: Shape::Band(ranges),
-        };
+        let band = Series::unnamed(colour, Shape::Band(ranges));
         let [line, dots] = Series::curve(format!("{name}: mean and range"), colour, means);
         [band, line, dots]
     }
@@ -291,7 +304,7 @@ fn merge_nearby<'a>(
     let mut groups: Vec<(Pixel, Vec<&str>)> = Vec::new();
     for ((x, y), label) in labels {
         let is_near =
-            |other: Pixel| (x - other.0).abs() < LABEL_GAP && y.abs_diff(other.1) < FONT.1;
+            |other: Pixel| (x - other.0).abs() < LABEL_GAP && y.abs_diff(other.1) < FONT_SIZE;
         match groups.iter_mut().find(|(pixel, _)| is_near(*pixel)) {
             Some((_, texts)) if texts.contains(&label.text.as_str()) => {}
             Some((_, texts)) => texts.push(&label.text),
@@ -313,7 +326,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_picture_holds_what_is_drawn_and_closes() {
+    fn a_chart_is_a_complete_svg_with_its_shapes_and_escaped_text() {
         let chart = Chart {
             title: "a < b".into(),
             across: "N".into(),
@@ -340,7 +353,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_to_draw_is_an_empty_picture() {
+    fn an_empty_chart_has_no_nan_coordinates() {
         let chart = Chart {
             title: String::new(),
             across: String::new(),

@@ -5,13 +5,16 @@ use crate::experiments::compare::measure::{Measure, Protocol};
 use crate::experiments::compare::measures;
 use crate::report::svg::{Chart, Series, Shape};
 
-/// The figure of the measure `crash` that is drawn.
-const ALL_KNOW: usize = 1;
+/// The index of the plotted figure of the `crash` measure: the time until all members mark the host dead.
+const DEAD_ON_ALL: usize = 1;
 
 /// The medians of all protocols, and the formula.
 pub fn chart(sizes: &[usize], loss: f64, outcomes: &[Outcome]) -> Chart {
     let mut series = Vec::new();
-    for measure in measures::ALL.iter().filter(|each| each.word == "crash") {
+    for measure in measures::ALL
+        .iter()
+        .filter(|measure| measure.word == "crash")
+    {
         for protocol in Protocol::ALL {
             let points = medians(sizes, loss, protocol, measure, outcomes);
             series.push(line(protocol.as_str(), series.len(), points));
@@ -19,6 +22,7 @@ pub fn chart(sizes: &[usize], loss: f64, outcomes: &[Outcome]) -> Chart {
         let points = formula(sizes, loss, measure);
         series.push(line("SWIM formula", series.len(), points));
     }
+
     Chart {
         title: format!(
             "Time until all members detect a crash, loss {} %",
@@ -28,21 +32,17 @@ pub fn chart(sizes: &[usize], loss: f64, outcomes: &[Outcome]) -> Chart {
         up: "seconds".to_owned(),
         marks: sizes
             .iter()
-            .map(|&nodes| (across(nodes), nodes.to_string()))
+            .map(|&nodes| (x_position(nodes), nodes.to_string()))
             .collect(),
         series,
     }
 }
 
 fn line(name: &str, colour: usize, points: Vec<(f64, f64)>) -> Series {
-    Series {
-        name: name.to_owned(),
-        colour,
-        shape: Shape::Line(points),
-    }
+    Series::new(name, colour, Shape::Line(points))
 }
 
-fn across(nodes: usize) -> f64 {
+fn x_position(nodes: usize) -> f64 {
     libm::log2(nodes as f64)
 }
 
@@ -54,8 +54,8 @@ fn medians(
     outcomes: &[Outcome],
 ) -> Vec<(f64, f64)> {
     let median = |&nodes: &usize| {
-        let values = values_of(outcomes, protocol, nodes, loss, measure, ALL_KNOW);
-        Some((across(nodes), median_of_unbounded(&values)?))
+        let values = values_of(outcomes, protocol, nodes, loss, measure, DEAD_ON_ALL);
+        Some((x_position(nodes), median_of_unbounded(&values)?))
     };
     sizes.iter().filter_map(median).collect()
 }
@@ -63,7 +63,10 @@ fn medians(
 fn formula(sizes: &[usize], loss: f64, measure: &Measure) -> Vec<(f64, f64)> {
     let computed = |&nodes: &usize| {
         let values = (measure.formula)(nodes, loss);
-        Some((across(nodes), values.get(ALL_KNOW).copied().flatten()?))
+        Some((
+            x_position(nodes),
+            values.get(DEAD_ON_ALL).copied().flatten()?,
+        ))
     };
     sizes.iter().filter_map(computed).collect()
 }

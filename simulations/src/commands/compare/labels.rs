@@ -1,5 +1,8 @@
-//! The label of each row, and what a missing value means in it. A figure's own name is its key in exported
-//! data.
+//! The row labels of the `compare` table, and what a missing value means in each row.
+//!
+//! A figure's own name is its key in exported data, and the table shows the label instead. Some keys
+//! use the notation of Chen, Toueg and Aguilera: T_D is the detection time, T_MR the time between
+//! mistakes, T_M the duration of a mistake, and P_A the probability that a view is correct.
 
 /// The meaning of a run without a value.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -89,6 +92,7 @@ pub fn label(key: &'static str) -> &'static str {
     found.map_or(key, |(_, label)| label)
 }
 
+/// What it means if a run has no value for the figure with this key.
 pub fn missing(key: &str) -> Missing {
     match key.split_once(", ") {
         Some(("T_MR", _)) => Missing::NoRecurrence,

@@ -35,6 +35,7 @@ impl Outcome {
     }
 }
 
+/// Whether `protocol` reveals enough to measure `figure`. foca does not report suspicions.
 pub fn is_observable(protocol: Protocol, figure: &Figure) -> bool {
     protocol.reports_suspicions() || !is_about_suspicions(figure.what)
 }
@@ -45,7 +46,8 @@ pub fn median_of_unbounded(values: &[Option<f64>]) -> Option<f64> {
     Some(finite.quantile_of_trials(values.len(), 0.5)).filter(|median| !median.is_nan())
 }
 
-/// The values of a measure's figure in all runs of `protocol` at this size and share of loss.
+/// The values of a measure's figure in all runs of `protocol` at this size and loss rate.
+/// `figure` is an index into the measure's figures.
 pub fn values_of(
     outcomes: &[Outcome],
     protocol: Protocol,

@@ -10,13 +10,13 @@ use crate::report::fit::Sample;
 /// Measures and prints the simulation speed of idle clusters.
 pub fn print(
     sizes: &[usize],
-    turns: u64,
+    runs: u64,
     seed: u64,
     out: &mut impl Write,
 ) -> Result<(), CommandError> {
     writeln!(
         out,
-        "thousands of idle member-seconds simulated per second, one thread, {turns} runs each; \
+        "thousands of idle member-seconds simulated per second, one thread, {runs} runs each; \
          depends on the machine"
     )?;
     writeln!(
@@ -24,19 +24,22 @@ pub fn print(
         "{:>7} {:>22} {:>22} {:>13}",
         "members", "rumord median (fastest)", "foca median (fastest)", "rumord / foca"
     )?;
+
     let progress = Progress::of("compare", sizes.len() as u64);
     for &nodes in sizes {
-        let Speeds { rumord, foca } = speeds(nodes, turns as usize, seed);
+        let Speeds { rumord, foca } = speeds(nodes, runs as usize, seed);
         let [rumord, foca] = [rumord, foca].map(Sample::new);
         let cell = |speeds: &Sample| {
-            let [half, most] = [0.5, 1.0].map(|share| speeds.quantile(share) / 1000.0);
-            format!("{half:.0} ({most:.0})")
+            let [median, fastest] = [0.5, 1.0].map(|share| speeds.quantile(share) / 1000.0);
+            format!("{median:.0} ({fastest:.0})")
         };
         // Noise only slows a run down, so compare the fastest ones.
         let ratio = rumord.quantile(1.0) / foca.quantile(1.0).max(f64::MIN_POSITIVE);
-        let [ours, theirs] = [cell(&rumord), cell(&foca)];
+        let rumord = cell(&rumord);
+        let foca = cell(&foca);
+
         progress.advance(1);
-        progress.aside(|| writeln!(out, "{nodes:>7} {ours:>23} {theirs:>22} {ratio:>13.2}"))?;
+        progress.aside(|| writeln!(out, "{nodes:>7} {rumord:>23} {foca:>22} {ratio:>13.2}"))?;
         out.flush()?;
     }
     Ok(())

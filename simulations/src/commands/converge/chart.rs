@@ -1,4 +1,4 @@
-//! Charts of dissemination.
+//! The charts of `converge`: time, rounds and hops by cluster size, and the informed fraction per round.
 
 use super::growth::Growth;
 use super::summary::{Group, Metric};
@@ -22,10 +22,10 @@ pub fn by_size(groups: &[Group], metric: Metric) -> Chart {
 
     let mut series = Vec::new();
     for (colour, (group, points)) in groups.iter().zip(curves).enumerate() {
-        let mut lines =
-            Vec::from_iter(Growth::claimed(group, groups).and_then(|growth| fit(&growth, &points)));
+        let growth = Growth::if_claimed_logarithmic(group, groups);
+        let mut lines = Vec::from_iter(growth.and_then(|growth| trend_line(&growth, &points)));
         if metric != Metric::Hops {
-            lines.extend(intervals(group, metric, HEADROOM * highest));
+            lines.extend(confidence_intervals(group, metric, HEADROOM * highest));
         }
 
         let name = match (metric, points.is_empty()) {
@@ -33,13 +33,8 @@ pub fn by_size(groups: &[Group], metric: Metric) -> Chart {
             (Metric::Rounds, false) => format!("{} ({})", group.label(), group.round_length()),
             (Metric::Time | Metric::Hops, false) => group.label(),
         };
-        let unnamed = lines.into_iter().map(|line| (String::new(), line));
-        let shapes = unnamed.chain([(name, Shape::Points(points))]);
-        series.extend(shapes.map(|(name, shape)| Series {
-            name,
-            colour,
-            shape,
-        }));
+        series.extend(lines.into_iter().map(|line| Series::unnamed(colour, line)));
+        series.push(Series::new(name, colour, Shape::Points(points)));
     }
     series.extend(fanout_step(groups, highest));
 
@@ -64,7 +59,7 @@ pub fn by_size(groups: &[Group], metric: Metric) -> Chart {
 }
 
 /// The line through the `points` of the sizes that `growth` covers.
-fn fit(growth: &Growth, points: &[(f64, f64)]) -> Option<Shape> {
+fn trend_line(growth: &Growth, points: &[(f64, f64)]) -> Option<Shape> {
     let ends = [growth.smallest, growth.largest].map(|end| libm::log2(end.nodes as f64));
 
     let fitted = points.partition_point(|&(x, _)| x <= ends[1]);
@@ -73,7 +68,7 @@ fn fit(growth: &Growth, points: &[(f64, f64)]) -> Option<Shape> {
 }
 
 /// A vertical line for the confidence interval of each median, up to the height `limit`.
-fn intervals(group: &Group, metric: Metric, limit: f64) -> impl Iterator<Item = Shape> {
+fn confidence_intervals(group: &Group, metric: Metric, limit: f64) -> impl Iterator<Item = Shape> {
     group.samples(metric).map(move |(x, sample)| {
         let (low, high) = sample.median_interval();
         Shape::Line(vec![(x, low), (x, high.min(limit))])
@@ -83,12 +78,13 @@ fn intervals(group: &Group, metric: Metric, limit: f64) -> impl Iterator<Item = 
 /// A vertical line at the size above which the fanout grows, if there are sizes on both sides.
 fn fanout_step(groups: &[Group], height: f64) -> Option<Series> {
     // A health change takes a tree, whose fanout is constant.
-    let pushes = |group: &&Group| group.has_adaptive_fanout && group.change != Change::Health;
-    let rows = &groups.iter().find(pushes)?.rows;
-    let is_crossed = rows.first()?.nodes <= NARROW_MAX && NARROW_MAX < rows.last()?.nodes;
+    let has_growing_fanout =
+        |group: &&Group| group.has_adaptive_fanout && group.change != Change::Health;
+    let rows = &groups.iter().find(has_growing_fanout)?.rows;
+    let spans_step = rows.first()?.nodes <= NARROW_MAX && NARROW_MAX < rows.last()?.nodes;
 
     let x = libm::log2(NARROW_MAX as f64);
-    is_crossed.then(|| Series {
+    spans_step.then(|| Series {
         name: format!("rumord's fanout grows above {NARROW_MAX}"),
         colour: groups.len(),
         shape: Shape::Line(vec![(x, 0.0), (x, height)]),
@@ -118,7 +114,7 @@ pub fn medians<'a>(groups: impl Iterator<Item = &'a Group>, sizes: &[usize]) -> 
 }
 
 /// The informed fraction per round in the largest cluster, beside its prediction.
-pub fn informed(groups: &[Group]) -> Chart {
+pub fn informed_per_round(groups: &[Group]) -> Chart {
     let mut series = Vec::new();
     let mut nodes = 1;
     let mut rounds = 0;
@@ -129,15 +125,10 @@ pub fn informed(groups: &[Group]) -> Chart {
                 let rounds = (0..row.informed.len()).map(|round| round as f64);
                 rounds.zip(values.iter().copied()).collect()
             };
-            let shapes = [
-                (String::new(), Shape::Line(points(&row.predicted))),
-                (group.label(), Shape::Points(points(&row.informed))),
-            ];
-            series.extend(shapes.map(|(name, shape)| Series {
-                name,
-                colour,
-                shape,
-            }));
+            let predicted = Shape::Line(points(&row.predicted));
+            let measured = Shape::Points(points(&row.informed));
+            series.push(Series::unnamed(colour, predicted));
+            series.push(Series::new(group.label(), colour, measured));
 
             nodes = row.nodes;
             rounds = rounds.max(row.informed.len());

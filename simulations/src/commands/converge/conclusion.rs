@@ -1,4 +1,5 @@
-//! Writes the conclusion and notes of the dissemination experiment.
+//! The sentences that interpret the results of `converge`: whether they show O(log N) growth, and why
+//! some figures look unexpected.
 
 use super::growth::{Growth, SPAN_MIN};
 use super::summary::{Group, Metric, Row, Wait};
@@ -35,10 +36,11 @@ fn conclusion(groups: &[Group]) -> String {
     format!("{subject}, {}{}", describe_growth(groups), waits.concat())
 }
 
+/// States whether the rounds grow logarithmically, and otherwise what to run to find out.
 fn describe_growth(groups: &[Group]) -> String {
     let first = &groups[0];
     let largest = &first.rows[first.rows.len() - 1];
-    let reach = describe_reach(first, largest);
+    let reach = describe_median(first, largest);
     if first.rows.len() < 3 || largest.nodes < SPAN_MIN * first.rows[0].nodes {
         return format!(
             "{reach}; to test for O(log N), give three or more sizes that span a factor of {SPAN_MIN}, \
@@ -49,14 +51,15 @@ fn describe_growth(groups: &[Group]) -> String {
     let fits = groups
         .iter()
         .filter_map(|group| Some((group, Growth::of(group)?)));
-    let (good, poor): (Vec<_>, Vec<_>) = fits.partition(|(_, fit)| fit.is_logarithmic());
-    if !poor.is_empty() {
-        let poor = poor.iter().map(|(group, fit)| {
+    let (logarithmic, other_fits): (Vec<_>, Vec<_>) =
+        fits.partition(|(_, fit)| fit.is_logarithmic());
+    if !other_fits.is_empty() {
+        let other_fits = other_fits.iter().map(|(group, fit)| {
             format!(
                 "{} (R² {:.3}, against {:.3} for √N)",
                 at_loss(group),
                 fit.line.r_squared,
-                fit.root_r_squared
+                fit.sqrt_r_squared
             )
         });
         let remedy = match (first.spreader, first.together()) {
@@ -68,15 +71,16 @@ fn describe_growth(groups: &[Group]) -> String {
         };
         return format!(
             "{reach}, but these runs do not show O(log N) growth {}; {remedy}.",
-            list(poor.collect())
+            join_with_and(other_fits.collect())
         );
     }
 
-    describe_logarithmic(&good).unwrap_or_else(|| format!("{reach}."))
+    describe_logarithmic(&logarithmic).unwrap_or_else(|| format!("{reach}."))
 }
 
-/// Leads with the rounds, because the time leaves out the hosts' processing.
-fn describe_reach(group: &Group, row: &Row) -> String {
+/// States how long a typical change takes in `row`. The rounds come first, because the time leaves
+/// out the hosts' processing.
+fn describe_median(group: &Group, row: &Row) -> String {
     let rounds = significant(median(row.sample(Metric::Rounds)));
     let time = significant(median(row.sample(Metric::Time)));
     let loss = at_loss(group);
@@ -95,13 +99,13 @@ fn describe_reach(group: &Group, row: &Row) -> String {
     )
 }
 
-/// Claims logarithmic growth for the sizes in the `good` fits, if there are any.
-fn describe_logarithmic(good: &[(&Group, Growth)]) -> Option<String> {
-    let (first, first_fit) = good.first()?;
+/// Claims logarithmic growth for the sizes in the `logarithmic` fits, if there are any.
+fn describe_logarithmic(logarithmic: &[(&Group, Growth)]) -> Option<String> {
+    let (first, first_fit) = logarithmic.first()?;
     let mut rows = first.rows.iter();
     let largest = rows.find(|row| row.nodes == first_fit.largest.nodes)?;
 
-    let slopes = good.iter().map(|(group, fit)| {
+    let slopes = logarithmic.iter().map(|(group, fit)| {
         let slope = significant(fit.line.slope);
         let text = format!("{slope} rounds {}", at_loss(group));
         match fit.sizes() == first_fit.sizes() {
@@ -113,10 +117,10 @@ fn describe_logarithmic(good: &[(&Group, Growth)]) -> Option<String> {
     let mut text = format!(
         "convergence takes O(log N) rounds {}: {}, and each doubling of the cluster adds {}.",
         first_fit.sizes(),
-        describe_reach(first, largest),
-        list(slopes.collect())
+        describe_median(first, largest),
+        join_with_and(slopes.collect())
     );
-    if good.iter().any(|(_, fit)| !fit.is_complete) {
+    if logarithmic.iter().any(|(_, fit)| !fit.includes_wide_sizes) {
         text += &format!(
             " The trend is fitted up to {NARROW_MAX} members, and larger clusters keep to it or are \
              faster."
@@ -131,13 +135,13 @@ fn describe_wait(groups: &[Group], wait: Wait) -> String {
         let rows = group.rows.iter().filter(|row| row.wait == Some(wait));
         let times = rows.clone().map(|row| median(row.sample(Metric::Time)));
         let slowest = significant(times.reduce(f64::max)?);
-        let sizes = list(rows.map(|row| row.nodes.to_string()).collect());
+        let sizes = join_with_and(rows.map(|row| row.nodes.to_string()).collect());
         Some(format!(
             "{sizes} members {} (median up to {slowest} ms)",
             at_loss(group)
         ))
     });
-    let rows = list(rows.collect());
+    let rows = join_with_and(rows.collect());
     if rows.is_empty() {
         return String::new();
     }
@@ -160,43 +164,48 @@ fn describe_wait(groups: &[Group], wait: Wait) -> String {
 
 /// Explains the effects of loss on single changes that would otherwise look like errors.
 pub fn notes(groups: &[Group]) -> Vec<String> {
-    let is_single = |group: &&Group| group.spreader == Spreader::Product && group.together() == 1;
-    let groups = || groups.iter().filter(is_single);
+    let has_single_changes =
+        |group: &&Group| group.spreader == Spreader::Product && group.together() == 1;
+    let groups = || groups.iter().filter(has_single_changes);
     let Some(base) = groups().min_by(|one, other| one.loss.total_cmp(&other.loss)) else {
         return Vec::new();
     };
 
-    let wider = groups().filter(|group| group.has_adaptive_fanout);
-    let wider = wider.filter_map(|group| wider_pushes(base, group)).take(1);
-    wider.chain(groups().filter_map(retransmissions)).collect()
+    let fanout_notes = groups().filter(|group| group.has_adaptive_fanout);
+    let fanout_notes = fanout_notes
+        .filter_map(|group| explain_larger_fanout(base, group))
+        .take(1);
+    fanout_notes
+        .chain(groups().filter_map(explain_retransmissions))
+        .collect()
 }
 
 /// Explains why `group` is faster than `base`, which has less loss.
-fn wider_pushes(base: &Group, group: &Group) -> Option<String> {
-    let calm = base.rows.last()?;
+fn explain_larger_fanout(base: &Group, group: &Group) -> Option<String> {
+    let low_loss = base.rows.last()?;
     let lossy = group.rows.last()?;
     let time = |row: &Row| median(row.sample(Metric::Time));
     let hops = lossy.mean(Metric::Hops);
-    let calm_hops = calm.mean(Metric::Hops);
+    let low_loss_hops = low_loss.mean(Metric::Hops);
 
     // Extra probes alone add less than a quarter to the traffic.
-    let is_wider = lossy.datagrams > 1.25 * calm.datagrams && hops < calm_hops;
-    (is_wider && time(lossy) < time(calm)).then(|| {
+    let has_larger_fanout = lossy.datagrams > 1.25 * low_loss.datagrams && hops < low_loss_hops;
+    (has_larger_fanout && time(lossy) < time(low_loss)).then(|| {
         format!(
             "A typical change spreads faster {} than {}, because members that miss many acks push \
-             to more peers. With {} members it takes {hops:.1} hops instead of {calm_hops:.1}, and \
+             to more peers. With {} members it takes {hops:.1} hops instead of {low_loss_hops:.1}, and \
              {:.1} datagrams per member instead of {:.1}. --fanout fixes the number of peers.",
             at_loss(group),
             at_loss(base),
             lossy.nodes,
             lossy.datagrams,
-            calm.datagrams
+            low_loss.datagrams
         )
     })
 }
 
 /// Explains why the means of `group` are far above its medians.
-fn retransmissions(group: &Group) -> Option<String> {
+fn explain_retransmissions(group: &Group) -> Option<String> {
     let samples = || group.rows.iter().map(|row| row.sample(Metric::Time));
     let count_late = |row: &Row| {
         let limit = LATE_FACTOR * row.mean(Metric::Hops);
@@ -225,7 +234,8 @@ fn at_loss(group: &Group) -> String {
     format!("at {} % loss", short(group.loss * 100.0))
 }
 
-fn list(mut items: Vec<String>) -> String {
+/// Joins `items` as "a, b and c".
+fn join_with_and(mut items: Vec<String>) -> String {
     let last = items.pop().unwrap_or_default();
     match items.is_empty() {
         true => last,

@@ -31,12 +31,13 @@ impl Median {
 pub struct Growth {
     /// The fit against log2 N.
     pub line: Line,
-    /// The R² of the fit against √N, which any faster growth also fits better than log2 N.
-    pub root_r_squared: f64,
+    /// The R² of the fit against √N. Growth that is faster than √N also fits it better than it fits
+    /// log2 N, so this is the only alternative to test.
+    pub sqrt_r_squared: f64,
     pub smallest: Median,
     pub largest: Median,
     /// Whether the fits include the sizes above [`NARROW_MAX`].
-    pub is_complete: bool,
+    pub includes_wide_sizes: bool,
 }
 
 impl Growth {
@@ -51,12 +52,12 @@ impl Growth {
         narrow.or_else(|| Self::through(&medians))
     }
 
-    /// The growth of `group`, if the conclusion calls it logarithmic. It does so only if no group of the same
-    /// protocol among `all` contradicts that.
-    pub fn claimed(group: &Group, all: &[Group]) -> Option<Self> {
+    /// The growth of `group`, if the conclusion calls it logarithmic. That requires that every group
+    /// of the same protocol in `all` delivered all changes and has no fit that says otherwise.
+    pub fn if_claimed_logarithmic(group: &Group, all: &[Group]) -> Option<Self> {
         let agrees = |other: &Group| {
-            let is_complete = other.rows.iter().all(|row| row.lost == 0);
-            is_complete && Self::of(other).is_none_or(|growth| growth.is_logarithmic())
+            let delivered_all = other.rows.iter().all(|row| row.lost == 0);
+            delivered_all && Self::of(other).is_none_or(|growth| growth.is_logarithmic())
         };
         let mut same_protocol = all.iter().filter(|other| other.spreader == group.spreader);
         Self::of(group).filter(|_| same_protocol.all(agrees))
@@ -78,10 +79,10 @@ impl Growth {
         };
         Some(Growth {
             line: fit(libm::log2)?,
-            root_r_squared: fit(libm::sqrt)?.r_squared,
+            sqrt_r_squared: fit(libm::sqrt)?.r_squared,
             smallest,
             largest,
-            is_complete: true,
+            includes_wide_sizes: true,
         })
     }
 
@@ -91,7 +92,7 @@ impl Growth {
         let count = medians.partition_point(|median| median.nodes <= NARROW_MAX);
         let (narrow, wide) = medians.split_at(count);
         let mut growth = Self::through(narrow)?;
-        growth.is_complete = wide.is_empty();
+        growth.includes_wide_sizes = wide.is_empty();
 
         let keeps_trend = |median: &Median| {
             median.rounds <= TREND_FACTOR * growth.line.at(libm::log2(median.nodes as f64))
@@ -100,9 +101,10 @@ impl Growth {
     }
 
     pub fn is_logarithmic(&self) -> bool {
-        self.line.slope > 0.0 && self.line.r_squared >= GOOD_FIT.max(self.root_r_squared)
+        self.line.slope > 0.0 && self.line.r_squared >= GOOD_FIT.max(self.sqrt_r_squared)
     }
 
+    /// The fitted range of sizes, as part of a sentence.
     pub fn sizes(&self) -> String {
         format!(
             "from {} to {} members",
@@ -161,7 +163,7 @@ mod tests {
         let points = points(&[1.22, 1.6, 1.94, 2.29, 2.57, 2.94, 3.17, 2.77, 2.96]);
         assert!(!Growth::through(&points).unwrap().is_logarithmic());
         let growth = Growth::of_narrow(&points).unwrap();
-        assert!(growth.is_logarithmic() && !growth.is_complete);
+        assert!(growth.is_logarithmic() && !growth.includes_wide_sizes);
     }
 
     #[test]

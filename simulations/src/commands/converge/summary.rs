@@ -1,4 +1,4 @@
-//! Statistics and fits over dissemination runs.
+//! Groups the runs of `converge` by protocol, loss rate and size, and computes their statistics and fits.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -20,6 +20,7 @@ type Run = (Trial, Dissemination);
 /// A measure of how long a change takes to reach all members.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Metric {
+    /// Milliseconds for rumord, and probe periods for piggybacking.
     Time,
     /// The longest forwarding chain.
     Hops,
@@ -45,6 +46,7 @@ pub struct Group {
     pub spreader: Spreader,
     pub change: Change,
     pub loss: f64,
+    /// The length of one gossip round.
     pub round: Duration,
     /// Whether members push to more peers under loss and in large clusters.
     pub has_adaptive_fanout: bool,
@@ -58,6 +60,7 @@ pub struct Row {
     pub changes: usize,
     /// The largest number of changes that spread at the same time.
     pub together: usize,
+    /// The changes that did not reach all members in time.
     pub lost: usize,
     /// Datagrams per member and change.
     pub datagrams: f64,
@@ -69,6 +72,7 @@ pub struct Row {
     pub predicted: Vec<f64>,
     /// The predicted median of [`Metric::Time`].
     pub predicted_median: Option<f64>,
+    /// The timer that dominates this row's times, if any.
     pub wait: Option<Wait>,
     first_seed: u64,
     /// Indexed by [`Metric`].
@@ -115,7 +119,10 @@ fn doubling_model(round: f64, nodes: usize) -> f64 {
 }
 
 /// Accumulates the runs' counts per round as fractions of `total`, until they reach 1.
-fn fractions<'a>(runs: impl Iterator<Item = &'a Vec<u64>> + Clone, total: usize) -> Vec<f64> {
+fn cumulative_fractions<'a>(
+    runs: impl Iterator<Item = &'a Vec<u64>> + Clone,
+    total: usize,
+) -> Vec<f64> {
     let rounds = runs.clone().map(Vec::len).max().unwrap_or(0);
     let mut fractions = Vec::new();
     let mut count = 0;
@@ -131,12 +138,13 @@ fn fractions<'a>(runs: impl Iterator<Item = &'a Vec<u64>> + Clone, total: usize)
 
 impl Row {
     fn new(runs: &[&Run], environment: &Environment) -> Self {
+        let first_trial = runs[0].0;
         let Trial {
             nodes,
             spreader,
             seed,
             ..
-        } = runs[0].0;
+        } = first_trial;
         let results = || runs.iter().map(|(_, result)| result);
         let changes: usize = runs.iter().map(|(trial, _)| trial.changes).sum();
         let per_member_and_change = |total: u64| total as f64 / (changes * nodes) as f64;
@@ -162,15 +170,18 @@ impl Row {
         let mut row = Row {
             nodes,
             changes,
-            together: runs[0].0.concurrency(),
+            together: first_trial.concurrency(),
             lost: results().map(|result| result.times.lost).sum(),
             datagrams: per_member_and_change(results().map(|result| result.times.datagrams).sum()),
             bytes: results()
                 .map(|result| result.bytes)
                 .sum::<Option<u64>>()
                 .map_or(f64::NAN, per_member_and_change),
-            informed: fractions(results().map(|result| &result.informed), changes * nodes),
-            predicted: fractions(
+            informed: cumulative_fractions(
+                results().map(|result| &result.informed),
+                changes * nodes,
+            ),
+            predicted: cumulative_fractions(
                 predictions().map(|prediction| &prediction.informed),
                 predicted.len() * nodes,
             ),
@@ -190,12 +201,13 @@ impl Row {
         };
 
         if spreader == Spreader::Product && row.together == 1 {
-            row.wait = row.find_wait(environment, runs[0].0.loss);
+            row.wait = row.find_wait(environment, first_trial.loss);
         }
         row
     }
 
-    /// Requires a cause as well as a long time, so that a slow protocol is not excused.
+    /// The timer for which most changes waited, if any. A long median alone is not enough: the
+    /// conditions must also explain the wait, so that a slow protocol is not excused.
     fn find_wait(&self, environment: &Environment, loss: f64) -> Option<Wait> {
         let config = &environment.config;
         let latency = environment.highest_latency();
@@ -203,17 +215,19 @@ impl Row {
         let median = self.sample(Metric::Time).quantile(0.5);
 
         let expected = self.predicted_median.unwrap_or(median);
-        if 2 * latency > config.ack_timeout && median > PREDICTION_FACTOR * expected {
+        let acks_are_late = 2 * latency > config.ack_timeout;
+        if acks_are_late && median > PREDICTION_FACTOR * expected {
             return Some(Wait::Batch);
         }
 
-        let in_transit = self.mean(Metric::Hops) * ms(config.push_delay + latency);
-        let can_miss = loss > 0.0 || environment.spec.fanout.is_some();
-        (can_miss && median > in_transit + ms(config.push_gap / 4)).then_some(Wait::Retransmission)
+        let transit_ms = self.mean(Metric::Hops) * ms(config.push_delay + latency);
+        let push_can_miss = loss > 0.0 || environment.spec.fanout.is_some();
+        (push_can_miss && median > transit_ms + ms(config.push_gap / 4))
+            .then_some(Wait::Retransmission)
     }
 
-    /// The mean rounds for a table.
-    pub fn rounds(&self) -> String {
+    /// The mean rounds, or a dash if the changes waited for a timer.
+    pub fn format_rounds(&self) -> String {
         match self.wait {
             Some(_) => "-".to_owned(),
             None => fixed(self.mean(Metric::Rounds), 1),
@@ -290,8 +304,10 @@ impl Group {
         format!("{:?}", Duration::from_micros(self.round.as_micros() as u64))
     }
 
-    /// The samples that measure `metric`, each with the base 2 logarithm of its size. Lost changes would make
-    /// a sample look too fast, and waits for a timer are no rounds.
+    /// The samples of `metric`, each with the base 2 logarithm of its cluster size.
+    ///
+    /// Rows with lost changes are left out, because they would look too fast. So are the rounds of
+    /// rows that waited for a timer, because that time is not spent on gossip.
     pub fn samples(&self, metric: Metric) -> impl Iterator<Item = (f64, &Sample)> {
         let rows = self
             .rows
@@ -307,7 +323,9 @@ impl Group {
         samples.map(|(x, sample)| (x, statistic(sample))).collect()
     }
 
-    /// Fits the mean. Time is also fitted below the size where fanout increases, and by its median,
+    /// Labelled fits against log2 N. Every metric has a fit of its mean.
+    ///
+    /// Time has up to two more: one of the sizes below the step in the fanout, and one of the median,
     /// because under loss the few changes that need a retransmission dominate the mean.
     pub fn fits(&self, metric: Metric) -> Vec<(&'static str, Line)> {
         let means = self.points(metric, Sample::mean);
@@ -328,6 +346,7 @@ impl Group {
             .collect()
     }
 
+    /// One record per size, for export.
     pub fn records(&self) -> impl Iterator<Item = Value> {
         self.rows.iter().map(|row| {
             let mut record = json!({
@@ -353,7 +372,7 @@ impl Group {
             record[format!("predicted_p50_{}", self.unit(Metric::Time))] =
                 row.predicted_median.into();
 
-            // The columns of the default kind stay in their released positions.
+            // Only health changes get this column, so that other exports keep their released layout.
             if self.change == Change::Health {
                 record["change"] = self.change.name().into();
             }
@@ -375,6 +394,7 @@ impl Group {
         })
     }
 
+    /// One record per size and round, with the measured and the predicted informed fraction.
     pub fn round_records(&self) -> impl Iterator<Item = Value> {
         self.rows.iter().flat_map(move |row| {
             row.informed

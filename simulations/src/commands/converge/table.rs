@@ -6,7 +6,7 @@ use super::summary::{Group, Metric, Row};
 use crate::report::number::fixed;
 
 /// Prints the heading. `together` is the concurrency of the changes in the largest cluster.
-pub fn head(group: &Group, together: usize, out: &mut dyn Write) -> Result<()> {
+pub fn print_heading(group: &Group, together: usize, out: &mut dyn Write) -> Result<()> {
     writeln!(
         out,
         "network time for a change to reach all members, in {}: {}\n\
@@ -17,7 +17,7 @@ pub fn head(group: &Group, together: usize, out: &mut dyn Write) -> Result<()> {
     )
 }
 
-pub fn row(row: &Row, out: &mut dyn Write) -> Result<()> {
+pub fn print_row(row: &Row, out: &mut dyn Write) -> Result<()> {
     let Row {
         nodes,
         changes,
@@ -30,7 +30,7 @@ pub fn row(row: &Row, out: &mut dyn Write) -> Result<()> {
     let [p50, max] = [0.5, 1.0].map(|share| fixed(row.quantile(Metric::Time, share), 3));
     let mean = fixed(row.mean(Metric::Time), 3);
     let hops = fixed(row.mean(Metric::Hops), 1);
-    let rounds = row.rounds();
+    let rounds = row.format_rounds();
     let predicted = row
         .predicted_median
         .map_or("-".to_owned(), |median| format!("{median:.3}"));
@@ -43,7 +43,7 @@ pub fn row(row: &Row, out: &mut dyn Write) -> Result<()> {
 }
 
 /// Prints the fits and the length of a round.
-pub fn foot(group: &Group, out: &mut dyn Write) -> Result<()> {
+pub fn print_fits(group: &Group, out: &mut dyn Write) -> Result<()> {
     for metric in Metric::ALL {
         let unit = group.unit(metric);
         for (label, line) in group.fits(metric) {

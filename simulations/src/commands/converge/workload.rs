@@ -1,4 +1,5 @@
-//! The runs that `converge` and `report` share, so that their results agree.
+//! The number of runs and changes per cluster size. `converge` and `report` share it, so that their
+//! results agree.
 
 use crate::experiments::converge::{Spreader, Trial};
 

@@ -1,4 +1,4 @@
-//! Statistics over runs that differ only in seed.
+//! Statistics of failure detection over a cell: the runs that differ only in their seed.
 
 use serde_json::{Value, json};
 
@@ -30,21 +30,28 @@ pub struct Cell<'a> {
     pub runs: &'a [Run],
 }
 
+/// What a member sends per second.
+pub struct Traffic {
+    pub datagrams: f64,
+    /// Includes the IP and UDP headers.
+    pub bytes: f64,
+}
+
 /// Mistakes of one kind over all runs of a cell, after Chen, Toueg and Aguilera.
 pub struct Quality {
     /// Verdicts that observers reached from their own evidence.
     pub accusations: u64,
     /// The duration of each mistake in seconds (T_M).
-    pub lengths: Sample,
+    pub durations: Sample,
     /// The share of observer-member time spent in error: 1 - P_A.
-    pub error: f64,
+    pub wrong_view_share: f64,
     member_seconds: f64,
 }
 
 impl Quality {
     /// The number of mistakes.
     pub fn mistakes(&self) -> usize {
-        self.lengths.len()
+        self.durations.len()
     }
 
     /// Mean seconds from one mistake about a member to the next; `None` where there was none.
@@ -63,8 +70,8 @@ impl Quality {
             "mistakes": self.mistakes(),
             "mistake_recurrence_seconds": self.recurrence(),
             "mistake_rate_per_hour": self.per_hour(),
-            "mistake_duration_seconds": quantiles(&self.lengths),
-            "query_accuracy": 1.0 - self.error,
+            "mistake_duration_seconds": quantiles(&self.durations),
+            "query_accuracy": 1.0 - self.wrong_view_share,
         })
     }
 }
@@ -72,8 +79,8 @@ impl Quality {
 impl<'a> Cell<'a> {
     /// Groups consecutive runs that differ only in seed.
     pub fn all(runs: &'a [Run]) -> Vec<Self> {
-        let seedless = |(trial, _): &Run| DetectionTrial { seed: 0, ..*trial };
-        let cells = runs.chunk_by(|one, other| seedless(one) == seedless(other));
+        let without_seed = |(trial, _): &Run| DetectionTrial { seed: 0, ..*trial };
+        let cells = runs.chunk_by(|one, other| without_seed(one) == without_seed(other));
         cells
             .map(|runs| Cell {
                 trial: runs[0].0,
@@ -117,34 +124,36 @@ impl<'a> Cell<'a> {
         seconds.fold(0.0, |sum, seconds| sum + seconds)
     }
 
-    /// Mistakes of one kind.
+    /// The statistics of the kind of mistake that `select` picks: false suspicions or false deaths.
     pub fn quality(&self, select: impl Fn(&Finding) -> &Mistakes) -> Quality {
         let member_seconds = self.member_seconds();
         let mut accusations = 0;
         let mut lengths = Vec::new();
-        let mut in_error = 0.0;
+        let mut wrong_pair_seconds = 0.0;
         for mistakes in self.findings().map(select) {
             accusations += mistakes.accusations;
             lengths.extend(&mistakes.lengths);
-            in_error += mistakes.pair_seconds;
+            wrong_pair_seconds += mistakes.pair_seconds;
         }
 
-        let others = self.trial.nodes.saturating_sub(1) as f64;
+        let observers = self.trial.nodes.saturating_sub(1) as f64;
         Quality {
             accusations,
-            lengths: Sample::new(lengths),
-            error: in_error / (member_seconds * others),
+            durations: Sample::new(lengths),
+            wrong_view_share: wrong_pair_seconds / (member_seconds * observers),
             member_seconds,
         }
     }
 
-    /// Datagrams and bytes that a member sends per second, IP and UDP headers included.
-    pub fn load(&self) -> (f64, f64) {
+    pub fn traffic(&self) -> Traffic {
         let seconds = self.member_seconds();
         let sum = |select: fn(&Finding) -> u64| self.findings().map(select).sum::<u64>() as f64;
         let datagrams = sum(|finding| finding.datagrams);
         let bytes = sum(|finding| finding.bytes) + HEADER_BYTES * datagrams;
-        (datagrams / seconds, bytes / seconds)
+        Traffic {
+            datagrams: datagrams / seconds,
+            bytes: bytes / seconds,
+        }
     }
 
     pub fn reports_suspicions(&self) -> bool {
@@ -169,7 +178,7 @@ impl<'a> Cell<'a> {
 
     /// The statistics as JSON.
     pub fn record(&self) -> Value {
-        let (datagrams, bytes) = self.load();
+        let Traffic { datagrams, bytes } = self.traffic();
         let mut record = parameters(&self.trial);
         let figures = json!({
             "runs": self.runs.len(),
@@ -183,7 +192,7 @@ impl<'a> Cell<'a> {
             "datagrams_per_member_second": datagrams,
             "bytes_per_member_second": bytes,
         });
-        extend(&mut record, figures);
+        add_fields(&mut record, figures);
 
         if let Some(stalling) = self.stalling() {
             record["stalling"] = json!(stalling);
@@ -199,8 +208,8 @@ impl<'a> Cell<'a> {
 /// One run as a line of JSON.
 pub fn run_record((trial, observation): &Run) -> Value {
     let mut record = parameters(trial);
-    extend(&mut record, json!({"seed": trial.seed}));
-    extend(&mut record, json!(observation));
+    add_fields(&mut record, json!({"seed": trial.seed}));
+    add_fields(&mut record, json!(observation));
 
     if !trial.protocol.reports_suspicions() {
         files::blank(&mut record, &UNOBSERVABLE);
@@ -227,7 +236,8 @@ fn parameters(trial: &DetectionTrial) -> Value {
     })
 }
 
-fn extend(record: &mut Value, more: Value) {
+/// Adds the fields of `more` to `record`.
+fn add_fields(record: &mut Value, more: Value) {
     if let (Value::Object(record), Value::Object(more)) = (record, more) {
         record.extend(more);
     }

@@ -9,7 +9,7 @@ use crate::report::svg::{Chart, Series, Shape, short};
 /// Approximate number of histogram bars.
 const BARS: f64 = 40.0;
 /// Approximate number of axis ticks.
-const MARKS: usize = 8;
+const TICKS: usize = 8;
 /// Maximum series per histogram, for legibility.
 const HISTOGRAMS_MAX: usize = 5;
 
@@ -21,7 +21,7 @@ pub fn charts(cells: &[Cell]) -> Vec<(&'static str, Chart)> {
     if cells.iter().any(|cell| cell.crashes() > 0) {
         let chart = match sizes[..] {
             [nodes] => histograms(nodes, cells),
-            _ => against_size(&sizes, cells),
+            _ => by_size(&sizes, cells),
         };
         charts.push(("detect.svg", chart));
     }
@@ -30,19 +30,19 @@ pub fn charts(cells: &[Cell]) -> Vec<(&'static str, Chart)> {
     losses.sort_by(f64::total_cmp);
     losses.dedup();
     if losses.len() > 1 {
-        charts.push(("mistakes.svg", mistakes(&losses, cells)));
+        charts.push(("mistakes.svg", false_positives(&losses, cells)));
     }
     charts
 }
 
-fn declared(cell: &Cell) -> Sample {
+fn first_verdict_times(cell: &Cell) -> Sample {
     cell.times(|crash| crash.declared)
 }
 
 /// Histograms of detection time.
 fn histograms(nodes: usize, cells: &[Cell]) -> Chart {
     let cells = &cells[..cells.len().min(HISTOGRAMS_MAX)];
-    let samples: Vec<Sample> = cells.iter().map(declared).collect();
+    let samples: Vec<Sample> = cells.iter().map(first_verdict_times).collect();
     let non_empty = || samples.iter().filter(|sample| !sample.is_empty());
     let highest = non_empty()
         .map(|sample| sample.quantile(1.0))
@@ -52,7 +52,7 @@ fn histograms(nodes: usize, cells: &[Cell]) -> Chart {
     let width = ((highest - lowest) / BARS).max(0.001);
 
     let mark = |index: usize| {
-        let x = lowest + (highest - lowest) * index as f64 / MARKS as f64;
+        let x = lowest + (highest - lowest) * index as f64 / TICKS as f64;
         (x, format!("{x:.2}"))
     };
     let bars = |(index, cell): (usize, &Cell)| Series {
@@ -65,11 +65,12 @@ fn histograms(nodes: usize, cells: &[Cell]) -> Chart {
         title: format!("Time to the first verdict after a crash, {nodes} members"),
         across: "seconds".to_owned(),
         up: "crashes".to_owned(),
-        marks: (0..=MARKS).map(mark).collect(),
+        marks: (0..=TICKS).map(mark).collect(),
         series: cells.iter().enumerate().map(bars).collect(),
     }
 }
 
+/// The bars as (x, width, height), in bins of `width` that start at `lowest`.
 fn histogram(sample: &Sample, lowest: f64, width: f64) -> Vec<(f64, f64, f64)> {
     let mut counts = BTreeMap::new();
     for value in sample.sorted() {
@@ -80,7 +81,7 @@ fn histogram(sample: &Sample, lowest: f64, width: f64) -> Vec<(f64, f64, f64)> {
     counts.into_iter().map(bar).collect()
 }
 
-/// Groups cells that differ only in size or loss, preserving order.
+/// Groups cells by the name of their curve, in order of first appearance.
 fn grouped<'a>(
     cells: &'a [Cell<'a>],
     name_of: impl Fn(&Cell) -> String,
@@ -97,7 +98,7 @@ fn grouped<'a>(
 }
 
 /// The mean and the range of the detection time by cluster size.
-fn against_size(sizes: &[usize], cells: &[Cell]) -> Chart {
+fn by_size(sizes: &[usize], cells: &[Cell]) -> Chart {
     let groups = grouped(cells, |cell| {
         format!("{}, {}", cell.detector(), cell.loss())
     });
@@ -105,9 +106,9 @@ fn against_size(sizes: &[usize], cells: &[Cell]) -> Chart {
         .iter()
         .enumerate()
         .flat_map(|(colour, (name, group))| {
-            let samples = Vec::from_iter(group.iter().map(|cell| declared(cell)));
+            let samples = Vec::from_iter(group.iter().map(|cell| first_verdict_times(cell)));
             let sizes = group.iter().map(|cell| cell.trial.nodes);
-            Series::spread(name, colour, sizes.zip(&samples))
+            Series::mean_and_range(name, colour, sizes.zip(&samples))
         });
     Chart::by_size(
         "Time to the first verdict after a crash",
@@ -118,7 +119,7 @@ fn against_size(sizes: &[usize], cells: &[Cell]) -> Chart {
 }
 
 /// Mistakes per hour of one member against the loss rate.
-fn mistakes(losses: &[f64], cells: &[Cell]) -> Chart {
+fn false_positives(losses: &[f64], cells: &[Cell]) -> Chart {
     let mut series = Vec::new();
     let groups = grouped(cells, |cell| {
         format!("{}, {} members", cell.detector(), cell.trial.nodes)
@@ -131,23 +132,16 @@ fn mistakes(losses: &[f64], cells: &[Cell]) -> Chart {
         };
         let suspicions = points(|cell| cell.quality(|finding| &finding.suspicions).per_hour());
         let deaths = points(|cell| cell.quality(|finding| &finding.deaths).per_hour());
-        let suspicions = group[0]
-            .reports_suspicions()
-            .then_some((0, "suspicions", suspicions));
-        for (offset, kind, points) in suspicions.into_iter().chain([(1, "deaths", deaths)]) {
-            let colour = 2 * index + offset;
-            let dots = Shape::Points(points.clone());
-            series.push(Series {
-                name: format!("false {kind}, {name}"),
-                colour,
-                shape: dots,
-            });
-            series.push(Series {
-                name: String::new(),
-                colour,
-                shape: Shape::Line(points),
-            });
+
+        let mut add_curve = |kind: &str, colour: usize, points: Vec<(f64, f64)>| {
+            let label = format!("false {kind}, {name}");
+            series.push(Series::new(label, colour, Shape::Points(points.clone())));
+            series.push(Series::unnamed(colour, Shape::Line(points)));
+        };
+        if group[0].reports_suspicions() {
+            add_curve("suspicions", 2 * index, suspicions);
         }
+        add_curve("deaths", 2 * index + 1, deaths);
     }
 
     let mark = |loss: &f64| (loss * 100.0, short(loss * 100.0));

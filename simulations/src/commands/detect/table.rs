@@ -1,10 +1,10 @@
-//! One cell as a table.
+//! Prints the results of `detect` for one detector, cluster size and loss rate.
 
 use std::io::Write;
 
 use rumord::wire::SEALING_BYTES;
 
-use super::cell::{Cell, Quality};
+use super::cell::{Cell, Quality, Traffic};
 use crate::commands::CommandError;
 use crate::experiments::detect::{Failure, FalsePositive, Method, Victim, Workload};
 use crate::report::fit::Sample;
@@ -40,7 +40,7 @@ pub fn print(cell: &Cell, method: Method, out: &mut dyn Write) -> Result<(), Com
         writeln!(out, "false suspicions per stalling member and hour: {rate}")?;
     }
 
-    let (datagrams, bytes) = cell.load();
+    let Traffic { datagrams, bytes } = cell.traffic();
     let encrypted = bytes + datagrams * SEALING_BYTES as f64;
     writeln!(
         out,
@@ -101,6 +101,7 @@ fn print_mistakes(cell: &Cell, out: &mut dyn Write) -> Result<(), CommandError> 
         "mistakes about running members in {seconds:.0} member-seconds\n                 verdicts \
          mistakes every, s  mean, s   p99, s   max, s per hour  wrong views"
     )?;
+
     let suspicions = cell.quality(|finding| &finding.suspicions);
     let deaths = cell.quality(|finding| &finding.deaths);
     if cell.reports_suspicions() {
@@ -124,21 +125,22 @@ fn print_quality(
     let verdicts = verdicts.map_or("-".to_owned(), |count| count.to_string());
     let mistakes = quality.mistakes();
     let recurrence = quality.recurrence().map_or("-".to_owned(), significant);
-    let lengths = &quality.lengths;
-    let p99 = lengths.format_tail(0.99, 3);
-    let mean = fixed(lengths.mean_or_nan(), 3);
-    let max = lengths.format_quantile(1.0, 3);
+    let durations = &quality.durations;
+    let p99 = durations.format_tail(0.99, 3);
+    let mean = fixed(durations.mean_or_nan(), 3);
+    let max = durations.format_quantile(1.0, 3);
     let rate = significant(quality.per_hour());
-    let error = percent(quality.error);
+    let wrong_views = percent(quality.wrong_view_share);
 
     writeln!(
         out,
         "{label:<16} {verdicts:>8} {mistakes:>8} {recurrence:>8} {mean:>8} {p99:>8} {max:>8} \
-         {rate:>8} {error:>12}"
+         {rate:>8} {wrong_views:>12}"
     )?;
     Ok(())
 }
 
+/// Lists the first false verdicts with their seeds and reasons.
 fn print_false_positives(cell: &Cell, out: &mut dyn Write) -> Result<(), CommandError> {
     let examples = cell.runs.iter().flat_map(|(trial, observation)| {
         let seed = trial.seed;

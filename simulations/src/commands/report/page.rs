@@ -1,4 +1,4 @@
-//! The contents of the HTML report.
+//! Writes the HTML report. Each section has a function that adds its text, charts and tables to the page.
 
 use super::summary::{Cell, Summary};
 use super::thresholds;
@@ -11,20 +11,20 @@ use crate::report::html::Page;
 use crate::report::number::fixed;
 use crate::report::svg::{Chart, Series, short};
 
-const CONVERGENCE: &str = "A random member changes its record. rumord pushes the change at once, \
+const CONVERGENCE_TEXT: &str = "A random member changes its record. rumord pushes the change at once, \
     while plain SWIM only piggybacks it on probes. Sloping lines are fits against log2 N, through \
     the sizes named above. The predicted fractions come from a model of each protocol's rules \
     alone: whom a member tells and when, with this network's latency and loss. A health change \
     takes a tree, which costs fewer datagrams but has to wait for the repair of a lost one.";
-const TEXTBOOK: &str = "In the textbook case, each informed member tells one random member per \
+const TEXTBOOK_TEXT: &str = "In the textbook case, each informed member tells one random member per \
     round, without loss. rumord differs in telling several at once, and SWIM in that acks carry \
     the change too.";
-const COST: &str = "Datagrams and bytes are per member and change, and include the probes sent \
+const COST_TEXT: &str = "Datagrams and bytes are per member and change, and include the probes sent \
     meanwhile.";
-const DETECTION: &str = "One host in 128 (at least one) fails silently, so that only missed \
+const DETECTION_TEXT: &str = "One host in 128 (at least one) fails silently, so that only missed \
     probes reveal the failure. Times are counted from the failure. Bands reach from the fastest to \
     the slowest detection.";
-const BANDWIDTH: &str = "Traffic that each member sends while nothing changes, including IPv4 and \
+const BANDWIDTH_TEXT: &str = "Traffic that each member sends while nothing changes, including IPv4 and \
     UDP headers. TCP keepalives are not simulated.";
 
 /// A curve's name and its value in a cell.
@@ -33,6 +33,7 @@ type Curve = (&'static str, fn(&Cell) -> f64);
 pub fn render(conditions: &Conditions, summary: &Summary, seed: u64, command: &str) -> String {
     let mut page = Page::new("rumord simulation report");
     page.definitions(&headlines(summary));
+
     page.element("h2", "Assumptions");
     page.definitions(&conditions.environment.assumptions());
     let version = env!("CARGO_PKG_VERSION");
@@ -41,6 +42,7 @@ pub fn render(conditions: &Conditions, summary: &Summary, seed: u64, command: &s
         &format!("All times are virtual. To reproduce them with version {version}:"),
     );
     page.element("pre", command);
+
     convergence(&mut page, conditions, summary);
     textbook_case(&mut page, conditions, seed);
     detection(&mut page, conditions, &summary.cells);
@@ -51,16 +53,17 @@ pub fn render(conditions: &Conditions, summary: &Summary, seed: u64, command: &s
 
 /// The main results for the largest cluster at the first loss rate.
 pub fn headlines(summary: &Summary) -> Vec<(&'static str, String)> {
-    let largest = summary.convergence.first().and_then(|group| {
-        Some((
-            group.change.name(),
-            group.rows.last()?,
-            summary.cells.iter().rfind(|cell| cell.loss == group.loss)?,
-        ))
-    });
-    let Some((change, row, cell)) = largest else {
+    let Some(group) = summary.convergence.first() else {
         return Vec::new();
     };
+    let Some(row) = group.rows.last() else {
+        return Vec::new();
+    };
+    let Some(cell) = summary.cells.iter().rfind(|cell| cell.loss == group.loss) else {
+        return Vec::new();
+    };
+
+    let change = group.change.name();
     let [time, hops, rounds] = Metric::ALL.map(|metric| fixed(row.mean(metric), 1));
     let rounds = match row.wait {
         Some(_) => "mostly waiting".to_owned(),
@@ -118,7 +121,7 @@ fn convergence(page: &mut Page, conditions: &Conditions, summary: &Summary) {
         page.element("p", &sentence);
     }
 
-    page.element("p", CONVERGENCE);
+    page.element("p", CONVERGENCE_TEXT);
     let mut rounds: Vec<String> = groups.iter().map(Group::round_definition).collect();
     rounds.dedup();
     page.element(
@@ -128,29 +131,29 @@ fn convergence(page: &mut Page, conditions: &Conditions, summary: &Summary) {
 
     // Rounds of the two protocols differ in length, so they never share an axis.
     let protocols = || groups.chunk_by(|one, other| one.spreader == other.spreader);
-    let of_protocol = |draw: fn(&[Group]) -> Chart| {
+    let per_protocol = |draw: fn(&[Group]) -> Chart| {
         protocols().map(move |groups| {
             let chart = draw(groups);
             let title = format!("{}: {}", groups[0].protocol(), chart.title.to_lowercase());
             Chart { title, ..chart }
         })
     };
-    let times = of_protocol(|groups| chart::by_size(groups, Metric::Time));
+    let times = per_protocol(|groups| chart::by_size(groups, Metric::Time));
     let hops = chart::by_size(groups, Metric::Hops);
-    let of_rumord = protocols().take(1).flatten().chain(&summary.health);
+    let rumord_groups = protocols().take(1).flatten().chain(&summary.health);
     // On a shared axis, the repairs under loss would flatten the other curves.
-    let kinds = conditions.loss.iter().map(|&loss| {
-        let groups = of_rumord.clone().filter(|group| group.loss == loss);
+    let by_kind_of_change = conditions.loss.iter().map(|&loss| {
+        let groups = rumord_groups.clone().filter(|group| group.loss == loss);
         chart::medians(groups, &conditions.nodes)
     });
     page.charts(&Vec::from_iter(
-        kinds
+        by_kind_of_change
             .chain([hops])
             .chain(times)
-            .chain(of_protocol(chart::informed)),
+            .chain(per_protocol(chart::informed_per_round)),
     ));
 
-    page.element("p", COST);
+    page.element("p", COST_TEXT);
     for group in groups.iter().chain(&summary.health) {
         convergence_table(page, group);
     }
@@ -166,7 +169,7 @@ fn convergence_table(page: &mut Page, group: &Group) {
             fixed(rounds * group.round.as_secs_f64() * 1000.0, 1),
             fixed(median * group.round.as_secs_f64() * 1000.0, 1),
             fixed(row.mean(Metric::Hops), 1),
-            row.rounds(),
+            row.format_rounds(),
             format!("{:.1}", row.datagrams),
             format!("{:.0}", row.bytes),
             row.lost.to_string(),
@@ -184,6 +187,7 @@ fn convergence_table(page: &mut Page, group: &Group) {
         "Lost",
     ];
     page.table(&group.heading(group.together()), columns, rows);
+
     let mut text = String::new();
     for (name, metric) in [("Hops", Metric::Hops), ("Rounds", Metric::Rounds)] {
         for (_, line) in group.fits(metric) {
@@ -202,14 +206,14 @@ fn textbook_case(page: &mut Page, conditions: &Conditions, seed: u64) {
     let measure = |nodes| textbook::Row::measure(nodes, textbook::RUNS, seed);
     let rows: Vec<_> = sizes.into_iter().map(measure).collect();
     page.element("h2", "The textbook case");
-    page.element("p", TEXTBOOK);
+    page.element("p", TEXTBOOK_TEXT);
     page.element("p", &textbook::conclusion(&rows));
     page.charts(&[textbook::chart(&rows)]);
 }
 
 fn detection(page: &mut Page, conditions: &Conditions, cells: &[Cell]) {
     page.element("h2", "Failure detection");
-    page.element("p", DETECTION);
+    page.element("p", DETECTION_TEXT);
     let chart = |title: &str, times: fn(&Cell) -> &Sample| {
         let series = conditions
             .loss
@@ -218,7 +222,7 @@ fn detection(page: &mut Page, conditions: &Conditions, cells: &[Cell]) {
             .flat_map(|(colour, &loss)| {
                 let cells = cells.iter().filter(|cell| cell.loss == loss);
                 let samples = cells.map(|cell| (cell.nodes, times(cell)));
-                Series::spread(&format!("loss {} %", short(loss * 100.0)), colour, samples)
+                Series::mean_and_range(&format!("loss {} %", short(loss * 100.0)), colour, samples)
             });
         Chart::by_size(title, "seconds", &conditions.nodes, series.collect())
     };
@@ -254,21 +258,22 @@ fn detection(page: &mut Page, conditions: &Conditions, cells: &[Cell]) {
 
 fn bandwidth(page: &mut Page, conditions: &Conditions, cells: &[Cell]) {
     page.element("h2", "Bandwidth");
-    page.element("p", BANDWIDTH);
+    page.element("p", BANDWIDTH_TEXT);
+
     let bytes: [Curve; 2] = [
         ("unencrypted", |cell| cell.idle.bytes),
         ("encrypted", |cell| cell.idle.encrypted_bytes),
     ];
     let datagrams: [Curve; 1] = [("sent", |cell| cell.idle.datagrams)];
     page.charts(&[
-        plot(
+        traffic_chart(
             "Idle traffic per member",
             "bytes per second",
             conditions,
             cells,
             &bytes,
         ),
-        plot(
+        traffic_chart(
             "Idle datagrams per member",
             "datagrams per second",
             conditions,
@@ -298,7 +303,8 @@ fn bandwidth(page: &mut Page, conditions: &Conditions, cells: &[Cell]) {
     );
 }
 
-fn plot(
+/// A chart by cluster size that has each of the `curves` once per loss rate.
+fn traffic_chart(
     title: &str,
     unit: &str,
     conditions: &Conditions,

@@ -1,4 +1,4 @@
-//! The report's runs and their statistics.
+//! The kinds of runs that `report` executes, and the statistics that its page and table show.
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -14,10 +14,17 @@ use crate::report::fit::Sample;
 /// One run of one experiment.
 #[derive(Clone)]
 pub enum Job {
+    /// The dissemination of the default kind of change.
     Converge(Trial),
+    /// The dissemination of a change in a service's health.
     Health(Trial),
     Detect(DetectionTrial),
-    Idle { nodes: usize, loss: f64 },
+    /// The traffic of a cluster in which nothing changes.
+    Idle {
+        nodes: usize,
+        loss: f64,
+    },
+    /// Detection under stalls, with this value of `phi_suspect`.
     Threshold(Experiment, f64),
 }
 
@@ -42,6 +49,7 @@ pub enum Outcome {
     Threshold(Point),
 }
 
+/// The statistics of all runs.
 pub struct Summary {
     pub convergence: Vec<Group>,
     pub health: Vec<Group>,
@@ -71,13 +79,13 @@ pub struct Cell {
 }
 
 impl Summary {
-    pub fn new(conditions: &Conditions, found: &[(Job, Outcome)]) -> Self {
+    pub fn new(conditions: &Conditions, results: &[(Job, Outcome)]) -> Self {
         let mut changes = Vec::new();
         let mut health_changes = Vec::new();
         let mut detections = Vec::new();
         let mut cells = Vec::new();
         let mut thresholds = Vec::new();
-        for run in found {
+        for run in results {
             match run {
                 (Job::Converge(trial), Outcome::Converge(result)) => {
                     changes.push((*trial, result.clone()))
@@ -97,6 +105,7 @@ impl Summary {
                 _ => {}
             }
         }
+
         Summary {
             convergence: groups(
                 conditions,

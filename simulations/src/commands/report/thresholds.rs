@@ -20,7 +20,7 @@ pub const FAILURES_MAX: u64 = 10;
 /// False suspicions are counted for this multiple of the warm-up.
 const HEALTHY_WARM_UPS: u32 = 5;
 /// The approximate number of ticks on the time axis.
-const MARKS: f64 = 8.0;
+const TICKS: f64 = 8.0;
 
 /// The runs that are repeated for each threshold.
 #[derive(Clone, Copy)]
@@ -41,6 +41,7 @@ pub struct Point {
     stalling_suspected_mean_seconds: Option<f64>,
 }
 
+/// Parses a value of `phi_suspect`.
 pub fn parse(text: &str) -> Result<f64, String> {
     let phi = text
         .parse()
@@ -53,15 +54,15 @@ impl Experiment {
     pub fn measure(&self, environment: &Environment, phi_suspect: f64) -> Point {
         let environment = environment.with_phi_suspect(phi_suspect);
         let warm_up = self.stalls.warm_up();
-        let run = |course, victim, number| {
+        let run = |workload, victim, seed_offset| {
             let trial = DetectionTrial {
                 protocol: Protocol::Rumord,
                 profile: Profile::of(&environment),
                 nodes: self.nodes,
                 loss: self.loss,
                 burst: None,
-                course,
-                seed: self.seed.wrapping_add(number),
+                course: workload,
+                seed: self.seed.wrapping_add(seed_offset),
             };
             let method = Method {
                 victim,
@@ -77,11 +78,12 @@ impl Experiment {
             if victim.candidates(self.nodes, Some(self.stalls)) == 0 {
                 return None;
             }
-            let course = Workload::Crashes {
+            let workload = Workload::Crashes {
                 times: 1,
                 together: 1,
             };
-            let crashes = (0..self.failures).flat_map(|number| run(course, victim, number).crashes);
+            let crashes = (0..self.failures)
+                .flat_map(|seed_offset| run(workload, victim, seed_offset).crashes);
             let times = Sample::new(crashes.filter_map(|crash| crash.suspected).collect());
             (!times.is_empty()).then(|| times.mean())
         };
@@ -150,7 +152,7 @@ pub fn render(page: &mut Page, results: &[(Experiment, Point)]) {
     );
 }
 
-/// The threshold of each dot.
+/// Labels each dot of the chart with its threshold.
 fn labels(points: &[Point]) -> Vec<Label> {
     let labels = points.iter().flat_map(|point| {
         let times = [
@@ -175,7 +177,7 @@ fn chart(points: &[Point]) -> Chart {
 
     let times = steady.iter().chain(&stalling).map(|&(time, _)| time);
     let longest = times.fold(1.0, f64::max);
-    let step = libm::exp2(libm::ceil(libm::log2(longest / MARKS)));
+    let step = libm::exp2(libm::ceil(libm::log2(longest / TICKS)));
     let ticks = (0..=libm::ceil(longest / step) as u32).map(|tick| f64::from(tick) * step);
 
     let thresholds: Vec<String> = points

@@ -17,42 +17,74 @@ pub const TUNED: [&str; 4] = [
 ];
 
 /// The ack and relay timeouts of the `wan` profile.
-const PATIENT: &[(&str, &str)] = &[("ack_timeout", "200ms"), ("relay_timeout", "300ms")];
+const WAN_TIMEOUTS: &[(&str, &str)] = &[("ack_timeout", "200ms"), ("relay_timeout", "300ms")];
 
-/// The alternatives to the given settings, in order of preference: a multiple of the given pause
-/// tolerance, and overrides of the profile's defaults.
-type Alternative = (u32, &'static [(&'static str, &'static str)]);
+/// Settings to try instead of the given ones.
+struct Alternative {
+    /// The multiple of the given pause tolerance.
+    tolerance_factor: u32,
+    /// The keys and values that replace the profile's defaults.
+    overrides: &'static [(&'static str, &'static str)],
+}
+
+/// The alternatives, in order of preference.
 const ALTERNATIVES: [Alternative; 6] = [
-    (1, &[]),
-    (1, &[("probe_period", "500ms")]),
-    (1, &[("probe_period", "2s")]),
-    (1, PATIENT),
-    (2, PATIENT),
-    (
-        2,
-        &[
+    Alternative {
+        tolerance_factor: 1,
+        overrides: &[],
+    },
+    Alternative {
+        tolerance_factor: 1,
+        overrides: &[("probe_period", "500ms")],
+    },
+    Alternative {
+        tolerance_factor: 1,
+        overrides: &[("probe_period", "2s")],
+    },
+    Alternative {
+        tolerance_factor: 1,
+        overrides: WAN_TIMEOUTS,
+    },
+    Alternative {
+        tolerance_factor: 2,
+        overrides: WAN_TIMEOUTS,
+    },
+    Alternative {
+        tolerance_factor: 2,
+        overrides: &[
             ("probe_period", "2s"),
             ("ack_timeout", "500ms"),
             ("relay_timeout", "750ms"),
         ],
-    ),
+    },
 ];
 
 /// The given environment, followed by the valid and distinct alternatives on the same network.
 /// With stalls, the last one doubles the suspect threshold.
 pub fn candidates(given: &Environment, has_stalls: bool) -> Vec<Environment> {
     let mut candidates = vec![given.clone()];
-    for (factor, overrides) in ALTERNATIVES {
-        let tolerance: Duration = given.config.pause_tolerance * factor;
+    for Alternative {
+        tolerance_factor,
+        overrides,
+    } in ALTERNATIVES
+    {
+        let tolerance: Duration = given.config.pause_tolerance * tolerance_factor;
         let mut settings = given.spec.settings.clone();
         settings.retain(|key, _| !TUNED.contains(&key.as_str()));
         settings.insert(
             "pause_tolerance".to_owned(),
             format_duration(tolerance).to_string(),
         );
-        settings.extend(overrides.iter().map(|&(key, it)| (key.into(), it.into())));
+        settings.extend(
+            overrides
+                .iter()
+                .map(|&(key, value)| (key.into(), value.into())),
+        );
+
         if let Ok(candidate) = given.with_settings(settings)
-            && candidates.iter().all(|it| it.config != candidate.config)
+            && candidates
+                .iter()
+                .all(|earlier| earlier.config != candidate.config)
         {
             candidates.push(candidate);
         }

@@ -11,6 +11,8 @@ use crate::report::number::significant;
 /// Results within this share of the best count as equally good. On a LAN, halving the default probe
 /// period gains about 4 %, which does not justify twice the traffic.
 const MARGIN: f64 = 0.07;
+/// The index of the candidate that has the user's own settings.
+pub const GIVEN: usize = 0;
 
 /// The limits that a recommended candidate must keep.
 #[derive(Debug, Args, Serialize, Deserialize)]
@@ -37,7 +39,7 @@ fn rate(text: &str) -> Result<f64, String> {
     let rate = text
         .parse()
         .ok()
-        .filter(|it: &f64| it.is_finite() && *it >= 0.0);
+        .filter(|rate: &f64| rate.is_finite() && *rate >= 0.0);
     rate.ok_or_else(|| format!("invalid limit {text:?}: expected a number, 0 or more"))
 }
 
@@ -51,6 +53,7 @@ pub struct Score {
     pub known_mean_seconds: f64,
     #[serde(serialize_with = "null_if_zero")]
     pub known_max_seconds: f64,
+    /// The failures that some member never detected.
     pub missed: usize,
     pub false_deaths: usize,
     pub false_suspicions_per_member_hour: f64,
@@ -67,7 +70,8 @@ impl Score {
         let raise = |worst: &mut f64, value: f64| *worst = worst.max(value);
         self.false_deaths += cell.quality(|finding| &finding.deaths).mistakes();
         if cell.crashes() > 0 {
-            let (suspected, known) = (cell.times(|it| it.suspected), cell.times(|it| it.known));
+            let suspected = cell.times(|crash| crash.suspected);
+            let known = cell.times(|crash| crash.known);
             self.missed += cell.crashes() - known.len();
             raise(&mut self.suspected_mean_seconds, suspected.mean());
             raise(&mut self.known_mean_seconds, known.mean());
@@ -75,42 +79,45 @@ impl Score {
         } else {
             let suspicions = cell.quality(|finding| &finding.suspicions).per_hour();
             raise(&mut self.false_suspicions_per_member_hour, suspicions);
-            raise(&mut self.bytes_per_member_second, cell.load().1);
+            raise(&mut self.bytes_per_member_second, cell.traffic().bytes);
         }
     }
 }
 
 impl Limits {
     /// The limits in force for a given pause tolerance.
-    pub fn resolve(&self, tolerance: Duration) -> Resolved {
+    pub fn resolve(&self, tolerance: Duration) -> EffectiveLimits {
         let default = Duration::from_secs(30).max(3 * tolerance);
-        Resolved {
-            seconds: self.detect_within.unwrap_or(default).as_secs_f64(),
-            suspicions: self.suspicions_max,
-            bytes: self.bytes_max,
+        EffectiveLimits {
+            detection_seconds: self.detect_within.unwrap_or(default).as_secs_f64(),
+            suspicions_per_member_hour: self.suspicions_max,
+            bytes_per_member_second: self.bytes_max,
         }
     }
 }
 
 /// [`Limits`] with their defaults applied.
 #[derive(Clone, Copy)]
-pub struct Resolved {
-    seconds: f64,
-    suspicions: f64,
-    bytes: f64,
+pub struct EffectiveLimits {
+    detection_seconds: f64,
+    suspicions_per_member_hour: f64,
+    bytes_per_member_second: f64,
 }
 
-impl Resolved {
+impl EffectiveLimits {
     /// The ways in which `score` exceeds the limits.
     pub fn exceeded(self, score: &Score) -> Vec<&'static str> {
         let suspicions = score.false_suspicions_per_member_hour;
         let checks = [
             (score.missed > 0, "missed failures"),
             (score.false_deaths > 0, "false deaths"),
-            (score.known_max_seconds > self.seconds, "too slow"),
-            (suspicions > self.suspicions, "too many suspicions"),
+            (score.known_max_seconds > self.detection_seconds, "too slow"),
             (
-                score.bytes_per_member_second > self.bytes,
+                suspicions > self.suspicions_per_member_hour,
+                "too many suspicions",
+            ),
+            (
+                score.bytes_per_member_second > self.bytes_per_member_second,
                 "too much traffic",
             ),
         ];
@@ -123,7 +130,7 @@ impl Resolved {
             "Limits: no false death, every failure detected within {} s (--detect-within), false \
              suspicions up to {} per member and hour (--suspicions-max), and traffic up to {} \
              bytes per member and second (--bytes-max).",
-            self.seconds, self.suspicions, self.bytes
+            self.detection_seconds, self.suspicions_per_member_hour, self.bytes_per_member_second
         )
     }
 }
@@ -136,21 +143,25 @@ pub struct Choice {
 
 /// Chooses among the fastest candidates within the limits: the given settings if they are among
 /// them, and otherwise the cheapest. Near ties go to the earlier candidate.
-pub fn choose(scores: &[Score], limits: Resolved) -> Option<Choice> {
+pub fn choose(scores: &[Score], limits: EffectiveLimits) -> Option<Choice> {
     let time = |index: usize| scores[index].known_mean_seconds;
     let bytes = |index: usize| scores[index].bytes_per_member_second;
-    let good: Vec<usize> = (0..scores.len())
+    let acceptable: Vec<usize> = (0..scores.len())
         .filter(|&index| limits.exceeded(&scores[index]).is_empty())
         .collect();
-    let (fastest, fast) = near_best(&good, time)?;
-    let (_, cheap) = near_best(&fast, bytes)?;
-    let index = if fast.contains(&0) {
-        0
+    let fastest = lowest(&acceptable, time)?;
+    let fast = within_margin(&acceptable, fastest, time);
+    let cheapest = lowest(&fast, bytes)?;
+    let cheap = within_margin(&fast, cheapest, bytes);
+    let index = if fast.contains(&GIVEN) {
+        GIVEN
     } else {
         *cheap.first()?
     };
-    let (number, margin) = (index + 1, MARGIN * 100.0);
-    let reason = if good.len() == 1 {
+
+    let number = index + 1;
+    let margin = MARGIN * 100.0;
+    let reason = if acceptable.len() == 1 {
         format!("Candidate {number} is the only one within the limits.")
     } else if index == fastest {
         format!(
@@ -173,24 +184,32 @@ pub fn choose(scores: &[Score], limits: Resolved) -> Option<Choice> {
     Some(Choice { index, reason })
 }
 
-/// The candidate with the lowest `value`, and all that are within the margin of it.
-fn near_best(among: &[usize], value: impl Fn(usize) -> f64) -> Option<(usize, Vec<usize>)> {
-    let among = among.iter().copied();
-    let best = among
-        .clone()
-        .min_by(|&a, &b| value(a).total_cmp(&value(b)))?;
-    let near = among.filter(|&index| value(index) <= value(best) * (1.0 + MARGIN));
-    Some((best, near.collect()))
+/// The candidate with the lowest `value`.
+fn lowest(among: &[usize], value: impl Fn(usize) -> f64) -> Option<usize> {
+    among
+        .iter()
+        .copied()
+        .min_by(|&one, &other| value(one).total_cmp(&value(other)))
+}
+
+/// The candidates whose `value` exceeds that of `best` by at most the [`MARGIN`].
+fn within_margin(among: &[usize], best: usize, value: impl Fn(usize) -> f64) -> Vec<usize> {
+    let limit = value(best) * (1.0 + MARGIN);
+    among
+        .iter()
+        .copied()
+        .filter(|&index| value(index) <= limit)
+        .collect()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    const LIMITS: Resolved = Resolved {
-        seconds: 30.0,
-        suspicions: 1.0,
-        bytes: 2000.0,
+    const LIMITS: EffectiveLimits = EffectiveLimits {
+        detection_seconds: 30.0,
+        suspicions_per_member_hour: 1.0,
+        bytes_per_member_second: 2000.0,
     };
 
     fn score(seconds: f64, bytes: f64) -> Score {

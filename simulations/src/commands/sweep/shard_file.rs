@@ -1,13 +1,13 @@
-//! The file that one shard of a sweep leaves: a header, then a line for each of its runs.
+//! The file that one shard of a sweep writes: a JSON header, then a JSON line for each run.
 
 use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::measurement::{Found, Measurement};
 use super::shard::Shard;
-use super::{CommandError, files};
+use crate::commands::measurement::{Measurement, RunResult};
+use crate::commands::{CommandError, files};
 
 /// The program version. Other versions may generate different runs from the same seeds.
 const VERSION: &str = env!("CARGO_PKG_VERSION");
@@ -30,7 +30,7 @@ pub struct Header {
     pub arguments: Value,
 }
 
-/// A line after the header.
+/// The result of one run, as a line after the header.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Line<F> {
@@ -38,17 +38,17 @@ struct Line<F> {
     finding: F,
 }
 
-/// A part as it was read.
-pub struct Part {
+/// A shard file whose header has been parsed.
+pub struct ShardFile {
     /// The file.
     pub path: PathBuf,
     /// The first line.
     pub header: Header,
-    /// The other lines.
+    /// The result lines. They stay unparsed, because their type depends on the command in the header.
     lines: Vec<String>,
 }
 
-/// The name of a part's file.
+/// The file name for a shard of the command `sweep`.
 pub fn name(sweep: &str, shard: Shard) -> String {
     format!("{sweep}-{}-of-{}{EXTENSION}", shard.index, shard.count)
 }
@@ -70,7 +70,7 @@ pub fn is_name(name: &str) -> bool {
 pub fn write<M: Measurement>(
     measurement: &M,
     shard: Shard,
-    found: &[Found<M>],
+    results: &[RunResult<M>],
     directory: &Path,
 ) -> Result<(), CommandError> {
     let header = json!(Header {
@@ -79,10 +79,11 @@ pub fn write<M: Measurement>(
         shard,
         arguments: json!(measurement),
     });
-    let numbers = shard.numbers(usize::MAX);
-    let numbered = numbers.zip(found);
-    let line = |(run, (_, finding)): (usize, &Found<M>)| json!({"run": run, "finding": finding});
-    let lines: Vec<Value> = std::iter::once(header).chain(numbered.map(line)).collect();
+    let mut lines = vec![header];
+    for (run, (_, finding)) in shard.run_numbers(usize::MAX).zip(results) {
+        lines.push(json!({"run": run, "finding": finding}));
+    }
+
     files::write(
         Some(directory),
         &name(M::NAME, shard),
@@ -90,7 +91,7 @@ pub fn write<M: Measurement>(
     )
 }
 
-impl Part {
+impl ShardFile {
     /// Reads a shard file without parsing its results.
     ///
     /// # Errors
@@ -100,69 +101,77 @@ impl Part {
         let mut lines = text.lines().map(str::to_owned);
         let first = lines.next().unwrap_or_default();
         let header: Header = serde_json::from_str(&first).map_err(|error| {
-            let what = without_place(&error);
-            at(
+            let cause = without_position(&error);
+            error_at(
                 path,
                 1,
-                &format!("invalid sweep header ({what}); give files written by sweep"),
+                &format!("invalid sweep header ({cause}); give files written by sweep"),
             )
         })?;
+
         if !READABLE_VERSIONS.contains(&header.version.as_str()) {
             let text = format!(
                 "written by version {}, but this is {VERSION}; merge with the one that wrote it",
                 header.version
             );
-            return Err(at(path, 1, &text));
+            return Err(error_at(path, 1, &text));
         }
-        Ok(Part {
+
+        Ok(ShardFile {
             path: path.to_owned(),
             header,
             lines: lines.collect(),
         })
     }
 
-    /// The results with their run numbers. `runs` is the size of the whole sweep.
+    /// Parses the results, in the order of their runs. `run_count` is the size of the whole sweep.
     ///
     /// # Errors
     /// A line is invalid, out of place or missing.
-    pub fn findings<M: Measurement>(&self, runs: usize) -> Result<Vec<M::Finding>, CommandError> {
+    pub fn findings<M: Measurement>(
+        &self,
+        run_count: usize,
+    ) -> Result<Vec<M::Finding>, CommandError> {
         let shard = self.header.shard;
         let remedy = format!("make it again with sweep --shard {shard}");
-        let numbers: Vec<usize> = shard.numbers(runs).collect();
-        let mut findings = Vec::with_capacity(numbers.len());
-        for (place, text) in self.lines.iter().enumerate() {
-            let number = place + 2;
+        let expected_runs: Vec<usize> = shard.run_numbers(run_count).collect();
+
+        let mut findings = Vec::with_capacity(expected_runs.len());
+        for (index, text) in self.lines.iter().enumerate() {
+            // Line numbers start at 1, which is the header.
+            let line_number = index + 2;
             let line: Line<M::Finding> = serde_json::from_str(text).map_err(|error| {
-                let what = without_place(&error);
-                at(
+                let cause = without_position(&error);
+                error_at(
                     &self.path,
-                    number,
-                    &format!("no finding of {} ({what}); {remedy}", M::NAME),
+                    line_number,
+                    &format!("no finding of {} ({cause}); {remedy}", M::NAME),
                 )
             })?;
-            if numbers.get(place) != Some(&line.run) {
+            if expected_runs.get(index) != Some(&line.run) {
                 let text = format!("run {} does not belong here; {remedy}", line.run);
-                return Err(at(&self.path, number, &text));
+                return Err(error_at(&self.path, line_number, &text));
             }
             findings.push(line.finding);
         }
-        match numbers.get(findings.len()) {
+
+        match expected_runs.get(findings.len()) {
             None => Ok(findings),
             Some(missing) => {
                 let text = format!("ends before run {missing}; {remedy}");
-                Err(at(&self.path, findings.len() + 1, &text))
+                Err(error_at(&self.path, findings.len() + 1, &text))
             }
         }
     }
 }
 
 /// An error at a line of a file.
-pub fn at(path: &Path, line: usize, what: &str) -> CommandError {
-    CommandError::Usage(format!("{}:{line}: {what}", path.display()))
+pub fn error_at(path: &Path, line: usize, cause: &str) -> CommandError {
+    CommandError::Usage(format!("{}:{line}: {cause}", path.display()))
 }
 
 /// Strips the position from a JSON error, since each value is a single line.
-fn without_place(error: &serde_json::Error) -> String {
+fn without_position(error: &serde_json::Error) -> String {
     let text = error.to_string();
     let end = text.find(" at line ").unwrap_or(text.len());
     text[..end].to_owned()
@@ -173,7 +182,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_part_is_known_by_its_name() {
+    fn a_shard_file_is_recognised_by_its_name() {
         let shard = Shard {
             index: 2,
             count: 12,

@@ -16,10 +16,10 @@ pub struct Shard {
 }
 
 impl Shard {
-    /// The numbers, below `end`, of this shard's runs: every `count`-th. Neighbours are alike in
-    /// size, so that all shards take about as long.
-    pub fn numbers(self, end: usize) -> impl Iterator<Item = usize> {
-        (self.index..end).step_by(self.count)
+    /// The numbers of this shard's runs, out of `run_count`. A shard takes every `count`-th run,
+    /// because adjacent runs are of similar size, so that all shards take about equally long.
+    pub fn run_numbers(self, run_count: usize) -> impl Iterator<Item = usize> {
+        (self.index..run_count).step_by(self.count)
     }
 }
 
@@ -41,6 +41,7 @@ impl FromStr for Shard {
                 "invalid shard {text:?}: expected i/n, such as 0/4 for the first of four"
             ));
         };
+
         if index >= count {
             let count = count.max(1);
             return Err(format!(
@@ -89,7 +90,7 @@ mod tests {
     fn every_run_is_in_one_shard() {
         for count in [1, 2, 3, 12] {
             let shards = (0..count).map(|index| Shard { index, count });
-            let mut numbers: Vec<_> = shards.flat_map(|shard| shard.numbers(10)).collect();
+            let mut numbers: Vec<_> = shards.flat_map(|shard| shard.run_numbers(10)).collect();
             numbers.sort_unstable();
             assert_eq!(numbers, (0..10).collect::<Vec<_>>(), "{count} shards");
         }
