@@ -3,7 +3,7 @@
 use super::outcome::{Outcome, median_of_unbounded, values_of};
 use crate::experiments::compare::measure::{Measure, Protocol};
 use crate::experiments::compare::measures;
-use crate::report::svg::{Chart, Series, Shape};
+use crate::report::svg::{Chart, Series, Shape, short};
 
 /// The index of the plotted figure of the `crash` measure: the time until all members mark the host dead.
 const DEAD_ON_ALL: usize = 1;
@@ -26,7 +26,7 @@ pub fn chart(sizes: &[usize], loss: f64, outcomes: &[Outcome]) -> Chart {
     Chart {
         title: format!(
             "Time until all members detect a crash, loss {} %",
-            loss * 100.0
+            short(loss * 100.0)
         ),
         across: "members".to_owned(),
         up: "seconds".to_owned(),
