@@ -1,8 +1,10 @@
-//! Compares three voters with three etcd members on one machine: `cargo bench --bench locks`.
+//! Compares the locks of three rumord voters with those of three etcd members, on one machine:
+//! `cargo bench --bench locks`.
 //!
 //! Both run with their default timeouts, sync to the same disk and are called with JSON over a
-//! kept HTTP connection. A cycle is two commits in each: for etcd, a transaction that creates a key
-//! under an existing lease, and a delete. `etcd` must be on the PATH (Debian: etcd-server).
+//! kept HTTP connection. A *cycle* acquires and releases a lock, which takes two commits in either
+//! program. For etcd, those are a transaction that creates a key under an existing lease, and a delete.
+//! `etcd` must be on the PATH (Debian: etcd-server).
 
 use std::process::{Command, Stdio};
 use std::sync::OnceLock;
@@ -22,6 +24,10 @@ const WAITERS: usize = 200;
 /// How long a waiter holds the lock, so that a queue forms.
 const HOLD: Duration = Duration::from_millis(10);
 const HOLDER: &str = "benchmark-holder";
+/// The etcd lease under which every lock is taken.
+const ETCD_LEASE_ID: u64 = 1;
+const ETCD_CLIENT_PORT: u16 = 23790;
+const ETCD_PEER_PORT: u16 = 23800;
 
 /// A rumord voter or an etcd member.
 struct Member {
@@ -188,7 +194,8 @@ fn measure_rumord(dir: &Dir) {
             let path = format!("/v1/locks/{name}");
             let grant = post(api, &path, &json!({"holder": HOLDER}))?;
             let path = format!("{path}?holder={HOLDER}&token={}", grant["token"]);
-            (api.try_send("DELETE", &path, &Value::Null)?.0 == 204).then_some(())
+            let (status, _) = api.try_send("DELETE", &path, &Value::Null)?;
+            (status == 204).then_some(())
         },
     }
     .report();
@@ -207,8 +214,9 @@ fn measure_etcd(dir: &Dir) {
         return println!("etcd is not on the PATH; install etcd-server for the comparison");
     };
 
-    let [clients, peers] =
-        [23790, 23800].map(|port| [(); 3].map(|()| format!("{}:{port}", own_address().ip())));
+    // Start three members, each with an address for clients and one for its peers.
+    let [clients, peers] = [ETCD_CLIENT_PORT, ETCD_PEER_PORT]
+        .map(|port| [(); 3].map(|()| format!("{}:{port}", own_address().ip())));
     let cluster = [0, 1, 2]
         .map(|index| format!("e{index}=http://{}", peers[index]))
         .join(",");
@@ -228,6 +236,7 @@ fn measure_etcd(dir: &Dir) {
         Process::spawn(&mut command)
     });
 
+    // Wait for a leader, and create the lease.
     let is_leader = |address: &String| {
         post(&Api::new(address), "/v3/maintenance/status", &json!({}))
             .is_some_and(|status| status["leader"] == status["header"]["member_id"])
@@ -236,7 +245,7 @@ fn measure_etcd(dir: &Dir) {
     post(
         &Api::new(&clients[leader]),
         "/v3/lease/grant",
-        &json!({"ID": 1, "TTL": 300}),
+        &json!({"ID": ETCD_LEASE_ID, "TTL": 300}),
     )
     .expect("a lease");
 
@@ -261,7 +270,7 @@ fn measure_etcd(dir: &Dir) {
             let key = BASE64_STANDARD.encode(name);
             let create = json!({
                 "compare": [{"key": key, "target": "CREATE", "create_revision": 0}],
-                "success": [{"request_put": {"key": key, "lease": 1}}],
+                "success": [{"request_put": {"key": key, "lease": ETCD_LEASE_ID}}],
             });
             post(api, "/v3/kv/txn", &create).filter(|reply| reply["succeeded"] == true)?;
             post(api, "/v3/kv/deleterange", &json!({"key": key})).map(drop)

@@ -1,4 +1,7 @@
 //! A cluster of agent processes, and the trials that are timed on it.
+//!
+//! A *trial* changes, stops or restarts one agent, and times until all others have logged that. Agent 0
+//! is the seed, through which the others join.
 
 use std::collections::BTreeSet;
 use std::io::{self, BufRead, BufReader};
@@ -21,6 +24,12 @@ const JOIN_TIMEOUT: Duration = Duration::from_secs(120);
 const SETTLE: Duration = Duration::from_secs(3);
 /// Time for piggybacked updates to drain before idle traffic is counted.
 pub const DRAIN: Duration = Duration::from_secs(10);
+/// The shortest pause before a trial.
+const TRIAL_GAP_MS: u64 = 500;
+/// The pause grows by this much with each trial, and wraps around after a probe period.
+const PHASE_STEP_MS: u64 = 382;
+/// The probe period of the `lan` profile.
+const PROBE_PERIOD_MS: u64 = 1000;
 /// A member that is alive again is logged as joined or, if it has restarted, as updated.
 const ALIVE: &[Change] = &[Change::Joined, Change::Updated];
 
@@ -151,8 +160,11 @@ impl Cluster {
     /// Picks the next agent other than the seed, after a delay that varies over one probe period.
     fn next_trial(&mut self) -> usize {
         self.trial += 1;
-        thread::sleep(Duration::from_millis(500 + self.trial as u64 * 382 % 1000));
-        1 + self.trial % (self.site_size.unwrap_or(self.agents.len()) - 1)
+        let phase_ms = self.trial as u64 * PHASE_STEP_MS % PROBE_PERIOD_MS;
+        thread::sleep(Duration::from_millis(TRIAL_GAP_MS + phase_ms));
+
+        let first_site_size = self.site_size.unwrap_or(self.agents.len());
+        1 + self.trial % (first_site_size - 1)
     }
 
     /// Signals an agent, times until all others log an `expected` change, and then restarts it.
@@ -215,10 +227,13 @@ impl Cluster {
                 }
                 break;
             };
-            if seen.at >= start
-                && expected.contains(&seen.change)
-                && pending.remove(&(seen.observer, seen.member))
-            {
+
+            // The channel may still hold observations from earlier trials.
+            if seen.at < start || !expected.contains(&seen.change) {
+                continue;
+            }
+            let was_pending = pending.remove(&(seen.observer, seen.member));
+            if was_pending {
                 times[seen.observer] = seen.at - start;
             }
         }

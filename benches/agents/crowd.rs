@@ -1,6 +1,8 @@
 //! Hundreds of agents on one machine: startup, a mass failure, CPU starvation and recovery.
 //!
 //! Reading every agent's log would be a large part of the load, so a sample is polled instead.
+//! Those agents are the *observers*. The mass failure, or *incident*, stops a quarter of the agents with
+//! SIGSTOP and later resumes them.
 
 use std::process::{Child, Stdio};
 use std::time::{Duration, Instant};
@@ -65,7 +67,8 @@ impl Scenario {
         eprintln!("measuring {title}");
 
         let packets = loopback_packets();
-        let crowd = Crowd::start(program, nodes, profile, self.gap, &[]);
+        let extra_flags = &[];
+        let crowd = Crowd::start(program, nodes, profile, self.gap, extra_flags);
         let formed = crowd.wait_for_active(nodes);
         let packets_to_form = (loopback_packets() - packets) / nodes as f64;
 
@@ -149,10 +152,12 @@ impl Crowd {
         Usage::during(&self.agents, || thread::sleep(length)).1
     }
 
-    /// The time until every observer has listed exactly the first `count` agents as active.
+    /// The time until every observer has listed exactly the first `count` agents as alive or suspect, or
+    /// `None` after [`TIMEOUT`].
     pub fn wait_for_active(&self, count: usize) -> Option<Duration> {
         let start = Instant::now();
         let expected = Some((0..count).collect());
+        // The observers are spread evenly over the agents that are never stopped.
         for observer in (0..OBSERVERS).map(|n| n * self.survivors() / OBSERVERS) {
             while self.program.active_members(observer) != expected {
                 if start.elapsed() > TIMEOUT {

@@ -31,6 +31,7 @@ pub fn delay(site_size: usize) {
     let links = DELAYS
         .map(|row| row.map(|delay_ms| link(Duration::from_millis(delay_ms), Arc::clone(&relays))));
 
+    // A thread per relay passes each datagram to the link between its sender's and receiver's sites.
     for receiver in 0..agents.len() {
         let agents = Arc::clone(&agents);
         let relays = Arc::clone(&relays);
@@ -126,6 +127,7 @@ pub fn traffic() -> Traffic {
 fn counted_bytes(name: &str) -> f64 {
     let output = nft(&format!("list counter ip sites {name}"));
     let listed: Value = serde_json::from_slice(&output).expect("JSON");
+    // The first entry of the list is nft's own version information.
     listed["nftables"][1]["counter"]["bytes"]
         .as_f64()
         .expect("a counter")

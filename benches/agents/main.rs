@@ -35,7 +35,7 @@ struct Plan {
     /// The cluster sizes to measure.
     sizes: Vec<usize>,
     profile: String,
-    /// This and the next four fields are numbers of trials. `restarts` also counts the leaves.
+    /// This and the next four fields are numbers of trials. `restarts` is also the number of leaves.
     kills: usize,
     host_failures: usize,
     restarts: usize,
@@ -79,7 +79,9 @@ impl Plan {
         let title = format!("{program}, {nodes} agents");
         eprintln!("measuring {title}");
 
-        let (mut cluster, join) = Cluster::start(program, nodes, None, &self.profile, self.timeout);
+        let site_size = None;
+        let (mut cluster, join) =
+            Cluster::start(program, nodes, site_size, &self.profile, self.timeout);
         Results {
             title,
             join,

@@ -11,7 +11,10 @@ use crate::crowd::Crowd;
 use crate::program::{Program, api_address};
 
 const HANDLER: &str = "--event-handler=query:bench=echo pong";
+/// The time between the starts of two agents.
 const START_GAP: Duration = Duration::from_millis(50);
+/// The pause before each query.
+const QUERY_GAP: Duration = Duration::from_millis(330);
 /// Time for the gossip of startup to end, since Serf's queries would queue behind it.
 const SETTLE: Duration = Duration::from_secs(10);
 /// The timeout of a query. Serf's command always waits this long, even if all have responded.
@@ -54,7 +57,7 @@ fn response_times(program: Program, origin: usize) -> Vec<Duration> {
         Program::Serf => ("serf", "--rpc-addr"),
     };
 
-    thread::sleep(Duration::from_millis(330));
+    thread::sleep(QUERY_GAP);
     let start = Instant::now();
     let mut client = Command::new(path)
         .args([

@@ -159,12 +159,14 @@ fn summary(samples: &[Duration], timeout: Duration) -> String {
     let mut sorted = samples.to_vec();
     sorted.sort();
     let last = sorted.len() - 1;
-    let median = (sorted[last / 2] + sorted[last.div_ceil(2)]) / 2;
+    let lower_middle = last / 2;
+    let upper_middle = last.div_ceil(2);
+    let median = (sorted[lower_middle] + sorted[upper_middle]) / 2;
 
     let bound = |index: usize| if sorted[index] >= timeout { ">" } else { "" };
     format!(
         "{}{} ({}{})",
-        bound(last.div_ceil(2)),
+        bound(upper_middle),
         seconds(median),
         bound(last),
         seconds(sorted[last])

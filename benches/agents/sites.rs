@@ -50,6 +50,7 @@ pub fn measure(plan: &Plan, program: Program, site_size: usize) -> SiteResults {
         }
     });
 
+    // Subtract the traffic that an idle cluster would have sent in the same time.
     let (idle, idle_length) = traffic_during(|| thread::sleep(plan.idle));
     let scale = busy_length.div_duration_f64(idle_length);
     let per_change = |busy: f64, idle: f64| (busy - scale * idle) / plan.changes as f64;

@@ -148,7 +148,8 @@ fn register(plan: &Plan) {
     }
 }
 
-/// Runs a trial for each change on schedule, however long earlier ones take.
+/// Runs `trial` for each change on schedule, however long earlier ones take. A trial makes the change,
+/// and returns the time until another agent shows it.
 fn phase<T: Sync>(
     cluster: &Cluster,
     plan: &Plan,
@@ -209,7 +210,8 @@ fn time_change(
     effect: Effect,
     change: impl FnOnce(),
 ) -> Duration {
-    let mut observer = Http::new((instance.owner + plan.agents / 2) % plan.agents);
+    let opposite_agent = (instance.owner + plan.agents / 2) % plan.agents;
+    let mut observer = Http::new(opposite_agent);
     let path = health_path(instance.service);
     let mut wait_until_listed = |wanted: bool| {
         let start = Instant::now();

@@ -1,4 +1,4 @@
-//! Starts agents of either program on fixed loopback ports.
+//! Starts rumord or Consul agents on fixed loopback ports.
 
 use std::io::PipeWriter;
 use std::process::{Child, Stdio};
@@ -8,7 +8,7 @@ use serde_json::Value;
 use support::{Dir, key_file, poll};
 
 use crate::clients::{DNS_PORT, HTTP_PORT, Http, address};
-use crate::program::Program;
+use crate::program::{NORMAL_PRIORITY, Program};
 
 /// The priority of agents with the production setup is lowered by this much.
 const PRODUCTION_NICENESS: u8 = 10;
@@ -30,7 +30,8 @@ enum Setup {
 pub struct Cluster {
     pub program: Program,
     pub agents: Vec<Child>,
-    /// The number of Consul's servers, which come first. Several need an IP address each.
+    /// The number of Consul's servers, which are the first agents. More than one requires the production
+    /// setup, because each server needs an IP address of its own.
     pub servers: usize,
     /// Shifts the agents' ports and IP addresses, so that several clusters can run at once.
     pub offset: usize,
@@ -104,7 +105,7 @@ impl Cluster {
     /// or if that command fails, the agent gets SIGTERM and is started again.
     pub fn restart(&mut self, index: usize) {
         if let Program::Rumord(_) = self.program {
-            let mut command = self.program.command(0);
+            let mut command = self.program.command(NORMAL_PRIORITY);
             command.args([
                 "restart",
                 "--http",
@@ -125,7 +126,7 @@ impl Cluster {
     fn spawn(&self, index: usize) -> Child {
         let mut command = match &self.setup {
             Setup::Plain => {
-                let mut command = self.program.command(0);
+                let mut command = self.program.command(NORMAL_PRIORITY);
                 command.stdout(Stdio::null());
                 command
             }

@@ -1,7 +1,8 @@
 //! One real agent in a very large cluster, whose other members are scripted.
 //!
-//! This measures what membership costs one host, not how fast gossip spreads. The agent is a leaf of
-//! the broadcast tree, and gossip is not encrypted.
+//! The scripted members replay recorded messages instead of running the protocol. This measures what
+//! membership costs one host, not how fast gossip spreads. The agent is a leaf of the broadcast tree,
+//! and gossip is not encrypted.
 
 mod members;
 mod script;
@@ -72,6 +73,7 @@ fn measure(Script { records, changes }: Script) -> Vec<(&'static str, f64)> {
     thread::sleep(SETTLING);
     let idle = cpu_ms(&agent, || thread::sleep(IDLE)) / IDLE.as_secs_f64();
 
+    // The cost of a change is the CPU time beyond what the agent uses when idle.
     let start = Instant::now();
     let busy = cpu_ms(&agent, || {
         for change in &changes {
@@ -81,6 +83,7 @@ fn measure(Script { records, changes }: Script) -> Vec<(&'static str, f64)> {
     });
     let per_change = (busy - idle * start.elapsed().as_secs_f64()) / changes.len() as f64;
 
+    // List the whole cluster, and compare the memory before and after.
     let before_listing = private_mib(&agent);
     let mut http = Http::new(0);
     let start = Instant::now();
@@ -91,6 +94,7 @@ fn measure(Script { records, changes }: Script) -> Vec<(&'static str, f64)> {
     let after_listing = private_mib(&agent);
     assert_eq!(http.count("/v1/health/state/critical"), Some(changes.len()));
 
+    // A second agent joins with the first as its seed.
     let (_, seed_seconds) = join(1, &agent.gossip, &dir, &changes[0]);
     vec![
         ("Start to first lookup, s", join_seconds),
@@ -139,16 +143,19 @@ fn join(index: usize, seed: &str, dir: &Dir, sample: &Change) -> (Agent, f64) {
 /// The agent's CPU time during `work`. The scheduler's statistics are finer than `/proc/PID/stat`.
 fn cpu_ms(agent: &Agent, work: impl FnOnce()) -> f64 {
     let tasks = fs::read_dir(format!("/proc/{}/task", agent.pid())).expect("the agent runs");
-    let read = |task: &fs::DirEntry| -> Option<f64> {
+    let read_cpu_ns = |task: &fs::DirEntry| -> Option<f64> {
         let statistics = fs::read_to_string(task.path().join("schedstat")).ok()?;
         statistics.split(' ').next()?.parse().ok()
     };
 
-    let before: Vec<_> = tasks.flatten().map(|task| (read(&task), task)).collect();
+    let before: Vec<_> = tasks
+        .flatten()
+        .map(|task| (read_cpu_ns(&task), task))
+        .collect();
     work();
     before
         .iter()
-        .filter_map(|(earlier, task)| Some(read(task)? - (*earlier)?))
+        .filter_map(|(earlier, task)| Some(read_cpu_ns(task)? - (*earlier)?))
         .sum::<f64>()
         / 1e6
 }

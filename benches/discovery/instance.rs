@@ -7,6 +7,9 @@ use rumord::member::{Health, ServiceInstance};
 use serde_json::json;
 
 pub const INSTANCES_PER_SERVICE: usize = 10;
+/// The number of hexadecimal digits in each group of a UUID.
+const UUID_GROUP_DIGITS: [usize; 5] = [8, 4, 4, 4, 12];
+const COMMIT_HASH_DIGITS: usize = 40;
 
 #[derive(Clone)]
 pub struct Instance {
@@ -28,13 +31,14 @@ impl Instance {
                 .filter_map(|_| char::from_digit(rng.random_range(0..16), 16))
                 .collect()
         };
-        let id = format!("svc{service}-{}", [8, 4, 4, 4, 12].map(&mut hex).join("-"));
+        let uuid = UUID_GROUP_DIGITS.map(&mut hex).join("-");
+        let id = format!("svc{service}-{uuid}");
         Instance {
             owner,
             service,
             id,
             port,
-            commit: Some(hex(40)),
+            commit: Some(hex(COMMIT_HASH_DIGITS)),
         }
     }
 
@@ -72,6 +76,7 @@ impl Instance {
                 .with_meta("commit", commit);
         }
 
+        // Describe the check as an agent would after the registration in `definition`.
         let check = &mut instance.checks[0];
         check.id = format!("service:{}", self.id);
         check.name = format!("Service '{name}' check");

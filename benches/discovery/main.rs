@@ -135,6 +135,7 @@ fn propagation(cluster: &Cluster, trials: usize) {
     let agents = cluster.agents.len();
     let trial = |trial: usize| {
         let name = format!("trial{trial}");
+        // The agents other than agent 0 take turns as the owner of the instance.
         let mut owner = Http::new(1 + trial % (agents - 1));
         register(&mut owner, &name, [0]);
 

@@ -56,7 +56,8 @@ pub fn compare(programs: &[Program], flags: &Flags) {
             (0..INSTANCES).filter(|number| (number % agents).is_multiple_of(ZONES.len()));
         measure(in_first_zone.count(), length);
 
-        // The worst case is a lookup that finds nothing in its zone and then returns everything.
+        // The worst case is a lookup that finds nothing in its zone and then returns everything, so take
+        // agent 0 out of its zone.
         set_zone(0, "");
         measure(INSTANCES, length);
     }

@@ -1,5 +1,8 @@
 //! Outages as users see them: how long a frozen host stays in discovery, and how many requests
-//! through real proxies fail when a host freezes or agents restart, or directly when a [link](links) is bad.
+//! through real proxies fail when a host freezes or agents restart. [`links`] counts the direct calls
+//! that fail while a host's link is bad.
+//!
+//! A host is an agent and a web server, its *backend*. Freezing a host stops both with SIGSTOP.
 
 pub mod backend;
 mod links;
@@ -113,6 +116,7 @@ fn time_in_discovery(program: &Program, agents: usize, trials: usize) -> Column 
             start.elapsed()
         };
 
+        // DNS returns both hosts at first, and only the healthy one once the freeze is detected.
         await_answers(2);
         // The offset spreads the trials over the probe period.
         thread::sleep(SETTLING / 2 + Duration::from_secs_f64(trial as f64 / trials as f64));
@@ -121,8 +125,13 @@ fn time_in_discovery(program: &Program, agents: usize, trials: usize) -> Column 
 
     thread::sleep(2 * SETTLING);
     let start = Instant::now();
-    let numbers = (0..trials).take_while(|_| start.elapsed() < TIMING_LIMIT);
-    let mut times: Vec<_> = numbers.map(|number| trial(number).as_secs_f64()).collect();
+    let mut times = Vec::new();
+    for number in 0..trials {
+        if start.elapsed() >= TIMING_LIMIT {
+            break;
+        }
+        times.push(trial(number).as_secs_f64());
+    }
     times.sort_by(f64::total_cmp);
 
     let count = times.len();
@@ -160,6 +169,7 @@ fn failed_requests(program: &Program, freezes: usize) -> Column {
     };
     settle();
 
+    // The rolling restart: each backend's agent restarts in turn, while the backend keeps running.
     let [shared_tallies, solo_tallies] =
         load::during(&proxies, [&[SHARED_SERVICE], &solo_services], || {
             for (agent, _) in HOSTS {
@@ -172,6 +182,7 @@ fn failed_requests(program: &Program, freezes: usize) -> Column {
             }
         });
 
+    // The freezes: each lasts until the proxies' agent reports a critical check and they have settled.
     let mut frozen = vec![Tally::default(); proxies.len()];
     for backend in &backends[..freezes] {
         settle();

@@ -7,6 +7,10 @@ use std::process::{self, Command};
 use support::binary;
 use support::flags::Flags;
 
+/// The niceness that leaves a process's priority as it is.
+pub const NORMAL_PRIORITY: u8 = 0;
+
+/// A rumord binary, or the `consul` on the PATH.
 #[derive(Clone)]
 pub enum Program {
     Rumord(PathBuf),
@@ -23,10 +27,11 @@ impl Program {
                 "rumord" => Program::Rumord(binary::path().into()),
                 path => Program::Rumord(path::absolute(path).ok()?),
             };
-            let status = program.command(0).arg("--version").status();
+            let status = program.command(NORMAL_PRIORITY).arg("--version").status();
             if status.is_ok_and(|status| status.success()) {
                 return Some(program);
             }
+            // A program that the user asked for must run, while a default one may be missing.
             if list.is_some() {
                 eprintln!("cannot run {program}; install it or remove it from --programs");
                 process::exit(2);

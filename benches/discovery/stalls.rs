@@ -1,5 +1,8 @@
 //! How often healthy hosts leave discovery because their agents stall, and how soon a frozen host
 //! leaves it afterwards. Each program has a cluster for each kind of stall, and all run at once.
+//!
+//! Both a *stall* and a *freeze* stop an agent with SIGSTOP. A stall is brief, so its host counts as
+//! healthy. A freeze lasts until the host has left discovery. A *steady* host never stalls.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -30,6 +33,10 @@ const SETTLING: Duration = Duration::from_secs(10);
 /// The shortest freeze. rumord would take a shorter one for a stall, and no longer treat the host as
 /// steady.
 const FREEZE_MIN: Duration = Duration::from_secs(4);
+/// The shortest time from the return of one frozen host to the next freeze.
+const FREEZE_GAP_SECONDS: f64 = 2.0;
+/// The probe period of the `lan` profile.
+const PROBE_PERIOD_SECONDS: f64 = 1.0;
 
 /// One stall of an agent, which begins `gap` after the previous one has ended.
 struct Stall {
@@ -126,7 +133,7 @@ fn start_cluster(program: &Program, offset: usize) -> Cluster {
 fn measure(cluster: &Cluster, kind: &StallKind, length: Duration, trials: usize) -> Column {
     let mut watcher = Watcher::wait_for_all_hosts(cluster);
     let mut stalls = 0;
-    let mut removals = [0; 2];
+    let mut removals_per_half = [0; 2];
     thread::scope(|scope| {
         let start = Instant::now();
         for agent in STALLING {
@@ -137,16 +144,16 @@ fn measure(cluster: &Cluster, kind: &StallKind, length: Duration, trials: usize)
 
         // The extra second catches a removal for the last stall.
         while start.elapsed() < length + Duration::from_secs(1) {
-            let removed = watcher.update();
+            let removed = watcher.await_change();
             let half = usize::from(start.elapsed() > length / 2);
-            removals[half] += removed;
+            removals_per_half[half] += removed;
         }
     });
 
     // The hosts that stalled come first, while their stalls are recent.
     let stalled = time_freezes(cluster, STALLING, trials);
     let steady = time_freezes(cluster, STEADY, trials);
-    let [first_half, second_half] = removals.map(|count| count.to_string());
+    let [first_half, second_half] = removals_per_half.map(|count| count.to_string());
     [stalls.to_string(), first_half, second_half, steady, stalled]
 }
 
@@ -182,8 +189,10 @@ fn time_freezes(cluster: &Cluster, agents: Range<usize>, trials: usize) -> Strin
     for (trial, agent) in agents.cycle().take(trials).enumerate() {
         // Wait until the previous host is back. The offset then spreads the trials over the probe period.
         Watcher::wait_for_all_hosts(cluster);
-        let offset = trial as f64 / trials as f64 - origin.elapsed().as_secs_f64();
-        thread::sleep(Duration::from_secs_f64(2.0 + offset.rem_euclid(1.0)));
+        let wanted_phase = trial as f64 / trials as f64;
+        let offset =
+            (wanted_phase - origin.elapsed().as_secs_f64()).rem_euclid(PROBE_PERIOD_SECONDS);
+        thread::sleep(Duration::from_secs_f64(FREEZE_GAP_SECONDS + offset));
         let mut watcher = Watcher::wait_for_all_hosts(cluster);
 
         let start = Instant::now();
@@ -220,7 +229,7 @@ impl Watcher {
     }
 
     /// Waits up to a second for a change, and returns the number of hosts that it removed.
-    fn update(&mut self) -> usize {
+    fn await_change(&mut self) -> usize {
         let entries: Vec<Value> = poll("the healthy instances", || {
             let body = self
                 .http
@@ -239,7 +248,7 @@ impl Watcher {
         let start = Instant::now();
         while !condition(&self.offered) {
             assert!(start.elapsed() < BOUND, "timed out waiting for {what}");
-            self.update();
+            self.await_change();
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Finds failure verdicts in the logs of either program.
+//! Finds the members that rumord or Consul agents have logged as suspect or dead.
 
 use std::collections::BTreeSet;
 use std::io::{self, BufRead, BufReader, PipeWriter};

@@ -88,6 +88,7 @@ fn run(plan: &Plan, cluster: &Cluster, agents: &[Agent; 3], ring: Option<Arc<Key
         per_second,
         hosts,
     };
+    let many_hosts = 250;
     let mutated = payload::mutations(&agents[0], ring, plan.seed);
     let garbage_packets = plan.rate * plan.seconds;
 
@@ -95,7 +96,7 @@ fn run(plan: &Plan, cluster: &Cluster, agents: &[Agent; 3], ring: Option<Arc<Key
     for (what, flood) in [
         (
             "mutated messages from 250 hosts",
-            flood(mutated, plan.packets, plan.rate, 250),
+            flood(mutated, plan.packets, plan.rate, many_hosts),
         ),
         (
             "garbage from one host",
@@ -103,7 +104,12 @@ fn run(plan: &Plan, cluster: &Cluster, agents: &[Agent; 3], ring: Option<Arc<Key
         ),
         (
             "garbage from 250 hosts",
-            flood(payload::garbage(plan.seed), garbage_packets, plan.rate, 250),
+            flood(
+                payload::garbage(plan.seed),
+                garbage_packets,
+                plan.rate,
+                many_hosts,
+            ),
         ),
     ] {
         failures += Trial::run(what, agents, flood).print();
@@ -114,14 +120,19 @@ fn run(plan: &Plan, cluster: &Cluster, agents: &[Agent; 3], ring: Option<Arc<Key
         payload::garbage(plan.seed),
         garbage_packets / 2,
         plan.rate / 2,
-        250,
+        many_hosts,
     );
     failures + Trial::run("garbage, with dead members", agents, half_rate).print()
 }
 
 /// Starts members, kills them, and waits until they are declared dead.
 fn add_dead_members(plan: &Plan, cluster: &Cluster, agents: &[Agent; 3]) {
-    let start = |number| cluster.launch(3 + number as usize, &["--join", &agents[0].gossip]);
+    let start = |number| {
+        cluster.launch(
+            agents.len() + number as usize,
+            &["--join", &agents[0].gossip],
+        )
+    };
     let silent: Vec<Agent> = (0..plan.silent).map(start).collect();
     for agent in agents {
         agent.wait_for("all", |table| count(table, "alive") == 3 + plan.silent);

@@ -36,14 +36,17 @@ pub fn garbage(seed: u64) -> Payload {
 
 fn random_datagram(rng: &mut Rng) -> Vec<u8> {
     let length = rng.below(1200);
-    let mut bytes = vec![rng.byte(); length];
+    let filler = rng.byte();
+    let mut bytes = vec![filler; length];
     match rng.below(4) {
         0 => bytes.clear(),
+        // A valid header in front of the filler.
         1 => {
             let header = wire::encode(ClusterTag::of(CLUSTER), &news());
             let header = &header[..wire::HEADER_BYTES];
             bytes.splice(0..0, header.iter().copied());
         }
+        // The filler, with up to eight random bytes in it.
         _ => {
             for _ in 0..8.min(length) {
                 let index = rng.below(length);

@@ -5,6 +5,8 @@ use std::time::Duration;
 use support::Agent;
 use support::flood::{AgentSnapshot, Flood, p99, poll_during};
 
+/// The index of the agent that is flooded.
+const FLOODED: usize = 0;
 /// The limit for the growth of the flooded agent's resident memory.
 const GROWTH_KIB_MAX: u64 = 2048;
 /// The largest share of pings that may be answered late or never.
@@ -30,7 +32,7 @@ impl Trial {
     pub fn run(what: &'static str, agents: &[Agent; 3], mut flood: Flood) -> Self {
         let snapshots = || agents.iter().map(AgentSnapshot::of).collect();
         let before = snapshots();
-        let (took, http_latencies) = poll_during(&agents[0], || flood.run());
+        let (took, http_latencies) = poll_during(&agents[FLOODED], || flood.run());
         std::thread::sleep(METRICS_DELAY);
         Trial {
             what,
@@ -39,7 +41,7 @@ impl Trial {
             before,
             after: snapshots(),
             http_latencies,
-            has_dead_members: agents[0].metric("rumord_members", &["status=\"dead\""]) > 0.0,
+            has_dead_members: agents[FLOODED].metric("rumord_members", &["status=\"dead\""]) > 0.0,
         }
     }
 
@@ -65,7 +67,7 @@ impl Trial {
             failures += usize::from(!holds);
         };
 
-        let is_unchanged = self.before[0].members == self.after[0].members;
+        let is_unchanged = self.before[FLOODED].members == self.after[FLOODED].members;
         check(
             "table",
             if is_unchanged { "unchanged" } else { "changed" }.into(),
@@ -73,18 +75,24 @@ impl Trial {
         );
 
         let [suspicions, deaths] =
-            [0, 1].map(|kind| self.total(|snapshot| snapshot.verdicts[kind]));
+            [0, 1].map(|kind| self.total_growth(|snapshot| snapshot.verdicts[kind]));
         check("deaths", deaths.to_string(), deaths == 0);
-        check("suspicions, all refuted", suspicions.to_string(), true);
+        // Suspicions have no bound. One that was not refuted counts as a death above.
+        let always_holds = true;
+        check(
+            "suspicions, all refuted",
+            suspicions.to_string(),
+            always_holds,
+        );
 
-        let from = self.before[0].resident_kib;
-        let to = self.after[0].resident_kib;
+        let from = self.before[FLOODED].resident_kib;
+        let to = self.after[FLOODED].resident_kib;
         let growth = to.saturating_sub(from);
         let figure = format!("{from} KiB before, {to} KiB after");
         check("resident memory", figure, growth < GROWTH_KIB_MAX);
 
         let [acked, late, missed] =
-            [0, 1, 2].map(|outcome| self.total(|snapshot| snapshot.probes[outcome]));
+            [0, 1, 2].map(|outcome| self.total_growth(|snapshot| snapshot.probes[outcome]));
         let share = (late + missed) as f64 / (acked + late + missed).max(1) as f64;
         let figure = format!("{acked} in time, {late} late, {missed} missed");
         // Dead members are probed too, which inflates the miss count.
@@ -103,9 +111,12 @@ impl Trial {
 
     /// Prints how many packets the flooded agent rejected, by reason.
     fn print_dropped(&self) {
-        let pairs = self.before[0].rejected.iter().zip(&self.after[0].rejected);
+        let pairs = self.before[FLOODED]
+            .rejected
+            .iter()
+            .zip(&self.after[FLOODED].rejected);
         let grown = pairs.map(|((reason, before), (_, after))| (reason, after - before));
-        let all = self.after[0].dropped() - self.before[0].dropped();
+        let all = self.after[FLOODED].dropped() - self.before[FLOODED].dropped();
         println!("  received and dropped: {all}");
         for (reason, count) in grown.filter(|(_, count)| *count > 0) {
             println!("    {reason}: {count}");
@@ -113,7 +124,7 @@ impl Trial {
     }
 
     /// How much a count has grown over all agents.
-    fn total(&self, count: impl Fn(&AgentSnapshot) -> u64) -> u64 {
+    fn total_growth(&self, count: impl Fn(&AgentSnapshot) -> u64) -> u64 {
         let sum = |all: &[AgentSnapshot]| all.iter().map(&count).sum::<u64>();
         sum(&self.after) - sum(&self.before)
     }

@@ -1,4 +1,5 @@
-//! Measures embedded nodes that keep changing their keys, with rumord and with chitchat.
+//! Measures embedded nodes that keep changing their keys, with rumord and with chitchat. A *key* is an
+//! entry of a node's gossiped key-value state, which rumord calls a tag.
 //!
 //! `cargo bench -p rumord-bench-keys` runs all nodes on one runtime, in a private network namespace. Every
 //! node follows the keys of all others.
@@ -105,7 +106,8 @@ impl Library for Node {
         let mut changes = node.follow_tags(PREFIX);
         tokio::spawn(async move {
             while let Some(change) = changes.next().await {
-                if let Some(value) = change.value.filter(|_| change.member.as_str() != name) {
+                let is_own = change.member.as_str() == name;
+                if !is_own && let Some(value) = change.value {
                     delays.observe(&value);
                 }
             }
@@ -124,7 +126,8 @@ impl Library for Node {
 
 impl Library for ChitchatHandle {
     async fn start(index: usize, plan: &Plan, delays: Arc<Delays>) -> Self {
-        let id = ChitchatId::new(format!("n{index}"), 1, address(index));
+        let generation = 1;
+        let id = ChitchatId::new(format!("n{index}"), generation, address(index));
         let config = ChitchatConfig {
             chitchat_id: id.clone(),
             cluster_id: "keys".into(),
@@ -203,6 +206,7 @@ async fn measure<L: Library>(title: &str, plan: &Plan) {
     let earlier_bytes = loopback_bytes();
     for change in 0..changes {
         ticks.tick().await;
+        // The nodes take turns, and each goes through its keys in order.
         let key = key(change / plan.nodes % plan.keys);
         nodes[change % plan.nodes]
             .set(key, delays.timestamp())

@@ -26,7 +26,7 @@ use load::{Load, Outcome};
 const P99_MAX: Duration = Duration::from_millis(10);
 /// The share of the rate that must be reached: the last moment's requests may still be under way.
 const RATE_SHARE: f64 = 0.995;
-/// Reads that are all due within one second, which is more than an agent can serve.
+/// The reads per second that saturate the agent, because it cannot serve that many.
 const SATURATING_READS: u64 = 400_000;
 /// Time for join gossip to settle.
 const SETTLING: Duration = Duration::from_secs(5);

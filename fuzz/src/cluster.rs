@@ -2,6 +2,10 @@
 //!
 //! The `peers` and `patches` targets tamper with its messages in flight, and the recorded traffic
 //! seeds other targets. Members are numbered from 1, and a number determines the name and address.
+//!
+//! A TCP connection is an *exchange* to the node that opened it, and a *stream* to the node that
+//! accepted it. A *watch* is a connection that stays open, so that its opener notices when the other
+//! member's process exits.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
@@ -31,6 +35,8 @@ pub const OWNER: u16 = 2;
 pub const START: Instant = Instant::from_nanos(1_000_000_000);
 /// The generation of every node.
 pub const GENERATION: Generation = Generation(RELEASE_UNIX_SECONDS);
+/// A number of tags that do not fit into a datagram.
+const OVERSIZED_TAG_COUNT: u16 = 150;
 /// The latency of every message.
 const LATENCY: Duration = Duration::from_millis(1);
 
@@ -87,7 +93,7 @@ pub fn echo(notification: &Notification) -> Option<Command<'static>> {
     })
 }
 
-/// The shared keyring.
+/// The encryption keyring of all nodes.
 pub fn ring() -> Arc<Keyring> {
     let ring = Keyring::of_file(&[key(1)]);
     ring.expect("one key fits into a keyring").into()
@@ -194,7 +200,8 @@ impl Cluster {
     /// large for a datagram.
     pub fn new(count: u16) -> Self {
         let tags = |number: u16| -> Tags {
-            let tag_count = if number == count { 150 } else { 1 };
+            let is_last = number == count;
+            let tag_count = if is_last { OVERSIZED_TAG_COUNT } else { 1 };
             let tag = |n: u16| (format!("tag{n}"), format!("value {n} of {number}"));
             (0..tag_count).map(tag).collect()
         };
@@ -243,6 +250,7 @@ impl Cluster {
         FORMED.with(Clone::clone)
     }
 
+    /// A new cluster in which [`OWNER`] has registered eight instances.
     fn with_services() -> Self {
         let mut cluster = Cluster::new(MEMBERS);
         let changes: Vec<_> = (0..8)
@@ -361,20 +369,22 @@ impl Cluster {
 
         // A message goes first if it arrives at the same time as the deadline.
         let due = due.max(self.now);
-        let arrives_at = self
+        let message_at = self
             .in_flight
             .front()
             .map(|next| next.arrives_at)
             .filter(|&at| at <= due);
-        let at = arrives_at.unwrap_or(due).max(self.now);
+        let at = message_at.unwrap_or(due).max(self.now);
         if at > end {
             return false;
         }
 
         self.now = at;
-        match arrives_at.and_then(|_| self.in_flight.pop_front()) {
-            Some(next) => self.deliver(next.to, next.arrival),
-            None => self.execute(number, Input::Deadline),
+        if message_at.is_some() {
+            let next = self.in_flight.pop_front().expect("a message is in flight");
+            self.deliver(next.to, next.arrival);
+        } else {
+            self.execute(number, Input::Deadline);
         }
         true
     }
@@ -423,6 +433,7 @@ impl Cluster {
                 ..
             } => {
                 let to = number_at(to);
+                // No node runs at that address, so the connection fails.
                 if !self.nodes.contains_key(&to) {
                     self.send(from, Arrival::Ended(exchange));
                     return;
@@ -563,11 +574,15 @@ fn record_traffic() -> Vec<SentFrame> {
     cluster.run(Duration::from_secs(3));
 
     // The third query is too large for a datagram.
-    cluster.execute_opcode(1, Opcode::Query, 3, &[b'x'; 5]);
-    cluster.execute_opcode(OWNER, Opcode::Query, 3, &[b'x'; 5]);
-    cluster.execute_opcode(OWNER, Opcode::Query, 3, &[b'x'; 1500]);
-    cluster.execute_opcode(OWNER, Opcode::SetHealth, 3, &[b'x'; 5]);
+    let timeout_seconds = 3;
+    cluster.execute_opcode(1, Opcode::Query, timeout_seconds, &[b'x'; 5]);
+    cluster.execute_opcode(OWNER, Opcode::Query, timeout_seconds, &[b'x'; 5]);
+    cluster.execute_opcode(OWNER, Opcode::Query, timeout_seconds, &[b'x'; 1500]);
 
+    let instance_number = 3;
+    cluster.execute_opcode(OWNER, Opcode::SetHealth, instance_number, &[b'x'; 5]);
+
+    // Member 2 publishes two events that fit into datagrams, and member 3 one that does not.
     let small = [event(2, 1, b"v1".to_vec()), event(2, 2, vec![7; 900])];
     cluster.execute(2, Input::Publish { events: &small });
     let large = [event(3, 1, vec![8; 5000])];
@@ -579,15 +594,18 @@ fn record_traffic() -> Vec<SentFrame> {
     cluster.run(Duration::from_secs(3));
 
     // Node 1 waits for a checkpoint, while its tags outgrow a record and shrink again.
+    let wait_seconds = 10;
+    let oversized_tag_pairs = 130;
     for (opcode, number) in [
-        (Opcode::AwaitCheckpoint, 10),
-        (Opcode::SetTags, 130),
+        (Opcode::AwaitCheckpoint, wait_seconds),
+        (Opcode::SetTags, oversized_tag_pairs),
         (Opcode::SetTags, 0),
     ] {
         cluster.execute_opcode(1, opcode, number, b"");
         cluster.run(Duration::from_millis(1100));
     }
 
+    // Member 4 crashes, and later member 3 leaves.
     cluster.crash(4);
     cluster.run(Duration::from_secs(12));
 

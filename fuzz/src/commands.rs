@@ -18,7 +18,8 @@ use super::cursor::{Cursor, put_chunk};
 pub enum Opcode {
     /// Registers the instance with the number, with the text as a tag.
     Register,
-    /// Sets the health of the instance with the number, with the text as output.
+    /// Sets the health of the instance with the number, with the text as output. The text's length
+    /// chooses the status.
     SetHealth,
     /// Removes the instance with the number.
     Deregister,
@@ -30,7 +31,7 @@ pub enum Opcode {
     RefreshCoordinates,
     /// Moves to the port with the number.
     SetAddress,
-    /// Ends the watch with the number.
+    /// Ends the watch connection with the number. The text's length chooses the reason.
     EndWatch,
     /// Removes the member with the number.
     ForceForget,
@@ -39,22 +40,25 @@ pub enum Opcode {
     /// Offers the events of the member with the number.
     OfferEventsOf,
     /// Sets the time of the first start to the number, and its age to the text's length, in seconds.
+    /// An odd number also passes node 1 as a peer.
     SetFirstStart,
     /// Keeps only the seed at the address of the member with the number.
     RetainSeeds,
     /// Refuses the stream with the number.
     RefuseExchange,
-    /// Publishes the text under a small sequence number, which may have been used before.
+    /// Publishes the text under the sequence number `number % 3 + 1`, which may have been used before.
     Publish,
     /// Restores the age of node 1's first event to the number, in seconds.
     RestoreEventAges,
     /// Makes the node expect that number of events.
     ExpectEvents,
-    /// Restores a handover up to the previous generation's event with that sequence number.
+    /// Restores that the members have acknowledged the previous generation's events, up to that
+    /// sequence number.
     RestoreHandover,
     /// Restores the age of node 1 to the number, in seconds.
     RestorePeerAges,
-    /// Waits for a checkpoint. The number is both the mark and the wait in seconds.
+    /// Waits for a checkpoint, at which every alive member has all that the node has now. The number is
+    /// both the mark that identifies the wait and its length in seconds.
     AwaitCheckpoint,
     /// Sets `2 * number` tags with the text as their value. They may not fit into one record.
     SetTags,
@@ -183,6 +187,7 @@ pub fn read(script: &mut Cursor<'_>, node: u16, mut execute: impl FnMut(Command<
 
 /// Passes the commands with which an agent restores its saved state at startup.
 fn restore_view(number: u8, mut execute: impl FnMut(Command<'_>)) {
+    // Members 7 to 9 belong to no harness's cluster, so the node knows them only from this state.
     let mut view = LastView::default();
     view.peers = [Peers::Running, Peers::Departed, Peers::None][usize::from(number % 3)];
     view.left.push(name(1));
@@ -191,7 +196,7 @@ fn restore_view(number: u8, mut execute: impl FnMut(Command<'_>)) {
     view.restarting
         .push((name(9), Duration::from_secs(number.into())));
     view.in_maintenance.clone_from(&view.restarting);
-    // The golden message that announces a return has this node id.
+    // The message in `wire/golden.txt` that announces a return has this node id.
     view.left_together
         .push(saved_peer(6, NodeId(0x0102_0304_0506_0708)));
     view.renamed.push(name(7));

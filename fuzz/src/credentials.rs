@@ -13,6 +13,11 @@ use super::temp_dir::TempDir;
 /// A token that no error may show.
 const SECRET: &str = "secret-secret-secret-secret";
 
+/// The first byte of an input that is a token file. Any even byte has this meaning.
+pub const TOKEN_FILE: u8 = 0;
+/// The first byte of an input that is a certificate chunk, a key chunk and the clients' authorities.
+pub const TLS_FILES: u8 = 1;
+
 /// Reads a token file or the three TLS files, depending on the first byte.
 pub fn run(bytes: &[u8]) {
     let mut input = Cursor::new(bytes);
@@ -25,7 +30,7 @@ pub fn run(bytes: &[u8]) {
         Some(path)
     };
 
-    if input.byte() & 1 == 0 {
+    if input.byte() % 2 == TOKEN_FILE {
         let with_secret = [input.rest(), b"\nholder:", SECRET.as_bytes()].concat();
         check_tokens(HttpSecurity {
             tokens: file("tokens", &with_secret),

@@ -8,6 +8,9 @@ use rumord::wire::{
 
 use super::cluster::{ring, tag};
 
+/// The position of a frame's type byte, which gives the message kind and ends the header.
+pub const KIND_OFFSET: usize = HEADER_BYTES - 1;
+
 /// The type bytes of all wire versions. They come from the decoder, so new types are included.
 pub static KINDS: LazyLock<Vec<u8>> = LazyLock::new(|| {
     let is_known = |&kind: &u8| {
@@ -63,7 +66,7 @@ pub fn framed(kind: u8, body: &[u8]) -> Vec<u8> {
     });
     let mut frame = wire::encode(tag(), &superseded);
     frame.truncate(HEADER_BYTES);
-    frame[HEADER_BYTES - 1] = kind;
+    frame[KIND_OFFSET] = kind;
     frame.extend(body);
     frame
 }

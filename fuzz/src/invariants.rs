@@ -12,14 +12,15 @@ use rumord::protocol::{
     Command, Config, Effects, Input, MEMBERS_MAX, Node, Notification, Outbox, Transmit, WatchAction,
 };
 use rumord::time::Instant;
-use rumord::wire::{
-    self, Carrier, Gossip, HEADER_BYTES, Message, RecordUpdate, STREAM_FRAME_BYTES_MAX, Update,
-};
+use rumord::wire::{self, Carrier, Gossip, Message, RecordUpdate, STREAM_FRAME_BYTES_MAX, Update};
 
 use super::cluster::tag;
+use super::frames::KIND_OFFSET;
 
 /// Messages that one input may cause in a cluster of a few members.
 const TRANSMITS_MAX: usize = 256;
+/// Further messages that one input may cause for each member.
+const TRANSMITS_PER_MEMBER_MAX: usize = 4;
 /// Events that one input may cause in such a cluster.
 const EVENTS_MAX: usize = 4096;
 /// Maximum concurrent suspicions: 64, plus 1,024 for members in maintenance.
@@ -30,6 +31,8 @@ const BUFFERED_EVENTS_MAX: usize = 8192 + 64 * 64;
 const LOCAL_HEALTH_MAX: u32 = 8;
 /// The type byte of the message with which a member announces that it has returned.
 const RETURNED: u8 = 53;
+/// The address family that stands for IPv4 in that message.
+const FAMILY_IPV4: u16 = 0;
 
 /// The kinds of input that some invariant treats specially.
 enum InputKind {
@@ -48,9 +51,12 @@ struct Before {
     is_malformed: bool,
     /// Whether a deadline had come. Any input then sends the broadcasts that are due.
     is_due: bool,
+    /// The revision and the fingerprint of the member table.
     revision: u64,
     fingerprint: u64,
+    /// The number of inputs that the node had rejected.
     rejected: u64,
+    /// The addresses of the members in the table.
     members: BTreeSet<SocketAddr>,
     /// For a ping-req, the addresses that the checker knew before it. Otherwise empty.
     known: BTreeSet<SocketAddr>,
@@ -84,6 +90,8 @@ impl Checker {
     /// Runs `command` on `node` at `now`, and asserts every invariant.
     pub fn execute(&mut self, node: &mut Node, now: Instant, command: Command<'_>) -> Effects {
         let mut before = Before::of(node, now, &command);
+        // The addresses in a ping-req must not justify the pings that it causes, so copy the known ones
+        // before learning those.
         if let Some(Message::PingReq(_)) = before.message {
             before.known = self.known.clone();
         }
@@ -129,6 +137,7 @@ impl Checker {
                 self.known
                     .extend(view.left_together.iter().map(|peer| peer.address));
             }
+            // The announcement of a return is valid, but has no `Message` to take its address from.
             Command::Input(Input::Datagram { payload, .. }) if !before.is_malformed => {
                 self.known.extend(returned_address(payload));
             }
@@ -255,6 +264,7 @@ impl Before {
             Vec::from_iter(transmits.filter(|transmit| !(self.is_due && is_broadcast(transmit))));
         let is_answer = |transmit: &&Transmit| matches!(transmit, Transmit::Answer { .. });
         let is_allowed = match self.input {
+            // A malformed request may be answered on its own stream.
             InputKind::Request => caused.len() <= 1 && caused.iter().all(is_answer),
             // A refusal from another cluster makes a join try the next address.
             InputKind::Other => true,
@@ -299,7 +309,7 @@ fn ping_destinations(outbox: &Outbox) -> impl Iterator<Item = SocketAddr> {
 
 /// Checks that every outgoing message is valid and fits its transport.
 fn check_outgoing(outbox: &Outbox, members: usize) {
-    let transmits_max = TRANSMITS_MAX + 4 * members;
+    let transmits_max = TRANSMITS_MAX + TRANSMITS_PER_MEMBER_MAX * members;
     assert!(
         outbox.transmits.len() <= transmits_max,
         "{} transmits",
@@ -382,7 +392,7 @@ fn kind_name(message: &Message) -> &'static str {
     message.kind().as_str()
 }
 
-/// The advertised addresses of the listed members.
+/// The advertised addresses of the members in the node's table.
 pub fn addresses(node: &Node, now: Instant) -> BTreeSet<SocketAddr> {
     let address = |member: rumord::protocol::MemberState| Some(member.metadata?.address);
     node.members(now).filter_map(address).collect()
@@ -410,13 +420,13 @@ fn addresses_in(message: &Message) -> Vec<SocketAddr> {
 
 /// The address in a valid announcement of a return. The crate does not export that message.
 fn returned_address(frame: &[u8]) -> Option<SocketAddr> {
-    let [RETURNED, body @ ..] = frame.get(HEADER_BYTES - 1..)? else {
+    let [RETURNED, body @ ..] = frame.get(KIND_OFFSET..)? else {
         return None;
     };
 
     // The body starts with the node id, the address family, the IP address and the port.
     let (family, rest) = split_varint(body.get(size_of::<u64>()..)?)?;
-    let (ip, rest) = if family == 0 {
+    let (ip, rest) = if family == FAMILY_IPV4 {
         let (ip, rest) = rest.split_first_chunk::<4>()?;
         (IpAddr::from(*ip), rest)
     } else {

@@ -1,4 +1,5 @@
-//! Fuzzes key and keyring files. Errors must be one line and must not leak keys.
+//! Fuzzes the files that hold the gossip encryption keys: the operator's key file, and the keyring that
+//! the agent stores. Errors must be one line and must not leak keys.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -13,11 +14,13 @@ use super::temp_dir::TempDir;
 /// A key that no error may show, in base64.
 const SECRET: &str = "c2VjcmV0IHNlY3JldCBzZWNyZXQgc2VjcmV0IHNlY3I=";
 
-/// Parses two chunks as a key file and a stored keyring. An odd first byte appends a valid key to
-/// the key file.
+/// The bit of the first byte that appends a valid key to the key file.
+pub const WITH_SECRET: u8 = 1;
+
+/// Loads the input, which is a byte of flags, a chunk with the key file, and a stored keyring.
 pub fn run(bytes: &[u8]) {
     let mut input = Cursor::new(bytes);
-    let with_secret = input.byte() & 1 != 0;
+    let with_secret = input.byte() & WITH_SECRET != 0;
     let mut keys = input.chunk().to_vec();
     if with_secret {
         keys.extend(b"\n");

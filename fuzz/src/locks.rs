@@ -52,10 +52,12 @@ pub fn run(bytes: &[u8]) {
 pub fn seeds() -> Vec<Vec<u8>> {
     let envelope = |request: &str| format!(r#"{{"group":7,"to":1,"request":{request}}}"#);
     let mut seeds = vec![REPLIES.join("\n").into_bytes()];
+    let [first_claim, second_claim, ..] = REQUESTS;
+    // A group's fencing tokens count up from the base with which it is opened.
     for base in [1, u64::MAX - 2] {
         let open = format!(r#"{{"Write":{{"Open":{{"base":{base}}}}}}}"#);
         for request in REQUESTS {
-            let lines = [open.as_str(), REQUESTS[0], request, REQUESTS[1]].map(envelope);
+            let lines = [open.as_str(), first_claim, request, second_claim].map(envelope);
             seeds.push(lines.join("\n").into_bytes());
         }
     }

@@ -26,11 +26,26 @@ use super::invariants::Checker;
 
 /// The `choice` of [`Machine::operate`] that joins a cluster.
 pub const JOIN: u8 = 0;
+/// The `choice` that forgets a member.
+const FORGET: u8 = 1;
+/// The `choice` that returns to the cluster.
+const RETURN: u8 = 2;
+/// The `choice` that waits until the members agree.
+const AWAIT_AGREEMENT: u8 = 3;
+/// The `choice` that sets the wall clock.
+const SET_WALL_CLOCK: u8 = 4;
 /// The `choice` that leaves the cluster.
 pub const LEAVE: u8 = 5;
+/// The `choice` that reports answered and failed calls to a member. The next one changes the metadata.
+const REPORT_TRAFFIC: u8 = 6;
 /// The choices repeat with this period.
 pub const OPERATIONS: u8 = 8;
 
+/// The `choice` that picks the most recent stream or ping.
+pub const LATEST: u8 = 0;
+
+/// The member number of the node that the harness drives.
+pub const OWN_NUMBER: u16 = 1;
 /// Members that the core knows at the start, itself included.
 pub const MEMBERS: u16 = 6;
 /// The number of recent pings, streams and events that a script can refer to.
@@ -52,10 +67,11 @@ pub struct Machine {
 }
 
 impl Machine {
-    /// A core that knows the members 2 to 6, or one that has not joined.
+    /// With [`Bootstrap::Alone`], the node founds a cluster and learns of the members 2 to 6. Otherwise
+    /// it has not joined yet, and knows nobody.
     pub fn new(bootstrap: Bootstrap) -> Self {
         let mut machine = Machine {
-            node: node(1, bootstrap, Tags::new()),
+            node: node(OWN_NUMBER, bootstrap, Tags::new()),
             now: START,
             checker: Checker::default(),
             last_stream_id: 0,
@@ -94,7 +110,9 @@ impl Machine {
         on_last_stream: bool,
         frame: &[u8],
     ) -> Vec<Transmit> {
-        self.last_stream_id += u64::from(!on_last_stream);
+        if !on_last_stream {
+            self.last_stream_id += 1;
+        }
         let stream = StreamId(self.last_stream_id);
         self.execute(Input::Request {
             stream,
@@ -190,7 +208,11 @@ impl Machine {
     /// Publishes an event.
     pub fn publish(&mut self, payload: &[u8]) {
         self.last_event_sequence += 1;
-        let events = [event(1, self.last_event_sequence, payload.to_vec())];
+        let events = [event(
+            OWN_NUMBER,
+            self.last_event_sequence,
+            payload.to_vec(),
+        )];
         self.execute(Input::Publish { events: &events });
     }
 
@@ -201,29 +223,30 @@ impl Machine {
     }
 
     /// Performs an operator command. `choice` selects it and also supplies its numeric arguments.
+    /// A command about a member uses the one that `text` names, or a fixed one if that is no valid name.
     pub fn operate(&mut self, choice: u8, text: &str) {
         let named: Result<NodeName, _> = text.parse();
         let length = Duration::from_millis(u64::from(choice) * 50);
 
         match choice % OPERATIONS {
             JOIN => drop(self.execute(Input::Join {
-                addresses: &[address(7)],
+                addresses: &[address(MEMBERS + 1)],
             })),
-            1 => {
+            FORGET => {
                 let name = named.unwrap_or_else(|_| name(3));
                 self.execute(Input::Forget { name: &name });
             }
-            2 => drop(self.execute(Input::Return)),
-            3 => {
+            RETURN => drop(self.execute(Input::Return)),
+            AWAIT_AGREEMENT => {
                 let pause = Duration::from_millis(200);
                 self.execute(Input::AwaitAgreement { length, pause });
             }
-            4 => {
+            SET_WALL_CLOCK => {
                 let since_epoch = Duration::from_secs(GENERATION.0) + length;
                 self.execute(Input::WallClock { since_epoch });
             }
             LEAVE => drop(self.execute(Input::Leave { timeout: length })),
-            6 => {
+            REPORT_TRAFFIC => {
                 let about = named.unwrap_or_else(|_| name(2));
                 let tally = TrafficTally {
                     answered: u32::from(choice / 16),
@@ -260,7 +283,7 @@ impl Machine {
         let effects = self
             .checker
             .execute(&mut self.node, self.now, command.into());
-        self.record(&effects.outbox);
+        self.remember_pending(&effects.outbox);
 
         let mut transmits = effects.outbox.transmits;
         for answer in effects.notifications.iter().filter_map(echo) {
@@ -270,7 +293,7 @@ impl Machine {
     }
 
     /// Remembers the pings, streams and events that later inputs can refer to.
-    fn record(&mut self, outbox: &Outbox) {
+    fn remember_pending(&mut self, outbox: &Outbox) {
         for transmit in &outbox.transmits {
             match transmit {
                 Transmit::Datagram { to, payload } => {
@@ -296,7 +319,7 @@ impl Machine {
     }
 }
 
-/// A message that announces these members as alive.
+/// A message from member 2 that announces these members as alive.
 pub fn announce_members(numbers: impl Iterator<Item = u16>) -> Message {
     let updates: Vec<_> = numbers
         .map(|number| Update::Record(record_update(number)))
@@ -319,6 +342,7 @@ pub fn sender(number: u16) -> Sender {
     }
 }
 
+/// The record of the alive member with this number.
 fn record_update(number: u16) -> RecordUpdate {
     let standing = Standing::alive(GENERATION, NodeId(number.into()));
     let metadata = Metadata {

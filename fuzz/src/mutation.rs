@@ -55,6 +55,7 @@ fn mutate_once(bytes: &mut Vec<u8>, other: &[u8], rng: &mut Rng) {
 
     let start = rng.below(bytes.len());
     let end = start + 1 + rng.below((bytes.len() - start).min(16));
+    // The width of each arm is the weight of its mutation.
     match rng.below(16) {
         0..=4 => bytes[start] ^= 1 << rng.below(8),
         5..=7 => bytes[start] = BOUNDARY_BYTES[rng.below(BOUNDARY_BYTES.len())],
@@ -76,6 +77,7 @@ fn mutate_once(bytes: &mut Vec<u8>, other: &[u8], rng: &mut Rng) {
             let until = from + 1 + rng.below((other.len() - from).min(64));
             bytes.splice(start..end, other[from..until].iter().copied());
         }
+        // There is nothing to splice in.
         14 => bytes[start] = 0,
         _ => {
             let count = rng.below(200);

@@ -1,4 +1,5 @@
-//! The `names` target: fuzzes the DNS server with queries and with responses of a recursor.
+//! The `names` target: fuzzes the DNS server with queries, and with the responses of a recursor, which
+//! is the upstream server to which it forwards other names.
 
 use std::ops::Range;
 

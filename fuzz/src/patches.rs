@@ -1,5 +1,8 @@
 //! The `patches` target: a member announces a change to its services, and the fuzzer replaces the
 //! metadata patch in that announcement.
+//!
+//! A patch is the difference between two versions of a member's metadata. The *owner* is the member
+//! whose service instances change.
 
 use std::time::Duration;
 
@@ -11,12 +14,15 @@ use super::cursor::Cursor;
 
 /// The changes that the owner can make, each with the number of its instance.
 const CHANGES: [(Opcode, u8); 5] = [
-    (Opcode::SetHealth, 3),
-    (Opcode::Register, 3),
-    (Opcode::Register, 100),
-    (Opcode::Deregister, 3),
+    (Opcode::SetHealth, EXISTING_INSTANCE),
+    (Opcode::Register, EXISTING_INSTANCE),
+    (Opcode::Register, NEW_INSTANCE),
+    (Opcode::Deregister, EXISTING_INSTANCE),
+    // This command ignores the number.
     (Opcode::SetAttribute, 0),
 ];
+const EXISTING_INSTANCE: u8 = 3;
+const NEW_INSTANCE: u8 = 100;
 /// The maximum size of an extension.
 const EXTENSION_BYTES_MAX: usize = 1024;
 /// The deliveries and deadlines within which a change must be announced.

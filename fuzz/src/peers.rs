@@ -1,21 +1,23 @@
 //! The `peers` target: fuzzes a running cluster with commands and with changes to messages in flight.
 //!
-//! The messages match their receivers' state, so this target reaches the code behind nonces, query
-//! ids and metadata versions, which the `core` target would have to guess.
+//! The input is a script of [steps](Step). Real nodes produce the messages, so these carry the nonces,
+//! query ids and metadata versions that their receivers expect. This target therefore reaches code
+//! that the single-node `core` target reaches only by guessing those values.
 
 use std::time::Duration;
 
 use rumord::wire::HEADER_BYTES;
 
-use super::cluster::{Arrival, Cluster, MEMBERS};
+use super::cluster::{Arrival, Cluster, MEMBERS, OWNER};
 use super::commands::{self, OPCODES, Opcode};
 use super::cursor::{Cursor, put_chunk};
-use super::script::source;
+use super::script::{NON_MEMBER, source};
 
 /// The maximum number of steps. Further input is ignored.
 const STEPS_MAX: usize = 100;
 
-/// A script opcode, chosen by a byte modulo the number of opcodes.
+/// One step of a script, chosen by a byte modulo the number of steps. Its operands follow that byte.
+/// A node operand counts from zero, so it is one less than the member's number.
 #[derive(Clone, Copy)]
 #[repr(u8)]
 enum Step {
@@ -78,9 +80,7 @@ fn step(cluster: &mut Cluster, script: &mut Cursor<'_>) {
             let offset = usize::from(script.u16());
             let bytes = script.chunk();
             if let Some(frame) = cluster.next_arrival().and_then(Arrival::frame) {
-                let start = HEADER_BYTES + offset % (frame.len() + 1 - HEADER_BYTES);
-                let end = frame.len().min(start + bytes.len());
-                frame.splice(start..end, bytes.iter().copied());
+                overwrite_body(frame, offset, bytes);
             }
         }
         Step::Redirect => {
@@ -109,42 +109,72 @@ fn step(cluster: &mut Cluster, script: &mut Cursor<'_>) {
     }
 }
 
-/// The scripts that start an exchange of messages: every command, some longer sequences and a crash.
+/// Writes `bytes` into the body of `frame`, which grows if they reach beyond its end. `offset` wraps
+/// around, so that it points at a byte of the body or just behind the last one.
+fn overwrite_body(frame: &mut Vec<u8>, offset: usize, bytes: &[u8]) {
+    let body_length = frame.len() - HEADER_BYTES;
+    let start = HEADER_BYTES + offset % (body_length + 1);
+    let end = frame.len().min(start + bytes.len());
+    frame.splice(start..end, bytes.iter().copied());
+}
+
+/// The node operand of the member that runs the seeds' commands. It is the one with service instances.
+const ACTING_NODE: u8 = OWNER as u8 - 1;
+/// The node operand of the member that crashes in the seeds.
+const CRASHING_NODE: u8 = 2;
+/// The number operand of most commands. Depending on the opcode, it picks an existing instance or
+/// member, or is a time in seconds.
+const DEFAULT_NUMBER: u8 = 3;
+
+/// The scripts that make the members exchange messages: every command, some longer sequences and a crash.
 fn workloads() -> Vec<Vec<u8>> {
-    let command = |opcode, text: &[u8]| command_step(1, opcode, 3, text);
-    let advance = |steps: u8| vec![Step::Advance as u8, steps];
+    let command = |opcode, text: &[u8]| command_step(ACTING_NODE, opcode, DEFAULT_NUMBER, text);
     let mut workloads = OPCODES.map(|opcode| command(opcode, b"error")).to_vec();
 
     // A query that is too large for a datagram.
     workloads.push(command(Opcode::Query, &[7; 1500]));
 
-    // Two events with the same sequence number.
-    let publish = |text: &[u8]| [command(Opcode::Publish, text), advance(50)].concat();
+    // An origin reuses a sequence number, as it does after it was reverted to a snapshot of its
+    // memory. The sequence number derives from the number operand, which is the same both times.
+    let publish = |text: &[u8]| [command(Opcode::Publish, text), advance_step(50)].concat();
     workloads.push([publish(b"once"), publish(b"again")].concat());
 
     // More tags than a record holds, with and without TCP.
-    let set_tags = |count| command_step(1, Opcode::SetTags, count, b"v");
-    workloads.push(set_tags(150));
-    workloads.push([set_tags(150), vec![Step::BlockTcp as u8, 150]].concat());
+    let set_tags = |tag_pairs| command_step(ACTING_NODE, Opcode::SetTags, tag_pairs, b"v");
+    let oversized_pairs = 150;
+    let blocked_steps = 150;
+    let block_tcp = vec![Step::BlockTcp as u8, blocked_steps];
+    workloads.push(set_tags(oversized_pairs));
+    workloads.push([set_tags(oversized_pairs), block_tcp].concat());
 
     // A wait for a checkpoint while the table keeps changing.
     let mut checkpoint = command(Opcode::AwaitCheckpoint, b"");
-    checkpoint.extend((1..12).flat_map(|count| [set_tags(count), advance(40)].concat()));
+    for tag_pairs in 1..12 {
+        checkpoint.extend(set_tags(tag_pairs));
+        checkpoint.extend(advance_step(40));
+    }
     workloads.push(checkpoint);
 
-    // The members move into three zones. The last one's metadata is large, so its change is
-    // broadcast along the tree of the zones.
-    let set_zone = |node: u8| {
-        [
-            advance(60),
-            command_step(node, Opcode::SetTag, node % 3, b"zone"),
-        ]
-        .concat()
-    };
-    workloads.push((0..MEMBERS as u8).flat_map(set_zone).collect());
-
-    workloads.push(vec![Step::Crash as u8, 2]);
+    workloads.push(move_into_zones());
+    workloads.push(vec![Step::Crash as u8, CRASHING_NODE]);
     workloads
+}
+
+/// A script that moves the members into three zones, one after the other.
+///
+/// [`Cluster::new`] gives the last member more tags than fit into a datagram, so that member's change
+/// is broadcast along the tree of the zones.
+fn move_into_zones() -> Vec<u8> {
+    const ZONES: u8 = 3;
+
+    let mut script = Vec::new();
+    for node in 0..MEMBERS as u8 {
+        // The tag's value is its key without this many letters: "zone", "one" or "ne".
+        let skipped_letters = node % ZONES;
+        script.extend(advance_step(60));
+        script.extend(command_step(node, Opcode::SetTag, skipped_letters, b"zone"));
+    }
+    script
 }
 
 /// Encodes a [`Step::Command`]. `node` counts from zero.
@@ -154,13 +184,23 @@ fn command_step(node: u8, opcode: Opcode, number: u8, text: &[u8]) -> Vec<u8> {
     step
 }
 
-/// Every workload, followed by every fault at several points of its exchange.
+/// Encodes a [`Step::Advance`] by `count` deliveries and deadlines.
+fn advance_step(count: u8) -> Vec<u8> {
+    vec![Step::Advance as u8, count]
+}
+
+/// Every workload, followed by every fault at several points of the exchange that it starts.
 pub fn seeds() -> Vec<Vec<u8>> {
-    let mut overwrite = vec![Step::Overwrite as u8, 0, 30];
-    put_chunk(&mut overwrite, &[1]);
+    const OVERWRITE_OFFSET: u16 = 30;
+    const FAULTS_PER_SEED: usize = 6;
+    const STEPS_BETWEEN_FAULTS: u8 = 3;
+
+    let mut overwrite_one_byte = vec![Step::Overwrite as u8];
+    overwrite_one_byte.extend(OVERWRITE_OFFSET.to_be_bytes());
+    put_chunk(&mut overwrite_one_byte, &[1]);
     let faults = [
-        overwrite,
-        vec![Step::Redirect as u8, 200],
+        overwrite_one_byte,
+        vec![Step::Redirect as u8, NON_MEMBER],
         vec![Step::Duplicate as u8],
         vec![Step::Drop as u8],
     ];
@@ -168,8 +208,8 @@ pub fn seeds() -> Vec<Vec<u8>> {
     let mut seeds = Vec::new();
     for workload in workloads() {
         for fault in &faults {
-            let round = [&fault[..], &[Step::Advance as u8, 3]].concat();
-            seeds.push([workload.clone(), round.repeat(6)].concat());
+            let round = [fault.clone(), advance_step(STEPS_BETWEEN_FAULTS)].concat();
+            seeds.push([workload.clone(), round.repeat(FAULTS_PER_SEED)].concat());
         }
     }
     seeds

@@ -9,13 +9,17 @@ use rumord::wire::HEADER_BYTES;
 use super::cluster::address;
 use super::commands;
 use super::cursor::{Cursor, put_chunk};
-use super::frames::{framed, kind};
-use super::machine::{MEMBERS, Machine};
+use super::frames::{KIND_OFFSET, framed, kind};
+use super::machine::{MEMBERS, Machine, OWN_NUMBER};
 
 /// The maximum number of steps. Further input is ignored.
 const STEPS_MAX: usize = 400;
+/// A source operand that picks no member's address; see [`source`].
+pub const NON_MEMBER: u8 = 200;
+/// Ping operands from this one on, a quarter of all, make the ack come from a non-member's address.
+const FORGED_ACK_MIN: u8 = 192;
 
-/// A script opcode, chosen by a byte modulo the number of opcodes.
+/// One step of a script, chosen by a byte modulo the number of steps. Its operands follow that byte.
 #[derive(Clone, Copy)]
 #[repr(u8)]
 pub enum Step {
@@ -73,6 +77,7 @@ const STEPS: [Step; 15] = [
 pub fn run(bytes: &[u8]) {
     let mut script = Cursor::new(bytes);
     let bootstrap = match script.byte() & 1 {
+        // The harness introduces the other members to a node that founds the cluster.
         0 => Bootstrap::Alone,
         _ => Bootstrap::Join,
     };
@@ -90,7 +95,8 @@ pub fn run(bytes: &[u8]) {
 }
 
 fn step(machine: &mut Machine, script: &mut Cursor<'_>) {
-    match STEPS[usize::from(script.byte()) % STEPS.len()] {
+    let step = STEPS[usize::from(script.byte()) % STEPS.len()];
+    match step {
         Step::Datagram => {
             let from = source(script.byte());
             let payload = read_frame(script);
@@ -100,13 +106,10 @@ fn step(machine: &mut Machine, script: &mut Cursor<'_>) {
             let from = source(script.byte());
             machine.datagram(from, script.chunk());
         }
-        Step::Request => {
+        Step::Request | Step::RequestMore => {
             let from = source(script.byte());
-            machine.request(from, false, &read_frame(script));
-        }
-        Step::RequestMore => {
-            let from = source(script.byte());
-            machine.request(from, true, &read_frame(script));
+            let on_last_stream = matches!(step, Step::RequestMore);
+            machine.request(from, on_last_stream, &read_frame(script));
         }
         Step::Reply => {
             let stream = script.byte();
@@ -117,8 +120,7 @@ fn step(machine: &mut Machine, script: &mut Cursor<'_>) {
         Step::AnswerPing => {
             let ping = script.byte();
             let news = framed(rumord::wire::MessageKind::News as u8, script.chunk());
-            // A quarter of the acks come from another address.
-            let from = (ping >= 192).then(|| source(ping));
+            let from = (ping >= FORGED_ACK_MIN).then(|| source(ping));
             machine.answer_ping(ping, from, &news);
         }
         Step::Run => machine.run(Duration::from_millis(10) * script.byte().into()),
@@ -129,7 +131,9 @@ fn step(machine: &mut Machine, script: &mut Cursor<'_>) {
         Step::SpuriousDeadline => machine.fire_deadline(),
         Step::Publish => machine.publish(script.chunk()),
         Step::Store => machine.store(),
-        Step::Command => commands::read(script, 1, |command| drop(machine.execute(command))),
+        Step::Command => {
+            commands::read(script, OWN_NUMBER, |command| drop(machine.execute(command)))
+        }
         Step::Operate => {
             let choice = script.byte();
             let text = String::from_utf8_lossy(script.chunk());
@@ -151,9 +155,10 @@ fn read_frame(script: &mut Cursor<'_>) -> Vec<u8> {
     framed(kind, script.chunk())
 }
 
-/// Appends a `step` that delivers `frame`, which must have a valid header.
-pub fn put_frame(bytes: &mut Vec<u8>, step: Step, source: u8, frame: &[u8]) {
+/// Appends a `step` that delivers `frame`, which must have a valid header. `origin` is the step's first
+/// operand: a source, or a stream for [`Step::Reply`].
+pub fn put_frame(bytes: &mut Vec<u8>, step: Step, origin: u8, frame: &[u8]) {
     let (header, body) = frame.split_at(HEADER_BYTES);
-    bytes.extend([step as u8, source, header[HEADER_BYTES - 1]]);
+    bytes.extend([step as u8, origin, header[KIND_OFFSET]]);
     put_chunk(bytes, body);
 }

@@ -1,4 +1,7 @@
-//! The seed corpus: golden wire messages, recorded traffic, and valid requests and files.
+//! The seed corpus: the inputs from which the fuzzer starts for each target.
+//!
+//! It consists of the *golden* messages, whose bytes pin the wire format in its tests, of the traffic
+//! that a small in-memory cluster has *recorded*, and of sample requests and files.
 
 use std::collections::BTreeMap;
 
@@ -7,10 +10,14 @@ use rumord::daemon::settings::default_file;
 use rumord::wire::HEADER_BYTES;
 
 use super::cluster::{Channel, SentFrame, recorded_traffic};
-use super::commands::{self, OPCODES};
+use super::commands::{self, OPCODES, Opcode};
+use super::credentials::{TLS_FILES, TOKEN_FILE};
 use super::cursor::put_chunk;
-use super::machine::{JOIN, LEAVE, OPERATIONS};
-use super::script::{Step, put_frame};
+use super::frames::KIND_OFFSET;
+use super::keys::WITH_SECRET;
+use super::machine::{JOIN, LATEST, LEAVE, OPERATIONS, OWN_NUMBER};
+use super::script::{NON_MEMBER, Step, put_frame};
+use super::store::{PATCHED_FILE, WHOLE_FILE, WRITE_AHEAD_LOG, valid_database};
 use super::streams::{AS_REPLIES, with_lengths};
 use super::temp_dir::TempDir;
 
@@ -23,8 +30,25 @@ const STEPS_PER_SCRIPT: usize = 24;
 
 /// The first byte of a script whose node has joined a cluster.
 const JOINED: u8 = 0;
-/// A source that is no member's address.
-const NON_MEMBER: u8 = 200;
+/// The source operands of two members.
+const MEMBER_2: u8 = 2;
+const MEMBER_3: u8 = 3;
+/// The number operand of every command. Each opcode gives it its own meaning.
+const COMMAND_NUMBER: u8 = 2;
+
+/// Encoded steps that let time pass. Their operand is in centiseconds.
+const RUN_70_MS: [u8; 2] = [Step::Run as u8, 7];
+const RUN_500_MS: [u8; 2] = [Step::Run as u8, 50];
+const RUN_1_S: [u8; 2] = [Step::Run as u8, 100];
+const RUN_LONGEST: [u8; 2] = [Step::Run as u8, u8::MAX];
+
+// The DNS query types.
+const A: u8 = 1;
+const NS: u8 = 2;
+const SOA: u8 = 6;
+const AAAA: u8 = 28;
+const SRV: u8 = 33;
+const ANY: u8 = 255;
 
 /// HTTP requests, each as its target, header lines, a blank line and its body.
 const REQUESTS: &[&str] = &[
@@ -64,27 +88,27 @@ pub const BODIES: &[&str] = &[
     r#"{"holder":"0123456789abcdef","token":18446744073709551615}"#,
 ];
 
-/// DNS names with slashes between their labels, and query types: A, AAAA, SRV, SOA, NS or ANY.
+/// DNS names with slashes between their labels, each with a query type.
 const NAMES: &[(&str, u8)] = &[
-    ("web/service/rumord", 1),
-    ("web/service/rumord", 28),
-    ("WEB/Service/Rumord", 33),
-    ("_web/_tcp/service/rumord", 33),
-    ("green/web/service/rumord", 33),
-    ("green/web/nearby/rumord", 1),
-    ("_web/_tcp/nearby/default/rumord", 33),
-    ("v1/2/web/service/rumord", 1),
-    ("_a/b/_x/y/service/rumord", 33),
-    ("n1/node/rumord", 255),
-    ("N3/b/node/rumord", 28),
-    ("0a000004/addr/rumord", 1),
-    ("20010db8000000000000000000000005/addr/rumord", 28),
-    ("rumord", 6),
-    ("rumord", 2),
-    ("ns/rumord", 1),
-    ("a.b/service/rumord", 1),
-    ("\u{fc}/db/service/rumord", 1),
-    ("example/org", 1),
+    ("web/service/rumord", A),
+    ("web/service/rumord", AAAA),
+    ("WEB/Service/Rumord", SRV),
+    ("_web/_tcp/service/rumord", SRV),
+    ("green/web/service/rumord", SRV),
+    ("green/web/nearby/rumord", A),
+    ("_web/_tcp/nearby/default/rumord", SRV),
+    ("v1/2/web/service/rumord", A),
+    ("_a/b/_x/y/service/rumord", SRV),
+    ("n1/node/rumord", ANY),
+    ("N3/b/node/rumord", AAAA),
+    ("0a000004/addr/rumord", A),
+    ("20010db8000000000000000000000005/addr/rumord", AAAA),
+    ("rumord", SOA),
+    ("rumord", NS),
+    ("ns/rumord", A),
+    ("a.b/service/rumord", A),
+    ("\u{fc}/db/service/rumord", A),
+    ("example/org", A),
 ];
 
 /// Configuration files in TOML, JSON and HCL.
@@ -116,7 +140,7 @@ pub fn golden() -> Vec<Vec<u8>> {
 pub fn recorded() -> Vec<Vec<u8>> {
     let mut kinds = BTreeMap::<u8, Vec<Vec<u8>>>::new();
     for SentFrame { frame, .. } in recorded_traffic() {
-        let frames = kinds.entry(frame[HEADER_BYTES - 1]).or_default();
+        let frames = kinds.entry(frame[KIND_OFFSET]).or_default();
         // Prefer late frames, which carry more content.
         if frames.len() == RECORDED_PER_KIND {
             frames.remove(0);
@@ -135,7 +159,7 @@ pub fn frames() -> Vec<Vec<u8>> {
 
 /// For the target `body`: the kind, and the body.
 pub fn bodies() -> Vec<Vec<u8>> {
-    let body = |frame: Vec<u8>| frame[HEADER_BYTES - 1..].to_vec();
+    let body = |frame: Vec<u8>| frame[KIND_OFFSET..].to_vec();
     frames().into_iter().map(body).collect()
 }
 
@@ -148,9 +172,12 @@ pub fn streams() -> Vec<Vec<u8>> {
     };
     let alone = frames.iter().flat_map(|frame| {
         let one = std::slice::from_ref(frame);
-        [stream(2, one), stream(AS_REPLIES | 2, one)]
+        [stream(MEMBER_2, one), stream(AS_REPLIES | MEMBER_2, one)]
     });
-    let all = [stream(3, &frames), stream(AS_REPLIES | 3, &frames)];
+    let all = [
+        stream(MEMBER_3, &frames),
+        stream(AS_REPLIES | MEMBER_3, &frames),
+    ];
     alone.chain(all).collect()
 }
 
@@ -158,51 +185,64 @@ pub fn streams() -> Vec<Vec<u8>> {
 /// announces the return of such a peer.
 fn after_restored_view() -> Vec<u8> {
     let mut script = vec![JOINED, Step::Command as u8];
-    script.extend(commands::encode(commands::Opcode::RestoreView, 2, b""));
+    script.extend(commands::encode(Opcode::RestoreView, COMMAND_NUMBER, b""));
 
     // The announcement is among the last frames, and earlier ones may start a join that would suppress it.
     for frame in golden().iter().rev() {
         put_frame(&mut script, Step::Datagram, NON_MEMBER, frame);
     }
-    script.extend([Step::Run as u8, 255]);
+    script.extend(RUN_LONGEST);
     script
 }
 
-/// For the target `core`: node 1's recorded input, and every frame through every opcode.
+/// For the target `core`: the traffic that its node received in the recording, every frame in every
+/// way, and every command.
 pub fn scripts() -> Vec<Vec<u8>> {
     let traffic = recorded_traffic();
-    let received = Vec::from_iter(traffic.iter().filter(|sent| sent.to == 1));
+    let received = Vec::from_iter(traffic.iter().filter(|sent| sent.to == OWN_NUMBER));
     let mut scripts: Vec<_> = received.chunks(STEPS_PER_SCRIPT).map(replay).collect();
 
-    for frame in frames() {
-        let mut script = vec![JOINED];
-        put_frame(&mut script, Step::Datagram, 2, &frame);
-        put_frame(&mut script, Step::Datagram, NON_MEMBER, &frame);
-        script.extend([Step::Run as u8, 100]);
-        put_frame(&mut script, Step::Request, 3, &frame);
-        // The join, with an empty argument, opens a stream for the reply.
-        script.extend([Step::Operate as u8, JOIN, 0, 0]);
-        put_frame(&mut script, Step::Reply, 0, &frame);
-        // This step reads no message kind, because the body is always an ack's gossip.
-        script.extend([Step::AnswerPing as u8, 0]);
-        put_chunk(&mut script, &frame[HEADER_BYTES..]);
-        script.extend([Step::Store as u8, Step::Run as u8, 255]);
-        scripts.push(script);
-    }
-
+    scripts.extend(frames().iter().map(|frame| deliver_in_every_way(frame)));
     scripts.push(operations());
     scripts.push(after_restored_view());
-    for opcode in OPCODES {
-        let command = commands::encode(opcode, 2, b"error");
-        scripts.push(
-            [
-                vec![JOINED, Step::Run as u8, 100, Step::Command as u8],
-                command,
-            ]
-            .concat(),
-        );
-    }
+    scripts.extend(OPCODES.map(single_command));
     scripts
+}
+
+/// A script that delivers `frame` as a datagram, a request, a reply and the gossip of an ack.
+fn deliver_in_every_way(frame: &[u8]) -> Vec<u8> {
+    let mut script = vec![JOINED];
+    put_frame(&mut script, Step::Datagram, MEMBER_2, frame);
+    put_frame(&mut script, Step::Datagram, NON_MEMBER, frame);
+    script.extend(RUN_1_S);
+    put_frame(&mut script, Step::Request, MEMBER_3, frame);
+
+    // The join opens a stream for the reply.
+    put_operation(&mut script, JOIN, b"");
+    put_frame(&mut script, Step::Reply, LATEST, frame);
+
+    // This step reads no message kind, because the body is always an ack's gossip.
+    script.extend([Step::AnswerPing as u8, LATEST]);
+    put_chunk(&mut script, &frame[HEADER_BYTES..]);
+
+    script.push(Step::Store as u8);
+    script.extend(RUN_LONGEST);
+    script
+}
+
+/// A script that runs one command after a second.
+fn single_command(opcode: Opcode) -> Vec<u8> {
+    let mut script = vec![JOINED];
+    script.extend(RUN_1_S);
+    script.push(Step::Command as u8);
+    script.extend(commands::encode(opcode, COMMAND_NUMBER, b"error"));
+    script
+}
+
+/// Appends a [`Step::Operate`].
+fn put_operation(script: &mut Vec<u8>, choice: u8, argument: &[u8]) {
+    script.extend([Step::Operate as u8, choice]);
+    put_chunk(script, argument);
 }
 
 /// A script that delivers recorded frames, 70 ms apart.
@@ -213,9 +253,9 @@ fn replay(recorded: &[&SentFrame]) -> Vec<u8> {
         match sent.channel {
             Channel::Datagram => put_frame(&mut script, Step::Datagram, from, &sent.frame),
             Channel::Request => put_frame(&mut script, Step::Request, from, &sent.frame),
-            Channel::Reply => put_frame(&mut script, Step::Reply, 0, &sent.frame),
+            Channel::Reply => put_frame(&mut script, Step::Reply, LATEST, &sent.frame),
         }
-        script.extend([Step::Run as u8, 7]);
+        script.extend(RUN_70_MS);
     }
     script
 }
@@ -223,23 +263,26 @@ fn replay(recorded: &[&SentFrame]) -> Vec<u8> {
 /// A script with every operator command.
 fn operations() -> Vec<u8> {
     let mut script = vec![JOINED];
-    for choice in 0..=47 {
+    // The choices repeat, and each repetition gives the commands other arguments.
+    let repetitions = 6;
+    for choice in 0..repetitions * OPERATIONS {
         // The leave comes last, because it disables the other commands.
         if choice % OPERATIONS != LEAVE {
-            script.extend([Step::Operate as u8, choice]);
-            put_chunk(&mut script, b"n3");
-            script.extend([Step::Run as u8, 50]);
+            put_operation(&mut script, choice, b"n3");
+            script.extend(RUN_500_MS);
         }
     }
 
     script.push(Step::Publish as u8);
     put_chunk(&mut script, b"payload");
 
+    let suspended_seconds: u16 = 3600;
     script.push(Step::Suspend as u8);
-    script.extend(3600_u16.to_be_bytes());
-    script.extend([Step::Run as u8, 255]);
+    script.extend(suspended_seconds.to_be_bytes());
+    script.extend(RUN_LONGEST);
 
-    script.extend([Step::Operate as u8, LEAVE, 0, 0, Step::Run as u8, 255]);
+    put_operation(&mut script, LEAVE, b"");
+    script.extend(RUN_LONGEST);
     script
 }
 
@@ -288,16 +331,19 @@ fn dns_query((name, query_type): &(&str, u8), edns: &[u8]) -> Vec<u8> {
 /// An OPT record with the DO flag.
 fn edns(version: u8, payload_size: u16) -> [u8; 11] {
     let [high, low] = payload_size.to_be_bytes();
+    // The root name, type 41, the size, no extended code, the version, the flags and no data.
     [0, 0, 41, high, low, 0, version, 0x80, 0, 0, 0]
 }
 
 /// A recursor's response: a CNAME to `a.`, and that many A records for it.
 fn dns_response(addresses: u8) -> Vec<u8> {
     // Set the QR flag and the number of answers.
-    let mut bytes = dns_query(&("db/example", 1), &[]);
+    let mut bytes = dns_query(&("db/example", A), &[]);
     bytes[2] = 0x81;
     bytes[7] = 1 + addresses;
 
+    // Each record has a name, a type, the class IN, a TTL of 9 s, a length and its data. The CNAME's
+    // name points to the question's, at offset 12.
     bytes.extend([0xc0, 12, 0, 5, 0, 1, 0, 0, 0, 9, 0, 3, 1, b'a', 0]);
     for host in 0..addresses {
         bytes.extend([1, b'a', 0, 0, 1, 0, 1, 0, 0, 0, 9, 0, 4, 192, 0, 2, host]);
@@ -326,14 +372,14 @@ fn uncommented(line: &str) -> &str {
 
 /// For the target `store`: a valid database, damaged ones and other files.
 pub fn stores() -> Vec<Vec<u8>> {
-    // The first byte of each seed is the mode of `store::run`.
     let patched = |offset: [u8; 3], chunk: &[u8]| {
-        let mut bytes = [&[2], &offset[..]].concat();
+        let mut bytes = [&[PATCHED_FILE], &offset[..]].concat();
         put_chunk(&mut bytes, chunk);
         bytes
     };
     vec![
-        vec![2],
+        // No patch, so the database is valid.
+        vec![PATCHED_FILE],
         // The header: page size, file format, schema version, application.
         patched([0, 0, 16], &[0x02, 0x00]),
         patched([0, 0, 18], &[9, 9]),
@@ -343,15 +389,15 @@ pub fn stores() -> Vec<Vec<u8>> {
         patched([0, 0, 100], &[0x0d, 0xff, 0xff, 0xff, 0xff]),
         patched([0, 0x10, 0], &[0x0a, 0, 0, 0, 200]),
         // A truncated database.
-        [&[0], &super::store::valid_database()[..200]].concat(),
+        [&[WHOLE_FILE], &valid_database()[..200]].concat(),
         // A write-ahead log with only its magic number and version.
         [
-            &[1],
+            &[WRITE_AHEAD_LOG],
             b"\x37\x7f\x06\x82\x00\x2d\xe2\x18".as_slice(),
             &[0; 40],
         ]
         .concat(),
-        b"\0not a database at all".to_vec(),
+        [&[WHOLE_FILE], b"not a database at all".as_slice()].concat(),
     ]
 }
 
@@ -377,7 +423,7 @@ pub fn keys() -> Vec<Vec<u8>> {
         (two, "{}".into()),
     ];
     let seed = |(file, ring): (String, String)| {
-        let mut bytes = vec![1];
+        let mut bytes = vec![WITH_SECRET];
         put_chunk(&mut bytes, file.as_bytes());
         bytes.extend(ring.into_bytes());
         bytes
@@ -393,7 +439,7 @@ pub fn credentials() -> Vec<Vec<u8>> {
         "alice:same\nbob:same",
         "alice\n:token\nb c:token",
     ];
-    let tokens = tokens.map(|text| [&[0], text.as_bytes()].concat());
+    let tokens = tokens.map(|text| [&[TOKEN_FILE], text.as_bytes()].concat());
 
     let pem = |label: &str, body: &str| {
         format!("-----BEGIN {label}-----\n{body}\n-----END {label}-----\n").into_bytes()
@@ -404,13 +450,14 @@ pub fn credentials() -> Vec<Vec<u8>> {
         "MC4CAQAwBQYDK2VwBCIEIAABAgMEBQYHCAkKCwwNDg8QERITFBUWFxgZGhsc",
     );
 
-    let mut tls = vec![1];
+    let mut tls = vec![TLS_FILES];
     put_chunk(&mut tls, &certificate);
     put_chunk(&mut tls, &key);
     // The certificate also serves as the clients' CA.
     tls.extend(&certificate);
 
-    tokens.into_iter().chain([tls, vec![1]]).collect()
+    let empty_tls_files = vec![TLS_FILES];
+    tokens.into_iter().chain([tls, empty_tls_files]).collect()
 }
 
 /// All targets with their seeds.

@@ -1,4 +1,7 @@
 //! Fuzzes the attributes that carry a member's service instances and their health.
+//!
+//! One attribute holds the *definitions* of the instances, compressed and in base64 on the wire. The
+//! other holds the *states* of their checks.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD_NO_PAD as BASE64;
@@ -13,6 +16,15 @@ use rumord::wire::{self, Carrier, Message};
 use super::cluster::{START, address, node, tag};
 use super::commands::instance;
 use super::cursor::{Cursor, put_chunk};
+
+/// The mode in which the input has the plain definitions.
+const UNCOMPRESSED: u8 = 0;
+/// The mode in which the input has the compressed definitions, without base64.
+const COMPRESSED: u8 = 1;
+/// The number of modes. In the last one, the input has the attribute's text.
+const MODES: u8 = 3;
+/// The deflate level that only wraps its input.
+const NO_COMPRESSION: u8 = 0;
 
 /// Checks that whatever decodes is valid, and survives being registered and decoded again.
 pub fn run(bytes: &[u8]) {
@@ -32,6 +44,7 @@ pub fn run(bytes: &[u8]) {
     let changes = registrations(&set);
     match register(&changes) {
         Ok(metadata) => assert_eq!(registrations(&metadata.service_set()), changes),
+        // A set that decodes may still exceed the limits for registering, which is no failure.
         Err(
             ServiceError::Metadata(MetadataError::TooLarge(_) | MetadataError::TooMany(_))
             | ServiceError::Limit { .. },
@@ -50,9 +63,9 @@ pub fn decode(bytes: &[u8]) -> ServiceSet {
     let definitions = input.rest();
 
     let text = |bytes| String::from_utf8_lossy(bytes).into_owned();
-    let definitions = match mode % 3 {
-        0 => BASE64.encode(deflate::compress_to_vec(definitions, 0)),
-        1 => BASE64.encode(definitions),
+    let definitions = match mode % MODES {
+        UNCOMPRESSED => BASE64.encode(deflate::compress_to_vec(definitions, NO_COMPRESSION)),
+        COMPRESSED => BASE64.encode(definitions),
         _ => text(definitions),
     };
 

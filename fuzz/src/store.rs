@@ -14,19 +14,28 @@ use super::temp_dir::TempDir;
 const DATABASE: &str = "rumord.db";
 /// The wall clock in Unix seconds.
 const NOW: u64 = 1_800_000_000;
+/// What the store gets when it asks for a random number, so that runs are repeatable.
+const RANDOM_NUMBER: u64 = 7;
 /// Maximum patches per input.
 const PATCHES_MAX: usize = 256;
 /// The exit code for a bad configuration.
 const BAD_CONFIGURATION: u8 = 78;
 
-/// Opens a database. The first byte selects what the rest is: the whole file (0), the write-ahead log
-/// of a valid file (1), or patches to a valid file, each a three-byte offset and a chunk.
+/// The mode in which the input is the whole database file.
+pub const WHOLE_FILE: u8 = 0;
+/// The mode in which the input is the write-ahead log of a valid file.
+pub const WRITE_AHEAD_LOG: u8 = 1;
+/// The mode in which the input is patches to a valid file, each a three-byte offset and a chunk.
+pub const PATCHED_FILE: u8 = 2;
+
+/// Opens a database. The first byte, modulo 4, is the mode that says what the rest is. The fourth value
+/// also means [`PATCHED_FILE`].
 pub fn run(bytes: &[u8]) {
     let mut input = Cursor::new(bytes);
     let temp = TempDir::new();
     let (file, log) = match input.byte() % 4 {
-        0 => (input.rest().to_vec(), None),
-        1 => (valid_database().to_vec(), Some(input.rest().to_vec())),
+        WHOLE_FILE => (input.rest().to_vec(), None),
+        WRITE_AHEAD_LOG => (valid_database().to_vec(), Some(input.rest().to_vec())),
         _ => (patched_database(&mut input), None),
     };
 
@@ -38,7 +47,7 @@ pub fn run(bytes: &[u8]) {
 }
 
 fn check_open(dir: &Path) {
-    match SqliteStore::open(dir, "default", NOW, || 7) {
+    match SqliteStore::open(dir, "default", NOW, || RANDOM_NUMBER) {
         Ok(store) => {
             let restored = store.load();
             assert!(store.generation().0 >= NOW);
@@ -49,7 +58,7 @@ fn check_open(dir: &Path) {
             drop(store);
             if condition.failure.is_none() {
                 // A store that opened once must open again.
-                let reopened = SqliteStore::open(dir, "default", NOW, || 7);
+                let reopened = SqliteStore::open(dir, "default", NOW, || RANDOM_NUMBER);
                 assert!(reopened.is_ok(), "{:?}", reopened.err());
             }
         }
@@ -82,7 +91,7 @@ pub fn valid_database() -> &'static [u8] {
     static VALID: OnceLock<Vec<u8>> = OnceLock::new();
     VALID.get_or_init(|| {
         let temp = TempDir::new();
-        let store = SqliteStore::open(&temp.0, "default", NOW, || 7);
+        let store = SqliteStore::open(&temp.0, "default", NOW, || RANDOM_NUMBER);
         let store = store.expect("create the store");
         store.close();
         drop(store);

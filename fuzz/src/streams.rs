@@ -7,7 +7,7 @@ use rumord::node::read_stream_frame;
 use rumord::protocol::Bootstrap;
 use rumord::wire::STREAM_FRAME_BYTES_MAX;
 
-use super::machine::{JOIN, Machine};
+use super::machine::{JOIN, LATEST, Machine};
 use super::script::source;
 
 /// The maximum number of frames. Further input is ignored.
@@ -37,15 +37,18 @@ pub fn run(bytes: &[u8]) {
             break;
         };
         assert!(frame.len() <= STREAM_FRAME_BYTES_MAX);
-        match are_replies {
-            true => machine.reply(0, &frame),
-            false => drop(machine.request(source(choice), count > 0, &frame)),
+        if are_replies {
+            machine.reply(LATEST, &frame);
+        } else {
+            // The first request opens the stream, and the others follow on it.
+            let on_last_stream = count > 0;
+            machine.request(source(choice), on_last_stream, &frame);
         }
     }
 
     match are_replies {
-        true => machine.end_exchange(0),
-        false => machine.close_stream(0),
+        true => machine.end_exchange(LATEST),
+        false => machine.close_stream(LATEST),
     }
     machine.run(std::time::Duration::from_secs(1));
 }

@@ -1,4 +1,6 @@
-//! The seeded workload, which is the same for every program.
+//! The workload of the busy cluster, which is drawn from a fixed seed and so is the same for every program.
+//!
+//! A *watcher* is a client that follows one service with blocking queries.
 
 use std::time::Duration;
 

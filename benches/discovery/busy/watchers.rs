@@ -11,12 +11,13 @@ use super::plan::Plan;
 use crate::clients::{Http, WAIT_MAX};
 use crate::instance::health_path;
 
-/// Counts the queries' responses. Once this is dropped, no query is repeated.
+/// Counts the *wakes*, which are the responses to the queries. The threads hold only weak references to
+/// the counter, so they repeat no query once this is dropped.
 pub struct Watchers(Arc<AtomicUsize>);
 
 impl Watchers {
     pub fn start(plan: &Plan) -> Self {
-        // Each watcher has a connection.
+        // Each watcher has a connection, so raise the limit on open files.
         let limit = getrlimit(Resource::Nofile);
         setrlimit(
             Resource::Nofile,

@@ -1,7 +1,8 @@
 //! Answers joins and probes on behalf of the scripted members.
 //!
-//! Each ack repeats the ping's fingerprint, so the members appear to have the same table as the agent.
-//! They answer no fetches, so a change arrives only if its patch applies.
+//! The members surround one real agent, and only replay recorded messages. Each ack repeats the ping's
+//! fingerprint of the member table, so they appear to have the same table as the agent. They answer no
+//! request for their full metadata, so a change reaches the agent only if it can apply the change's patch.
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr};
@@ -42,6 +43,7 @@ impl Members {
         )
         .expect("raise the limit");
 
+        // The table is split into parts of about half the largest frame.
         let record_bytes = wire::update_bytes(&Update::Record(records[0].clone()));
         let parts = records.chunks((wire::STREAM_FRAME_BYTES_MAX / 2).div_ceil(record_bytes));
         let last = parts.len() - 1;
@@ -119,6 +121,8 @@ impl Shared {
             Some(Message::Ping(ping)) => {
                 let mut sender = script::sender(&self.records[member]);
                 let now = UNIX_EPOCH.elapsed().expect("the clock is set").as_secs();
+                // The generation is the Unix time of the member's start, so this advances the version
+                // once a second.
                 sender.version.0 += now - sender.generation.0;
                 let gossip = Gossip {
                     fingerprint: ping.gossip.fingerprint,

@@ -1,4 +1,7 @@
 //! Records what each scripted member will send, by running its protocol core beforehand in virtual time.
+//!
+//! The scripted members surround one real agent. They run no protocol during the measurement, and only
+//! replay these records and datagrams.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::{Duration, UNIX_EPOCH};
@@ -19,6 +22,8 @@ pub const CLUSTER: &str = "giant";
 pub const PORT: u16 = 7490;
 /// The IP address of member 0. Other members add their index.
 pub const FIRST_IP: u32 = Ipv4Addr::new(127, 2, 0, 1).to_bits();
+/// Seeds the choice of the instances, and each core's random choices.
+const RNG_SEED: u64 = 1;
 
 /// Every member's record, and the changes that they announce.
 pub struct Script {
@@ -26,21 +31,23 @@ pub struct Script {
     pub changes: Vec<Change>,
 }
 
-/// A failed check, and the datagram with its patch.
+/// A failed check, and the datagram that announces it as a patch to the member's metadata.
 pub struct Change {
     pub instance: Instance,
     pub datagram: Vec<u8>,
 }
 
 impl Script {
+    /// Gives each member `per_member` instances, and picks `changes` of all instances to fail.
     pub fn new(members: usize, per_member: usize, changes: usize) -> Self {
         let total = members * per_member;
         let services = total.div_ceil(INSTANCES_PER_SERVICE);
-        let mut rng = Xoshiro256PlusPlus::seed_from_u64(1);
+        let mut rng = Xoshiro256PlusPlus::seed_from_u64(RNG_SEED);
         let instances: Vec<_> = (0..total)
             .map(|number| Instance::new(number / per_member, number % services, &mut rng))
             .collect();
 
+        // The datagrams are filled in below, when the owner's core runs.
         let failing = index::sample(&mut rng, total, changes.min(total)).into_iter();
         let mut changes: Vec<_> = failing
             .map(|number| Change {
@@ -54,7 +61,9 @@ impl Script {
         let record = |(owner, instances)| {
             let mut core = Core::new(owner, instances);
             let (exchange, record) = core.request_join();
-            let frame = &encode(&table(&peer, &[peer.clone(), record.clone()], true));
+            let is_last_part = true;
+            let reply = table(&peer, &[peer.clone(), record.clone()], is_last_part);
+            let frame = &encode(&reply);
             core.run(Input::Reply { exchange, frame });
             core.run(Input::ExchangeEnded { exchange });
 
@@ -96,7 +105,7 @@ impl Core {
         };
 
         let now = Instant::ORIGIN;
-        let node = Node::new(identity, Config::lan(), Bootstrap::Join, 1, now);
+        let node = Node::new(identity, Config::lan(), Bootstrap::Join, RNG_SEED, now);
         let mut core = Core {
             node: node.expect("a valid identity"),
             now,
@@ -171,10 +180,12 @@ impl Core {
     }
 }
 
+/// The gossip address of the member with this index.
 pub fn address(member: usize) -> SocketAddr {
     (Ipv4Addr::from_bits(FIRST_IP + member as u32), PORT).into()
 }
 
+/// The header of the messages from `member`.
 pub fn sender(member: &RecordUpdate) -> Sender {
     Sender {
         member: member.record.name.hash(),
@@ -184,11 +195,11 @@ pub fn sender(member: &RecordUpdate) -> Sender {
 }
 
 /// One part of the table with which `seed` answers a join.
-pub fn table(seed: &RecordUpdate, records: &[RecordUpdate], last: bool) -> Message {
+pub fn table(seed: &RecordUpdate, records: &[RecordUpdate], is_last_part: bool) -> Message {
     Message::Table(Table {
         sender: sender(seed),
         records: records.to_vec().into(),
-        last,
+        last: is_last_part,
     })
 }
 

@@ -1,7 +1,7 @@
 //! Failed calls while one of six hosts has a bad link. Each host is a network namespace with an agent and a
 //! web server. Each program has a cluster for each fault, and all run at once.
 
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr};
 use std::process::{Command, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -13,9 +13,11 @@ use support::{Dir, Process, poll};
 
 use super::{Column, SETTLING, backend};
 use crate::clients::{DNS_PORT, Dns, HTTP_PORT, Http, address};
-use crate::program::Program;
+use crate::program::{NORMAL_PRIORITY, Program};
 
 const HOSTS: usize = 6;
+/// The agent index for clients. Each host has its own loopback, so every agent has the ports of agent 0.
+const LOCAL_AGENT: usize = 0;
 /// The index of the host that makes the calls. Host 0 is left to Consul's server.
 const CALLER: usize = 1;
 /// The index of the host with the bad link.
@@ -89,9 +91,11 @@ fn rows(fault: &str, calls: &[Call]) -> Column {
 
     // The host counts as avoided only if no answer in the second half of the run contains it.
     let last_offer = calls.iter().rposition(|call| call.was_faulty_offered);
-    let avoided = match last_offer.map_or(0, |index| index + 1) {
-        index if index <= calls.len() / 2 => format!("{:.0}", calls[index].at.as_secs_f64()),
-        _ => "never".into(),
+    let avoided_from = last_offer.map_or(0, |index| index + 1);
+    let avoided = if avoided_from <= calls.len() / 2 {
+        format!("{:.0}", calls[avoided_from].at.as_secs_f64())
+    } else {
+        "never".into()
     };
 
     vec![
@@ -103,6 +107,7 @@ fn rows(fault: &str, calls: &[Call]) -> Column {
     ]
 }
 
+/// The hosts on which one program meets one fault.
 struct Cluster {
     // Declared first, so that they end before their namespaces and directories.
     _processes: Vec<Process>,
@@ -121,7 +126,7 @@ impl Cluster {
         }
 
         lab.hosts[CALLER].inside(|| {
-            Http::new(0).await_list("/v1/health/service/web?passing", HOSTS);
+            Http::new(LOCAL_AGENT).await_list("/v1/health/service/web?passing", HOSTS);
         });
         Cluster {
             _processes: processes,
@@ -150,7 +155,7 @@ impl Cluster {
         match fault {
             Fault::Incoming(percentage) => lose(faulty, "", percentage),
             Fault::Outgoing(percentage) => {
-                let source = format!("ip saddr {}", v4(FAULTY + 1));
+                let source = format!("ip saddr {}", host_ip(FAULTY));
                 self.lab.on_all(|host| lose(host, &source, percentage));
             }
             Fault::Flapping => {
@@ -172,8 +177,14 @@ impl Cluster {
     }
 }
 
+/// The address of the host with this index. The lab numbers its hosts from 1.
+fn host_ip(index: usize) -> IpAddr {
+    v4(index + 1)
+}
+
+/// Starts the agent of the host that this thread is in, and waits until it has joined.
 fn start_agent(program: &Program, index: usize, dir: &Dir) -> Process {
-    let ip = v4(index + 1);
+    let ip = host_ip(index);
     let identity = match program {
         Program::Rumord(_) => format!(
             "--name n{index} --bind {ip} --http {} --dns {} --dns-zone consul --log-level error",
@@ -188,11 +199,11 @@ fn start_agent(program: &Program, index: usize, dir: &Dir) -> Process {
     let role = match (program, index) {
         (Program::Rumord(_), 0) => String::new(),
         (Program::Consul, 0) => " -server -bootstrap".into(),
-        _ => format!(" --join {}", v4(1)),
+        _ => format!(" --join {}", host_ip(0)),
     };
 
     let arguments = format!("agent --data-dir n{index} {identity}{role}");
-    let mut command = program.command(0);
+    let mut command = program.command(NORMAL_PRIORITY);
     command.current_dir(dir).args(arguments.split(' '));
     let agent = Process::spawn(
         command
@@ -201,13 +212,13 @@ fn start_agent(program: &Program, index: usize, dir: &Dir) -> Process {
             .stderr(Stdio::null()),
     );
 
-    Http::new(0).await_list("/v1/catalog/nodes", index + 1);
+    Http::new(LOCAL_AGENT).await_list("/v1/catalog/nodes", index + 1);
     agent
 }
 
 /// Starts a web server, and registers it with the host's agent.
 fn start_web(index: usize) -> Process {
-    let address = format!("{}:{WEB_PORT}", v4(index + 1));
+    let address = format!("{}:{WEB_PORT}", host_ip(index));
     let program = std::env::current_exe().expect("find this executable");
     let server = Process::spawn(Command::new(program).args([backend::FLAG, &address]));
     poll("the web server", || Client::new(&address).get("/"));
@@ -216,14 +227,14 @@ fn start_web(index: usize) -> Process {
         "Name": "web", "Port": WEB_PORT,
         "Check": {"HTTP": format!("http://{address}/"), "Interval": "1s"},
     });
-    Http::new(0).put("/v1/agent/service/register", &definition.to_string());
+    Http::new(LOCAL_AGENT).put("/v1/agent/service/register", &definition.to_string());
     server
 }
 
 /// Looks the service up before each call, and takes turns among its addresses. Each call has a new
 /// connection, and is not retried.
 fn call_steadily(start: Instant, length: Duration) -> Vec<Call> {
-    let resolver = Dns::new(0, "web");
+    let resolver = Dns::new(LOCAL_AGENT, "web");
     let times = (0..).map(|number| number * CALL_INTERVAL);
 
     thread::scope(|scope| {
@@ -237,8 +248,8 @@ fn call_steadily(start: Instant, length: Duration) -> Vec<Call> {
                 let chosen = offered.get(number % offered.len().max(1));
                 Call {
                     at,
-                    was_faulty_offered: offered.iter().any(|&ip| ip == v4(FAULTY + 1)),
-                    has_failed: !chosen.is_some_and(|&ip| call(ip)),
+                    was_faulty_offered: offered.iter().any(|&ip| ip == host_ip(FAULTY)),
+                    has_failed: !chosen.is_some_and(|&ip| answers_in_time(ip)),
                 }
             }));
         }
@@ -250,7 +261,7 @@ fn call_steadily(start: Instant, length: Duration) -> Vec<Call> {
 }
 
 /// Whether the web server at `ip` answers in time.
-fn call(ip: Ipv4Addr) -> bool {
+fn answers_in_time(ip: Ipv4Addr) -> bool {
     let client = Client::with_timeout(&format!("{ip}:{WEB_PORT}"), TIMEOUT);
     client.get("/").is_some()
 }

@@ -1,4 +1,6 @@
 //! Sends requests through the proxies at a steady rate, however long earlier ones take.
+//!
+//! A *stream* is one such series of requests, which takes turns among a list of services.
 
 use std::ops::AddAssign;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -26,8 +28,8 @@ impl AddAssign for Tally {
     }
 }
 
-/// Sends each of `streams` through each proxy while `outage` runs. A stream takes turns among its
-/// services. Returns a tally for each stream and proxy.
+/// Sends each of `streams` through each proxy while `outage` runs. Returns a tally for each
+/// stream and proxy.
 pub fn during<const N: usize>(
     proxies: &[Proxy],
     streams: [&[&str]; N],
@@ -59,7 +61,7 @@ fn send(proxy: &Proxy, services: &[&str], done: &AtomicBool) -> Tally {
         let mut requests = Vec::new();
         for (service, number) in services.iter().cycle().zip(0..) {
             thread::sleep((INTERVAL * number).saturating_sub(start.elapsed()));
-            // An outage that panics never sets `done`.
+            // An outage that panics never sets `done`, so the stream also has a time limit.
             if done.load(Ordering::Relaxed) || start.elapsed() > 2 * BOUND {
                 break;
             }

@@ -15,6 +15,7 @@ const FIRST_PORT: usize = 13_000;
 /// A request that takes longer has failed.
 const TIMEOUT: Duration = Duration::from_secs(1);
 
+/// A running proxy, which ends on drop.
 pub struct Proxy {
     pub name: &'static str,
     /// The address at which it accepts requests.
@@ -44,8 +45,9 @@ impl Proxy {
         proxies.into_iter().flatten().collect()
     }
 
+    /// Starts a proxy, unless `program` is not installed. `settings` gets the address to listen at.
     fn start(
-        number: usize,
+        port_offset: usize,
         name: &'static str,
         program: &str,
         settings_flag: &str,
@@ -57,7 +59,7 @@ impl Proxy {
         }
 
         let dir = Dir::new();
-        let front = address(FIRST_PORT + number);
+        let front = address(FIRST_PORT + port_offset);
         let mut command = tools::command(program);
         command
             .args([settings_flag, &dir.write("settings.yml", &settings(&front))])
