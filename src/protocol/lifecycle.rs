@@ -3,7 +3,7 @@
 //! # Joining
 //!
 //! A node [`join`]s through its [`seeds`] over TCP and receives the full table. The other side runs [`admission`],
-//! which probes the current holder of a contested name first. Nodes that start together admit each other
+//! which first probes any other process that has the joiner's name. Nodes that start together admit each other
 //! ([`founding`]). A node whose clock is ahead is refused ([`refused_clock`]).
 //!
 //! # Keeping a name
@@ -102,9 +102,9 @@ pub struct Lifecycle {
     /// Whether this node will skip the events that its seed already has, as of the last command.
     is_new_member: bool,
     view: ClusterView,
-    /// The view before a departure was announced.
+    /// The same as `view`, except that a departure does not change it.
     lookup_view: ClusterView,
-    /// Whether the table lists the cluster, or did when the node began to leave.
+    /// Whether this node is ready and no longer searches for its cluster. A departing node keeps the value that it had.
     has_table: bool,
     /// The cluster before the latest search. `None` if this node was not a member then.
     last_view: Option<LastView>,
@@ -132,7 +132,7 @@ pub struct Lifecycle {
     discard_until: Instant,
     /// The joiners that wait while the holder of their name is probed.
     admissions: SortedMap<StreamId, Admission>,
-    /// The requests that wait for this node's own join.
+    /// The join requests of other nodes that wait until this node has tried its own seeds.
     held_joins: SortedMap<StreamId, Join>,
     /// Whether the caller is looking up the join list for the first time.
     awaits_lookup: bool,

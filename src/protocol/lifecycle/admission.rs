@@ -72,6 +72,7 @@ impl Lifecycle {
             // later generation without a probe of the original.
             cx.refuse(stream, RefusalCode::UNAVAILABLE, None);
         } else if member == cx.local.hash {
+            // The joiner has this node's name. It may be this very process, if a join address leads back here.
             self.has_received_own_join |= self.is_own_process(cx, &joiner.record);
             cx.refuse(stream, RefusalCode::NAME_CONFLICT, Some(member));
         } else if cx.life == Life::Leaving {
@@ -112,6 +113,7 @@ impl Lifecycle {
             return;
         }
 
+        // The joiner has asked for a notice before the probe. It then repeats its request without that mark.
         if request.extensions.has(Extension::NAME_CHECK) {
             return announce_name_check(cx, stream);
         }
@@ -195,7 +197,7 @@ impl Lifecycle {
     pub fn on_admitted(&mut self, cx: &mut Context, events: &mut UserEvents) {
         self.join_budget.take(cx.now, 1);
         self.refused_clock.seed_since.get_or_insert(cx.now);
-        self.review_saved_peers(cx);
+        self.drop_obsolete_saved_peers(cx);
 
         // Serving a join makes this node a member, unless the cluster rejects its generation as
         // being in the future.
@@ -208,6 +210,7 @@ impl Lifecycle {
 /// Redirects `joiner` to random members.
 pub fn redirect_joiner(cx: &mut Context, stream: StreamId, joiner: NameHash) {
     let active = cx.table.active();
+    // Draw one more than needed, because the joiner may be among them.
     let drawn: Vec<NameHash> = active
         .sample(&mut cx.rngs.join, REDIRECTS + 1)
         .copied()
@@ -290,6 +293,7 @@ pub fn check_generation(cx: &mut Context, stream: StreamId, joiner: &RecordUpdat
         return false;
     }
 
+    // Only the process that the table already lists may join without a later generation.
     let is_listed_process =
         listed.instance() == claimed.instance() && !is_elsewhere(cx, &joiner.record);
     if !is_listed_process {

@@ -1,6 +1,8 @@
 //! Answers *claims*: the records that other members have under this node's name.
 //!
 //! A claim may accuse this process, describe an earlier or a later run, or reveal another process with the same name.
+//!
+//! A *copy* is such a process that also has this node's id, because it started from a copy of the data directory.
 
 use super::Lifecycle;
 use super::conflict::{Claimant, NameGoesTo};
@@ -46,6 +48,7 @@ impl Lifecycle {
                 situation::note_if("copy-during-the-backoff", || self.raises.is_paused(cx));
                 self.raise_past(cx, piggyback, membership, claimed.generation);
             }
+            // This node's own record already outranks the claim.
             Claimant::EarlierRun => {}
             // This node is not admitted yet. A refused join will reveal whether the winner still runs.
             Claimant::Winner if cx.life == Life::Joining => {}
@@ -88,9 +91,9 @@ mod tests {
         let dead = cx.own_standing().with_status(Status::Dead);
         let claim = restated(cx.table.get(member(0)).unwrap(), dead).record;
 
-        let answer =
-            |()| lifecycle.on_claim(cx, &mut piggyback, &mut prober, &mut membership, &claim);
-        assert_eq!([(), ()].map(answer), [true, false]);
+        let mut answer =
+            || lifecycle.on_claim(cx, &mut piggyback, &mut prober, &mut membership, &claim);
+        assert_eq!([answer(), answer()], [true, false]);
         assert!(cx.own_standing() > dead && piggyback.gossip.queued_updates() == 1);
     }
 }

@@ -1,8 +1,15 @@
-//! Decides what this node may claim about its cluster. `docs/reference/isolation.md` has the same table.
+//! Decides whether this node's member table is complete enough to answer queries from.
 //!
-//! In these cases, a node trusts its own view, even if its former peers run again out of its reach:
+//! The result is a [`ClusterView`]. A node that is not a member is an *outsider*. A member that does not have its
+//! cluster's table yet, as after a restart, is *searching*. It is *alone* once that search is overdue, or if it has
+//! lost contact with all peers. Otherwise its view is *whole*. `docs/reference/isolation.md` says what an agent
+//! answers in each view.
 //!
-//! - It knows why each peer is gone. The peer left, died with witnesses, exited, did not return from an
+//! # Missing peers
+//!
+//! In these cases the view is whole, even if former peers are running out of the node's reach:
+//!
+//! - The node knows why each peer is gone. The peer left, died with witnesses, exited, did not return from an
 //!   announced restart, or was ephemeral and has been forgotten. If the node then restarts and its join
 //!   addresses do not answer, it is alone again.
 //! - It has restarted and reached any member, and its missing peers are ephemeral members whose retention has
@@ -10,10 +17,15 @@
 //! - It had only one peer, and has lost it.
 //! - It has been in contact with a new member for 30 s. The two then count as one side of a partition.
 //!
-//! A node without peers or join addresses searches when a former cluster probes it. If the probes continue but
-//! no join follows, as when TCP is blocked, it is alone until at most a minute after the last one. Its view can
-//! be whole between the first two probes. It disregards probes for a forgotten member of its name, unless their
-//! sender is still trying a join address or runs 0.7.0 or earlier.
+//! # Probes from a former cluster
+//!
+//! A node without peers or join addresses is a cluster of one, so its view is whole. A probe from a former cluster
+//! shows that there is a table to fetch, and starts a search. If the probes continue but no join follows, as when
+//! TCP is blocked, the node is alone until at most a minute after the last one. A single probe does not prolong
+//! the search, so the view can be whole again before the second.
+//!
+//! A probe for a forgotten member of this node's name starts no search, because the host may have been reused. It
+//! does start one if its sender is still trying a join address, or runs 0.7.0 or earlier, which cannot mark it.
 
 use super::Lifecycle;
 use crate::protocol::context::{Context, Life};
@@ -46,18 +58,24 @@ impl Lifecycle {
         self.lookup_view
     }
 
-    /// Updates the view. Runs after every command.
+    /// Updates the view, and the other state that is derived from the table. Runs after every command.
     pub fn review(&mut self, cx: &mut Context, membership: &Membership, events: &mut UserEvents) {
-        // A node that leaves keeps the keys that it had.
+        // A departing node is no longer ready. It keeps `has_table`, so that it does not give up its ring keys.
         if cx.life != Life::Leaving {
             self.advance_search(cx, membership, events);
             self.has_table = cx.life == Life::Ready && self.search.is_none();
         }
+        self.prune_awaited_restarts(cx);
 
-        self.review_restarts(cx);
+        // Remember these for the saved state and for the next join request.
         self.note_others(!cx.is_alone());
         self.is_new_member = cx.life == Life::Joining && events.is_new_member();
 
+        self.update_view(cx, membership, events);
+    }
+
+    /// Stores the current view, and reports the start and the end of an isolation.
+    fn update_view(&mut self, cx: &mut Context, membership: &Membership, events: &mut UserEvents) {
         let view = self.decide_view(cx, membership);
         if cx.life != Life::Leaving {
             self.lookup_view = view;
@@ -71,19 +89,20 @@ impl Lifecycle {
         cx.table.note_seen_change();
 
         let rule = match (previous, view) {
-            (_, ClusterView::Alone) => Some("contact-lost"),
-            (ClusterView::Alone, ClusterView::Whole) => Some("contact-regained"),
-            _ => None,
+            (_, ClusterView::Alone) => "contact-lost",
+            (ClusterView::Alone, ClusterView::Whole) => "contact-regained",
+            _ => return,
         };
-        if let Some(rule) = rule {
-            let evidence = Evidence::new(rule, cx.now.since(membership.last_contact()));
-            cx.emit(cx.own_event(EventKind::Isolated, None, Some(evidence)));
-        }
+        let evidence = Evidence::new(rule, cx.now.since(membership.last_contact()));
+        cx.emit(cx.own_event(EventKind::Isolated, None, Some(evidence)));
     }
 
     fn decide_view(&self, cx: &Context, membership: &Membership) -> ClusterView {
+        if self.is_outsider(cx) {
+            return ClusterView::Outsider;
+        }
+
         match &self.search {
-            _ if self.is_outsider(cx) => ClusterView::Outsider,
             Some(search) if !search.is_overdue() => ClusterView::Searching,
             Some(_) => ClusterView::Alone,
             None if membership.is_isolated() => ClusterView::Alone,
@@ -92,20 +111,25 @@ impl Lifecycle {
     }
 
     /// Whether this node must not answer as a member.
-    ///
-    /// A former member answers before its admission, unless it is refused or has a winning rival. It stays in
-    /// [`Life::Joining`] meanwhile, so that a copy of its disk cannot outrank the original.
     pub(super) fn is_outsider(&self, cx: &Context) -> bool {
         match cx.life {
             Life::Ready => self.is_clock_ahead(cx),
-            Life::Joining => {
-                self.last_view.is_none()
-                    || self.search.is_none()
-                    || self.refused_clock.at_latest_join
-                    || self.seeds.all_refuse()
-                    || self.rival(cx).is_some_and(|rival| rival.prevails)
-            }
+            Life::Joining => !self.answers_before_admission(cx),
             Life::Silent | Life::Leaving | Life::Forgotten => true,
         }
+    }
+
+    /// Whether a joining node already answers as a member. A former member does so while it searches for its
+    /// cluster, unless somebody objects. It stays in [`Life::Joining`] meanwhile, so that a copy of its disk cannot
+    /// outrank the original.
+    fn answers_before_admission(&self, cx: &Context) -> bool {
+        let is_former_member = self.last_view.is_some();
+        if !is_former_member || self.search.is_none() {
+            return false;
+        }
+
+        let is_refused = self.refused_clock.at_latest_join || self.seeds.all_refuse();
+        let has_lost_name = self.rival(cx).is_some_and(|rival| rival.prevails);
+        !is_refused && !has_lost_name
     }
 }

@@ -6,9 +6,10 @@
 //! conflict, and asks a member to admit it again. That succeeds at once if the rival does not answer, as when the
 //! rival was a later run on a host that has since been reverted to a snapshot.
 //!
-//! A refused copy of a data directory looks like a member that has moved, so members would give the
-//! original little time to answer. The copy therefore pings the original itself, and asks for admission again only
-//! after a silence that no pause or restart explains.
+//! A *copy* is a process that was started from a copy of another's data directory, and so has its node id. To
+//! members it looks like the original after a move, so they would give the original little time to answer. A refused
+//! copy therefore pings the original itself, and asks for admission again only after a silence that no pause or
+//! restart explains.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -124,6 +125,7 @@ impl Lifecycle {
         if incoming.standing.instance() < own.standing.instance() {
             return Claimant::EarlierRun;
         }
+        // A record from before this node changed its address must not be taken for a copy.
         if self.predates_address(cx, incoming) {
             return Claimant::ThisProcess;
         }
@@ -198,7 +200,11 @@ impl Lifecycle {
         }
 
         let rival_wins = name_goes_to == NameGoesTo::Rival;
-        let has_just_yielded = rival_wins && self.yield_name(cx, membership);
+        let mut has_just_yielded = false;
+        if rival_wins {
+            has_just_yielded = self.yield_name(cx, membership);
+        }
+
         if !incoming.standing.status.is_active() {
             // The rival has already gone, so the name is free.
             self.conflict.rejoin_at = cx.now;

@@ -3,6 +3,9 @@
 //! A dead or left member is forgotten at once. One that is active, or known only from an earlier run,
 //! is probed first and removed only if it stays silent. The tombstone outranks every incarnation of
 //! its generation. A later generation is a new member, or a forgotten one that was still running.
+//!
+//! A record is *listed* until its retention ends. After that, the table keeps it only to reject older records.
+//! The tombstone is sent to every *awaited* member: each active one that is not switched off for maintenance.
 
 use std::time::Duration;
 
@@ -29,10 +32,14 @@ const PROBE_INTERVAL: Duration = Duration::from_millis(500);
 const PROBE_RELAYS: usize = 3;
 /// The time for which an answer blocks another liveness check.
 const ANSWER_VALID_FOR: Duration = Duration::from_secs(60);
-/// The interval, batch size and timeout for confirming a tombstone.
+/// The interval between rounds of pings that carry a tombstone.
 const CONFIRM_INTERVAL: Duration = Duration::from_millis(200);
+/// The maximum number of members pinged in one such round.
 const CONFIRM_BATCH: usize = 100;
+/// The time after which this node stops collecting acks for a tombstone.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(600);
+/// Stands in for the generation of a member that left before this run, of which only the name was saved.
+const UNKNOWN_GENERATION: Generation = Generation(0);
 
 /// The stage of one removal.
 #[derive(Clone, Debug)]
@@ -49,7 +56,7 @@ pub(super) enum Stage {
     Confirming {
         generation: Generation,
         confirmed: SortedSet<NameHash>,
-        /// The last member that was sent the tombstone. The next batch starts after it on the ring.
+        /// The last member that was sent the tombstone. The next batch starts after it, in order of name hash.
         cursor: NameHash,
         since: Instant,
     },
@@ -103,7 +110,8 @@ pub enum Forgetting {
 }
 
 impl Lifecycle {
-    /// The progress of forgetting `name`.
+    /// The progress of forgetting `name`, after a call of [`forget`](Self::forget) or
+    /// [`force_forget`](Self::force_forget).
     pub fn forgetting(&self, cx: &Context, name: &NodeName) -> Forgetting {
         let member = name.hash();
         if self.view == ClusterView::Outsider {
@@ -117,13 +125,7 @@ impl Lifecycle {
         let is_forgotten = entry.is_some_and(|entry| entry.is_forgotten());
         let is_listed = entry.is_some_and(|entry| entry.listed);
         if !is_forgotten && !is_listed && self.stored_record(cx, member).is_none() {
-            // Without a record there is no tombstone to spread. Only a forced removal applies.
-            return match self.removals.get(&member) {
-                _ if !self.has_left_lone_node(cx, member) => Forgetting::Unknown,
-                Some(_) => Forgetting::Spreading { known: 1, alive: 1 },
-                None if self.is_cut_off(cx) => Forgetting::Isolated,
-                None => Forgetting::Unknown,
-            };
+            return self.forgetting_without_record(cx, member);
         }
 
         let alive = 1 + cx.awaited_members().count();
@@ -140,12 +142,33 @@ impl Lifecycle {
             Some(Stage::Answered { at, .. }) => Forgetting::Refused {
                 ago: cx.now.since(*at),
             },
+            // The tombstone exists, but this node has collected no acks for it.
             _ if is_forgotten => Forgetting::Spreading { known: 1, alive },
+            // The member's silence proves nothing to a node that is cut off.
             Some(Stage::Probing { .. }) | None if self.is_cut_off(cx) => Forgetting::Isolated,
             Some(Stage::Probing { until, .. }) => Forgetting::Asking {
                 left: until.since(cx.now),
             },
+            // The only other reason for which a request starts no removal is a lack of room.
             None => Forgetting::Busy,
+        }
+    }
+
+    /// The progress of forgetting a member for which there is no record, and so no tombstone to spread.
+    /// Only a forced removal applies, on a lone node that still remembers the member's leave.
+    fn forgetting_without_record(&self, cx: &Context, member: NameHash) -> Forgetting {
+        if !self.is_former_peer_of_lone_node(cx, member) {
+            return Forgetting::Unknown;
+        }
+
+        if self.removals.contains_key(&member) {
+            // The removal was forced, and there is nobody to tell.
+            Forgetting::Spreading { known: 1, alive: 1 }
+        } else if self.is_cut_off(cx) {
+            // This answer tells the operator to force the removal.
+            Forgetting::Isolated
+        } else {
+            Forgetting::Unknown
         }
     }
 
@@ -168,15 +191,19 @@ impl Lifecycle {
 
         let is_listed = cx.table.get(member).is_some_and(|entry| entry.listed);
         if standing.forgotten {
+            // The tombstone exists, so only its delivery is left to confirm. If the member has answered after
+            // a forced removal, that result must stay for the client to read.
             if !self.has_liveness_check(cx, member, standing.generation) {
                 self.start_confirming(cx, member);
             }
         } else if !standing.status.is_active() && is_listed {
+            // The member is already known to be dead or to have left, so it needs no probe.
             self.spread_forgotten(cx, &mut piggyback.gossip, prober, membership, member);
         } else if standing.status.is_active()
             && !self.has_liveness_check(cx, member, standing.generation)
             && !self.is_cut_off(cx)
         {
+            // The member may be running. Its silence will count, because this node is not cut off.
             self.start_liveness_check(cx, piggyback, prober, member, standing.generation);
         }
     }
@@ -197,20 +224,31 @@ impl Lifecycle {
 
         let stored = self.stored_record(cx, member);
         if cx.table.is_active(member) || stored.is_some() {
+            // The member may be running. Discard any earlier check, and do not wait for the answer.
             self.probe_liveness(cx, piggyback, prober, member, PROBE_INTERVAL);
             self.removals.remove(&member);
             membership.declare_forgotten(cx, &mut piggyback.gossip, prober, member, stored);
-        } else if self.has_left_lone_node(cx, member) && self.make_room_for(member) {
-            self.removals
-                .insert(member, Stage::confirmed(Generation(0), cx.now));
-            self.give_up_seeds();
+        } else if self.is_former_peer_of_lone_node(cx, member) {
+            self.forget_without_record(cx, member);
         }
 
+        // The ordinary path confirms the new tombstone, or creates one for a member that is dead or has left.
         self.forget(cx, piggyback, prober, membership, name);
     }
 
+    /// Completes a forced removal that has no tombstone to spread. The operator has thereby declared the former
+    /// cluster gone, so this node stops waiting for its seeds to lead back there.
+    fn forget_without_record(&mut self, cx: &Context, member: NameHash) {
+        let has_room = self.make_room_for(member);
+        if has_room {
+            let stage = Stage::confirmed(UNKNOWN_GENERATION, cx.now);
+            self.removals.insert(member, stage);
+            self.stop_waiting_for_seeds();
+        }
+    }
+
     /// Whether `member` left before this run, and this node has no peer that could list it.
-    fn has_left_lone_node(&self, cx: &Context, member: NameHash) -> bool {
+    fn is_former_peer_of_lone_node(&self, cx: &Context, member: NameHash) -> bool {
         cx.table.active().is_empty() && self.has_left_earlier(member)
     }
 
@@ -313,12 +351,17 @@ impl Lifecycle {
             .iter()
             .filter_map(|(&member, stage)| Some((stage.finished_at()?, member)))
             .min();
-        oldest.is_some_and(|(_, member)| self.removals.remove(&member).is_some())
+        let Some((_, oldest)) = oldest else {
+            return false;
+        };
+        self.removals.remove(&oldest);
+        true
     }
 
     /// Ends the removal of `member`, which answered a probe sent at `asked_at`.
     pub fn on_alive(&mut self, cx: &mut Context, member: NameHash, asked_at: Instant) {
         let generation = match self.removals.get(&member) {
+            // The answer to a probe from before the request does not show that the member is still running.
             Some(&Stage::Probing { since, .. }) if asked_at < since => return,
             Some(
                 &(Stage::Probing { generation, .. }
@@ -412,6 +455,7 @@ impl Lifecycle {
         member: NameHash,
     ) {
         let stored = self.stored_record(cx, member);
+        // Keep the member's address if it may only be across a partition.
         self.before_forgetting(cx, member);
         membership.declare_forgotten(cx, gossip, prober, member, stored);
         self.start_confirming(cx, member);
@@ -462,6 +506,7 @@ impl Lifecycle {
             return;
         };
 
+        // Continue after the last batch, and wrap around.
         let active = cx.table.active();
         let split = cx.table.ring_after(*cursor);
         let ring = active[split..].iter().chain(&active[..split]);

@@ -3,7 +3,8 @@
 //! Nodes that start together found their cluster by admitting each other. Two replacements for members of
 //! a running cluster would do the same, and own every key. A node that is not yet a member therefore
 //! holds join requests until it has tried all of its own seeds. It waits `join_retry` for a seed that does not
-//! answer. If a seed has said that it is checking the name, the node waits for the result.
+//! answer. If a seed has said that it is probing another process with this node's name, the node waits for
+//! the result.
 
 use std::time::Duration;
 
@@ -21,9 +22,10 @@ use crate::wire::{Join, RefusalCode};
 const LOOKUP_WAIT: Duration = Duration::from_secs(5);
 
 impl Lifecycle {
-    /// Returns `request` if it can be screened now. Otherwise holds it, and asks all seeds at once.
+    /// Returns `request` if admission can decide on it now. Otherwise holds it, and asks all seeds at once.
     pub fn hold_join(&mut self, cx: &mut Context, stream: StreamId, request: Join) -> Option<Join> {
         let joiner = &request.record.record;
+        // A request under this node's own name is refused anyway, and may be one that this node is waiting for.
         if !self.would_found(cx) || joiner.name.hash() == cx.local.hash {
             return Some(request);
         }

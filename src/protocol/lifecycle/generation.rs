@@ -25,7 +25,8 @@ use crate::wire::{Age, RecordUpdate};
 
 /// The longest pause between two raises. Twice this time without one resets the backoff.
 const PAUSE_MAX: Duration = Duration::from_secs(30);
-/// The step by which a ready node passes a later run. The skipped generation is reserved for its renumbered events.
+/// The number of generations by which a ready node passes a later run. It skips one, under which it publishes its
+/// unacknowledged events again.
 const RAISE_STEP: u64 = 2;
 
 /// Tracks whether this node has recently been out of contact with its cluster.
@@ -168,14 +169,18 @@ impl Lifecycle {
         membership: &mut Membership,
         past: Generation,
     ) -> bool {
-        if cx.life == Life::Leaving || cx.wall.is_ahead(cx.now, past) || !self.raises.try_raise(cx)
-        {
+        if cx.life == Life::Leaving || cx.wall.is_ahead(cx.now, past) {
+            return false;
+        }
+        let is_allowed = self.raises.try_raise(cx);
+        if !is_allowed {
             return false;
         }
         let Some(entry) = cx.table.get(cx.local.hash) else {
             return false;
         };
 
+        // A generation beyond this node's own belongs to a later run, so this node's state is from the past.
         let Piggyback { gossip, events, .. } = piggyback;
         if past > cx.local.generation {
             events.note_revert(cx, None);
@@ -184,6 +189,7 @@ impl Lifecycle {
         let next = Generation(past.0 + 1);
         let generation = Generation(next.0 + u64::from(events.is_reverted()));
 
+        // Restate the local record under the new generation.
         let mut record = (*entry.record).clone();
         record.standing = Standing::alive(generation, cx.local.node_id);
         record.metadata = record.metadata.map(|metadata| {

@@ -30,14 +30,17 @@ pub(super) struct Handover {
 impl Lifecycle {
     /// Starts to depart. A leave replaces any other departure.
     pub fn begin_handover(&mut self, cx: &Context, departure: Departure, timeout: Duration) {
-        let sent_at = cx.local.metadata_sent_at;
-        let sent_at = sent_at.filter(|_| departure == Departure::Leave);
-        let head_start = cx.config.probe_period.min(timeout / 2);
+        // Only a leave waits for the last change of the metadata to spread.
+        let spread_time = cx.config.probe_period.min(timeout / 2);
+        let not_before = match cx.local.metadata_sent_at {
+            Some(sent_at) if departure == Departure::Leave => sent_at + spread_time,
+            _ => cx.now,
+        };
 
         let handover = self.handover.get_or_insert(Handover {
             departure,
             timeout,
-            not_before: sent_at.map_or(cx.now, |at| at + head_start),
+            not_before,
             since: cx.now,
         });
         if departure == Departure::Leave {
@@ -60,7 +63,8 @@ impl Lifecycle {
         let handover = self.handover?;
         let remaining = (handover.since + handover.timeout).since(cx.now);
 
-        // A member that has died during the handover is still awaited, because it may only be cut off.
+        // Every active member must have the events. So must one that has died during the handover, because it
+        // may only be cut off.
         let was_active = |member| {
             let entry = cx.table.get(member);
             cx.table.is_active(member) || entry.is_some_and(|entry| entry.since > handover.since)
@@ -84,10 +88,12 @@ impl Lifecycle {
         Some((handover.departure, remaining.max(at_least)))
     }
 
-    /// Reports the events that remain after the announcement. Their only holders may have left with
-    /// this node.
+    /// Reports the events that remain after the announcement. The only members that had them may have
+    /// left with this node.
     pub(super) fn report_handover(&self, cx: &mut Context, events: &UserEvents) {
-        let count = events.count_not_handed_over(cx, &self.awaited(cx), &|_| false);
+        // No particular member is required, so this counts the events that no member has.
+        let is_required = |_| false;
+        let count = events.count_not_handed_over(cx, &self.awaited(cx), &is_required);
         if count > 0 {
             cx.notify(Notification::EventsNotHandedOver(count));
         }

@@ -2,6 +2,9 @@
 //!
 //! An answer is a table, a refusal, or a redirect to other members. Failed joins are retried on the schedule of
 //! [`seeds`](super::seeds).
+//!
+//! A node *needs a table* until a join has brought it the whole member table. It has *yielded* its name, and is
+//! [`Life::Silent`], if another process runs under that name. That process is the name's *holder*.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -24,6 +27,9 @@ use crate::wire::{self, Busy, Extension, Message, Ping, RecordUpdate, RefusalCod
 /// The timeout of a join through the node's advertised address, which a NAT may not route back to it.
 /// The join is still tried, because the address may lead to another member.
 const OWN_ADDRESS_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The shortest pause before a seed whose member was lost is tried again.
+const LOST_SEED_PAUSE_MIN: Duration = Duration::from_secs(1);
 
 /// The addresses of one join request.
 #[derive(Clone, Copy, Debug)]
@@ -83,17 +89,22 @@ impl Lifecycle {
                 break;
             };
 
+            // A departing node sends no more joins. `Itself` is the state in which a seed is never retried.
+            if cx.life == Life::Leaving {
+                self.seeds.settle(address, JoinState::Itself);
+                continue;
+            }
+
             // A member need not join through an address at which it already lists an active member.
             let is_member = self.admitted && !cx.is_silent();
             let may_skip = is_member && attempt == Attempt::UnlessKnown;
-            match cx.active_at(address).filter(|_| may_skip) {
-                _ if cx.life == Life::Leaving => self.seeds.settle(address, JoinState::Itself),
-                Some(member) => {
+            match cx.active_at(address) {
+                Some(member) if may_skip => {
                     let contact = Contact { member, address };
                     self.seeds.settle(address, JoinState::Joined(contact));
                     report_join(cx, address, joined_outcome(cx));
                 }
-                None => self.send_join(cx, address, address),
+                _ => self.send_join(cx, address, address),
             }
         }
 
@@ -163,21 +174,24 @@ impl Lifecycle {
 
     /// Tries to join through `address` once. At most one such attempt starts per half period.
     pub(super) fn join_through_member(&mut self, cx: &mut Context, address: SocketAddr) {
+        let is_due = cx.now >= self.next_member_join_at.max(self.conflict.rejoin_at);
         // A join that was queued during a download would fetch the same table again.
-        if cx.now >= self.next_member_join_at.max(self.conflict.rejoin_at)
-            && !cx.is_downloading()
-            && self.seeds.discover(address, cx.now, Attempt::Forced)
-        {
+        if !is_due || cx.is_downloading() {
+            return;
+        }
+
+        let is_scheduled = self.seeds.discover(address, cx.now, Attempt::Forced);
+        if is_scheduled {
             self.next_member_join_at = cx.now + cx.config.probe_period / 2;
             self.try_seeds(cx);
         }
     }
 
-    /// Retries seeds whose member is no longer active, since the cluster may return there, and
-    /// balancers that are due for a recheck.
+    /// Retries the seeds whose member is no longer active, since the cluster may return there. Also retries the
+    /// load balancers that are due for a recheck.
     pub fn retry_lost_seeds(&mut self, cx: &mut Context) {
         while let Some(address) = self.next_lost_seed(cx) {
-            let pause = cx.config.join_retry.max(Duration::from_secs(1));
+            let pause = cx.config.join_retry.max(LOST_SEED_PAUSE_MIN);
             self.seeds
                 .settle(address, JoinState::Waiting(cx.now + pause));
             self.arm_join_timer(cx);
@@ -201,8 +215,8 @@ impl Lifecycle {
         };
 
         let has_peers = !cx.table.active().is_empty();
-        // Without the notice, a seed that is checking the name would look frozen, and this node
-        // could found a second cluster meanwhile.
+        // Ask the seed for a notice if it must first probe the holder of this name. It would otherwise
+        // look frozen, and this node could found a second cluster meanwhile.
         let wants_notice = self.would_found(cx) && !self.seeds.is_checking_name(seed);
         let marks = [
             has_peers.then_some(Extension::HAS_PEERS),
@@ -246,6 +260,7 @@ impl Lifecycle {
         address: SocketAddr,
         member: NameHash,
     ) {
+        // After a redirect the sender is not the seed, so prefer the member that is listed at the seed's address.
         let member = cx.active_at(address).unwrap_or(member);
         let contact = Contact {
             member,
@@ -348,6 +363,7 @@ impl Lifecycle {
             return self.on_reached_itself(cx, &mut piggyback.events, seed);
         }
 
+        // Any other refusal is reported and retried. If another process holds the name, this node yields it.
         let reason = match refused.reason {
             RefusalCode::CLUSTER => RefusalReason::Cluster,
             RefusalCode::NAME_CONFLICT => {

@@ -1,4 +1,7 @@
-//! Membership state saved across restarts: whether peers were running, and which left or were forgotten.
+//! Builds and restores the *last view*: what a node saves about its cluster for its next run.
+//!
+//! It says whether peers were running, and which had left or were forgotten. The next run uses that to decide whom
+//! to wait for.
 
 use super::Lifecycle;
 use super::left_together::LeftTogether;

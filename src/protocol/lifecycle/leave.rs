@@ -50,8 +50,9 @@ pub(super) struct Leaving {
 
 impl Leaving {
     /// Updates the members whose acks are needed.
-    fn review_members(&mut self, cx: &Context) {
-        // A member that restarts fetches its table from one that stays, and learns of the leave that way.
+    fn update_recipients(&mut self, cx: &Context) {
+        // Members that probably cannot answer are skipped. A leave skips them only once a member that stays has
+        // acknowledged it, because they can then learn of it from that member when they return.
         let stays = |&member: &NameHash| cx.table.is_active(member) && !is_between_runs(cx, member);
         let can_learn_later = self.acknowledged.iter().any(stays);
         let is_skipped = |member| {
@@ -91,6 +92,8 @@ impl Lifecycle {
         let notifies_nobody = match &self.leaving {
             // A node that has yielded its name must not announce anything on behalf of the holder.
             None => cx.life == Life::Silent || departure == Departure::Unannounced,
+            // A departure is already under way. Only a leave replaces it, and only if it is of another kind
+            // and has not completed.
             Some(leaving) if leaving.completed || leaving.departure == Departure::Leave => return,
             Some(_) if departure != Departure::Leave => return,
             Some(leaving) => leaving.notifies_nobody,
@@ -132,7 +135,7 @@ impl Lifecycle {
             return;
         };
 
-        leaving.review_members(cx);
+        leaving.update_recipients(cx);
         let awaits_admission =
             is_joining && !leaving.notifies_nobody && cx.now.since(leaving.since) < ADMISSION_WAIT;
         if (leaving.unconfirmed.is_empty() && !awaits_admission) || cx.now >= leaving.until {

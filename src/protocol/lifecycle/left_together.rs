@@ -6,8 +6,8 @@
 //! own return, with a message that gets no reply. The receiver joins it only if it has saved that node id too. A
 //! host that has moved ignores its saved state and a new host has none, so neither announces nor joins.
 //!
-//! These peers are never awaited or listed. They only stand in for the seeds, so a node drops them once a seed
-//! has admitted it, and otherwise after the dead retention.
+//! A node never waits for these peers or shows them as members. They only stand in for the seeds, so it drops them
+//! once a seed has admitted it, and otherwise after the dead retention.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -92,6 +92,7 @@ impl Lifecycle {
             peers.clear();
         }
 
+        // A peer that is back or has been forgotten needs no announcement.
         peers.retain(|peer| {
             let entry = cx.table.get(peer.name.hash());
             entry.is_none_or(|entry| {

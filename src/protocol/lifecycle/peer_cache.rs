@@ -27,7 +27,8 @@ struct CachedPeer {
     silent_since: Instant,
     /// The earliest time of the next probe.
     due: Instant,
-    /// Whether the member was forgotten without a tombstone in this run.
+    /// Whether the member is forgotten although this run has no tombstone for it: an earlier run forgot it, or it
+    /// was ephemeral and has expired.
     was_forgotten: bool,
     /// Whether its node id has been active under another name.
     was_renamed: bool,
@@ -77,7 +78,7 @@ impl PeerCache {
         }
     }
 
-    /// Stops showing `member`. Unlike a forgotten one, it may return with any process.
+    /// Stops showing `member`. Unlike with a forgotten member, a reply from any process of its name still counts.
     pub fn note_renamed(&mut self, member: NameHash) {
         if let Some(cached) = self.peers.get_mut(&member) {
             self.revision += u64::from(cached.hide());

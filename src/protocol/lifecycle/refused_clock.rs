@@ -1,7 +1,8 @@
 //! Notices that the cluster refuses this node, because its generation comes from a clock that is ahead.
 //!
 //! A joiner simply stays outside. A seed is ready without an admission, and would accept events that its
-//! peers drop. After a refusal it therefore keeps asking, and is an outsider until the refusals end.
+//! peers drop. After a refusal it therefore keeps sending join requests, and does not answer as a member until the
+//! refusals end.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -16,6 +17,8 @@ const VALID_PERIODS: u32 = 15;
 const REPEAT_PERIODS: u32 = 5;
 /// The probe periods within which a joiner that has accepted its seed probes it.
 const PROBED_PERIODS: u32 = 3;
+/// The shortest probe period by which the age of a refusal is measured.
+const PERIOD_MIN: Duration = Duration::from_secs(1);
 
 /// The evidence about this node's clock.
 #[derive(Clone, Debug, Default)]
@@ -34,7 +37,7 @@ impl RefusedClock {
     /// The sender of the latest refusal, if that is less than `periods` probe periods old.
     fn refuser_within(&self, cx: &Context, periods: u32) -> Option<SocketAddr> {
         let (address, at) = self.latest?;
-        let period = cx.config.probe_period.max(Duration::from_secs(1));
+        let period = cx.config.probe_period.max(PERIOD_MIN);
         (cx.now.since(at) < periods * period).then_some(address)
     }
 

@@ -1,5 +1,8 @@
 //! Finds the cluster again after a restart, a long partition or a long suspension.
 //!
+//! The node caches the addresses of former members. A *stored* peer is one from an earlier run that readers still
+//! see, as dead. A member is *listed* while the table has a record of it whose retention has not ended.
+//!
 //! A cached address may belong to anybody by now, so it only receives an empty ping. A reply
 //! from a known member leads to an ordinary join. Only seeds lead to unknown members.
 //!
@@ -133,7 +136,7 @@ impl Lifecycle {
 
     /// Updates the cache and probes some of its addresses. Runs once per period.
     pub fn probe_cached_peers(&mut self, cx: &mut Context, prober: &mut Prober) {
-        self.review_saved_peers(cx);
+        self.drop_obsolete_saved_peers(cx);
         self.expire_saved_windows(cx);
         self.cache_expiring_members(cx);
         self.prune_cache(cx);
@@ -202,6 +205,7 @@ impl Lifecycle {
                 return is_stored || !entry.listed;
             }
 
+            // The table is about to drop a dead member whose retention is ending, so its cached address stays.
             let is_active = entry.record.standing.status.is_active();
             let is_expiring = now.since(entry.since) >= retention;
             entry.listed && (is_active || !is_expiring)
@@ -238,7 +242,8 @@ impl Lifecycle {
             flags: Flags { quiet: false },
             ..Gossip::default()
         };
-        // A rebuilt seed must wait for this node's join, even if its predecessor was forgotten.
+        // The mark tells a new process at a forgotten member's address not to wait for this cluster. A node that
+        // is still trying a seed omits it, because that process may be the rebuilt seed, which this node will join.
         if !self.is_acquainted(cx, member) && !self.seeds.is_trying_any() {
             let mark = Extension::mark(Extension::TARGET_FORGOTTEN);
             gossip.extensions.push(mark);
@@ -262,9 +267,13 @@ impl Lifecycle {
     ) {
         self.expect_cluster(cx);
 
-        if cx.now >= self.conflict.rejoin_at
-            && self.seeds.discover(address, cx.now, Attempt::UnlessKnown)
-        {
+        // A node that has yielded its name pauses before it asks for admission again.
+        if cx.now < self.conflict.rejoin_at {
+            return;
+        }
+
+        let is_scheduled = self.seeds.discover(address, cx.now, Attempt::UnlessKnown);
+        if is_scheduled {
             self.peer_cache.note_answered(member, cx.now);
             self.try_seeds(cx);
         }

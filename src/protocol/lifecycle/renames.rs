@@ -29,11 +29,11 @@ impl Lifecycle {
         let expected = peers.iter().filter(|peer| self.expects(peer.name.hash()));
         let last_active = Vec::from_iter(expected.chain(&self.left_together.peers));
 
-        let mut holders = BTreeMap::from([(cx.local.node_id, cx.local.hash)]);
+        let mut first_names = BTreeMap::from([(cx.local.node_id, cx.local.hash)]);
         for peer in last_active {
             let member = peer.name.hash();
-            let first_holder = *holders.entry(peer.node_id).or_insert(member);
-            if first_holder != member {
+            let first_name = *first_names.entry(peer.node_id).or_insert(member);
+            if first_name != member {
                 self.shared_ids.insert(peer.node_id);
             }
         }
@@ -48,13 +48,13 @@ impl Lifecycle {
         }
 
         let active = cx.table.active().iter().chain([&cx.local.hash]);
-        let holders: BTreeMap<_, _> = active
+        let active_by_id: BTreeMap<_, _> = active
             .filter_map(|&member| Some((cx.table.get(member)?.record.standing.node_id, member)))
             .filter(|(node_id, _)| !self.shared_ids.contains(node_id))
             .collect();
 
         for peer in missing {
-            if let Some(&successor) = holders.get(&peer.node_id)
+            if let Some(&successor) = active_by_id.get(&peer.node_id)
                 && successor != peer.name.hash()
             {
                 self.replace_peer(cx, &peer.name, successor);

@@ -9,6 +9,8 @@
 //! without the restart. A node that reaches nobody drops none, because it may be the one that is cut off.
 //!
 //! A peer that was down for maintenance keeps its window, so that its absence raises no alert.
+//!
+//! A saved peer is *missing* while the table has neither a current record nor a tombstone for it.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -32,6 +34,7 @@ pub(super) struct SavedPeers {
     grace_ends_at: Instant,
     /// The retention of each ephemeral peer.
     ephemeral: BTreeMap<NameHash, Duration>,
+    /// The window of each peer that was down for maintenance.
     windows: BTreeMap<NameHash, MaintenanceWindow>,
 }
 
@@ -50,6 +53,7 @@ impl Lifecycle {
             return;
         };
 
+        // An announced restart keeps the rest of its grace period. Any peer that was just running may be restarting.
         let announced = by_member(&last.restarting);
         let mut restarting = Vec::new();
         for peer in peers {
@@ -60,7 +64,7 @@ impl Lifecycle {
                 cx.restore_restart(member, (peer.generation, peer.node_id), remaining);
             }
 
-            // A crash leaves stale last-seen times, which must not cancel the wait.
+            // After a crash, the saved silence is up to `SEEN_PERIOD` too long. That must not cancel the wait.
             if last.peers == Peers::Running
                 && self.expects(member)
                 && peer.silence < cx.restart_grace() + SEEN_PERIOD
@@ -69,6 +73,7 @@ impl Lifecycle {
             }
         }
 
+        // A maintenance window keeps its remaining time, unless it has ended.
         let in_maintenance = by_member(&last.in_maintenance);
         let windows = peers.iter().filter_map(|peer| {
             let member = peer.name.hash();
@@ -135,7 +140,7 @@ impl Lifecycle {
     }
 
     /// Stops waiting for the peers that have returned, and for all after the grace period.
-    pub(super) fn review_restarts(&mut self, cx: &mut Context) {
+    pub(super) fn prune_awaited_restarts(&mut self, cx: &mut Context) {
         if !self.awaits_restarts() {
             return;
         }
@@ -157,7 +162,7 @@ impl Lifecycle {
     }
 
     /// Stops waiting for the peers that will not return under their saved names.
-    pub(super) fn review_saved_peers(&mut self, cx: &mut Context) {
+    pub(super) fn drop_obsolete_saved_peers(&mut self, cx: &mut Context) {
         self.follow_renames(cx);
         self.expire_ephemeral_peers(cx);
     }

@@ -4,6 +4,11 @@
 //! is searching too, as when a whole cluster restarts, the node waits a moment longer for its former
 //! peers. A node that finds nobody cannot tell whether they are gone or out of reach, so time alone
 //! ends the search only if it knew them to be gone.
+//!
+//! The *expected* peers are those that were active last, and for which the search waits. A table is *partial* if its
+//! sender still lacks expected peers of its own, and otherwise *whole*. A search *settles* when it stops waiting for
+//! the peers that are still missing. It is *overdue* when it has taken too long; it then goes on, but the node reports
+//! itself as alone.
 
 use std::time::Duration;
 
@@ -29,10 +34,11 @@ pub(super) const RETURN_TIMEOUT: Duration = Duration::from_secs(30);
 const SETTLE_PERIODS: f64 = 1.5;
 /// Peers last seen within this time of each other were lost together.
 const LOST_TOGETHER: Duration = Duration::from_secs(1);
-/// The longest pause within a series of contacts. It is twice the slowest probe interval for a lost member.
+/// The longest pause within a [`ContactSeries`]. It is twice the slowest probe interval for a lost member.
 const CONTACT_PAUSE_MAX: Duration = Duration::from_secs(60);
 
-/// A series of contacts from a cluster whose table this node lacks. It can span several searches.
+/// Pings and replies, with no long pause between them, from a cluster whose table this node lacks. They can span
+/// several searches.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ContactSeries {
     first: Instant,
@@ -49,8 +55,8 @@ impl ContactSeries {
         }
     }
 
-    /// Whether the cluster is presumed to be running. That holds until it has been silent for the length
-    /// of the series, so a series of less than half a search delays nothing.
+    /// Whether the cluster is presumed to be running. That holds until it has been silent for as long as the series
+    /// has lasted. A brief contact, such as that of a departing member, therefore does not prolong a search.
     fn is_ongoing(self, now: Instant) -> bool {
         now.since(self.latest) < self.latest.since(self.first).min(CONTACT_PAUSE_MAX)
     }
@@ -152,11 +158,8 @@ impl Lifecycle {
                 .any(|&member| !cx.lacks_metadata(member));
         search.in_contact_since = is_in_contact.then(|| search.in_contact_since.unwrap_or(cx.now));
 
-        if self
-            .search
-            .as_ref()
-            .is_some_and(|search| self.is_over(cx, search))
-        {
+        let is_over = |search: &Search| self.is_over(cx, search);
+        if self.search.as_ref().is_some_and(is_over) {
             if !self.is_outsider(cx) {
                 become_ready(cx, events);
             }
@@ -165,6 +168,7 @@ impl Lifecycle {
         }
     }
 
+    /// Whether `search` has nobody left to wait for.
     fn is_over(&self, cx: &Context, search: &Search) -> bool {
         let has_settled = search.settles_at.is_some_and(|at| search.now >= at)
             && !cx
@@ -215,13 +219,14 @@ impl Lifecycle {
             Peers::Running | Peers::Departed if has_silent_seeds => false,
             // A cluster keeps contacting this node.
             _ if self.contact_series.is_some_and(is_ongoing) => false,
+            // Somebody may still answer, so the search gets its full time.
             _ if expects_peers || has_silent_seeds || search.is_contacted => search.is_overdue(),
             _ => true,
         }
     }
 
     /// Ends a search that waits only for the seeds, because an operator has declared them gone.
-    pub(super) fn give_up_seeds(&mut self) {
+    pub(super) fn stop_waiting_for_seeds(&mut self) {
         if let Some(search) = &mut self.search
             && search.expected.is_empty()
         {
@@ -255,6 +260,7 @@ impl Lifecycle {
     /// Starts the search of a former member, given the `peers` that it knew.
     pub(super) fn expect_peers(&mut self, cx: &mut Context, peers: &[Remembered]) {
         let is_recent = |peer: &Remembered| peer.stored && peer.silence < cx.table.retention();
+        // Without a saved view, peers that were seen within the retention show that this node was a member.
         if self.last_view.is_none() && peers.iter().any(is_recent) {
             self.presume_running_peers();
         }
@@ -305,7 +311,8 @@ impl Lifecycle {
         }
     }
 
-    /// Expects the cluster of a member that pings this node's name, unless it only seeks a forgotten run.
+    /// Expects the cluster of a member that pings this node's name, unless the ping is for a forgotten run.
+    /// The host may have been reused since, and the sender will not join it.
     pub fn expect_sender(&mut self, cx: &Context, ping: &Ping) {
         let seeks_forgotten_run = ping.gossip.extensions.has(Extension::TARGET_FORGOTTEN)
             && ping.target.generation != cx.local.generation;
@@ -324,6 +331,7 @@ impl Lifecycle {
     /// Handles the push that precedes a partial table in the reply to a join.
     pub fn on_table_mark(&mut self, cx: &Context, exchange: ExchangeId, gossip: &Gossip) {
         if gossip.extensions.has(Extension::PARTIAL_TABLE) {
+            // Drop the marks of joins that have ended without a table.
             self.partial_replies
                 .retain(|&other| cx.exchange_purpose(other).is_some());
             self.partial_replies.insert(exchange);
@@ -335,28 +343,34 @@ impl Lifecycle {
         // Verdicts from a long isolation hide the sender's records until they are refuted.
         let is_hidden = self.expects(sender) && !cx.table.is_active(sender);
         let is_partial = self.partial_replies.remove(&exchange) || is_hidden;
+        // This node already had its cluster's table, so there is no search to update.
         if self.has_table && self.search.is_none() {
             return;
         }
 
-        self.review_saved_peers(cx);
+        self.drop_obsolete_saved_peers(cx);
         let is_outsider = self.is_outsider(cx);
+
         let search = self.search.get_or_insert_default();
         search.now = cx.now;
+        // An outsider has answered no queries so far, so its search time starts with this table.
         if is_outsider {
             search.overdue_at = cx.now + SEARCH_TIME;
         }
         if search.expected.is_empty() && !search.has_partial_table {
-            // Restart the timeout. A node that gave up before the sender would pass the partial table back as whole.
+            // A newcomer restarts its `RETURN_TIMEOUT`, so that it searches for as long as the sender does.
+            // If it finished first, it would pass the sender's partial table back as whole.
             search.in_contact_since = None;
         }
         search.is_contacted = true;
         search.has_partial_table = is_partial;
 
         if !is_partial && !search.misses_peers(cx) {
+            // The table is whole and lists every expected peer.
             search.settles_at = Some(cx.now);
         } else if !is_partial || search.has_met_peer(cx) {
-            // The silence of former peers means something once another of them has answered.
+            // A whole table or a former peer shows that this node has reached its cluster. The peers that
+            // stay silent for a moment longer are then down, and not merely out of reach.
             let wait = cx.config.probe_period.mul_f64(SETTLE_PERIODS);
             search.settles_at = Some(cx.now + wait);
             cx.timers.set(Timer::Return, cx.now, wait);

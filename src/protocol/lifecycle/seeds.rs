@@ -4,6 +4,7 @@
 //! be a load balancer, which leads to a different node each time, and possibly to this one.
 
 use std::net::SocketAddr;
+use std::ops::Range;
 use std::time::Duration;
 
 use rand::RngExt;
@@ -20,7 +21,10 @@ pub const JOIN_ADDRESSES_MAX: usize = 256;
 const PAUSE_MAX: Duration = Duration::from_secs(5);
 /// The maximum retry interval after [`SLOW_RETRIES_AFTER`].
 const PAUSE_MAX_LATER: Duration = Duration::from_secs(30);
+/// The age of a seed from which it is retried less often.
 const SLOW_RETRIES_AFTER: Duration = Duration::from_secs(600);
+/// The range of the random factor by which each retry interval is multiplied.
+const RETRY_JITTER: Range<f64> = 0.75..1.25;
 
 /// The maximum number of seeds learned from source addresses, which can be forged.
 const DISCOVERED_MAX: usize = 4;
@@ -32,7 +36,9 @@ const SELF_ANSWERS: u8 = 8;
 /// therefore joined through this many times, at intervals of up to [`ADMISSION_JITTER`]. It is then
 /// rechecked whenever its age has doubled, and first after [`RECHECK_MIN`].
 const INDIRECT_ADMISSIONS: u8 = 2;
+/// The longest pause between those admissions.
 const ADMISSION_JITTER: Duration = Duration::from_millis(100);
+/// The shortest pause before a balancer is rechecked.
 const RECHECK_MIN: Duration = Duration::from_secs(60);
 
 /// The maximum number of redirects followed before the seed itself is retried.
@@ -70,7 +76,7 @@ pub enum JoinState {
     Asking(Instant),
     /// This member admitted the node.
     Joined(Contact),
-    /// The seed is this node itself.
+    /// The seed is this node itself, or the node is departing. The seed is not tried again.
     Itself,
 }
 
@@ -101,7 +107,7 @@ struct Seed {
     checks_name_until: Option<Instant>,
     /// The consecutive answers from this node itself.
     self_answers: u8,
-    /// The admissions since the seed was last settled.
+    /// The admissions so far of the [`INDIRECT_ADMISSIONS`] that a balancer needs.
     admissions: u8,
     /// The time at which a balancer is joined through again.
     recheck_at: Option<Instant>,
@@ -196,7 +202,11 @@ impl Seeds {
             .filter(|(_, seed)| is_failing(seed))
             .min_by_key(|(_, seed)| seed.added_at)
             .map(|(&address, _)| address);
-        oldest.is_some_and(|address| self.addresses.remove(&address).is_some())
+        let Some(oldest) = oldest else {
+            return false;
+        };
+        self.addresses.remove(&oldest);
+        true
     }
 
     /// The earliest time at which another attempt may start.
@@ -232,10 +242,13 @@ impl Seeds {
         }
 
         let is_due = |seed: &Seed| matches!(seed.state, JoinState::Waiting(at) if at <= now);
-        let rank = |seed: &Seed| (is_due(seed), seed.is_discovered || seed.is_forced);
-        let best = self.addresses.values().map(rank).max()?;
+        let is_preferred = |seed: &Seed| seed.is_discovered || seed.is_forced;
+        let any_preferred = self
+            .addresses
+            .values()
+            .any(|seed| is_due(seed) && is_preferred(seed));
         let due = self.addresses.iter_mut();
-        let due = due.filter(|(_, seed)| is_due(seed) && rank(seed) == best);
+        let due = due.filter(|(_, seed)| is_due(seed) && is_preferred(seed) == any_preferred);
         let (&address, seed) = due.choose(rng)?;
 
         seed.state = JoinState::Asking(now + self.first_pause);
@@ -317,7 +330,7 @@ impl Seeds {
         admissions == 1
     }
 
-    /// A settled balancer that should be joined through again.
+    /// A balancer that has admitted this node, and should now be joined through again.
     pub fn due_recheck(&self, now: Instant) -> Option<SocketAddr> {
         let is_due = |seed: &Seed| seed.recheck_at.is_some_and(|at| at <= now);
         let mut due = self.addresses.iter().filter(|(_, seed)| is_due(seed));
@@ -371,7 +384,7 @@ impl Seeds {
             seed.failures += 1;
             seed.redirects = 0;
             seed.redirect_targets.clear();
-            seed.state = JoinState::Waiting(now + pause.mul_f64(rng.random_range(0.75..1.25)));
+            seed.state = JoinState::Waiting(now + pause.mul_f64(rng.random_range(RETRY_JITTER)));
         }
     }
 
