@@ -1,6 +1,11 @@
 //! User events: reliable broadcast, ordered per origin.
 //!
 //! The events that a member (the *origin*) sends in one generation form a *series*, numbered from 1.
+//! A node's *head* in a series is the sequence number up to which it has delivered or skipped the
+//! events. A *gap* is a range of events that it has given up as lost. A *run* is one process of a
+//! member, from its start to its stop. The table *lists* a member, in any status, until the member's
+//! tombstone expires.
+//!
 //! Four mechanisms deliver an at-least-once event, each covering the misses of the one before:
 //!
 //! 1. `broadcast` gossips it over UDP, and `acks` aggregates acknowledgements on the way back.
@@ -12,10 +17,6 @@
 //!
 //! At-most-once events are only broadcast. An origin completes a `handover` before it leaves, and
 //! renumbers its latest events after a `revert` of its host to a snapshot.
-//!
-//! A node's *head* in a series is the sequence number up to which it has delivered or skipped the
-//! events. A *gap* is a range of events that it has given up as lost. A *run* is one process of a
-//! member, from its start to its stop.
 //!
 //! # Order across generations
 //!
@@ -101,6 +102,8 @@ pub use {
 
 /// Upper bound of a message's size without its events.
 const EVENTS_FIXED_BYTES: usize = HEADER_BYTES + 40;
+/// The hop count of an event as its origin sends it.
+const HOP_FIRST: u8 = 1;
 /// The hop count of an event that must not be forwarded.
 const HOP_LAST: u8 = u8::MAX;
 /// How long an at-most-once event waits for its predecessors, in hop latencies (`event_link`).
@@ -158,10 +161,11 @@ pub struct UserEvents {
     announced: SortedMap<EventRef, Route>,
 
     pending_acks: PendingAcks,
-    /// Incremented whenever a member may have become due for a retry.
+    /// Incremented whenever a member may have become due for a retry, so that
+    /// [`Self::review_owed`] searches the table again.
     acks_revision: u64,
     /// The revisions at the last search for such members.
-    reviewed: Option<Revisions>,
+    searched_revisions: Option<Revisions>,
     /// The earliest time for the next batch of retries.
     retry_at: Instant,
     /// Acknowledgements received in this node's current collection.
@@ -241,7 +245,7 @@ impl UserEvents {
 
             pending_acks: PendingAcks::default(),
             acks_revision: 0,
-            reviewed: None,
+            searched_revisions: None,
             retry_at: Instant::ORIGIN,
             collected: 0,
             collections: SortedMap::new(),
@@ -261,7 +265,7 @@ impl UserEvents {
         }
     }
 
-    /// The horizon that all listed members support.
+    /// How far back anti-entropy compares series: as far as every listed member supports.
     fn horizon(&mut self, cx: &Context) -> Horizon {
         let revision = cx.table.revision();
         if let Some((cached_revision, horizon)) = self.cached_horizon
@@ -333,13 +337,23 @@ impl UserEvents {
         self.announced
             .retain(|event, _| self.fetches.wanted(&FetchKey::of(event)).is_some());
 
+        // The remaining steps have nothing to do on a node that has seen no events.
         if self.sequencer.is_empty() && self.cache.holds_nothing() {
             return;
         }
         self.trim_cache(cx);
+        self.stop_retrying_future_generation(cx);
 
-        // After the clock was set back, an earlier run may have a higher generation than this one.
-        // Peers reject its events, so their retries end once the events have left the cache.
+        for origin in self.sequencer.incomplete_origins() {
+            self.want_oldest(cx, origin, origin);
+        }
+        self.expire_searches(cx);
+        self.settle_events(cx);
+    }
+
+    /// After the clock was set back, an earlier run may have a higher generation than this one.
+    /// Peers reject its events, so their retries end once the events have left the cache.
+    fn stop_retrying_future_generation(&mut self, cx: &Context) {
         if let Some((generation, _)) = self.pending_acks.newest()
             && generation > cx.local.generation
             && self
@@ -349,12 +363,6 @@ impl UserEvents {
         {
             self.pending_acks.remove_generation(generation);
         }
-
-        for origin in self.sequencer.incomplete_origins() {
-            self.want_oldest(cx, origin, origin);
-        }
-        self.expire_searches(cx);
-        self.settle_events(cx);
     }
 
     fn trim_cache(&mut self, cx: &mut Context) {
@@ -408,12 +416,12 @@ impl UserEvents {
         self.fetches.len()
     }
 
-    /// Records that the node has joined: from now on it is owed every event.
+    /// Records that the node has joined: from now on it must deliver every event or report a gap.
     pub fn on_ready(&mut self) {
         self.has_joined = true;
     }
 
-    /// Whether the node will start after the events of its seed.
+    /// Whether the node has never joined, and so will skip the events that its seed already has.
     pub fn is_new_member(&self) -> bool {
         !self.has_joined
     }

@@ -1,9 +1,14 @@
 //! Aggregates acknowledgements on their way back to the origin.
 //!
-//! An acknowledgement is cumulative: the series is durable at that member up to a sequence number.
+//! A *series* is the events that one member, their *origin*, sent in one generation. An
+//! acknowledgement is cumulative: the series is durable at that member up to a sequence number.
+//!
 //! In a *collection*, sets of acknowledging members flow back along the first two paths by which the
 //! event arrived, farthest nodes first, so the origin receives few messages however large the
 //! cluster is. Collections are only an optimisation: `retry` covers every member that they miss.
+//!
+//! A *holder* is a member that has acknowledged the collected event. A *run* is one process of a member,
+//! and a *sample* is an event's identity with a hash of its content; see [`revert`](super::revert).
 
 use super::pending_acks::{AckOutcome, Peer};
 use super::receive::accept_sender;
@@ -32,6 +37,8 @@ const COLLECTION_LIFETIME_HOPS: u32 = 500;
 const GROWTH_PER_HOP: usize = 5;
 /// Upper bound of a list with one sample.
 const SAMPLE_BYTES: usize = 37;
+/// The sequence number of a sample that names a run. No event has it.
+const RUN_SEQUENCE: u64 = 0;
 
 /// The members known to have a series up to `upto`.
 #[derive(Clone, Debug)]
@@ -67,16 +74,17 @@ fn resend_at(cx: &Context) -> Instant {
     cx.now + cx.config.event_link / 2
 }
 
-/// A sample that names a run of `origin` instead of an event. It has the sequence number 0, which
-/// no event has.
+/// A sample that names a run of `origin` instead of an event. Its hash is unused.
 fn run_sample(origin: NameHash, generation: Generation) -> Sample {
-    (Series::new(origin, generation).event(0), 0)
+    (Series::new(origin, generation).event(RUN_SEQUENCE), 0)
 }
 
 /// Whether `samples` name another run of this node. The acks that came with them then cover gaps
 /// that were reported only to that run, so this run would take missed events for delivered.
 fn names_another_run(cx: &Context, samples: &[Sample]) -> bool {
-    let mut runs = samples.iter().filter(|(event, _)| event.sequence == 0);
+    let mut runs = samples
+        .iter()
+        .filter(|(event, _)| event.sequence == RUN_SEQUENCE);
     runs.any(|(run, _)| run.generation != cx.local.generation)
 }
 
@@ -144,6 +152,8 @@ impl UserEvents {
             return false;
         }
 
+        // A collection of this or a later event is running. Another path of the same event only adds
+        // a parent.
         if let Some(existing) = self.collections.get_mut(&series)
             && existing.upto >= event.sequence
         {
@@ -172,18 +182,22 @@ impl UserEvents {
         };
 
         if self.collections.len() >= COLLECTIONS_MAX && !self.collections.contains_key(&series) {
-            let oldest = self
-                .collections
-                .iter()
-                .min_by_key(|(_, other)| other.expires);
-            if let Some(oldest) = oldest.map(|(&series, _)| series) {
-                self.collections.remove(&oldest);
-                cx.count_dropped(Queue::EventCollections);
-            }
+            self.drop_oldest_collection(cx);
         }
         self.collections.insert(series, collection);
         self.add_own_ack(cx, series);
         true
+    }
+
+    fn drop_oldest_collection(&mut self, cx: &mut Context) {
+        let oldest = self
+            .collections
+            .iter()
+            .min_by_key(|(_, other)| other.expires);
+        if let Some(oldest) = oldest.map(|(&series, _)| series) {
+            self.collections.remove(&oldest);
+            cx.count_dropped(Queue::EventCollections);
+        }
     }
 
     pub(super) fn next_collection_due(&self) -> Option<Instant> {
@@ -211,6 +225,7 @@ impl UserEvents {
             .map(|(&series, _)| series)
             .collect();
 
+        // Group the sets by parent. A parent gets a set only if it has grown since the last one.
         let table = cx.table.fingerprint();
         let mut sets: SortedMap<NameHash, Vec<AckSet>> = SortedMap::new();
         for series in due {
@@ -262,7 +277,8 @@ impl UserEvents {
             return None;
         }
 
-        // Indexes are shorter than names, but only a parent with the same table can read them.
+        // Indexes are shorter than names, but only a parent with the same table can read them. Names
+        // are therefore used while tables are changing, unless there are too many for one set.
         let is_table_quiet = cx.now.since(cx.table.changed_at()) >= cx.config.quiet;
         let names_fit = holders.held() <= List::<(NameHash, GenerationLow), 96>::MAX;
         let who = if is_table_quiet || !names_fit {
@@ -300,8 +316,11 @@ impl UserEvents {
         let last_event = heads
             .rfind(|head| head.origin == member)
             .and_then(|head| self.sample(Series::of_head(head).event(head.upto)));
-        let run = self.gaps.confirmed_by(member).filter(|_| !own.is_empty());
-        let run = run.map(|generation| run_sample(member, generation));
+        // The run applies only to this node's own acks, not to the sets that it passes on.
+        let run = match self.gaps.confirmed_by(member) {
+            Some(generation) if !own.is_empty() => Some(run_sample(member, generation)),
+            _ => None,
+        };
         let samples: Vec<_> = last_event.into_iter().chain(run).collect();
 
         let acks = EventAcks {
@@ -309,7 +328,9 @@ impl UserEvents {
             own: own.into(),
             sets: sets.into(),
         };
-        // An origin of unknown version may drop this form and ask again, but must not miss the run.
+        // An origin of unknown version gets the samples only if they name a run. An older release
+        // drops such a message and asks again, whereas a plain ack could make a restarted origin
+        // count a missed event as delivered.
         let supports_samples = cx
             .supports(member, Capability::Reverts)
             .unwrap_or(run.is_some());
@@ -354,7 +375,8 @@ impl UserEvents {
         let by = Peer::new(acks.sender.member, acks.sender.generation);
         for head in acks.own.iter() {
             if head.origin == cx.local.hash && head.delivery == Delivery::AtLeastOnce {
-                // A node restored from a backup knows less of its past than its peers do.
+                // A node restored from a backup knows fewer of its earlier events than its peers do,
+                // so an ack beyond them is capped instead of rejected.
                 let upto = if head.generation < cx.local.generation {
                     head.upto.min(self.pending_acks.head(head.generation))
                 } else {
@@ -448,10 +470,11 @@ impl UserEvents {
             } => holders.merge(encoded)?,
             AckHolders::Names(names) => {
                 for &(member, low) in names.iter() {
+                    // An ack counts only for the run of the member that gave it.
                     let is_current = cx
                         .target(member)
                         .is_some_and(|target| GenerationLow::of(target.generation) == low);
-                    if let Some(index) = cx.index_of(member).filter(|_| is_current) {
+                    if is_current && let Some(index) = cx.index_of(member) {
                         holders.insert(index);
                     }
                 }

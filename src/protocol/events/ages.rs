@@ -1,8 +1,9 @@
-//! Lower bounds on the ages of a series' events.
+//! Lower bounds on the ages of the events in a *series*: those that one member, their *origin*, sent
+//! in one generation.
 //!
 //! An origin knows when it published an event. A receiver knows that it existed on arrival, and
 //! learns more from the ages in fetch replies and retries. An age may be too low but never too high,
-//! so a new member that skips the events from before its first start skips none that it is owed.
+//! so a new member that skips the events from before its first start skips no later one by mistake.
 
 use std::time::Duration;
 

@@ -1,5 +1,10 @@
 //! Finds missing events by comparing heads with peers, which works even when the origin is gone.
 //!
+//! A *series* is the events that one member, their *origin*, sent in one generation. A node's *head*
+//! in a series is the last sequence number that it has delivered or skipped. A node is *quiet*
+//! if its heads have not moved for a while and it has nothing to fetch. An origin is *listed* until its
+//! tombstone expires, and [*departed*](super::departed) after that.
+//!
 //! Pings and acks carry a checksum of the at-least-once heads. If two checksums differ although both
 //! nodes are quiet, the nodes exchange their heads and each fetches what it lacks. A join reply
 //! carries the heads as well.
@@ -27,8 +32,11 @@ const COMPARE_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long after a table change the checksum is sent even with an empty cache, so that a returning
 /// member learns of events that have expired everywhere.
 const AFTER_CHANGE: Duration = Duration::from_secs(60);
+/// The result of an exchange of heads that found nothing to fetch.
+const NOTHING_WANTED: usize = 0;
 /// Maximum heads accepted from one join reply.
 const JOIN_HEADS_MAX: usize = 5 * EVENT_HEADS_MAX;
+/// Separates the hashes of heads from other uses of `keyed_hash`.
 const CHECKSUM_DOMAIN: u64 = 6;
 
 /// The checksums of a node's heads.
@@ -65,14 +73,14 @@ pub struct JoinHeads {
 impl UserEvents {
     /// The checksums to piggyback, as far as they are needed and fit into `room`.
     pub fn load_events(&mut self, cx: &Context, room: &mut usize) -> [Option<Extension>; 2] {
-        let is_owed = std::mem::take(&mut self.owes_checksum);
-        if self.sequencer.is_empty() && !is_owed {
+        let must_answer = std::mem::take(&mut self.owes_checksum);
+        if self.sequencer.is_empty() && !must_answer {
             return [None, None];
         }
 
         let table_has_changed = cx.now.since(cx.table.changed_at()) < AFTER_CHANGE;
         let Checksums { listed, departed } = self.checksums(cx);
-        if self.cache.is_empty() && !is_owed && !table_has_changed && departed.is_none() {
+        if self.cache.is_empty() && !must_answer && !table_has_changed && departed.is_none() {
             return [None, None];
         }
 
@@ -132,12 +140,14 @@ impl UserEvents {
         let Some((sum, peer_is_quiet)) = received else {
             return;
         };
+        // The checksum covers the listed origins, so it says nothing if the tables differ.
         if gossip.fingerprint.0 != cx.table.fingerprint() {
             return;
         }
 
         let own = self.checksums(cx);
         let mut extensions = gossip.extensions.iter();
+        // The checksum of departed origins counts only if it differs and was not compared before.
         let departed = extensions
             .find_map(Extension::as_departed_events)
             .filter(|&sum| Some(sum) != own.departed && !self.origins.has_compared(sum));
@@ -171,7 +181,7 @@ impl UserEvents {
     /// Starts an exchange of heads with `member`.
     fn send_heads(&mut self, cx: &mut Context, member: NameHash, heads: Vec<EventHead>) {
         let Some(to) = cx.address_of(member) else {
-            return self.repair.ended(cx.now, 0);
+            return self.repair.ended(cx.now, NOTHING_WANTED);
         };
 
         cx.stats.events.add(EventCount::Compared, 1);
@@ -227,7 +237,7 @@ impl UserEvents {
             .is_some_and(|exchange| exchange.deadline <= cx.now)
         {
             self.head_exchange = None;
-            self.repair.ended(cx.now, 0);
+            self.repair.ended(cx.now, NOTHING_WANTED);
         }
     }
 

@@ -1,6 +1,9 @@
 //! Deduplicates and orders at-most-once events.
 //!
 //! An early event waits briefly for its predecessors. Any that arrive after it are dropped.
+//!
+//! A *series* is the events that one member, their *origin*, sent in one generation. Each has its own
+//! reorder window.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -19,6 +22,8 @@ const SERIES_MAX: usize = 8192;
 const BUFFERED_MAX: usize = 64;
 /// A larger jump in sequence numbers is believed only when a second event confirms it.
 const JUMP_MAX: u64 = 1 << 16;
+/// The number of events that the bitmap [`Window::seen`] covers.
+const SEEN_BITS: u64 = u64::BITS as u64;
 
 /// The reorder windows of all origins.
 #[derive(Clone, Debug)]
@@ -46,6 +51,7 @@ impl AtMostOnce {
         let series = Series::of(&reference);
         let max_wait = self.max_wait;
 
+        // Delivering this event after those of the origin's next generation would break their order.
         let has_later_series = self.windows.range(series.later()).next().is_some();
         if is_superseded && has_later_series && !self.has(&reference) {
             return Offered::Late;
@@ -208,6 +214,7 @@ impl Window {
             released.extend(self.release_next());
         }
 
+        // The wait begins with the first buffered event, and later ones do not extend it.
         self.due = match self.due {
             _ if self.buffered.is_empty() => None,
             None => Some(now + max_wait),
@@ -219,7 +226,7 @@ impl Window {
     /// Classifies an event that precedes `next`. One that `seen` no longer covers counts as a duplicate.
     fn note_late(&mut self, sequence: u64) -> Offered {
         let behind = self.next - 1 - sequence;
-        if behind >= 64 {
+        if behind >= SEEN_BITS {
             return Offered::Duplicate;
         }
         let bit = 1 << behind;
@@ -247,7 +254,7 @@ impl Window {
     fn skip_missing(&mut self) {
         if let Some(&first) = self.buffered.keys().next() {
             let missing = first - self.next;
-            self.seen = if missing < 64 {
+            self.seen = if missing < SEEN_BITS {
                 self.seen << missing
             } else {
                 0

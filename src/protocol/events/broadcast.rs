@@ -3,13 +3,16 @@
 //! Events have their own byte budget, so they and membership updates cannot starve each other. A
 //! node forwards an event the first time it sees it. An event too large for a datagram is announced,
 //! fetched from the announcer and only then announced onwards, which spreads the load of serving it.
+//!
+//! A *series* is the events that one member, their *origin*, sent in one generation. Its first event
+//! travels with its *link*, the last event of the previous series, so that receivers keep the two in order.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use super::broadcast_queue::Broadcast;
+use super::broadcast_queue::{Broadcast, SINGLE_ROUND};
 use super::series::Series;
-use super::{HOP_LAST, UserEvents, datagram_room};
+use super::{HOP_FIRST, HOP_LAST, UserEvents, datagram_room};
 use crate::member::{Capability, Delivery, NameHash, UserEvent};
 use crate::protocol::context::{Context, Life};
 use crate::protocol::stats::{Direction, EventCount, Queue, Transport};
@@ -71,7 +74,9 @@ impl UserEvents {
         }
 
         cx.stats.events.add(EventCount::Published, 1);
-        if !self.broadcasts.push(self.broadcast_of(cx, event, 1, None)) {
+        let broadcast = self.broadcast_of(cx, event, HOP_FIRST, None);
+        let is_queued = self.broadcasts.push(broadcast);
+        if !is_queued {
             cx.count_dropped(Queue::EventOwn);
         }
     }
@@ -93,7 +98,7 @@ impl UserEvents {
 
         // Direct retries cover small at-least-once events. The others are repeated instead.
         let rounds = match event.delivery {
-            Delivery::AtLeastOnce if fits => 1,
+            Delivery::AtLeastOnce if fits => SINGLE_ROUND,
             _ => cx.push_rounds().len(),
         };
 
@@ -126,10 +131,10 @@ impl UserEvents {
     }
 
     pub(super) fn next_broadcast_due(&self, cx: &Context) -> Option<Instant> {
-        let due = self
-            .broadcasts
-            .next_due()
-            .filter(|_| !self.defers_broadcasts(cx))?;
+        if self.defers_broadcasts(cx) {
+            return None;
+        }
+        let due = self.broadcasts.next_due()?;
         Some(
             due.max(self.last_broadcast_at + cx.config.push_window)
                 .max(self.budget_ready_at(cx)),
@@ -164,6 +169,7 @@ impl UserEvents {
         let has_no_peers = cx.life != Life::Ready || cx.table.active().is_empty();
         let is_collecting = self.start_collection(cx, &mut batch);
         if has_no_peers {
+            // Nothing is sent, so no acks will come. Ending the collection leaves the events to retries.
             if is_collecting {
                 self.end_collection(cx);
             }
@@ -198,6 +204,7 @@ impl UserEvents {
             }
             if let Some(to) = cx.address_of(peer) {
                 cx.stats.events.add(EventCount::Told, count);
+                // An origin adds samples, by which a receiver notices reused sequence numbers.
                 if has_own_at_least_once {
                     self.send_own_events(cx, peer, to, events.clone(), &[]);
                 } else {

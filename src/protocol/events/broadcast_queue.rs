@@ -1,4 +1,7 @@
 //! The FIFO queue of local and forwarded events that await broadcast.
+//!
+//! An event is sent in one or more *rounds*. A *link* names the last event of the origin's previous
+//! generation, and precedes the first event of the next.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -13,6 +16,8 @@ pub const FORWARDED_MAX: usize = 8192;
 const FORWARDED_BYTES_MAX: usize = 8 << 20;
 /// Maximum queued local events. Members fetch further ones after a retry.
 pub const OWN_MAX: usize = 16_384;
+/// The number of rounds of a broadcast that is not repeated.
+pub const SINGLE_ROUND: usize = 1;
 
 /// A queued event.
 #[derive(Clone, Debug)]

@@ -1,5 +1,7 @@
 //! The in-memory cache from which peers fetch events. It holds recent at-least-once events for the
 //! retention period, and large at-most-once events briefly.
+//!
+//! A *series* is the events that one member, their *origin*, sent in one generation.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -38,8 +40,11 @@ struct CachedEvent {
 
 /// Events indexed by identity and by age.
 ///
-/// An at-least-once event is *settled*, a *copy* or *unacknowledged*. A full cache evicts them in
-/// that order.
+/// An at-least-once event is in one of three states. A full cache evicts them in this order:
+///
+/// 1. *Settled*: a local event that all alive members have acknowledged.
+/// 2. A *copy*: any other event of another member or of an earlier run.
+/// 3. *Unacknowledged*: any other event that this run sent.
 #[derive(Clone, Debug)]
 pub struct EventCache {
     retention: Duration,
@@ -107,6 +112,7 @@ impl EventCache {
     /// Caches a newly published local event.
     pub fn insert_local(&mut self, event: &Arc<UserEvent>, now: Instant) {
         self.insert(event, now);
+        // `insert` files every event as a copy. Taking it out of the copies makes it unacknowledged.
         if event.delivery == Delivery::AtLeastOnce
             && let Some(entry) = self.events.get(&key_of(event))
             && self.copies.remove(&entry.number)
@@ -148,8 +154,9 @@ impl EventCache {
         if let Some(entry) = self.events.remove(&key) {
             self.bytes -= memory_bytes(&entry.event);
             self.order.remove(&entry.number);
-            let settled = self.settled.remove(&entry.number);
-            if !settled && !self.copies.remove(&entry.number) {
+            let was_settled = self.settled.remove(&entry.number);
+            let was_copy = !was_settled && self.copies.remove(&entry.number);
+            if !was_settled && !was_copy {
                 self.unacked_bytes -= memory_bytes(&entry.event);
             }
         }
@@ -169,11 +176,13 @@ impl EventCache {
         let range = (series, 0)..=(series, upto);
         let newest_first = self.events.range(range).rev();
         for (_, entry) in newest_first {
-            // Earlier events are settled already.
-            if !self.settled.insert(entry.number) {
+            // If this event was settled before, so were all earlier ones.
+            let is_newly_settled = self.settled.insert(entry.number);
+            if !is_newly_settled {
                 break;
             }
-            if !self.copies.remove(&entry.number) {
+            let was_copy = self.copies.remove(&entry.number);
+            if !was_copy {
                 self.unacked_bytes -= memory_bytes(&entry.event);
             }
         }

@@ -1,8 +1,12 @@
-//! Offers the retained events of origins that the table no longer lists.
+//! Keeps offering the retained events of a member after it has gone from the table.
 //!
-//! The main checksum covers only listed origins, because nodes stop retaining the others at
-//! different times. Departed origins have a second checksum, which may differ between nodes for
-//! good. A node therefore compares heads only once for each value of it that it sees.
+//! The member that sent an event is its *origin*. The table *lists* an origin, in any status, until
+//! its tombstone expires. After that the origin is *departed*.
+//!
+//! [`anti_entropy`](super::anti_entropy) compares checksums of *heads*, the positions up to which a
+//! node has each origin's events. The main checksum covers only listed origins, because nodes stop
+//! retaining the others at different times. Departed origins have a second checksum, which may differ
+//! between nodes for good. A node therefore compares heads only once for each value of it that it sees.
 
 use std::collections::{BTreeMap, VecDeque};
 

@@ -1,5 +1,10 @@
 //! Fetches missing events over TCP, oldest series first.
 //!
+//! A *series* is the events that one member, their *origin*, sent in one generation. A node's *head*
+//! in a series is the last sequence number that it has delivered or skipped. A series' *link*
+//! names the last event of the previous one. A peer *claims* events when it gives a sign of having them,
+//! and *denies* them when it answers a fetch without having them.
+//!
 //! A series is *blocked* while an earlier series of its origin is incomplete, and *blocking* while
 //! later events wait for it. A blocked series is not fetched until its turn comes.
 
@@ -46,12 +51,13 @@ impl UserEvents {
             if upto <= self.sequencer.head(series) || self.is_obsolete(cx, series) {
                 return false;
             }
-            // Only propose_peer peer's copy counts as waiting. The origin's copy becomes unavailable and
+            // Only another peer's copy counts as waiting. The origin's copy becomes unavailable and
             // available again together with the earlier events, so skipping those would gain nothing.
             if source != series.origin && self.sequencer.is_blocked(series) {
                 situation::note("peer-offers-a-blocked-series");
                 self.sequencer.note_waiting(series, upto);
             }
+            // The origin will add nothing to this series, so its later series must wait for these events.
             if has_ended(cx, series) {
                 self.sequencer.expect(series, upto);
                 if self.sequencer.is_blocked(series) {
@@ -67,6 +73,7 @@ impl UserEvents {
         if !queued {
             cx.count_dropped(Queue::EventPulls);
         } else if self.sequencer.is_blocking(series) && event.delivery == Delivery::AtLeastOnce {
+            // Later events prove that these exist, so a fruitless round must not drop them.
             self.fetches.mark_certain(&FetchKey::of(event));
         }
         queued
@@ -106,7 +113,7 @@ impl UserEvents {
 
     /// Starts the fetches that are due.
     pub(super) fn start_fetches(&mut self, cx: &mut Context) {
-        // Events may have arrived by propose_peer path since they were queued.
+        // Events may have arrived by another path since they were queued.
         let sequencer = &self.sequencer;
         let at_most_once = &self.at_most_once;
         self.fetches.retain(|key, upto| match key.single_event() {
@@ -146,8 +153,8 @@ impl UserEvents {
         }
     }
 
-    /// Chooses a peer and the ranges to request from it. Known holders come first, then the origin,
-    /// then random members.
+    /// Chooses a peer and the ranges to request from it. Peers that are known to have the events come
+    /// first, then the origin, then random members.
     fn next_fetch(&mut self, cx: &mut Context) -> Option<(NameHash, Vec<(FetchKey, u64)>)> {
         let table = &cx.table;
         let rng = &mut cx.rngs.exchange;
@@ -157,6 +164,7 @@ impl UserEvents {
             if usable(origin) && !asked.contains(&origin) {
                 return Some(origin);
             }
+            // If every draw hits a member that was asked already, the table is searched in order.
             let drawn = (0..DRAWS).filter_map(|_| table.active().choose(rng));
             drawn
                 .chain(table.active())
@@ -214,13 +222,11 @@ impl UserEvents {
         let running = self.fetches.running(exchange);
 
         // Before the last frame, `kept` carries links.
-        for link in values.kept.iter().filter(|_| !values.last) {
-            self.want(
-                cx,
-                &Series::of_span(link).event(link.last),
-                member,
-                Duration::ZERO,
-            );
+        if !values.last {
+            for link in values.kept.iter() {
+                let event = Series::of_span(link).event(link.last);
+                self.want(cx, &event, member, Duration::ZERO);
+            }
         }
 
         for event in values.events.iter() {
@@ -280,11 +286,15 @@ impl UserEvents {
             .iter()
             .find(|span| Series::of_span(span) == key.series)
         {
+            // A busy peer states no range for the series.
             None => FetchOutcome::Busy,
+            // The peer is no further than this node.
             Some(span) if span.last <= head => FetchOutcome::Denied(None),
+            // The peer has later events, but no longer the next one.
             Some(span) if span.first > head + 1 => {
                 FetchOutcome::Denied(Some(span.first.min(SEQUENCE_MAX)))
             }
+            // The peer retains the next event, yet nothing was delivered.
             Some(_) => FetchOutcome::Failed,
         }
     }
@@ -301,6 +311,7 @@ impl UserEvents {
         self.fetches
             .retain_peers(key, |peer| cx.table.is_active(peer));
         let denials = self.fetches.ended(key, member, outcome, cx.now);
+        // An at-most-once event causes neither a stall nor a gap.
         if key.single.is_some() {
             return;
         }
@@ -317,9 +328,9 @@ impl UserEvents {
 
         // Others deny the events, so the search now waits for this peer, but only if it claims them.
         // If it cannot be asked for its heads, it is assumed to claim them.
-        let is_awaited =
+        let delays_search =
             outcome == FetchOutcome::Failed && denials.is_some_and(|denials| denials.members > 0);
-        if is_awaited && !self.ask_heads_over_udp(cx, member) {
+        if delays_search && !self.ask_heads_over_udp(cx, member) {
             self.fetches.note_claim(key, member);
         }
 

@@ -1,7 +1,9 @@
 //! Tracks the missing events and the peers to ask for them.
 //!
+//! A *series* is the events that one member, their *origin*, sent in one generation.
+//!
 //! The peers are asked one after another, in rounds. A peer *claims* events when it announces them
-//! or has a head beyond them, and *denies* them when it answers a fetch without having them.
+//! or reports being beyond them, and *denies* them when it answers a fetch without having them.
 //! [`gaps`](super::gaps) decides from the denials when the events are lost.
 
 use std::collections::{BTreeMap, VecDeque};
@@ -14,7 +16,7 @@ use crate::time::Instant;
 
 /// Maximum queue entries.
 pub const WANTED_MAX: usize = 4096;
-/// Maximum known holders per entry.
+/// Maximum peers per entry that are queued to be asked.
 const SOURCES_MAX: usize = 4;
 /// Maximum peers asked per round.
 pub const ASKED_MAX: usize = 32;
@@ -22,7 +24,8 @@ pub const ASKED_MAX: usize = 32;
 const ROUND_PAUSE: Duration = Duration::from_secs(5);
 /// Maximum denials recorded per entry.
 const DENIALS_MAX: usize = 64;
-/// Failed fetches, about one per round, after which a peer that claims nothing is not awaited.
+/// Failed fetches, about one per round, after which the search stops waiting for a peer that claims
+/// nothing.
 const SILENT_FETCHES: u32 = 4;
 /// Pause after a fruitless fetch.
 const PAUSE: Duration = Duration::from_millis(50);
@@ -43,6 +46,15 @@ impl FetchKey {
         FetchKey {
             series: Series::of(event),
             single: single.then_some(event.sequence),
+        }
+    }
+
+    /// The key under which the at-least-once events of `series` are fetched.
+    #[must_use]
+    pub fn of_series(series: Series) -> Self {
+        FetchKey {
+            series,
+            single: None,
         }
     }
 
@@ -189,10 +201,7 @@ impl FetchQueue {
 
     /// Whether any event of `origin` is wanted.
     pub fn wants_from(&self, origin: NameHash) -> bool {
-        let first = FetchKey {
-            series: *Series::all_of(origin).start(),
-            single: None,
-        };
+        let first = FetchKey::of_series(*Series::all_of(origin).start());
         self.wanted
             .range(first..)
             .next()
@@ -222,7 +231,7 @@ impl FetchQueue {
     }
 
     /// Chooses a peer and up to `max` due entries to request from it. `usable` says whether a peer
-    /// can be asked, and `propose_peer` proposes one when no holder is known.
+    /// can be asked, and `propose_peer` proposes one when none is known to have the events.
     pub fn take_due(
         &mut self,
         now: Instant,
@@ -250,6 +259,7 @@ impl FetchQueue {
                 exhausted.push(key);
                 continue;
             };
+            // The first due entry decides the peer. The others join the request if they would ask it too.
             let chosen = *source.get_or_insert(first);
             if wanted.sources.contains(&chosen) {
                 requested.push((key, wanted.upto));
@@ -332,6 +342,7 @@ impl FetchQueue {
         // Only a peer's latest answer counts.
         wanted.denials.remove(&source);
         wanted.not_before = now + PAUSE;
+        // Such a peer may still supply the events, so it can be asked again in this round.
         if matches!(outcome, FetchOutcome::Partial | FetchOutcome::Busy) {
             wanted.asked.retain(|&member| member != source);
         }
@@ -361,6 +372,7 @@ impl FetchQueue {
                 }
             }
             FetchOutcome::Denied(first) => {
+                // The origin's denial is recorded beyond the limit, because the rules for a gap depend on it.
                 if wanted.denials.len() < DENIALS_MAX || source == key.series.origin {
                     wanted.denials.insert(source, first);
                 }

@@ -1,14 +1,21 @@
 //! Lets a new member skip the events that were published before its first start.
 //!
-//! A joiner starts after the heads of its seed, but those are incomplete if the seed is itself new
-//! or behind. A node that joins because others contact it gets no heads at all. Fetch replies and
-//! retries therefore state the [ages](super::ages) of their events, and a member skips an event only
-//! if it is known to be older than the member. An event without an age is delivered.
+//! A member is *owed* every event from its first start on: it must deliver the event or report it as
+//! lost. A *series* is the events that one member, their *origin*, sent in one generation.
+//!
+//! A joiner begins each series after the last event that its seed has. That is too early if the seed
+//! is itself new or behind, and a node that joins because others contact it has no seed at all. Fetch
+//! replies and retries therefore state the [ages](super::ages) of their events, and a member skips an
+//! event only if it is known to be older than the member. An event without an age is delivered.
 //!
 //! A virtual machine's clock stands still while it is paused, so a member may be older than it
-//! thinks. The sender of the ages therefore also states for how long it has known the member. Two
-//! further rules need no clock: a member skips no event once it has delivered an earlier one of the
-//! same series, or once an earlier run of the event's origin has answered it.
+//! thinks. Three rules keep it from skipping events that it is owed:
+//!
+//! - The sender of the ages also states for how long it has known the member. The member is at least
+//!   that old.
+//! - The member skips no event once it has delivered an earlier one of the same series.
+//! - The member skips no event of an origin that has answered it and restarted afterwards, if the
+//!   event follows that restart.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -30,13 +37,15 @@ use crate::wire::{EventAges, EventSamples, EventSpan, Sender, SeriesAges};
 const DRIFT_PARTS: u64 = 1000;
 /// Allows for the rounding of ages to milliseconds at each hop.
 const ROUNDING_MS: u64 = 5;
+/// Precedes the generation of every run, so that all events of an origin come after it.
+const BEFORE_ALL_GENERATIONS: Generation = Generation(0);
 
 /// The first starts of this member and of its peers.
 #[derive(Clone, Debug, Default)]
 pub struct FirstStarts {
     /// This member's first start, if it is known.
     pub local: Option<Moment>,
-    /// For some origins, a generation after which the caller wants every event.
+    /// For some origins, a generation after which every event is owed, whatever its age.
     pub owed_after: BTreeMap<NameHash, Generation>,
     peers: BTreeMap<NameHash, KnownPeer>,
     /// The time at which the members of an earlier run were restored.
@@ -82,11 +91,13 @@ impl UserEvents {
     /// Sets the first start, which was `age` ago. No event of `peers` is skipped.
     pub fn set_first_start(&mut self, cx: &Context, age: Duration, peers: &[NodeName]) {
         self.first_starts.local = Some(Moment::before(cx.now, age));
-        let owed = peers.iter().map(|peer| (peer.hash(), Generation(0)));
-        self.first_starts.owed_after.extend(owed);
+        for peer in peers {
+            let owed_after = &mut self.first_starts.owed_after;
+            owed_after.insert(peer.hash(), BEFORE_ALL_GENERATIONS);
+        }
     }
 
-    /// Records that the record of `member` has changed.
+    /// Updates the known age of `member` after its record has changed.
     pub fn note_member(&mut self, cx: &Context, member: NameHash) {
         let Some(entry) = cx.table.get(member) else {
             return;
@@ -94,11 +105,13 @@ impl UserEvents {
 
         let (generation, node_id) = entry.record.standing.instance();
         let peer = match self.first_starts.peers.get(&member) {
+            // A restart under the same node id keeps the member's age.
             Some(&peer) if peer.node_id == node_id => KnownPeer { generation, ..peer },
-            // This process started before the one that is known, so it may have any age.
+            // Another node has this name, and started before the known one, so it may have any age.
             Some(peer) if generation < peer.generation => {
                 KnownPeer::new(generation, node_id, Moment::before(cx.now, Duration::MAX))
             }
+            // The node is new here, so it is known only since its current status began.
             _ => KnownPeer::new(
                 generation,
                 node_id,
@@ -145,8 +158,11 @@ impl UserEvents {
     /// The last event of `series` from before this node learnt of `member`. `None` if an earlier run
     /// already knew the member.
     pub(super) fn last_before_meeting(&self, series: Series, member: NameHash) -> Option<u64> {
-        let peer = self.first_starts.peers.get(&member);
-        let peer = peer.filter(|peer| Some(peer.since) > self.first_starts.remembered_at)?;
+        let peer = self.first_starts.peers.get(&member)?;
+        let remembered_at = self.first_starts.remembered_at;
+        if remembered_at.is_some_and(|restored| peer.since <= restored) {
+            return None;
+        }
         self.sequencer.ages(series)?.last_before(peer.since)
     }
 
@@ -176,6 +192,7 @@ impl UserEvents {
 
     /// Records ages from a peer, and skips the events that precede the first start.
     pub(super) fn apply_ages(&mut self, cx: &mut Context, stated: &EventAges) {
+        // This member is at least as old as the peer has known it, whatever its own clock says.
         if let Some((node_id, age_ms)) = stated.recipient
             && node_id == cx.local.node_id
         {
@@ -186,7 +203,7 @@ impl UserEvents {
         for series_ages in stated.series.iter() {
             let series = Series::new(series_ages.origin.hash(), series_ages.generation);
             // Requested events are accepted whatever the table says by now, and so are their ages.
-            let key = FetchKey::of(&series.event(0));
+            let key = FetchKey::of_series(series);
             let is_known = may_exist(cx, series) || self.fetches.wanted(&key).is_some();
             if !is_known || is_local(cx, series) || self.is_obsolete(cx, series) {
                 continue;
@@ -204,28 +221,30 @@ impl UserEvents {
         }
     }
 
-    /// Skips the events of `series` that precede the first start, and all earlier series, without a
-    /// gap. A series that has an event in the cache has begun to be delivered, and is left alone.
+    /// Skips the events of `series` that precede the first start, and all earlier series, without
+    /// reporting them as lost.
     fn skip_before_start(&mut self, cx: &mut Context, origin: &NodeName, series: Series) {
-        let head = self.sequencer.head(series);
-        let Some(upto) = self
-            .last_before_start(cx, series)
-            .filter(|&upto| upto > head && self.cache.first_of(series).is_none())
-        else {
+        let Some(upto) = self.last_before_start(cx, series) else {
             return;
         };
+        // A cached event was delivered, and every event after a delivered one is owed.
+        let has_delivered = self.cache.first_of(series).is_some();
+        if has_delivered || upto <= self.sequencer.head(series) {
+            return;
+        }
 
         cx.notify(Notification::EarlierEventsSkipped(origin.clone()));
-        while let Some((earlier, known)) = self.sequencer.first_incomplete(series.origin)
+        while let Some((earlier, last_sequence)) = self.sequencer.first_incomplete(series.origin)
             && earlier < series
         {
-            self.start_after(cx, &earlier.event(known));
+            self.start_after(cx, &earlier.event(last_sequence));
         }
         self.start_after(cx, &series.event(upto));
         self.answer_ack_requests(cx);
     }
 
-    /// The last event of `series` that is known to precede the first start.
+    /// The last event of `series` that is known to precede the first start. `None` also if the whole
+    /// series is owed, whatever its ages say.
     fn last_before_start(&self, cx: &Context, series: Series) -> Option<u64> {
         let owed_after = self.first_starts.owed_after.get(&series.origin);
         let origin = self.first_starts.peers.get(&series.origin);
@@ -244,8 +263,9 @@ impl UserEvents {
 
     /// Whether `series` precedes the first start, because a later one of its origin began before it.
     pub(super) fn was_never_owed(&self, cx: &Context, series: Series) -> bool {
-        // The origin's clock may have gone back, so a holder's ages outweigh the order of generations.
-        // Events that those ages place before the first start have been skipped already.
+        // A lower generation can be the younger one, if the origin lost its data and its clock went
+        // back. So if a peer has sent the events with their ages, the ages decide. Events that they
+        // place before the first start have been skipped already, and the rest are owed.
         if self.sequencer.arrived_with_ages(series) {
             return false;
         }
@@ -265,6 +285,25 @@ mod tests {
     use crate::protocol::context::testing::member;
     use crate::protocol::{Event, EventMark};
 
+    /// The origin's generation in the table of [`receiver`], and the one before it.
+    const CURRENT: u64 = 9;
+    const PREVIOUS: u64 = 8;
+
+    /// What a peer states about the first event of a series, in seconds.
+    #[derive(Clone, Copy)]
+    struct Stated {
+        /// The age of the event.
+        age: u64,
+        /// For how long the peer has known this member.
+        known_for: u64,
+    }
+
+    /// An event from long before the first start of a [`newcomer`], from a peer that has just met it.
+    const OLD_EVENT: Stated = Stated {
+        age: 600,
+        known_for: 0,
+    };
+
     /// A member whose first start was a minute ago.
     fn newcomer(peers: &[NodeName]) -> (UserEvents, Context) {
         let (mut state, cx) = receiver(WireRange::CURRENT);
@@ -272,15 +311,9 @@ mod tests {
         (state, cx)
     }
 
-    /// States the `age` of the first event of the origin's `generation`, as a peer that has known this
-    /// member for `known_for` would. Both are in seconds.
-    fn state_age(
-        state: &mut UserEvents,
-        cx: &mut Context,
-        generation: u64,
-        age: u64,
-        known_for: u64,
-    ) {
+    /// Applies a peer's statement about the first event of the origin's `generation`.
+    fn state_age(state: &mut UserEvents, cx: &mut Context, generation: u64, stated: Stated) {
+        let Stated { age, known_for } = stated;
         let ages = SeriesAges {
             origin: event(generation, 1).origin.clone(),
             generation: Generation(generation),
@@ -296,10 +329,10 @@ mod tests {
     }
 
     /// States the age of the origin's first event, and returns whether it is then delivered.
-    fn is_delivered(state: &mut UserEvents, cx: &mut Context, age: u64, known_for: u64) -> bool {
-        state_age(state, cx, 9, age, known_for);
-        state.accept(cx, &event(9, 1), member(1));
-        cx.take_events() == [Event::User(event(9, 1))]
+    fn is_delivered(state: &mut UserEvents, cx: &mut Context, stated: Stated) -> bool {
+        state_age(state, cx, CURRENT, stated);
+        state.accept(cx, &event(CURRENT, 1), member(1));
+        cx.take_events() == [Event::User(event(CURRENT, 1))]
     }
 
     #[test]
@@ -334,59 +367,71 @@ mod tests {
         } in cases
         {
             let (mut state, mut cx) = newcomer(&[]);
-            let delivered = is_delivered(&mut state, &mut cx, age, known_for);
+            let delivered = is_delivered(&mut state, &mut cx, Stated { age, known_for });
             assert_eq!(delivered, expected, "{age} s");
         }
         let (mut state, mut cx) = receiver(WireRange::CURRENT);
-        assert!(is_delivered(&mut state, &mut cx, 600, 0), "no first start");
+        assert!(
+            is_delivered(&mut state, &mut cx, OLD_EVENT),
+            "no first start"
+        );
     }
 
     #[test]
     fn the_events_of_named_peers_and_marked_origins_are_owed() {
-        let (mut state, mut cx) = newcomer(&[event(9, 1).origin.clone()]);
-        assert!(is_delivered(&mut state, &mut cx, 600, 0));
-        for (generation, expected) in [(8, true), (9, false)] {
+        let (mut state, mut cx) = newcomer(&[event(CURRENT, 1).origin.clone()]);
+        assert!(is_delivered(&mut state, &mut cx, OLD_EVENT));
+        for (generation, expected) in [(PREVIOUS, true), (CURRENT, false)] {
             let (mut state, mut cx) = newcomer(&[]);
+            // A mark with sequence number 0 makes the origin's later generations owed.
             let upto = series(generation).event(0);
             state.on_restore_events(&mut cx, &[], &[EventMark { upto }]);
-            assert_eq!(is_delivered(&mut state, &mut cx, 600, 0), expected);
+            assert_eq!(is_delivered(&mut state, &mut cx, OLD_EVENT), expected);
         }
     }
 
     #[test]
     fn a_generation_that_follows_an_answer_of_its_origin_is_owed() {
-        for (answered, expected) in [(Some(8), true), (Some(9), false), (None, false)] {
+        for (answered, expected) in [
+            (Some(PREVIOUS), true),
+            (Some(CURRENT), false),
+            (None, false),
+        ] {
             let (mut state, mut cx) = newcomer(&[]);
-            state.note_member(&cx, series(9).origin);
-            let peer = state.first_starts.peers.get_mut(&series(9).origin).unwrap();
-            peer.generation = Generation(9);
+            state.note_member(&cx, series(CURRENT).origin);
+            let peer = state
+                .first_starts
+                .peers
+                .get_mut(&series(CURRENT).origin)
+                .unwrap();
+            peer.generation = Generation(CURRENT);
             peer.answered = answered.map(Generation);
-            assert_eq!(is_delivered(&mut state, &mut cx, 600, 0), expected);
+            assert_eq!(is_delivered(&mut state, &mut cx, OLD_EVENT), expected);
         }
     }
 
     #[test]
     fn no_event_is_skipped_after_an_earlier_one_was_delivered() {
         let (mut state, mut cx) = newcomer(&[]);
-        state.accept(&mut cx, &event(9, 1), member(1));
+        state.accept(&mut cx, &event(CURRENT, 1), member(1));
         state
             .sequencer
-            .note_age(&series(9).event(2), Duration::from_secs(600), cx.now);
-        state.skip_before_start(&mut cx, &event(9, 1).origin, series(9));
-        assert!(state.accept(&mut cx, &event(9, 2), member(1)));
+            .note_age(&series(CURRENT).event(2), Duration::from_secs(600), cx.now);
+        state.skip_before_start(&mut cx, &event(CURRENT, 1).origin, series(CURRENT));
+        assert!(state.accept(&mut cx, &event(CURRENT, 2), member(1)));
     }
 
     #[test]
     fn a_generation_before_a_skipped_one_leaves_no_gap() {
         let (mut state, mut cx) = newcomer(&[]);
-        assert!(!is_delivered(&mut state, &mut cx, 600, 0));
-        state.accept(&mut cx, &event(8, 1), member(1));
-        assert!(state.has(&series(8).event(1)));
+        assert!(!is_delivered(&mut state, &mut cx, OLD_EVENT));
+        state.accept(&mut cx, &event(PREVIOUS, 1), member(1));
+        assert!(state.has(&series(PREVIOUS).event(1)));
         assert_eq!(cx.take_events(), []);
     }
 
     #[test]
-    fn a_lower_generation_leaves_a_gap_only_if_a_holder_says_that_it_is_young() {
+    fn a_lower_generation_leaves_a_gap_only_if_a_peer_with_the_event_says_that_it_is_young() {
         struct Case {
             age: u64,
             peer_has_event: bool,
@@ -417,15 +462,15 @@ mod tests {
         } in cases
         {
             let (mut state, mut cx) = newcomer(&[]);
-            assert!(!is_delivered(&mut state, &mut cx, 600, 0));
+            assert!(!is_delivered(&mut state, &mut cx, OLD_EVENT));
 
-            state_age(&mut state, &mut cx, 8, age, 0);
+            state_age(&mut state, &mut cx, PREVIOUS, Stated { age, known_for: 0 });
             if peer_has_event {
-                state.accept(&mut cx, &event(8, 1), member(1));
+                state.accept(&mut cx, &event(PREVIOUS, 1), member(1));
             }
-            state.skip_overtaken(&mut cx, series(8), 1);
+            state.skip_overtaken(&mut cx, series(PREVIOUS), 1);
 
-            let first = series(8).event(1);
+            let first = series(PREVIOUS).event(1);
             let gap = is_missed.then_some(Event::UserMissed { first, last: 1 });
             assert!(state.has(&first));
             assert_eq!(

@@ -1,5 +1,8 @@
 //! Decides when events are lost, and reports the loss locally and to their origin.
 //!
+//! A *series* is the events that one member, their *origin*, sent in one generation. A *gap* is a
+//! range of a series that a node has given up as lost.
+//!
 //! A receiver sends its gaps to the origin, which echoes them as confirmation. Until then the
 //! receiver withholds its acknowledgements, so the origin's retries also drive the retransmission of
 //! the report. A restarted origin has forgotten the reports and receives them again.
@@ -16,8 +19,8 @@
 //!   origin lost its data directory.
 //!
 //! A fetch that times out is no denial, because the peers that have the events are the ones whose
-//! replies are large and slow. Such a peer is awaited only while it claims the events and they have
-//! not expired.
+//! replies are large and slow. The search waits for such a peer only while the events have not expired
+//! and the peer *claims* them, that is, gives some sign of having them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -38,7 +41,7 @@ use crate::wire::{EventSpan, Extension, News};
 
 /// Denials after which an event that its running origin lacks is lost at once.
 const DENIALS_MIN: usize = 5;
-/// How long to keep asking after the first denial, in case a holder turns up.
+/// How long to keep asking after the first denial, in case a peer with the events turns up.
 const DENIED_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long a missing event may block later ones when fetches fail without an answer.
 const BLOCKED_TIMEOUT: Duration = Duration::from_secs(600);
@@ -95,6 +98,7 @@ impl Gaps {
 
     /// The local gaps that the current generation of `origin` has yet to confirm.
     fn unconfirmed(&self, cx: &Context, origin: NameHash) -> impl Iterator<Item = EventSpan> {
+        // A version 1 origin has no gap reports, so it is not expected to confirm any.
         self.local_of(origin)
             .filter(move |&(_, by)| {
                 by != cx.target(origin).map(|target| target.generation) && !is_v1(cx, origin)
@@ -174,6 +178,7 @@ impl UserEvents {
         series: Series,
         denials: &Denials,
     ) -> Option<u64> {
+        // An earlier series of the origin is still incomplete, and must be decided first.
         if self.sequencer.is_blocked(series) {
             return None;
         }
@@ -191,9 +196,11 @@ impl UserEvents {
         };
 
         let upto = match denials.first {
+            // A peer retains the series from `first` on, so only the events before it can be lost.
             Some(first) => first - 1,
             // The origin has not sent these events; skipping them would drop its future ones.
             None if origin_is_running && denials.by_origin => return None,
+            // Later events are waiting, or the origin itself no longer has these.
             None if is_blocking || denials.by_origin => self.sequencer.known(series),
             // The origin may yet return with them, and waiting delays nothing.
             None => return None,
@@ -210,9 +217,11 @@ impl UserEvents {
             .sequencer
             .ages(series)
             .and_then(|ages| ages.last_before(cutoff));
+        let has_expired = expired_upto.is_some_and(|expired| expired >= upto);
+        // Peers whose fetches fail, and for which the search no longer waits.
         let silent = self
             .fetches
-            .count_silent(&FetchKey::of(&series.event(0)), expired_upto >= Some(upto));
+            .count_silent(&FetchKey::of_series(series), has_expired);
 
         // `denied_at` may date from before a skip, and then says nothing about who has these events.
         // They need a search of their own.
@@ -245,17 +254,21 @@ impl UserEvents {
     /// This node's own series are never overtaken. It has logged its later events first in any case, so
     /// it delivers the earlier ones late.
     pub(super) fn is_overtaken(&mut self, cx: &Context, series: Series) -> bool {
-        let later = self.sequencer.started_after(series).next();
-        let Some(later) = later.filter(|_| series.origin != cx.local.hash) else {
+        if series.origin == cx.local.hash {
+            return false;
+        }
+        let Some(later) = self.sequencer.started_after(series).next() else {
             return false;
         };
-        // A higher generation than the current one predates a clock correction.
+
+        // A generation above the origin's current one predates a clock correction, so it is not really
+        // later. Version 1 peers drop links, so while one is listed, events are delivered late instead.
         may_exist(cx, Series::new(series.origin, later)) && self.horizon(cx) == Horizon::Full
     }
 
     /// Gives up on the known events of `series`, at least `upto`, if it is overtaken and no earlier one
-    /// is pending. Returns whether it did. Call this once its link has had the chance to arrive,
-    /// because that reveals earlier losses.
+    /// is pending. Returns whether it did. Call this once its link, which names the last event
+    /// of the previous series, has had the chance to arrive, because that reveals earlier losses.
     pub(super) fn skip_overtaken(&mut self, cx: &mut Context, series: Series, upto: u64) -> bool {
         let upto = upto.max(self.sequencer.known(series));
         let is_lost = upto > self.sequencer.head(series)
@@ -334,9 +347,10 @@ impl UserEvents {
             .extensions
             .iter()
             .find_map(Extension::as_event_gaps);
-        let Some(gaps) = gaps.filter(|_| accept_sender(cx, &news.sender)) else {
+        let Some(gaps) = gaps else { return };
+        if !accept_sender(cx, &news.sender) {
             return;
-        };
+        }
 
         let member = news.sender.member;
         let generation = news.sender.generation;
@@ -350,18 +364,17 @@ impl UserEvents {
                     self.gaps.reported.pop_first();
                 }
                 echo.push(gap);
-            } else if let Some(by) = self
-                .gaps
-                .local
-                .get_mut(&gap)
-                .filter(|_| gap.origin == member)
+            } else if gap.origin == member
+                && let Some(confirmed_by) = self.gaps.local.get_mut(&gap)
             {
                 // The origin's echo of this node's report.
-                is_newly_confirmed |= by.replace(generation) != Some(generation);
+                is_newly_confirmed |= *confirmed_by != Some(generation);
+                *confirmed_by = Some(generation);
             }
         }
 
         self.send_gaps(cx, member, echo);
+        // Report the gaps that did not fit before, and send the acks that were withheld.
         if is_newly_confirmed {
             self.send_gap_report(cx, member);
             self.answer_ack_requests(cx);

@@ -3,6 +3,10 @@
 //! Any single member that has stored an event may be stopping too. An event therefore counts as handed
 //! over only once every active member that is owed it has stored it. If it is owed only to absent
 //! members, one of those must have stored it.
+//!
+//! A member is *owed* the events that were published after it joined. A *series* is the events that this
+//! node sent in one generation. The *awaited* members are those of an earlier run that may still be
+//! running, although the table does not list them. A *required* member is one for which the caller waits.
 
 use super::UserEvents;
 use super::series::{SEQUENCE_MAX, Series};
@@ -17,7 +21,7 @@ struct StoredRange {
     upto: u64,
 }
 
-/// The members that have not left, and those that are `awaited` after a restart.
+/// The members that have not left, and the `awaited` ones.
 fn recipients(cx: &Context, awaited: &[NodeName]) -> Vec<NameHash> {
     let listed = cx.table.iter().filter(|&(member, entry)| {
         member != cx.local.hash && entry.is_shown() && entry.shown_status() != Status::Left
@@ -34,9 +38,9 @@ impl UserEvents {
 
     /// Restores the result of [`Self::last_handed_over`] in an earlier run.
     pub fn restore_handover(&mut self, cx: &Context, upto: EventRef) {
-        self.handed_over = Some(upto).filter(|event| {
-            event.origin == cx.local.hash && event.generation < cx.local.generation
-        });
+        let is_of_earlier_run =
+            upto.origin == cx.local.hash && upto.generation < cx.local.generation;
+        self.handed_over = is_of_earlier_run.then_some(upto);
     }
 
     /// The number of local events that a `required` member lacks, or that no member has.
@@ -77,7 +81,7 @@ impl UserEvents {
             .flat_map(move |generation| self.uncovered(cx, generation, members, required))
             .flat_map(|span| self.cache.span(&span))
             .map(|event| event.event_ref())
-            .filter(|&event| Some(event) > self.handed_over)
+            .filter(|&event| self.handed_over.is_none_or(|last| event > last))
     }
 
     /// The spans of `generation` that no member has stored, or that a `required` member lacks.
@@ -108,6 +112,7 @@ impl UserEvents {
             }
         }
 
+        // The events after `end` remain to be handed over, whoever else has stored them.
         for range in &mut ranges {
             range.after = range.after.min(end);
             range.upto = range.upto.min(end);

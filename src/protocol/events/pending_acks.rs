@@ -1,4 +1,8 @@
 //! Tracks which members have yet to acknowledge this node's events, and when to retry each.
+//!
+//! A *series* is the events that this node sent in one generation, and its *head* is the last of them.
+//! A *collection* first gathers an event's [acknowledgements](super::acks) along the paths of its
+//! broadcast. When it ends, the members that it has missed are *owed* the events, and get retries.
 
 use std::time::Duration;
 
@@ -166,6 +170,7 @@ impl PendingAcks {
             upto: 0,
         };
         let acked = series.acked.get_or_insert_with(by.member, || nothing_acked);
+        // Only the member's latest run counts, and a new run starts with nothing acknowledged.
         if acked.generation > by.generation {
             return AckOutcome::Stale;
         }
@@ -222,6 +227,7 @@ impl PendingAcks {
         let Some(series) = self.generations.get(&generation) else {
             return 0;
         };
+        // The fold stops at the first member that has acknowledged nothing.
         let least = members.try_fold(series.head, |least, member| {
             let upto = self.acked(generation, member).min(least);
             (upto > 0).then_some(upto)

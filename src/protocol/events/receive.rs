@@ -1,9 +1,14 @@
 //! Validates, delivers and forwards received events.
+//!
+//! A *series* is the events that one member, their *origin*, sent in one generation. A node's *head*
+//! in a series is the last sequence number that it has delivered or skipped. The first event
+//! of a series travels with its *link*, the last event of the previous series. An *announcement* names an
+//! event without carrying it. A *collection* gathers [acknowledgements](super::acks) along an event's paths.
 
 use std::sync::Arc;
 
 use super::broadcast::fits_datagram;
-use super::broadcast_queue::Broadcast;
+use super::broadcast_queue::{Broadcast, SINGLE_ROUND};
 use super::fetch_queue::FetchKey;
 use super::series::{Offered, SEQUENCE_MAX, Series};
 use super::write_window::WriteWindow;
@@ -43,13 +48,14 @@ pub fn accept_sender(cx: &mut Context, sender: &Sender) -> bool {
     accepted
 }
 
-/// Whether the origin of `series` is a listed member that has reached that generation.
+/// Whether the origin of `series` is in the table, not as an expired tombstone, and has reached that
+/// generation.
 pub fn is_plausible(cx: &Context, series: Series) -> bool {
     let entry = cx.table.get(series.origin);
     entry.is_some_and(|entry| entry.listed && series.generation <= entry.record.standing.generation)
 }
 
-/// Whether a peer may retain events of `series`, whose origin need not be listed.
+/// Whether a peer may retain events of `series`, whose origin need not be in the table.
 pub fn may_exist(cx: &Context, series: Series) -> bool {
     is_plausible(cx, series)
         || (is_absent(cx, series.origin) && !cx.wall.is_ahead(cx.now, series.generation))
@@ -82,6 +88,7 @@ impl UserEvents {
         self.on_ack_requests(cx, events);
         for item in events.told.iter() {
             let event = item.what.event_ref();
+            // The at-least-once events of a reverted origin may reuse numbers, so they are left out.
             if reverted != Some(Series::of(&event)) || event.delivery == Delivery::AtMostOnce {
                 self.on_event(cx, events.sender.member, item);
             }
@@ -126,6 +133,7 @@ impl UserEvents {
         if !is_plausible(cx, Series::of(&event)) || event.sequence == 0 {
             return cx.reject(Rejection::Event);
         }
+        // Gossip has brought one of this node's own events back.
         if is_local(cx, Series::of(&event)) {
             return cx.stats.events.add(EventCount::Duplicate, 1);
         }
@@ -140,6 +148,7 @@ impl UserEvents {
                 let is_new = self.accept(cx, whole, sender);
                 self.forward(cx, &event, is_new.then_some(whole), route);
             }
+            // There is nothing to fetch, but the announcement may start a new collection.
             ToldWhat::Announced(_) if self.has(&event) => self.forward(cx, &event, None, route),
             ToldWhat::Announced(_) => self.on_announcement(cx, &event, route),
         }
@@ -204,7 +213,12 @@ impl UserEvents {
                     collects,
                     what: ToldWhat::Announced(*event),
                 };
-                Broadcast::new(item, Some(sender), 1, cx.now + cx.config.push_delay)
+                Broadcast::new(
+                    item,
+                    Some(sender),
+                    SINGLE_ROUND,
+                    cx.now + cx.config.push_delay,
+                )
             }
         };
         broadcast.item.collects = collects;
@@ -247,6 +261,7 @@ impl UserEvents {
             if is_at_least_once && reason == EventCount::Late && event.sequence == 1 {
                 self.skip_overtaken(cx, Series::of(&reference), 1);
             }
+            // The event or its predecessors are still missing. They are fetched unless they arrive soon.
             if is_at_least_once && reason != EventCount::Duplicate {
                 let delay = cx.config.event_link * FETCH_DELAY_HOPS;
                 self.want(cx, &reference, sender, delay);

@@ -1,5 +1,9 @@
 //! Restores the heads, cached events, ages and gaps that an earlier run has stored, and lists the
 //! heads to store for a later run.
+//!
+//! A *series* is the events that one member, their *origin*, sent in one generation. A node's *head*
+//! in a series is the last sequence number that it has delivered or skipped. A *mark* is a
+//! stored head, and a *gap* is a range of events that the node has given up as lost.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,6 +26,7 @@ impl UserEvents {
         self.has_joined = true;
         for EventMark { upto } in marks {
             // Release 0.3.0 stored a mark with sequence number 0 for each origin that a new member knew.
+            // It is no head: it says that no event of a later generation may be skipped.
             if upto.sequence == 0 && upto.delivery == Delivery::AtLeastOnce {
                 let owed_after = &mut self.first_starts.owed_after;
                 owed_after.entry(upto.origin).or_insert(upto.generation);
@@ -72,8 +77,8 @@ impl UserEvents {
         }
     }
 
-    /// Moves a head to `event` without reporting a gap: the node has those events or is not owed
-    /// them.
+    /// Moves a head to `event` without reporting a gap: the node has those events, or they
+    /// precede its first start.
     pub(super) fn start_after(&mut self, cx: &mut Context, event: &EventRef) {
         let series = Series::of(event);
         let sequence = event.sequence.min(SEQUENCE_MAX);
@@ -84,7 +89,7 @@ impl UserEvents {
         }
     }
 
-    /// The high-water mark of every known series, to be restored in a later run.
+    /// The mark of every known series, to be restored in a later run.
     pub fn event_marks(&self) -> impl Iterator<Item = EventMark> {
         let marks = self.sequencer.marks().chain(self.at_most_once.marks());
         marks.map(|upto| EventMark { upto })

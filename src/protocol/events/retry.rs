@@ -3,16 +3,20 @@
 //! When a collection ends, the origin sends each remaining alive member an acknowledgement request,
 //! with the events if they are few. It repeats this until the member acknowledges, dies or leaves,
 //! and resumes when a dead member returns.
+//!
+//! A *series* is the events that one member, their *origin*, sent in one generation. A *collection*
+//! gathers the acknowledgements of one event along the paths of its broadcast; see [`acks`](super::acks).
+//! A member is *owed* the events that it has not acknowledged.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use super::broadcast::AGES_FIXED_BYTES;
-use super::broadcast_queue::Broadcast;
+use super::broadcast_queue::{Broadcast, SINGLE_ROUND};
 use super::pending_acks::{Collecting, Peer, Unacked};
 use super::series::Series;
-use super::{DeliveryState, HOP_LAST, UserEvents, datagram_room};
+use super::{DeliveryState, HOP_FIRST, HOP_LAST, UserEvents, datagram_room};
 use crate::member::{Capability, Delivery, EventRef, Generation, NameHash, NodeName, Status};
 use crate::protocol::context::{Context, Life};
 use crate::protocol::stats::{EventCount, Queue, Rejection};
@@ -97,12 +101,13 @@ impl UserEvents {
         if let Some((generation, sequence)) = self.pending_acks.newest() {
             let event = Series::new(cx.local.hash, generation).event(sequence);
             let item = ToldEvent {
-                hop: 1,
+                hop: HOP_FIRST,
                 collects: false,
                 what: ToldWhat::Announced(event),
             };
             let due = cx.now + cx.config.event_link;
-            self.broadcasts.push(Broadcast::new(item, None, 1, due));
+            self.broadcasts
+                .push(Broadcast::new(item, None, SINGLE_ROUND, due));
         }
     }
 
@@ -118,28 +123,30 @@ impl UserEvents {
         }
     }
 
-    /// The sequence number that all `awaited` active members have acknowledged in `generation`.
+    /// The sequence number in `generation` that all active members have acknowledged, among those that
+    /// `counts` accepts.
     fn acked_by(
         &self,
         cx: &Context,
         generation: Generation,
-        awaited: impl Fn(NameHash) -> bool,
+        counts: impl Fn(NameHash) -> bool,
     ) -> u64 {
         let peers = cx
             .table
             .active()
             .iter()
-            .filter(|&&member| awaited(member))
+            .filter(|&&member| counts(member))
             .filter_map(|&member| cx.target(member))
             .map(|target| Peer::new(target.member, target.generation));
         self.pending_acks.acked_by_all(generation, peers)
     }
 
-    /// Marks fully acknowledged events for early eviction, which releases backpressure.
+    /// *Settles* the events that every responsive member has acknowledged: the cache may evict them
+    /// early, and they no longer make publishers wait.
     pub(super) fn settle_events(&mut self, cx: &Context) {
         let pending_acks = &self.pending_acks;
-        let awaited = |member| !pending_acks.is_unresponsive(member);
-        let upto = |generation| (generation, self.acked_by(cx, generation, awaited));
+        let is_responsive = |member| !pending_acks.is_unresponsive(member);
+        let upto = |generation| (generation, self.acked_by(cx, generation, is_responsive));
         let settled: Vec<_> = pending_acks.generations().map(upto).collect();
         for (generation, upto) in settled {
             self.cache
@@ -160,10 +167,10 @@ impl UserEvents {
             table: cx.table.revision(),
             acks: self.acks_revision,
         };
-        if cx.life != Life::Ready || self.reviewed == Some(revisions) {
+        if cx.life != Life::Ready || self.searched_revisions == Some(revisions) {
             return;
         }
-        self.reviewed = Some(revisions);
+        self.searched_revisions = Some(revisions);
         if self.pending_acks.newest().is_none() {
             return;
         }
@@ -199,17 +206,19 @@ impl UserEvents {
         }
 
         for member in due {
-            let target = cx.target(member).filter(|_| cx.table.is_active(member));
-            let to = cx.address_of(member);
-            let owed: Vec<Unacked> = target
-                .map(|target| Peer::new(member, target.generation))
-                .map(|peer| self.pending_acks.owed(peer).collect())
-                .unwrap_or_default();
-            match to {
+            let owed: Vec<Unacked> = match cx.target(member) {
+                Some(target) if cx.table.is_active(member) => {
+                    let peer = Peer::new(member, target.generation);
+                    self.pending_acks.owed(peer).collect()
+                }
+                _ => Vec::new(),
+            };
+            match cx.address_of(member) {
                 Some(to) if !owed.is_empty() && cx.life == Life::Ready => {
                     cx.stats.events.add(EventCount::Asked, 1);
                     self.send_retry(cx, member, to, &owed);
                 }
+                // `review_owed` schedules the retries again if the member returns.
                 _ => self.pending_acks.cancel_retries(member),
             }
         }
@@ -225,13 +234,17 @@ impl UserEvents {
             asked.push(head);
         }
 
-        // Events are attached only once the member's version is known. An old member would drop a
-        // message with ages, and without ages a new member could deliver events from before its start.
+        // Events travel with or without their ages, and neither form is safe before the member's
+        // version is known. An older release would drop a message with ages. Without ages, a member
+        // that has just joined could deliver events from before its first start.
         let is_version_known = cx.supports(member, Capability::EventAges).is_some();
-        let owed = owed.iter().filter(|_| is_version_known);
+        let attachable = if is_version_known { owed } else { &[] };
         let mut attached = Vec::new();
         let mut spans = Vec::new();
-        for span in owed.filter_map(|unacked| attached_span(cx, unacked)) {
+        for span in attachable
+            .iter()
+            .filter_map(|unacked| attached_span(cx, unacked))
+        {
             let events = self.attached_events(&span);
             let ages_bytes = wire::event_ages_bytes(&self.ages_for(cx, member, &[span]));
             let bytes = ages_bytes + events.iter().map(wire::told_event_bytes).sum::<usize>();
@@ -267,6 +280,7 @@ impl UserEvents {
     pub(super) fn on_ack_requests(&mut self, cx: &mut Context, events: &Events) {
         let sender = &events.sender;
         for head in events.asked.iter() {
+            // Only an origin may ask, and only for its own at-least-once events.
             let is_senders = head.origin == sender.member && head.generation <= sender.generation;
             if !is_senders || head.delivery != Delivery::AtLeastOnce || head.origin == cx.local.hash
             {
@@ -341,6 +355,7 @@ impl UserEvents {
             if member == cx.local.hash || !entry.listed || standing.status == Status::Left {
                 continue;
             }
+            // A member that has reported the event as lost belongs in neither list.
             if missing.contains(&member) {
                 continue;
             }

@@ -1,6 +1,10 @@
 //! Recovers the events of an origin whose host was reverted to a snapshot of its memory.
 //!
-//! Such an origin assigns sequence numbers that its discarded run has used, and members would drop
+//! A *series* is the events that one member, their *origin*, sent in one generation. A node's *head*
+//! in a series is the last sequence number that it has delivered or skipped. The *discarded run*
+//! is what the origin did between the snapshot and the revert.
+//!
+//! A reverted origin assigns sequence numbers that its discarded run has used, and members would drop
 //! its events as duplicates. It learns of the revert when a peer is ahead of it:
 //!
 //! - The peer knows a later heartbeat, or has another event under the same number. It then refuses
@@ -33,6 +37,7 @@ use crate::wire::{Ahead, EventAges, EventSamples, Events, Extension, News, Sende
 
 /// Maximum renumberings remembered.
 const RENUMBERINGS_MAX: usize = 16;
+/// Separates the hashes of payloads from other uses of `keyed_hash`.
 const CONTENT_DOMAIN: u64 = 8;
 
 /// An event's identity and the hash of its content. Two samples of one identity with different hashes
@@ -200,14 +205,15 @@ impl UserEvents {
         member: NameHash,
         reused: Option<&EventRef>,
     ) -> bool {
-        let known = cx.table.get(member).map(|entry| entry.heartbeat());
-        let Some(known) = known.filter(|known| {
-            member != cx.local.hash
-                && cx.supports(member, Capability::Reverts) == Some(true)
-                && reused.is_none_or(|event| event.generation == known.generation)
-        }) else {
+        let Some(known) = cx.table.get(member).map(|entry| entry.heartbeat()) else {
             return false;
         };
+        let is_understood = cx.supports(member, Capability::Reverts) == Some(true);
+        // The message names one generation, so it cannot report a number that was reused in another.
+        let is_same_generation = reused.is_none_or(|event| event.generation == known.generation);
+        if member == cx.local.hash || !is_understood || !is_same_generation {
+            return false;
+        }
 
         let ahead = Ahead {
             generation: known.generation,
@@ -221,6 +227,8 @@ impl UserEvents {
     /// Handles a peer's statement that it is ahead, if `news` carries one.
     pub fn on_ahead(&mut self, cx: &Context, news: &News) {
         let ahead = news.gossip.extensions.iter().find_map(Extension::as_ahead);
+        // A reordered datagram also makes a peer send this. It proves a revert only if the peer knows
+        // a heartbeat that this node has not reached, or has seen a number reused.
         if let Some(ahead) = ahead.filter(|ahead| ahead.generation == cx.local.generation)
             && (ahead.version > Version(cx.local.version) || ahead.reused.is_some())
             && cx.is_current(&news.sender)

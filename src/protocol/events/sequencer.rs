@@ -1,8 +1,10 @@
 //! Deduplicates at-least-once events and releases them in each origin's order.
 //!
-//! Each series has a high-water mark. An event beyond the next sequence number is buffered until
-//! its predecessors arrive or are skipped. A series does not start while an earlier series of the
-//! same origin is known to be incomplete.
+//! A *series* is the events that one member, their *origin*, sent in one generation. A node's *head*
+//! in a series is the last sequence number that it has delivered or skipped.
+//!
+//! An event beyond the next sequence number is buffered until its predecessors arrive or are skipped.
+//! A series does not start while an earlier series of the same origin is known to be incomplete.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
@@ -18,7 +20,11 @@ use crate::wire::EventHead;
 
 /// Maximum series tracked, over all origins.
 pub const SERIES_MAX: usize = 32_768;
-/// How far beyond the high-water mark an event may be buffered.
+/// The number of series above which [`Sequencer::make_room`] evicts.
+const SERIES_NEARLY_FULL: usize = SERIES_MAX - SERIES_MAX / 64;
+/// Series evicted at a time.
+const EVICTION_BATCH: usize = SERIES_MAX / 16;
+/// How far beyond the head an event may be buffered.
 const WINDOW: u64 = 4096;
 /// Maximum buffered events, over all origins, and their payload bytes.
 const BUFFERED_MAX: usize = 8192;
@@ -41,6 +47,7 @@ pub enum Horizon {
 impl Horizon {
     /// Whether a series is included, given the origin's `later` generations in ascending order.
     fn includes(self, mut later: impl DoubleEndedIterator<Item = Generation>) -> bool {
+        // With fewer than two later generations, the series is among the newest four.
         let (Some(next), Some(newest)) = (later.next(), later.next_back()) else {
             return true;
         };
@@ -138,6 +145,7 @@ impl Sequencer {
         }
 
         let distance = sequence - self.head(series);
+        // The next event in order is delivered at once. Any other is buffered if possible.
         if distance == 1 && !self.is_blocked(series) {
             let progress = self.track(series);
             progress.head = sequence;
@@ -260,9 +268,11 @@ impl Sequencer {
         self.revision += 1;
         self.changed_at = now;
 
-        while let (Some(&known), Some(progress)) =
+        while let (Some(&last_known), Some(progress)) =
             (self.incomplete.get(&series), self.series.get_mut(&series))
         {
+            // Take the buffered events up to the one after the head. Those that a skip has passed are
+            // discarded.
             while let Some(entry) = progress.buffered.first_entry()
                 && *entry.key() - 1 <= progress.head
             {
@@ -279,7 +289,7 @@ impl Sequencer {
             if progress.buffered.is_empty() {
                 self.waiting.remove(&series);
             }
-            if progress.head < known {
+            if progress.head < last_known {
                 return;
             }
 
@@ -302,7 +312,7 @@ impl Sequencer {
     /// Evicts series shortly before the limit is reached. Unlike the eviction at the limit, this one
     /// knows which origins are members, and spares their newest series.
     pub fn make_room(&mut self, is_member: impl Fn(NameHash) -> bool) {
-        if self.series.len() > SERIES_MAX - SERIES_MAX / 64 {
+        if self.series.len() > SERIES_NEARLY_FULL {
             self.evict(is_member);
         }
     }
@@ -315,7 +325,8 @@ impl Sequencer {
         }
 
         let order = |series: &Series| {
-            if newest.get(&series.origin) > Some(&series.generation) {
+            let newest = newest.get(&series.origin);
+            if newest.is_some_and(|&newest| newest > series.generation) {
                 EvictionOrder::Superseded
             } else if is_member(series.origin) {
                 EvictionOrder::NewestOfMember
@@ -326,7 +337,7 @@ impl Sequencer {
         let mut all: Vec<Series> = self.series.keys().copied().collect();
         all.sort_by_cached_key(|series| (order(series), series.generation));
 
-        for series in all.into_iter().take(SERIES_MAX / 16) {
+        for series in all.into_iter().take(EVICTION_BATCH) {
             self.clear_pending(series.origin);
             self.series.remove(&series);
             self.evicted = self.evicted.max(Some(series.generation));
@@ -426,9 +437,13 @@ impl Sequencer {
         if self.series.contains_key(&series) {
             return false;
         }
-        let evicted =
-            Some(series.generation) <= self.evicted && self.started_after(series).next().is_some();
-        evicted || !horizon.includes(self.started_after(series))
+
+        // Eviction forgets the head, so the events of such a series could be delivered twice.
+        let may_be_evicted = self
+            .evicted
+            .is_some_and(|newest| series.generation <= newest)
+            && self.started_after(series).next().is_some();
+        may_be_evicted || !horizon.includes(self.started_after(series))
     }
 
     /// The heads of the started series within `horizon`, of the origins that `selects` accepts.

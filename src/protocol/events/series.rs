@@ -1,4 +1,5 @@
-//! The unit in which events are numbered, ordered and acknowledged.
+//! A *series*: the events that one member, their *origin*, sent in one generation. Events are
+//! numbered from 1, ordered and acknowledged per series.
 
 use std::ops::{Bound, Range, RangeInclusive};
 use std::sync::Arc;
@@ -59,6 +60,7 @@ impl Series {
         }
     }
 
+    /// A statement that a node has the events up to `upto`.
     pub fn head(self, upto: u64) -> EventHead {
         EventHead::at(&self.event(upto))
     }

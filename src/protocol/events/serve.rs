@@ -1,5 +1,9 @@
 //! Answers peers' fetches from the cache or, for older events, from the attached store.
 //!
+//! A *series* is the events that one member, their *origin*, sent in one generation. A node's *head*
+//! in a series is the last sequence number that it has delivered or skipped. A series' *link*
+//! names the last event of the previous one.
+//!
 //! A reply consists of optional frames of ages and links, then frames of events. The last frame
 //! states for each requested series the first retained event at or after the requested one, and the
 //! head. A series without such a statement means "busy, try again".
@@ -35,8 +39,12 @@ impl UserEvents {
 
         // A version 1 peer has no flow control. More than a cache's worth would overrun its store.
         let use_store = self.write_window.is_some() && !is_v1(cx, request.sender.member);
-        let spans = request.wanted.iter().filter(|_| use_store);
-        let ranges: Vec<_> = spans.filter_map(|span| self.uncached(cx, span)).collect();
+        let ranges: Vec<_> = if use_store {
+            let spans = request.wanted.iter();
+            spans.filter_map(|span| self.uncached(cx, span)).collect()
+        } else {
+            Vec::new()
+        };
 
         let store_busy = !ranges.is_empty() && self.reads.len() >= READS_MAX;
         if store_busy || !self.serve_budget.wait(cx.now).is_zero() {
@@ -99,12 +107,18 @@ impl UserEvents {
             if span.delivery == Delivery::AtLeastOnce {
                 let series = Series::of_span(span);
                 let head = self.sequencer.head(series);
+                // If nothing is available, the stated range starts after the requested events or is empty.
                 let first = available
                     .first()
                     .map_or(head.min(span.last) + 1, |event| event.sequence);
                 retained.push(series.span(first, head));
-                let link = self.sequencer.link(series).filter(|_| span.first == 1);
-                links.extend(link.map(|link| Series::of(&link).span(link.sequence, link.sequence)));
+
+                // The first event of a series always travels with its link.
+                if span.first == 1
+                    && let Some(link) = self.sequencer.link(series)
+                {
+                    links.push(Series::of(&link).span(link.sequence, link.sequence));
+                }
             }
 
             for event in available {

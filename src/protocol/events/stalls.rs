@@ -52,6 +52,7 @@ impl UserEvents {
             .failures
             .retain(|_, failures| cx.now.since(failures.latest) < ABANDONED);
 
+        // Members that are alive, but have left this node's retries unanswered.
         let deliveries = self
             .pending_acks
             .waiting_since()
@@ -62,6 +63,7 @@ impl UserEvents {
             })
             .filter_map(|(member, _)| cx.name_of(member).map(EventStall::Delivery));
 
+        // Origins whose events this node keeps failing to fetch.
         let fetches = self
             .stalls
             .failures

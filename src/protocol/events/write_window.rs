@@ -27,7 +27,7 @@ impl WriteWindow {
         self.bytes -= self.events.insert(event.event_ref(), bytes).unwrap_or(0);
     }
 
-    /// Removes `event` and its predecessors in the same series.
+    /// Removes `event` and its predecessors from the same origin and generation.
     pub fn confirm(&mut self, event: &EventRef) {
         debug_assert_eq!(event.delivery, Delivery::AtLeastOnce);
         let range = Series::of(event).event(0)..=*event;
