@@ -264,6 +264,7 @@ impl Environment {
             lines.push(("latency", source.latency_method.clone()));
         }
 
+        // The matrix is symmetric, so each pair of zones is listed once.
         for (from, row) in self.latencies.iter().enumerate() {
             for (to, Latency { median, sigma }) in row.iter().enumerate().skip(from) {
                 let pair = spec.zones.get(from).zip(spec.zones.get(to));
@@ -307,6 +308,8 @@ fn latencies(spec: &Spec) -> Result<Vec<Vec<Latency>>, String> {
         };
         Latency {
             median,
+            // Jitter is the distance from the median to one deviation above it, as a share of the
+            // median. In a lognormal distribution that share is e^sigma - 1.
             sigma: jitter.map_or(preset.sigma, libm::log1p),
         }
     };
@@ -325,6 +328,7 @@ fn validate_zones(spec: &Spec) -> Result<(), String> {
     }
 
     for (index, zone) in spec.zones.iter().enumerate() {
+        // The lookup finds the first zone with a name.
         if spec.zone(&zone.name)? != index {
             return Err(format!("zone {:?} is listed twice; remove one", zone.name));
         }
@@ -366,6 +370,7 @@ fn median_latencies(spec: &Spec) -> Result<Vec<Vec<Duration>>, String> {
             None if count == 1 => {
                 return Err("latency between zones needs at least two; give --zones a,b".to_owned());
             }
+            // An entry that names no zones applies between all of them, but not within one.
             None => {
                 for (zone, row) in medians.iter_mut().enumerate() {
                     row[..zone].fill(entry.latency);

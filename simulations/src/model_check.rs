@@ -1,9 +1,10 @@
 //! A bounded model checker for small clusters.
 //!
-//! The nodes are real cores that exchange encoded messages. From each state the search tries every
-//! step that the [`Budget`] allows: deliver, drop or duplicate any message; fire the next deadline;
-//! crash, restart, leave, forget a member or change a tag. It runs to a fixed depth from several
-//! initial states ([`initial_states`]), such as one with a suspicion in flight.
+//! The nodes are the daemon's own protocol state machines (cores), and exchange encoded messages.
+//! From each state the search tries every step that the [`Budget`] allows: deliver, drop or
+//! duplicate any message; fire the next deadline; crash, restart, leave, forget a member or change
+//! a tag. It runs to a fixed depth from several initial states ([`initial_states`]), such as one
+//! with a suspicion in flight.
 //!
 //! The [`invariants`] are checked after every step. Liveness is checked by
 //! [healing](cluster::Cluster::heal) states: once all messages are delivered, the live nodes must

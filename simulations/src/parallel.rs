@@ -42,6 +42,7 @@ pub fn in_order<J: Sync, R: Send>(
             out_of_order.insert(index, result);
             while let Some(result) = out_of_order.remove(&expected) {
                 if take(&jobs[expected], result).is_break() {
+                    // The workers find no job left, and end after their current one.
                     next.store(jobs.len(), Ordering::Relaxed);
                     return;
                 }

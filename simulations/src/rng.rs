@@ -6,7 +6,12 @@
 use rand::SeedableRng;
 use rand::rngs::Xoshiro256PlusPlus;
 
-/// The purpose of a random stream.
+/// An odd multiplier that spreads a consumer's small number over all bits of the seed.
+const CONSUMER_MULTIPLIER: u64 = 0xd1b5_4a32_d192_ed03;
+/// The rotation of the run's seed before the two are combined. Changing it changes every run.
+const SEED_ROTATION: u32 = 17;
+
+/// The purpose of a random stream. A swarm is a run with randomly generated faults and workload.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Consumer {
     /// Delays of datagrams.
@@ -40,8 +45,8 @@ pub enum Consumer {
 /// The generator of `consumer` in the run with `seed`.
 #[must_use]
 pub fn fork(seed: u64, consumer: Consumer) -> Xoshiro256PlusPlus {
-    let salt = (consumer as u64).wrapping_mul(0xd1b5_4a32_d192_ed03);
-    Xoshiro256PlusPlus::seed_from_u64(seed.rotate_left(17) ^ salt)
+    let salt = (consumer as u64).wrapping_mul(CONSUMER_MULTIPLIER);
+    Xoshiro256PlusPlus::seed_from_u64(seed.rotate_left(SEED_ROTATION) ^ salt)
 }
 
 #[cfg(test)]

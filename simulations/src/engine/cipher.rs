@@ -36,8 +36,9 @@ impl Cipher {
         self.sealer.set_ring(Arc::clone(ring));
     }
 
-    /// Decrypts a frame, or returns `None` on failure. Malformed and foreign frames pass through
-    /// for the core to reject.
+    /// Decrypts a frame and returns it with the key that it used, if any. Returns `None` if it cannot
+    /// be decrypted, or is plaintext that the mode forbids. Malformed frames and those of another
+    /// cluster pass through for the protocol to reject.
     pub(super) fn open(
         &mut self,
         carrier: Carrier,

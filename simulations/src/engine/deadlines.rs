@@ -2,7 +2,9 @@
 
 use rumord::time::Instant;
 
-/// A tournament tree. Nearly every input moves a deadline, which here costs a few comparisons and
+/// A tournament tree: each inner node is a match between two deadlines, which the earlier one wins.
+///
+/// Nearly every input moves a deadline. Here that costs a few comparisons and, unlike in a heap,
 /// leaves no stale entry.
 #[derive(Debug, Default)]
 pub struct Deadlines {

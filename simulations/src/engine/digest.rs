@@ -13,6 +13,11 @@ use rumord::time::Instant;
 /// The number of members per node whose explanations enter the digest.
 const EXPLAINED_MEMBERS: usize = 8;
 
+/// The rotation and the odd multiplier that mix a number into the hash. Changing either changes
+/// every digest.
+const MIX_ROTATION: u32 = 23;
+const MIX_MULTIPLIER: u64 = 0x9e37_79b9_7f4a_7c15;
+
 /// The hash of a run so far.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub struct Digest(u64);
@@ -83,7 +88,7 @@ impl Digest {
     }
 
     fn add_number(&mut self, number: u64) {
-        self.0 = (self.0.rotate_left(23) ^ number).wrapping_mul(0x9e37_79b9_7f4a_7c15);
+        self.0 = (self.0.rotate_left(MIX_ROTATION) ^ number).wrapping_mul(MIX_MULTIPLIER);
     }
 }
 

@@ -1,4 +1,7 @@
 //! The writes of a process that are not durable yet. A crash loses them.
+//!
+//! A write is a received user event, or a gap: a range of events that the node has reported as
+//! missed. A sequence is the numbered events of one origin, generation and delivery guarantee.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -64,7 +67,8 @@ impl Disk {
         self.unsynced().find(covers_event).map(|write| &write.event)
     }
 
-    /// The part of a high-water mark that a crash leaves. A mark is written with its events.
+    /// The part of a high-water mark that survives a crash. A mark is written with its events, so it
+    /// falls back to just before the first unsynced write of its sequence. `None` if nothing is left.
     pub fn durable_part(&self, mark: EventMark) -> Option<EventMark> {
         let EventMark { mut upto } = mark;
         let is_same_sequence = |write: &&Write| sequence(&write.first) == sequence(&upto);

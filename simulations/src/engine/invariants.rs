@@ -1,7 +1,11 @@
-//! The invariants that must hold after every event. Each is a function whose comment gives its reason.
+//! The invariants that must hold after every event. Each is a function whose comment gives its
+//! reason.
 //!
-//! The checker compares successive observations of each process. It does not depend on the core's
-//! internals.
+//! The checker compares successive observations of each process. It does not depend on the
+//! internals of the core, the protocol state machine.
+//!
+//! A [`Standing`] is a claim about a member (status, generation and incarnation), ordered by
+//! precedence. The owner of a standing is the member that it is about.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -114,19 +118,13 @@ impl Checker {
             return Ok(());
         }
 
-        if let Some(record) = process.node.record_of(&process.name) {
-            // Clones of one identity share a generation, and each may have refuted.
-            let own = self
-                .own_standings
-                .entry(Instance::of(record))
-                .or_insert(record.standing);
-            *own = record.standing.max(*own);
-        }
-
-        let is_too_soon = |snapshot: &TableSnapshot| {
+        // The remaining checks read the whole table, so they are rate-limited for large ones.
+        let is_too_soon = snapshot.is_some_and(|snapshot| {
             snapshot.standings.len() > SMALL_TABLE && now.since(snapshot.at) < LARGE_TABLE_INTERVAL
-        };
-        if snapshot.is_some_and(is_too_soon) {
+        });
+        // The checks of other processes need this standing, so it is recorded in any case.
+        self.note_own_standing(process);
+        if is_too_soon {
             return Ok(());
         }
 
@@ -145,6 +143,19 @@ impl Checker {
         };
         self.snapshots.insert(process.id, snapshot);
         Ok(())
+    }
+
+    /// Records the standing that a process gives itself.
+    fn note_own_standing(&mut self, process: &Process) {
+        let Some(record) = process.node.record_of(&process.name) else {
+            return;
+        };
+        // Clones of one identity share a generation, and each may have refuted, so the highest counts.
+        let own = self
+            .own_standings
+            .entry(Instance::of(record))
+            .or_insert(record.standing);
+        *own = record.standing.max(*own);
     }
 
     fn note_fingerprint(&mut self, process: &Process, fingerprint: u64) {
@@ -245,7 +256,10 @@ impl Checker {
         let sent = all_sent.saturating_sub(load.exempt);
 
         let meter = self.probes.entry(process.id).or_default();
-        let added = sent.saturating_sub(std::mem::replace(&mut meter.sent, sent));
+        let added = sent.saturating_sub(meter.sent);
+        meter.sent = sent;
+
+        // This is a leaky bucket: each probe adds one interval, and the backlog may reach one burst.
         let local = process.clock.local(now);
         meter.drained_at = meter.drained_at.max(local) + load.interval * added as u32;
 
@@ -284,6 +298,7 @@ impl Checker {
         now: Instant,
         process: &Process,
     ) -> Result<(), Violation> {
+        // A corrupted or injected packet can carry any incarnation.
         if self.damaged > 0 {
             return Ok(());
         }
@@ -394,6 +409,7 @@ impl Checker {
         let decoded = wire::decode(tag(process), payload, Carrier::Datagram);
         let fits = payload.len() + SEALING_BYTES <= bytes_max;
         match decoded {
+            // `decode` knows only wire version 1. Later messages are checked by `validate`.
             Err(_) if fits && wire::validate(tag(process), payload, Carrier::Datagram).is_ok() => {
                 Ok(())
             }

@@ -1,4 +1,7 @@
-//! A simulated process: its protocol core, its clock, its queues and the faults that affect it.
+//! A simulated process, which is one run of a node: its core (the protocol state machine), its
+//! clock, its queues and the faults that affect it.
+//!
+//! World time is the simulation's true time. Each process reads it through its own [`Clock`].
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;

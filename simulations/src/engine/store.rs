@@ -1,6 +1,11 @@
 //! The user events in the data directory of a simulated process.
 //!
 //! The store also checks the delivery guarantees for each event and gap that it records.
+//!
+//! The origin of an event is the member that published it. A gap is a range of events that the node
+//! has reported as missed. Among events with one idempotency key and different content, the one
+//! accepted first is the winner, and the others are rejected. A revert resumes a host from a
+//! snapshot, which discards the run that followed the snapshot.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -63,7 +68,7 @@ pub struct EventStore {
     pub(crate) partly_handed_over: usize,
     /// The member's name, once it has published.
     local: Option<NameHash>,
-    /// The processes that wrote it.
+    /// The processes that have used this store, oldest first.
     lineage: Vec<ProcessId>,
 }
 
@@ -143,9 +148,11 @@ impl EventStore {
             .insert(sequence(&reference), reference.sequence);
     }
 
-    /// Records that the origin of `event` is running with the `listed` generation. If that precedes
-    /// its delivered events, the member cannot tell a reverted origin from one whose clock was
-    /// corrected, and must deliver.
+    /// Records that the node's table shows the origin of `event` as running in the generation `listed`.
+    ///
+    /// If events of a higher generation were delivered before, the origin was either reverted or had
+    /// its clock corrected. The node cannot tell which and must deliver, so the next event is exempt
+    /// from the check that generations come in order.
     pub(crate) fn note_running_origin(&mut self, event: &UserEvent, listed: Generation) {
         let key = (event.origin.hash(), event.delivery);
         if self
@@ -194,18 +201,18 @@ impl EventStore {
         if is_duplicate {
             return Err(("an-event-comes-once", format!("{reference:?}")));
         }
-        if last >= Some(reference.sequence) {
+        if last.is_some_and(|last| last >= reference.sequence) {
             let detail = format!("{reference:?} after {last:?}");
             return Err(("events-come-in-order", detail));
         }
 
         // A lower generation may follow a higher one in two cases: it was sent later, after a clock
         // correction, or its origin is fetching the events of its own discarded run.
-        let newest = newest.filter(|_| self.local != Some(reference.origin));
+        let is_own = self.local == Some(reference.origin);
         let is_overtaken = newest.is_some_and(|(generation, sent_ms)| {
             generation > event.generation && sent_ms >= event.unix_ms
         });
-        if is_overtaken {
+        if is_overtaken && !is_own {
             let detail = format!("{reference:?} after {newest:?}");
             return Err(("generations-come-in-order", detail));
         }

@@ -1,9 +1,12 @@
 //! The event loop of the simulation.
 //!
-//! A [`World`] owns the processes, the network and a queue of scheduled events. Each step advances
-//! virtual time to the earliest event or deadline, passes it to the protocol core of one process,
-//! and carries out what the core asks for: it sends messages, stores events and moves the deadline.
-//! The submodules add the methods with which a scenario starts nodes, injects faults and reads results.
+//! A [`World`] owns the processes, the network and a queue of scheduled events. A process is one
+//! run of a node. Its core is the protocol state machine that the daemon also runs, a [`Node`].
+//!
+//! Each step advances virtual time to the earliest event or deadline, passes it to the core of one
+//! process, and carries out what the core asks for: it sends messages, stores events and moves the
+//! deadline. The submodules add the methods with which a scenario starts nodes, injects faults and
+//! reads results.
 
 mod commands;
 mod copies;
@@ -164,7 +167,9 @@ pub struct World {
     scheduler: cpu::Scheduler,
     pub(crate) network: Network,
     pub(crate) presets: presets::Presets,
+    /// The TCP connections that carry one request and its answer.
     connections: Connections,
+    /// The idle TCP connections of exit detection.
     exits: exits::Sockets,
     processes: Vec<Process>,
     disk_latency: Duration,
@@ -180,8 +185,9 @@ pub struct World {
     checker: Checker,
     /// Every event that clients sent.
     published: Published,
-    /// Events that were displaced from `published`, because their origin reused their sequence number.
-    shadowed: Published,
+    /// Events that were displaced from `published`, because their origin was reverted to a snapshot
+    /// and reused their sequence number. They return once it has renumbered the newer events.
+    displaced: Published,
     /// The new identities of renumbered events.
     renumbered: BTreeMap<EventRef, EventRef>,
     /// The claims whose spread is being timed.
@@ -193,8 +199,9 @@ pub struct World {
     nodes_rng: Xoshiro256PlusPlus,
     nonces_rng: Xoshiro256PlusPlus,
     hosts_rng: Xoshiro256PlusPlus,
-    /// Counts state changes that could affect a `run_until` condition.
-    changes: u64,
+    /// Whether anything that a [`run_until`](Self::run_until) condition may read has changed since
+    /// the condition was last evaluated.
+    needs_condition_check: bool,
     /// Events handled at the current instant.
     events_at_instant: u64,
     /// Total events handled.
@@ -223,7 +230,7 @@ impl World {
             notifications: None,
             checker: Checker::default(),
             published: Published::new(),
-            shadowed: Published::new(),
+            displaced: Published::new(),
             renumbered: BTreeMap::new(),
             claim_watches: Vec::new(),
             versions: versions::Versions::default(),
@@ -232,7 +239,7 @@ impl World {
             nodes_rng: fork(options.seed, Consumer::Nodes),
             nonces_rng: fork(options.seed, Consumer::Nonces),
             hosts_rng: fork(options.seed, Consumer::Hosts),
-            changes: 0,
+            needs_condition_check: false,
             events_at_instant: 0,
             events: 0,
             options,
@@ -255,10 +262,12 @@ impl World {
     ) -> Option<Duration> {
         let start = self.now;
         let end = start + bound;
-        let mut checked_changes = None;
+
+        // The condition may hold already.
+        self.request_condition_check();
         loop {
-            if checked_changes != Some(self.changes) {
-                checked_changes = Some(self.changes);
+            if self.needs_condition_check {
+                self.needs_condition_check = false;
                 if holds(self) {
                     self.check_packet_conservation();
                     return Some(self.now.since(start));
@@ -269,6 +278,12 @@ impl World {
                 return None;
             }
         }
+    }
+
+    /// Makes [`run_until`](Self::run_until) evaluate its condition before the next step. Conditions
+    /// may scan the whole cluster, so they are not evaluated after steps that change nothing.
+    fn request_condition_check(&mut self) {
+        self.needs_condition_check = true;
     }
 
     /// Handles the next event due by `end`. If there is none, advances to `end` and returns false.
@@ -298,7 +313,9 @@ impl World {
         let Some((_, scheduled_event)) = next else {
             // No queued event is due before the earliest deadline.
             let id = ProcessId(self.deadlines.first());
-            if self.wait_for_cpu(id) {
+            let is_queued_for_cpu = self.wait_for_cpu(id);
+            if is_queued_for_cpu {
+                // Its turn on the CPU runs the timers and sets the next deadline.
                 self.deadlines.clear(id.0);
             } else {
                 self.on_deadline(id);
@@ -323,6 +340,7 @@ impl World {
     fn on_deadline(&mut self, id: ProcessId) {
         let process = &self.processes[id.0];
         if !process.runs() {
+            // A suspended process gets its deadline back when it resumes.
             return self.deadlines.clear(id.0);
         }
 
@@ -342,7 +360,7 @@ impl World {
         let result = self
             .checker
             .invariant_deadline_moves_on(self.now, &self.processes[id.0]);
-        self.report(result);
+        self.report_if_violated(result);
     }
 
     /// The digest of the run, including what the nodes show now. `None` unless one is recorded.
@@ -379,24 +397,15 @@ impl World {
         let has_events = !self.effects.outbox.events.is_empty();
         let stored = self.record_events(id);
         for notification in &notifications {
-            match notification {
-                Notification::Watch(action) => self.apply_watch_action(id, action.clone()),
-                Notification::Reverted(renumbering) => self.renumber(id, renumbering),
-                &Notification::EventsPartlyHandedOver(count) => {
-                    self.processes[id.0].store.partly_handed_over = count;
-                }
-                &Notification::EventsNotHandedOver(count) => {
-                    self.processes[id.0].store.not_handed_over = count;
-                }
-                _ => {}
-            }
+            self.apply_notification(id, notification);
         }
         self.send_transmits(id);
 
         let node = &self.processes[id.0].node;
         let table_changed = node.revision() != revision_before;
+        // An ack changes no table and emits no event, but `sender_knows` depends on it.
         if has_events || table_changed || event_acks_received(node) != acks_before {
-            self.changes += 1;
+            self.request_condition_check();
         }
         if table_changed {
             self.update_claim_watches(id, source);
@@ -404,7 +413,7 @@ impl World {
                 .update(&mut self.processes[id.0], cursor, self.now);
         }
 
-        self.inspect(id);
+        self.check_invariants(id);
         self.schedule_deadline(id);
 
         // These steps call the core again, so they wait until all of its output has been applied.
@@ -420,11 +429,26 @@ impl World {
         }
     }
 
+    /// Applies a notification to the watch connections or the event store, if it concerns them.
+    fn apply_notification(&mut self, id: ProcessId, notification: &Notification) {
+        match notification {
+            Notification::Watch(action) => self.apply_watch_action(id, action.clone()),
+            Notification::Reverted(renumbering) => self.renumber(id, renumbering),
+            &Notification::EventsPartlyHandedOver(count) => {
+                self.processes[id.0].store.partly_handed_over = count;
+            }
+            &Notification::EventsNotHandedOver(count) => {
+                self.processes[id.0].store.not_handed_over = count;
+            }
+            _ => {}
+        }
+    }
+
     /// Checks the invariants of a process.
-    fn inspect(&mut self, id: ProcessId) {
+    fn check_invariants(&mut self, id: ProcessId) {
         if self.options.checking == Checking::Everything {
             let result = self.checker.inspect(self.now, &self.processes[id.0]);
-            self.report(result);
+            self.report_if_violated(result);
         }
     }
 
@@ -473,7 +497,7 @@ impl World {
         if self.options.keeping == Recording::Events {
             process.events.push((self.now, event));
         }
-        self.report(result);
+        self.report_if_violated(result);
     }
 
     /// Schedules the next wake-up of a process.
@@ -485,7 +509,7 @@ impl World {
         }
     }
 
-    fn report(&mut self, outcome: Result<(), Violation>) {
+    fn report_if_violated(&mut self, outcome: Result<(), Violation>) {
         if let Err(violation) = outcome {
             self.report_violation(violation);
         }
@@ -513,7 +537,7 @@ impl World {
         let result =
             self.checker
                 .invariant_packets_are_conserved(self.now, self.network.tally(), open);
-        self.report(result);
+        self.report_if_violated(result);
     }
 }
 

@@ -42,6 +42,7 @@ struct Row {
     coordinate: Option<Coordinate>,
 }
 
+/// A network coordinate. The distance between two vectors plus both heights predicts a round trip.
 #[derive(Deserialize)]
 struct Coordinate {
     vector_ms: Vec<f64>,
@@ -66,23 +67,8 @@ pub fn read(path: &Path, zone_tag: Option<&str>) -> Result<Spec, String> {
         ));
     }
 
-    let mut zones: BTreeMap<String, Vec<Row>> = BTreeMap::new();
-    for row in list.members {
-        match &*row.status {
-            "alive" | "suspect" => {
-                let zone = row.tags[tag]
-                    .as_str()
-                    .filter(|zone| !zone.is_empty())
-                    .unwrap_or(UNTAGGED);
-                zones
-                    .entry(zone.replace(char::is_control, " "))
-                    .or_default()
-                    .push(row);
-            }
-            "dead" | "left" => {}
-            other => return Err(format!("{path}: unknown status {other:?}; {remedy}")),
-        }
-    }
+    let zones = group_by_zone(list.members, tag)
+        .map_err(|status| format!("{path}: unknown status {status:?}; {remedy}"))?;
     if zones.is_empty() {
         return Err(format!("{path}: no member is alive; {remedy}"));
     }
@@ -114,6 +100,28 @@ pub fn read(path: &Path, zone_tag: Option<&str>) -> Result<Spec, String> {
         }),
         ..Spec::default()
     })
+}
+
+/// Groups the alive and suspect members by the value of `tag`. The error is an unknown status.
+fn group_by_zone(rows: Vec<Row>, tag: &str) -> Result<BTreeMap<String, Vec<Row>>, String> {
+    let mut zones: BTreeMap<String, Vec<Row>> = BTreeMap::new();
+    for row in rows {
+        match &*row.status {
+            "alive" | "suspect" => {
+                let zone = row.tags[tag]
+                    .as_str()
+                    .filter(|zone| !zone.is_empty())
+                    .unwrap_or(UNTAGGED);
+                zones
+                    .entry(zone.replace(char::is_control, " "))
+                    .or_default()
+                    .push(row);
+            }
+            "dead" | "left" => {}
+            other => return Err(other.to_owned()),
+        }
+    }
+    Ok(zones)
 }
 
 impl Row {
@@ -157,12 +165,14 @@ fn latencies(zones: &BTreeMap<String, Vec<Row>>) -> (Vec<ZoneLatency>, String) {
                 .filter_map(|row| row.rtt_ms),
         )
     };
+    // The median round-trip time from the agent that produced the list to each zone.
     let measured: Vec<Option<f64>> = zones.values().map(median_rtt).collect();
 
     let mut entries = Vec::new();
     let mut methods = BTreeMap::<&str, usize>::new();
     for (i, (one, here)) in zones.iter().enumerate() {
         for (j, (other, there)) in zones.iter().enumerate().skip(i) {
+            // If the agent is in one of the two zones, it has measured the path to the other.
             let direct = [(i, j), (j, i)]
                 .into_iter()
                 .find(|&(from, _)| Some(from) == local_zone);

@@ -51,6 +51,7 @@ impl Footprint {
 
 /// The lowest of the free memory, the control group limits and the address space limit.
 fn available() -> Option<u64> {
+    // With cgroup v2, the limits of the process's group and of all its ancestors apply.
     let groups = read_to_string("/proc/self/cgroup").unwrap_or_default();
     let group = groups
         .lines()
@@ -62,6 +63,7 @@ fn available() -> Option<u64> {
         .map(|group| number(root.join(group).join("memory.max"), ""));
 
     let others = [
+        // The limit of cgroup v1.
         number(root.join("memory/memory.limit_in_bytes"), ""),
         number("/proc/meminfo", "MemAvailable:").map(|kib| kib * 1024),
         number("/proc/self/limits", "Max address space"),

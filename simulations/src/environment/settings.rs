@@ -44,6 +44,8 @@ pub fn set(spec: &mut Spec, key: &str, value: &str) -> Result<(), String> {
     } else if defaults.get(&key).is_some() {
         spec.settings.insert(key, value.trim().to_owned());
     } else {
+        // The agent has many keys that a simulation does not need, so an unknown key is an error only
+        // if it resembles a simulated one.
         let known = defaults
             .as_object()
             .into_iter()
@@ -80,11 +82,13 @@ pub fn read(paths: &[PathBuf], overrides: Spec) -> Result<Spec, String> {
         }
     }
 
+    // A file is not to blame for a key that is ignored or overridden.
     locations
         .retain(|key, _| spec.settings.contains_key(key) && !overrides.settings.contains_key(key));
     spec.overlay(overrides);
 
-    // Ranges depend on other settings, so values can only be validated now.
+    // Ranges depend on other settings, so values can only be validated now. A problem is reported here
+    // if it names a key from a file, whose position is known. `Environment::new` reports the others.
     if let Err(problem) = resolve(spec.profile(), &spec.settings)
         && let Some(location) = problem.split(' ').find_map(|word| locations.get(word))
     {

@@ -12,8 +12,8 @@ use serde::{Deserialize, Serialize};
 /// Maximum number of zones.
 pub const ZONES_MAX: usize = 256;
 
-/// Overrides of the default environment. It holds the relevant contents of input files, so that
-/// shards can be merged without them.
+/// Overrides of the default environment. It holds the relevant contents of input files, so that the
+/// results of an experiment that was split into shards can be merged without those files.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Spec {

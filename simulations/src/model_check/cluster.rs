@@ -1,4 +1,7 @@
-//! One search state: the cores and the messages in flight.
+//! One search state: the nodes and the messages in flight.
+//!
+//! Each node has a slot, which outlives its crashes and restarts and is addressed by its index. An
+//! instance is one process of a member, identified by its generation and node id.
 //!
 //! All nodes share one clock, which jumps from deadline to deadline. Nodes are copied on write.
 
@@ -29,6 +32,10 @@ const PORT: u16 = 7480;
 const EPOCH: Duration = Duration::from_secs(RELEASE_UNIX_SECONDS + 24 * 3600);
 /// Maximum time that a deadline step skips while nothing is sent.
 const SILENCE_MAX: Duration = Duration::from_secs(2);
+/// The initial reading of the shared clock.
+const CLOCK_START: Duration = Duration::from_secs(1000);
+/// Maximum number of nodes. The last byte of an address numbers them.
+const NODES_MAX: usize = 200;
 /// Marks the hash of a node that has changed since [`Cluster::refresh_hashes`].
 const STALE_HASH: u64 = 0;
 
@@ -66,7 +73,7 @@ pub enum RestartKind {
     Fresh,
 }
 
-/// One search state: the cores and the messages in flight.
+/// One search state: the nodes and the messages in flight.
 #[derive(Clone)]
 pub struct Cluster {
     /// The shared clock.
@@ -89,7 +96,7 @@ impl Cluster {
     /// `count` exceeds 200.
     #[must_use]
     pub fn new(count: usize, injected_bug: InjectedBug) -> Self {
-        assert!(count <= 200, "{count} nodes have no addresses here");
+        assert!(count <= NODES_MAX, "{count} nodes have no addresses here");
         let new_slot = |index: usize| NodeSlot {
             name: match format!("n{}", index + 1).parse() {
                 Ok(name) => name,
@@ -106,7 +113,7 @@ impl Cluster {
             hash: STALE_HASH,
         };
         Cluster {
-            now: Instant::ORIGIN + Duration::from_secs(1000),
+            now: Instant::ORIGIN + CLOCK_START,
             seats: (0..count).map(new_slot).collect(),
             flights: InFlight::default(),
             connections: Vec::new(),
@@ -166,7 +173,9 @@ impl Cluster {
         slot.starts += 1;
 
         let clock_generation = Generation(wall.as_secs());
-        if kind == RestartKind::Fresh || slot.starts == 1 {
+        let has_empty_data_dir = kind == RestartKind::Fresh || slot.starts == 1;
+        if has_empty_data_dir {
+            // The id is unique to the slot and the start, and the same on every path of the search.
             slot.node_id = NodeId((index as u64 + 1) << 32 | u64::from(slot.starts));
             slot.saved = Rc::default();
             slot.generation = clock_generation;
@@ -281,6 +290,7 @@ impl Cluster {
         };
 
         let after = NodeSnapshot::of(node, self.now);
+        // `owners` is shared with other states, so it is copied only if it has to change.
         if let Some(own) = after.own().filter(|own| self.owners.lacks(own)) {
             Rc::make_mut(&mut self.owners).note(own);
         }

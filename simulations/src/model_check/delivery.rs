@@ -46,6 +46,7 @@ impl Cluster {
                 self.flights.send(InFlightMessage::new(to, request));
             }
             Transmit::Answer { stream, frames } => {
+                // An answer on a connection that has closed is dropped.
                 if let Some(connection) = self.connection(stream)
                     && connection.callee == Some(index)
                 {

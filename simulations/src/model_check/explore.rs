@@ -209,6 +209,8 @@ impl Explorer<'_> {
 
         if is_new {
             self.found.states += 1;
+            // Healing runs the cluster until it converges, so it is done only for a sample of
+            // states.
             if hash.is_multiple_of(self.search.heal_one_in.max(1)) {
                 let convergence_time = cluster.clone().heal()?;
                 self.found.healed += 1;

@@ -1,4 +1,7 @@
-//! The liveness check: once faults stop, the cluster must converge on a correct table.
+//! The liveness check: once faults stop, the cluster must converge on a correct table. Running it
+//! until then is called healing.
+//!
+//! A node is live if it runs, is not leaving and has not lost its name to another process.
 //!
 //! The functions that run a cluster without branching also build the initial states.
 
@@ -49,7 +52,8 @@ impl Cluster {
                 return Ok(at.since(started_at));
             }
 
-            self.pass(|_, _| false)?;
+            let no_loss = |_: &Cluster, _: &InFlightMessage| false;
+            self.pass(no_loss)?;
         }
     }
 
@@ -81,6 +85,7 @@ impl Cluster {
 
         let arrival = self.now + LATENCY;
         let messages = self.flights.take_all();
+        // Deadlines that fall within the latency fire before the messages arrive.
         while self.next_at() <= arrival {
             self.wake()?;
         }
@@ -130,7 +135,7 @@ impl Cluster {
         for &(observer, node) in &live {
             match (node.state().ready, live.len()) {
                 (true, _) => {}
-                // It never joined, so it does not serve its table.
+                // The only live node has nobody to join. It serves no table until it is ready.
                 (false, 1) => continue,
                 (false, _) => return Some(format!("{} is not ready", self.seats[observer].name)),
             }

@@ -168,7 +168,8 @@ pub struct Connection {
 }
 
 impl Connection {
-    /// A deterministic stream id for a node, start count and exchange.
+    /// A deterministic stream id. From the top, its bits hold the index of the calling node (8), the
+    /// number of that node's starts (16) and its exchange id (40).
     #[must_use]
     pub fn number(node: usize, starts: u32, exchange: ExchangeId) -> StreamId {
         StreamId((node as u64) << 56 | u64::from(starts) << 40 | exchange.0)

@@ -1,4 +1,8 @@
 //! Exhaustively checks that merging is monotonic and converges in any order, with any repetition.
+//!
+//! A claim is a [`Standing`]: what a record says about a member's status, generation and
+//! incarnation. A replica is one node's copy of a record, and a sync merges one replica into
+//! another.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -41,10 +45,11 @@ pub fn claims() -> Vec<Standing> {
     let mut claims = Vec::new();
     for bits in 0..16_u32 {
         let bit = |index: u32| bits >> index & 1;
+        let [generation, node_id, evictions, incarnation] = [0, 1, 2, 3].map(bit);
         let claim = Standing {
-            strikes: bit(2) as u16,
-            incarnation: Incarnation(bit(3)),
-            ..Standing::alive(Generation(bit(0).into()), NodeId(bit(1).into()))
+            strikes: evictions as u16,
+            incarnation: Incarnation(incarnation),
+            ..Standing::alive(Generation(generation.into()), NodeId(node_id.into()))
         };
         claims.extend(Status::ALL.map(|status| claim.with_status(status)));
         claims.push(claim.forgotten());
@@ -182,6 +187,7 @@ fn checked_merge(
 
     let has_highest_claim =
         rank(&result.standing) == rank(&stored.standing).max(rank(&received.standing));
+    // Absent metadata (`None`) is older than any version.
     let has_latest_metadata =
         result.metadata >= stored.metadata && result.metadata >= received.metadata;
     if !has_highest_claim || !has_latest_metadata {

@@ -1,5 +1,8 @@
 //! Checks that a node refutes the claims that call it suspect or dead, and raises its incarnation
 //! for no other reason.
+//!
+//! A claim is a [`Standing`] in a message, and an accusation is one that calls its receiver suspect
+//! or dead. A node refutes it by raising its incarnation just past the accusation's.
 
 use rumord::member::{NameHash, Standing, Status};
 use rumord::protocol::Input;
@@ -17,6 +20,7 @@ pub fn check(
     let (Some(old), Some(new)) = (before.own(), after.own()) else {
         return Ok(());
     };
+    // Incarnations of different generations or node ids cannot be compared.
     if old.instance() != new.instance() {
         return Ok(());
     }
@@ -36,6 +40,7 @@ pub fn check(
         return Err(Violation::new("refutation-is-one-jump", detail));
     }
 
+    // A node need not refute while it is leaving or knows of another process with its name.
     let must_refute =
         !new.apart && message.is_some_and(|message| is_always_processed(&message, old));
     if must_refute

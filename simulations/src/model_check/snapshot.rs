@@ -1,6 +1,10 @@
 //! Snapshots of a node's state, which the invariants compare.
 //!
-//! Claim precedence is implemented here independently of the core, from the specification.
+//! A claim is a [`Standing`]: what a record says about a member's status, generation and
+//! incarnation. Its owner is the member that it is about.
+//!
+//! [`rank`] implements the precedence of claims from the specification, independently of the
+//! protocol code that it checks.
 
 use std::collections::BTreeMap;
 use std::fmt;

@@ -230,9 +230,10 @@ impl Cluster {
             None => "nobody",
         };
         let kinds: Vec<&str> = message.bytes().map(kind_of).collect();
-        let kinds = match kinds.is_empty() {
-            true => "no answer".into(),
-            false => kinds.join("+"),
+        let kinds = if kinds.is_empty() {
+            "no answer".into()
+        } else {
+            kinds.join("+")
         };
 
         let from = self.seat_at(message.from());

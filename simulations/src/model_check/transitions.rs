@@ -1,5 +1,9 @@
 //! The invariants of a single step of one node: how its table may change, and what it may send and
 //! report.
+//!
+//! A claim is what a record says about a member's status, generation and incarnation, and its owner
+//! is that member. An instance is one process of a member, identified by its generation and node
+//! id.
 
 use std::fmt;
 
@@ -120,11 +124,14 @@ fn check_self(
         .iter()
         .any(|event| matches!(event, Event::GenerationRaised(_)));
     let changed_metadata = matches!(input, Input::Describe { .. });
-    let is_legitimate = (old.instance() == new.instance() || raised_generation)
-        && old.place == new.place
-        && (old.metadata == new.metadata || changed_metadata)
-        && (new.standing.status == Status::Alive || new.apart);
-    if is_legitimate {
+
+    let is_instance_valid = old.instance() == new.instance() || raised_generation;
+    // No step of the search changes an address.
+    let is_address_valid = old.place == new.place;
+    let is_metadata_valid = old.metadata == new.metadata || changed_metadata;
+    // A node lists itself as alive, unless it is leaving or knows of another process with its name.
+    let is_status_valid = new.standing.status == Status::Alive || new.apart;
+    if is_instance_valid && is_address_valid && is_metadata_valid && is_status_valid {
         return Ok(());
     }
 

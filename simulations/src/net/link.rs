@@ -71,11 +71,20 @@ pub const LOSS_GOOD: f64 = 0.01;
 /// The loss rate in the bad state.
 pub const LOSS_BAD: f64 = 0.9;
 
+/// Bounds on the share of time in the bad state, which keep the mean length of the good state finite
+/// and above zero.
+const BAD_SHARE_MIN: f64 = 1e-9;
+const BAD_SHARE_MAX: f64 = 0.999;
+/// The shortest time in one state, so that every change of state advances time.
+const STATE_DURATION_MIN: Duration = Duration::from_micros(1);
+/// The UDP payload that fits an Ethernet frame of 1,500 bytes over IPv4.
+const ETHERNET_PAYLOAD_BYTES: usize = 1472;
+
 impl Bursts {
     /// The share of time in which a link is bad.
     #[must_use]
     pub fn bad_share(&self) -> f64 {
-        ((self.share - LOSS_GOOD) / (LOSS_BAD - LOSS_GOOD)).clamp(0.0, 0.999)
+        ((self.share - LOSS_GOOD) / (LOSS_BAD - LOSS_GOOD)).clamp(0.0, BAD_SHARE_MAX)
     }
 
     /// The mean time that a link stays in one state.
@@ -83,7 +92,7 @@ impl Bursts {
         match quality {
             Quality::Bad => self.bad_mean,
             Quality::Good => {
-                let bad = self.bad_share().max(1e-9);
+                let bad = self.bad_share().max(BAD_SHARE_MIN);
                 self.bad_mean.mul_f64((1.0 - bad) / bad)
             }
         }
@@ -125,7 +134,7 @@ impl BurstState {
                 Quality::Bad => Quality::Good,
             };
             let length = exponential(bursts.mean_duration(self.quality), rng);
-            self.until = self.until + length.max(Duration::from_micros(1));
+            self.until = self.until + length.max(STATE_DURATION_MIN);
         }
         match self.quality {
             Quality::Good => LOSS_GOOD,
@@ -167,7 +176,7 @@ impl Link {
         reordered: 0.0,
         reordered_by: Duration::ZERO,
         corrupted: 0.0,
-        datagram_bytes_max: 1472,
+        datagram_bytes_max: ETHERNET_PAYLOAD_BYTES,
     };
     /// A lossless link between sites.
     pub const WAN: Link = Link {

@@ -268,8 +268,12 @@ impl Network {
 
         let mut bottlenecks = self.bottlenecks.iter_mut();
         let bottleneck = bottlenecks.find(|bottleneck| bottleneck.carries(packet.from, packet.to));
-        let Some(departure) = bottleneck.map_or(Some(now), |bottleneck| bottleneck.enqueue(now))
-        else {
+        let departure = match bottleneck {
+            Some(bottleneck) => bottleneck.enqueue(now),
+            None => Some(now),
+        };
+        let Some(departure) = departure else {
+            // The bottleneck's queue is full.
             return Sending::Dropped(self.drop(Dropped::Loss));
         };
 
@@ -335,11 +339,13 @@ impl Network {
 
     /// The one-way transfer time of `bytes` over TCP, including retransmissions.
     pub fn stream_delay(&mut self, from: SocketAddr, to: SocketAddr, bytes: usize) -> Duration {
-        self.topology.count(from, to, bytes, false);
+        let is_push = false;
+        self.topology.count(from, to, bytes, is_push);
 
         let link = self.link(from, to);
         let rule_loss = match self.rules.ruling(from, to, TransportFilter::Streams) {
             Ruling::Lose(share) => share,
+            // Only datagrams are held.
             Ruling::Hold => 0.0,
         };
         let loss = 1.0 - (1.0 - link.loss.share()) * (1.0 - rule_loss);

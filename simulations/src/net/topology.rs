@@ -1,4 +1,6 @@
 //! Link properties that depend on the hosts: latency between zones, and temporary impairments.
+//!
+//! A push is a datagram sent only to spread gossip, as opposed to a probe that carries some along.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -8,6 +10,9 @@ use serde::{Deserialize, Serialize};
 
 use super::link::{Latency, Link};
 use super::rules::Hosts;
+
+/// The bits of an IPv4 address that number a host in 10.0.0.0/8.
+const HOST_MASK: u32 = 0x00ff_ffff;
 
 /// A fault that changes incoming packets without dropping them.
 #[derive(Clone, Copy, Debug)]
@@ -91,12 +96,13 @@ impl Topology {
         let IpAddr::V4(ip) = address.ip() else {
             return None;
         };
-        let host = (ip.to_bits() & 0x00ff_ffff).checked_sub(1)? as usize;
+        let host = (ip.to_bits() & HOST_MASK).checked_sub(1)? as usize;
         Some(self.zones[host.checked_rem(self.zones.len())?])
     }
 }
 
-/// Adds a `fixed` delay, which must not widen the distribution.
+/// Adds a `fixed` delay. The spread of a lognormal delay grows with its median, so `sigma` shrinks
+/// to keep the jitter about the same.
 fn lengthen(latency: &mut Latency, fixed: Duration) {
     let median = latency.median + fixed;
     if !median.is_zero() {

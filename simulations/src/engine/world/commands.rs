@@ -9,21 +9,24 @@ use super::World;
 use crate::engine::process::{Process, ProcessId};
 
 impl World {
-    /// Runs a command on a process. From the first call on, the world keeps all notifications for
-    /// [`take_notifications`](Self::take_notifications).
+    /// Runs a command on a process without returning its outcome.
+    ///
+    /// A node reports outcomes as notifications. From the first command on, the world keeps all of
+    /// them for [`take_notifications`](Self::take_notifications).
     pub fn command(&mut self, id: ProcessId, command: Command<'_>) {
         self.call(id, command);
     }
 
-    /// Like [`command`](Self::command), but also returns the notifications that it caused.
+    /// Runs a command and returns its immediate outcome: the notifications emitted while it ran.
+    /// They also remain for [`take_notifications`](Self::take_notifications).
     pub(crate) fn call(
         &mut self,
         id: ProcessId,
         command: Command<'_>,
     ) -> &[(ProcessId, Notification)] {
-        let earlier = self.keep_notifications().len();
+        let earlier_count = self.keep_notifications().len();
         self.execute(id, command);
-        &self.keep_notifications()[earlier..]
+        &self.keep_notifications()[earlier_count..]
     }
 
     /// Keeps all notifications from now on, and returns those that have not been taken.
@@ -50,8 +53,11 @@ impl World {
     /// # Panics
     /// Another process has the address.
     pub fn add_address(&mut self, id: ProcessId, address: SocketAddr) {
-        let holder = self.listeners.insert(address, id);
-        assert!(holder.is_none_or(|other| other == id), "{address} is taken");
+        let previous = self.listeners.insert(address, id);
+        assert!(
+            previous.is_none_or(|other| other == id),
+            "{address} is taken"
+        );
     }
 
     /// Drains the notifications of all processes in time order.

@@ -41,6 +41,7 @@ impl World {
     pub fn snapshot(&self, id: ProcessId) -> Option<Snapshot> {
         let old = &self.processes[id.0];
         let ring = old.cipher.ring()?;
+        // Connections belong to the world and are not copied, so the copy could not continue them.
         if old.node.state().streams > 0 {
             return None;
         }
@@ -90,6 +91,7 @@ impl World {
         }
 
         process.id = copy;
+        // A sync that was scheduled belongs to the original. The copy schedules its own below.
         process.disk.is_syncing = false;
         process.clock = Clock {
             started: self.now,
@@ -116,7 +118,7 @@ impl World {
         self.listeners.insert(process.address, copy);
         self.failed_hosts.remove(&process.address);
         self.processes.push(process);
-        self.changes += 1;
+        self.request_condition_check();
 
         self.schedule_deadline(copy);
         self.schedule_sync(copy);

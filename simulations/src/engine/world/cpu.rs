@@ -71,10 +71,14 @@ impl World {
             return false;
         };
         let state = &mut self.scheduler.cpus[cpu.0];
-        if self.scheduler.runnable.insert(id) {
+        let is_newly_runnable = self.scheduler.runnable.insert(id);
+        if is_newly_runnable {
             state.run_queue.push_back(id);
         }
-        if !std::mem::replace(&mut state.busy, true) {
+
+        // On a busy CPU, each turn schedules the next.
+        if !state.busy {
+            state.busy = true;
             self.queue
                 .push(self.now, Class::Deadline, Scheduled::Turn(cpu));
         }

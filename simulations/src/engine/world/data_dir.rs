@@ -1,5 +1,5 @@
-//! Builds the data directory that a restarted process finds: the saved state of its core, and its
-//! event store.
+//! Builds the data directory that a restarted process finds: the saved protocol state and the event
+//! store.
 
 use std::time::Duration;
 
@@ -20,14 +20,15 @@ pub(super) struct DataDir {
 }
 
 impl World {
-    /// Reads the data directory of `writer`. Another address means another host, whose clock says nothing
-    /// about the stored ages.
+    /// Reads the data directory of `writer`, for a process that starts at the chosen `address`.
     pub(super) fn read_data_dir(&self, writer: ProcessId, address: AddressChoice) -> DataDir {
         let process = &self.processes[writer.0];
         let now_ms = self.now_ms();
         let mut saved = self.saved_by(writer);
         let mut store = process.store.clone();
 
+        // Another address means another host. Its clock cannot tell how old the stored data is, so
+        // the ages of the peers and of the member are unknown, and events count as stored just now.
         if address != AddressChoice::Kept {
             saved.ages.peers.clear();
             store.has_lost_age = true;
@@ -37,6 +38,8 @@ impl World {
         situation::note_if("unsynced-writes-are-lost", || {
             process.disk.next_sync().is_some()
         });
+        // A mark is the number up to which one sequence of events is stored. Writes that were not
+        // synced are lost, so the marks must not cover them.
         let marks = saved.marks.into_iter();
         saved.marks = marks
             .filter_map(|mark| process.disk.durable_part(mark))

@@ -1,7 +1,8 @@
-//! Sends the outgoing messages of a core, and delivers datagrams and stream frames to it.
+//! Sends the outgoing messages of a process, and delivers datagrams and stream frames to its core,
+//! the protocol state machine.
 //!
-//! A running process handles an arrival at once. A stalled one, or one that shares a CPU, finds it in
-//! its inbox later.
+//! A running process handles an arrival at once. A stalled one, or one that shares a CPU, finds it
+//! in its inbox later.
 
 use std::net::SocketAddr;
 
@@ -78,7 +79,7 @@ impl World {
                 payload,
                 self.options.config.datagram_bytes_max,
             );
-            self.report(result);
+            self.report_if_violated(result);
         }
     }
 
@@ -212,6 +213,7 @@ impl World {
 
     /// Delivers `payload` to a process immediately, from any source address.
     pub fn inject(&mut self, from: SocketAddr, id: ProcessId, payload: &[u8]) {
+        // The payload may claim anything, so it disables the same checks as a corrupted packet.
         self.checker.note_damaged();
         self.feed(id, Input::Datagram { from, payload });
     }
@@ -220,6 +222,7 @@ impl World {
 /// The name of the message kind in `payload`.
 pub(crate) fn kind_of(payload: &[u8]) -> &'static str {
     let kind = payload
+        // The kind is the last byte of the header.
         .get(rumord::wire::HEADER_BYTES - 1)
         .and_then(|&byte| MessageKind::from_wire(byte));
     kind.map_or("unknown", MessageKind::as_str)

@@ -1,4 +1,5 @@
-//! Writes received events to the store, and tells the core when they are durable.
+//! Writes received user events to the store, and tells the core (the protocol state machine) when
+//! they are durable. A gap, a range of events that the core reports as missed, is written likewise.
 //!
 //! A node's own events need no delay, because an agent publishes them only once they are stored.
 
@@ -81,7 +82,7 @@ impl World {
 
             let checked = process.store.record(&write.event, &self.published);
             let result = self.checker.invariant_events(self.now, process, checked);
-            self.report(result);
+            self.report_if_violated(result);
         }
 
         self.schedule_sync(id);
@@ -126,7 +127,7 @@ impl World {
                 "sync",
                 format_args!("{} {last:?}", events.len()),
             );
-            self.changes += 1;
+            self.request_condition_check();
             self.confirm_stored(id, &events);
         }
     }

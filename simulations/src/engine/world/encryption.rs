@@ -1,4 +1,5 @@
-//! Changes keyrings, and encrypts and decrypts the frames that pass between the cores and the network.
+//! Changes keyrings, and encrypts and decrypts the frames that pass between the processes and the
+//! network. To seal a frame is to encrypt it, and to open one is to decrypt it.
 
 use std::borrow::Cow;
 use std::net::SocketAddr;
@@ -13,7 +14,7 @@ use super::World;
 use crate::engine::process::ProcessId;
 use crate::engine::streams::Frames;
 
-/// A deterministic test key.
+/// A deterministic encryption key for tests.
 #[must_use]
 pub fn ring_key(number: u8) -> Key {
     Key::new(Zeroizing::new([number; KEY_BYTES]))
@@ -100,6 +101,7 @@ impl World {
         from: SocketAddr,
         payload: &'a [u8],
     ) -> Option<Cow<'a, [u8]>> {
+        // All processes share the mode, and in this one they all send plaintext.
         if self.options.sealing == SealingMode::Accept {
             return Some(Cow::Borrowed(payload));
         }

@@ -1,4 +1,7 @@
 //! Publishes user events, answers reads from the event stores, and tells how far an event has spread.
+//!
+//! The origin of an event is the member that published it. A gap is a range of one origin's events
+//! that a node has reported as missed.
 
 use std::sync::Arc;
 
@@ -60,8 +63,10 @@ impl World {
         let references = events.iter().map(|event| event.event_ref()).collect();
         for event in &events {
             process.store.put_own(event, unix_ms);
+
+            // An origin that was reverted to a snapshot may reuse a sequence number.
             let earlier = self.published.insert(event.event_ref(), Arc::clone(event));
-            self.shadowed
+            self.displaced
                 .extend(earlier.map(|earlier| (earlier.event_ref(), earlier)));
         }
 
@@ -78,10 +83,11 @@ impl World {
         references
     }
 
-    /// Applies a renumbering to the store of a process.
+    /// Gives new identities to the events that a process published after a revert to a snapshot.
+    /// The events whose numbers it had reused get their entries in `published` back.
     pub(super) fn renumber(&mut self, id: ProcessId, renumbering: &Renumbering) {
         for (old, event) in self.processes[id.0].store.renumber(renumbering) {
-            self.published.extend(self.shadowed.remove_entry(&old));
+            self.published.extend(self.displaced.remove_entry(&old));
             self.renumbered.insert(old, event.event_ref());
             self.published.insert(event.event_ref(), event);
         }

@@ -1,4 +1,8 @@
-//! Process exits, and the idle TCP connections (watches) that reveal them.
+//! Process exits, and the idle TCP connections that reveal them.
+//!
+//! Such a connection is a watch. A watcher opens it to a member, whose host closes it when the
+//! process exits. A forged end looks the same to the watcher although the member still runs, as
+//! when a proxy between them is killed.
 //!
 //! Segments arrive in order. They wait while the path is cut or the receiver is stalled, and a cut
 //! that outlasts the retransmissions fails the connection at both ends.
@@ -94,6 +98,7 @@ impl Sockets {
             open: BTreeMap::new(),
             by_watcher: BTreeMap::new(),
             refusing: false,
+            // The network draws from the same consumer, so the inverted seed keeps the two apart.
             rng: fork(!seed, Consumer::Streams),
         }
     }
@@ -147,7 +152,9 @@ impl World {
 
     /// Forges FINs, resets and refusals on random watches from now on, once per `mean` on average.
     pub fn forge_exits(&mut self, mean: Duration) {
-        if self.exits.forge_interval.replace(mean).is_none() {
+        // Each forgery schedules the next, so only the first call starts the chain.
+        let previous = self.exits.forge_interval.replace(mean);
+        if previous.is_none() {
             self.schedule_watch_step(mean, Step::Forge);
         }
     }
@@ -174,7 +181,7 @@ impl World {
                 frame,
             } => {
                 let from = self.address(id);
-                let stream = self.orphan_stream(id, from);
+                let stream = self.allocate_orphan_stream(id, from);
                 let socket = Socket {
                     connection: Connection {
                         caller: id,
@@ -266,6 +273,7 @@ impl World {
         if self.processes[connection.caller.0].condition == Condition::Running
             && !self.is_rejected(self.address(connection.caller), connection.to)
         {
+            // Only a connection that the watcher opens in reaction to this end is refused.
             self.exits.refusing = reconnect == Reconnect::Refused;
             self.receive_as_watcher(connection, Segment::Last(end));
             self.exits.refusing = false;
@@ -338,6 +346,7 @@ impl World {
         let Connection {
             caller, exchange, ..
         } = connection;
+        // A watcher that has stopped, or has closed its end, receives nothing.
         if !self.processes[caller.0].is_up()
             || !self.exits.by_watcher.contains_key(&(caller, exchange))
         {

@@ -54,7 +54,7 @@ impl World {
 
         let resume = Scheduled::Resume(id, process.epoch);
         self.queue.push(self.now + length, Class::Fault, resume);
-        self.changes += 1;
+        self.request_condition_check();
     }
 
     /// Ends a process's stall or starvation immediately.
@@ -92,7 +92,7 @@ impl World {
         self.schedule_deadline(id);
         self.schedule_sync(id);
         self.schedule_stall(id);
-        self.changes += 1;
+        self.request_condition_check();
     }
 
     /// Adds a network rule.
@@ -186,7 +186,8 @@ impl World {
     /// Whether a firewall at either end refuses connections between two addresses.
     pub(super) fn is_rejected(&self, from: SocketAddr, to: SocketAddr) -> bool {
         let is_on_path = |host: &RejectingHost| host.address == from || host.address == to;
-        from != to && self.rejecting_hosts.iter().any(is_on_path)
+        let leaves_host = from != to;
+        leaves_host && self.rejecting_hosts.iter().any(is_on_path)
     }
 
     /// Replaces the links of limited capacity. A datagram uses the first that matches it.

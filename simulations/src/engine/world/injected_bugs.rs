@@ -1,5 +1,8 @@
-//! Injected bugs that verify the checks. Incoming messages are rewritten so that a correct core
-//! behaves like a faulty one.
+//! Injected bugs, which prove that the simulator's checks can fail.
+//!
+//! The protocol state machine (the core) is never modified. Its incoming messages are rewritten
+//! instead, so that it behaves like a faulty one. A standing is a claim about a member: its status,
+//! generation and incarnation.
 
 use std::sync::Arc;
 

@@ -1,4 +1,6 @@
 //! Starts, restarts and stops processes, and makes them join and leave a cluster.
+//!
+//! A process is one run of a node, so a restart creates a new process with a new [`ProcessId`].
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -22,6 +24,10 @@ const PORT: u16 = 7480;
 const JOIN_ADDRESSES: usize = 3;
 /// Members that join at a time in [`World::start_cluster`].
 const START_BATCH: usize = 50;
+/// The time between two such batches.
+const START_BATCH_INTERVAL: Duration = Duration::from_millis(100);
+/// The time within which a cluster must form.
+const START_TIMEOUT: Duration = Duration::from_secs(600);
 /// The polling interval while a cluster forms.
 const START_POLL: Duration = Duration::from_millis(10);
 /// Maximum initial reading of a monotonic clock.
@@ -98,6 +104,7 @@ impl World {
         self.start_from(start, DataDir::default())
     }
 
+    /// Starts a node that finds `data` in its data directory.
     fn start_from(&mut self, start: Start, data: DataDir) -> ProcessId {
         let id = ProcessId(self.processes.len());
         let address = start.address.unwrap_or_else(|| unused_address(id));
@@ -128,9 +135,9 @@ impl World {
         self.processes.push(process);
         self.listeners.insert(address, id);
         self.failed_hosts.remove(&address);
-        self.changes += 1;
+        self.request_condition_check();
 
-        self.inspect(id);
+        self.check_invariants(id);
         self.schedule_deadline(id);
         if !start.join.is_empty() {
             self.join(id, &start.join);
@@ -138,6 +145,7 @@ impl World {
         id
     }
 
+    /// Builds a process with its clock, its event store and a started protocol state machine.
     fn new_process(
         &mut self,
         id: ProcessId,
@@ -148,6 +156,7 @@ impl World {
         let ring = start.keyring.clone().unwrap_or_else(default_keyring);
         let cipher = Cipher::new(&identity.cluster, Arc::clone(&ring), self.options.sealing);
 
+        // A monotonic clock has an arbitrary origin, so no two processes may rely on sharing one.
         let seconds = self.nodes_rng.random_range(1..CLOCK_ORIGIN_SECONDS_MAX);
         let clock = Clock {
             started: self.now,
@@ -156,6 +165,7 @@ impl World {
         };
 
         let mut store = data.store.inherited_by(id);
+        // Every start counts as the first until one of the node's runs has met another member.
         if !data.saved.has_known_others {
             store.first_start_ms = self.now_ms();
         }
@@ -228,10 +238,10 @@ impl World {
                 let join = nodes.first().map(|&first| self.address(first));
                 nodes.push(self.start(Start::named(&format!("n{n}")).joining(join)));
             }
-            self.run_for(Duration::from_millis(100));
+            self.run_for(START_BATCH_INTERVAL);
         }
 
-        let deadline = self.now + Duration::from_secs(600);
+        let deadline = self.now + START_TIMEOUT;
         while !self.all_alive() {
             assert!(self.now < deadline, "{count} nodes did not come together");
             self.run_for(START_POLL);
@@ -266,7 +276,7 @@ impl World {
             self.schedule_deadline(id);
         }
 
-        self.changes += 1;
+        self.request_condition_check();
         nodes
     }
 
@@ -319,6 +329,12 @@ impl World {
         let wall = self.wall_clock(wall_ahead).as_secs();
         let last_generation = old.node.state().generation.0;
 
+        // The node id and the keyring are both in the data directory, and are kept or lost with it.
+        let keyring = match restart.node_id {
+            NodeIdChoice::Kept => old.cipher.ring().cloned(),
+            NodeIdChoice::Fresh => None,
+        };
+
         let start = Start {
             name: old.name.clone(),
             cluster: old.cluster.clone(),
@@ -332,7 +348,7 @@ impl World {
             join,
             drift_ppm: old.clock.drift_ppm,
             wall_ahead,
-            keyring: same_node_id.then(|| old.cipher.ring().cloned()).flatten(),
+            keyring,
         };
 
         let data = match restart.node_id {
@@ -372,8 +388,9 @@ impl World {
         self.feed(id, Input::AwaitAgreement { length, pause });
     }
 
-    /// Starts a graceful leave. The process keeps running, as the daemon does until it is
-    /// acknowledged.
+    /// Starts a graceful leave. The process keeps running, as the daemon does while it waits for
+    /// its peers to acknowledge the leave. End it with [`exit`](World::exit) or
+    /// [`crash`](World::crash).
     pub fn leave(&mut self, id: ProcessId, timeout: Duration) {
         let process = Some(&self.processes[id.0]);
         self.trace
@@ -401,7 +418,8 @@ impl World {
         self.feed(id, Input::Forget { name });
     }
 
-    /// The same as [`join`](World::join), since a forgotten process returns by itself.
+    /// Makes a forgotten process join again. This is an alias of [`join`](World::join): a member
+    /// that was forgotten while it ran needs no special command to return.
     pub fn rejoin(&mut self, id: ProcessId, addresses: &[SocketAddr]) {
         self.join(id, addresses);
     }
@@ -414,8 +432,10 @@ impl World {
         }
     }
 
-    /// Ends a process without notice to its watchers. The host then refuses connections. Compare
-    /// [`World::exit`] and [`World::fail_host`].
+    /// Ends a process on a host that stays up and refuses new connections.
+    ///
+    /// The idle connections through which peers detect an exit stay open, so peers have to notice
+    /// the silence. [`World::exit`] also closes those, and [`World::fail_host`] silences the host.
     pub fn crash(&mut self, id: ProcessId) {
         let process = &mut self.processes[id.0];
         if !process.is_up() {
@@ -429,6 +449,7 @@ impl World {
         process.unsent.clear();
         let lost = process.waiting_datagrams();
         process.inbox.clear();
+        // Every datagram must be accounted for, so those that were never read count as dropped.
         for _ in 0..lost {
             self.network.drop(Dropped::NoListener);
         }
@@ -441,10 +462,11 @@ impl World {
             "stop",
             format_args!(""),
         );
-        self.changes += 1;
+        self.request_condition_check();
     }
 
-    /// The process at `address`. Generated addresses encode it, which avoids a lookup.
+    /// The process at `address`. An address from [`unused_address`] contains the id of its first
+    /// process, which usually saves the search in `listeners`.
     pub(super) fn listener(&self, address: SocketAddr) -> Option<ProcessId> {
         let encoded = process_encoded_in(address).and_then(|id| self.processes.get(id.0));
         match encoded {

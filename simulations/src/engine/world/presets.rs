@@ -64,7 +64,7 @@ impl Presets {
         Some((ZONE_TAG.into(), self.zones.get(name.as_str())?.clone()))
     }
 
-    /// Padding tags that add up to the member's metadata size.
+    /// Filler tags that add up to the member's metadata size.
     fn padding(&self, name: &NodeName) -> Tags {
         let bytes = self.metadata_bytes.get(name.as_str()).copied().unwrap_or(0);
         let tag = |offset: usize| {

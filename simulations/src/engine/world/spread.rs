@@ -1,7 +1,11 @@
 //! Times how long a claim about one member takes to reach every process.
 //!
+//! A claim is a [`Standing`] (status, generation and incarnation), and optionally a version of the
+//! member's metadata. A watch follows one claim. It is unrelated to the watch connections of exit
+//! detection.
+//!
 //! Only a process whose table has changed is examined, which avoids asking every node after every
-//! event. These watches are unrelated to the watch connections of exit detection.
+//! event.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -72,8 +76,11 @@ impl ClaimWatch {
     fn update(&mut self, id: ProcessId, node: &Node, sender: Option<ProcessId>, now: Instant) {
         let was_unaware = self.unaware.get(id.0).copied().unwrap_or(false);
         let has_claim = |record: &Arc<Record>| {
-            let version = record.current_metadata().map(|metadata| metadata.version);
-            record.standing >= self.at_least && version >= self.version
+            let stored = record.current_metadata().map(|metadata| metadata.version);
+            let has_version = self
+                .version
+                .is_none_or(|wanted| stored.is_some_and(|stored| stored >= wanted));
+            record.standing >= self.at_least && has_version
         };
         if !was_unaware || !node.record_of(&self.member).is_some_and(has_claim) {
             return;
@@ -181,9 +188,11 @@ impl World {
             .iter()
             .rev()
             .any(|watch| !watch.receipts.is_empty());
-        let sender = source
-            .filter(|_| recording)
-            .and_then(|source| self.sender(id, source));
+        // Only receipts need the sender, and finding it may mean decoding the frame again.
+        let sender = match source {
+            Some(source) if recording => self.sender(id, source),
+            _ => None,
+        };
 
         let node = &self.processes[id.0].node;
         for watch in self

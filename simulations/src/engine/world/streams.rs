@@ -1,4 +1,7 @@
 //! Moves each TCP exchange through its steps: connect, request and answer, or a refusal or timeout.
+//!
+//! The caller opens the connection and knows it as an exchange. The callee accepts it and knows it
+//! as a stream. A step that meets a cut path is dropped, so the caller's timeout ends the exchange.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -13,6 +16,8 @@ use crate::net::rules::TransportFilter;
 
 /// The one-way delay to a firewall that rejects a connection.
 const REJECTION_DELAY: Duration = Duration::from_micros(100);
+/// The exchange id of a connection that no process has opened.
+const NO_EXCHANGE: ExchangeId = ExchangeId(u64::MAX);
 
 /// Why an exchange ended without an answer.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -228,8 +233,9 @@ impl World {
 
     /// Delivers a frame from any source on a new stream and discards the reply.
     pub fn inject_frame(&mut self, from: SocketAddr, id: ProcessId, frame: &[u8]) {
+        // The frame may claim anything, so it disables the same checks as a corrupted packet.
         self.checker.note_damaged();
-        let stream = self.orphan_stream(id, from);
+        let stream = self.allocate_orphan_stream(id, from);
         let request = Input::Request {
             stream,
             from,
@@ -240,10 +246,14 @@ impl World {
     }
 
     /// Allocates a stream whose caller has already gone, so that replies are dropped.
-    pub(super) fn orphan_stream(&mut self, callee: ProcessId, from: SocketAddr) -> StreamId {
+    pub(super) fn allocate_orphan_stream(
+        &mut self,
+        callee: ProcessId,
+        from: SocketAddr,
+    ) -> StreamId {
         let id = self.connections.open(Connection {
             caller: callee,
-            exchange: ExchangeId(u64::MAX),
+            exchange: NO_EXCHANGE,
             from,
             to: self.processes[callee.0].address,
             callee: None,
@@ -260,7 +270,7 @@ impl World {
                 &self.processes[process.0],
                 frame,
             );
-            self.report(result);
+            self.report_if_violated(result);
         }
     }
 

@@ -1,7 +1,10 @@
 //! Times the spread of metadata versions in a cluster whose members do not restart.
 //!
-//! Every node decodes its own copy of a new version. The tracker replaces it by the owner's, so
-//! that memory does not grow with the product of members, changes and metadata size.
+//! The owner of a version is the member that it describes, and a holder is a process that has
+//! received it or a later one.
+//!
+//! Every node decodes its own copy of a new version. The tracker replaces that copy by the owner's,
+//! so that memory does not grow with the product of members, changes and metadata size.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -61,6 +64,7 @@ impl Versions {
 
         let changed: Vec<NameHash> = match process.node.changed_since(cursor) {
             Some(members) => members.collect(),
+            // The table no longer knows what has changed since the cursor.
             None => self.owners.keys().copied().collect(),
         };
         let member_count = self.owners.len();
@@ -111,10 +115,15 @@ impl Owner {
         }
 
         for pending in &mut self.pending {
-            // A copy that differs from the owner's does not count.
+            // `share_metadata` swaps the node's copy for the owner's, and fails if the two differ.
             let has_version = pending.metadata.version < version
                 || node.share_metadata(self.name.hash(), &pending.metadata);
-            if has_version && pending.holders.insert(observer) {
+            if !has_version {
+                continue;
+            }
+
+            let is_new_holder = pending.holders.insert(observer);
+            if is_new_holder {
                 let receipt = (observer, now.since(pending.since));
                 pending
                     .last_receipts
