@@ -1,6 +1,7 @@
 //! Named failure scenarios that report measurements and check them against bounds.
 //!
-//! Plain timelines are files in `simulations/scenarios`. The others are written in Rust.
+//! A scenario that only needs timed faults and checks is a file in `simulations/scenarios`. The others
+//! are written in Rust.
 
 mod clock_step;
 pub(crate) mod cold_start;

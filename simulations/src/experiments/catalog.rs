@@ -24,6 +24,9 @@ pub fn preload(world: &mut World, nodes: usize, instances: usize, rng: &mut Xosh
 }
 
 /// The metadata of a node that has registered `instances`.
+///
+/// rumord's encoder for instances is private, so this registers them on a temporary node and takes
+/// that node's metadata.
 fn encode(instances: impl Iterator<Item = ServiceInstance>) -> Arc<Metadata> {
     let mut world = World::new(Options::seeded(0));
     let id = world.start(Start::named("encoder"));

@@ -1,4 +1,7 @@
 //! Measures how long a change takes to reach every member of a cluster.
+//!
+//! The simulated world follows each change with a *watch*, which keeps a *receipt* per member: when
+//! the change arrived there, and after how many hops.
 
 mod model;
 
@@ -22,6 +25,8 @@ use crate::experiments::zones::ZoneResults;
 const GAP: Duration = Duration::from_millis(500);
 /// The shortest time after which an incomplete change counts as lost.
 pub const KNOWN_LATEST: Duration = Duration::from_secs(60);
+/// The same timeout in probe periods. The longer of the two applies.
+const TIMEOUT_PERIODS: u32 = 60;
 /// The initial polling interval, which grows to [`POLL_MAX`]. It does not affect precision.
 const POLL_MIN: Duration = Duration::from_millis(10);
 /// See [`POLL_MIN`].
@@ -67,6 +72,7 @@ impl Spreader {
 pub(crate) enum Change {
     /// A member refutes a suspicion. Every member pushes that to several peers.
     Refutation,
+    /// A member changes one of its tags.
     Tag,
     /// A service instance fails or recovers. Each member gets one copy along a tree.
     Health,
@@ -149,7 +155,7 @@ pub struct Dissemination {
 
 /// The time after which a change counts as lost.
 pub(crate) fn timeout(environment: &Environment) -> Duration {
-    KNOWN_LATEST.max(60 * environment.config.probe_period)
+    KNOWN_LATEST.max(TIMEOUT_PERIODS * environment.config.probe_period)
 }
 
 /// Runs one trial. Members start with full tables, and each change is a random member's refutation.
@@ -167,7 +173,8 @@ pub(crate) fn converge_in(
     let gap = GAP.max(3 * config.push_gap);
     let prepare = |world: &mut World, rng: &mut Xoshiro256PlusPlus| {
         if change == Change::Health {
-            catalog::preload(world, trial.nodes, 1, rng);
+            let instances_per_member = 1;
+            catalog::preload(world, trial.nodes, instances_per_member, rng);
         }
     };
     let Settled {
@@ -190,6 +197,7 @@ pub(crate) fn converge_in(
         ..Dissemination::default()
     };
 
+    // Start the changes in batches, and let each batch spread before the next.
     let mut remaining = trial.changes;
     loop {
         let count = remaining.clamp(1, trial.concurrency());
@@ -203,6 +211,7 @@ pub(crate) fn converge_in(
         if remaining == 0 {
             break;
         }
+        // Up to a second more varies the phase of the next batch within the probe schedule.
         world.run_for(gap + Duration::from_micros(rng.random_range(0..1_000_000)));
     }
     if trial.spreader == Spreader::Product {
@@ -236,7 +245,8 @@ fn start_changes(
                 world.change_metadata(subject, Command::SetTag("v", Some(&value)))?
             }
             Change::Health => {
-                let changes = [catalog::health_change(world, subject, 0)];
+                let only_instance = 0;
+                let changes = [catalog::health_change(world, subject, only_instance)];
                 world.change_metadata(subject, Command::ChangeServices(&changes))?
             }
         };

@@ -1,4 +1,7 @@
 //! Measures how long a failure detector takes to find crashes, and how often it accuses live members.
+//!
+//! A *mistake* is a period in which a live member is suspected or listed as dead. A [`Ledger`] counts
+//! the mistakes by comparing each status change with the crashes that really happened.
 
 use std::time::Duration;
 
@@ -35,6 +38,8 @@ const RESTART_TIMEOUT: Duration = Duration::from_secs(60);
 const FINAL_OBSERVATION: Duration = Duration::from_secs(10);
 /// A crash not detected by all within this many pause tolerances counts as missed.
 const MISSED_TOLERANCES: u32 = 24;
+/// The share of the pause tolerance after a crash at which polling for verdicts starts.
+const POLL_FROM_SHARE: f64 = 0.8;
 /// The polling interval for detection.
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
 /// The polling interval for restarts.
@@ -161,7 +166,7 @@ impl DetectionTrial {
 pub struct Crash {
     /// The first suspicion.
     pub suspected: Option<f64>,
-    /// The first dead verdict (Chen's T_D for the first observer).
+    /// The first dead verdict (the detection time T_D of Chen, Toueg and Aguilera).
     pub declared: Option<f64>,
     /// The time until all members marked it dead.
     pub known: Option<f64>,
@@ -274,6 +279,7 @@ impl Run {
             implementation,
             pause_tolerance: match trial.protocol {
                 Protocol::Rumord | Protocol::RoundRobin => environment.config.pause_tolerance,
+                // Other protocols ignore rumord's settings. For them, this only scales the waits.
                 _ => trial.profile.config().pause_tolerance,
             },
             rng: fork(trial.seed, Consumer::Scenario),
@@ -337,7 +343,7 @@ impl Run {
 
         let mut victims = Vec::new();
         for round in 1..=rounds {
-            victims = self.crash(together);
+            victims = self.crash_and_await_detection(together);
             if round < rounds {
                 self.restart(&victims);
                 let rest = SETTLE_TIME + self.random_delay(Duration::from_secs(1));
@@ -345,6 +351,7 @@ impl Run {
             }
         }
 
+        // The last round's victims stay down while the run watches for late mistakes.
         let rest = self.pause_tolerance + FINAL_OBSERVATION;
         self.observe_for(rest);
         for victim in victims {
@@ -352,8 +359,8 @@ impl Run {
         }
     }
 
-    /// Crashes `together` members and waits until all detect it.
-    fn crash(&mut self, together: usize) -> Vec<Member> {
+    /// Crashes `together` members, records their detection times, and returns them.
+    fn crash_and_await_detection(&mut self, together: usize) -> Vec<Member> {
         self.collect_changes();
         let mut changes = Vec::new();
         let mut outages: Vec<Outage> = Vec::new();
@@ -413,7 +420,7 @@ impl Run {
         let deadline = last.since + MISSED_TOLERANCES * self.pause_tolerance;
 
         // No verdict can come earlier, so skip polling until then.
-        let earliest_verdict = first.since + self.pause_tolerance.mul_f64(0.8);
+        let earliest_verdict = first.since + self.pause_tolerance.mul_f64(POLL_FROM_SHARE);
         self.run_for(earliest_verdict.since(self.implementation.now()));
 
         loop {

@@ -17,6 +17,8 @@ const DRAIN_TIME: Duration = Duration::from_millis(500);
 /// An event counts as failed unless every member acknowledges it within this time.
 pub const KNOWN_LATEST: Duration = Duration::from_secs(60);
 const PAYLOAD_BYTES: usize = 200;
+/// The arbitrary byte that fills the payload.
+const FILLER: u8 = 7;
 /// Overhead per datagram: IP and UDP headers, and encryption.
 const DATAGRAM_OVERHEAD_BYTES: u64 = 28 + 40;
 
@@ -70,7 +72,11 @@ pub(crate) fn spread_in(environment: &Environment, trial: &Trial) -> Spread {
     let sender = nodes[rng.random_range(0..nodes.len())];
     let before = sent_bytes(&world, &nodes);
     let Some(&event) = world
-        .publish(sender, Delivery::AtLeastOnce, vec![vec![7; PAYLOAD_BYTES]])
+        .publish(
+            sender,
+            Delivery::AtLeastOnce,
+            vec![vec![FILLER; PAYLOAD_BYTES]],
+        )
         .first()
     else {
         return Spread::default();
@@ -80,10 +86,16 @@ pub(crate) fn spread_in(environment: &Environment, trial: &Trial) -> Spread {
     let mut previous_acks = None;
     let latency = world.run_until(KNOWN_LATEST, |world| {
         let acks = acks_received(world, sender);
-        let has_new_acks = previous_acks.replace(acks) != Some(acks);
+        let has_new_acks = previous_acks != Some(acks);
+        previous_acks = Some(acks);
         has_new_acks && world.sender_knows(sender, &event)
     });
-    let latency = latency.filter(|_| world.everyone_has(&event));
+
+    // The sender's view counts only if the event has really reached every member.
+    let latency = match latency {
+        Some(latency) if world.everyone_has(&event) => Some(latency),
+        _ => None,
+    };
 
     world.run_for(DRAIN_TIME);
     let sent: Vec<u64> = sent_bytes(&world, &nodes)

@@ -77,9 +77,9 @@ pub struct Experiment {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Finding {
-    /// Dead verdicts about live members, from the observer's own evidence (FP).
+    /// Dead verdicts about live members, from the observer's own evidence (the paper's FP).
     pub wrong: u64,
-    /// False deaths of members that were never slow (FP-).
+    /// False deaths of members that were never slow (the paper's FP-).
     pub wrong_healthy: u64,
     /// Times that a never-slow member was marked dead, including through gossip.
     pub held_healthy: u64,
@@ -101,7 +101,8 @@ pub struct Finding {
 /// If fewer than two members are healthy.
 #[must_use]
 pub fn interval(trial: &Experiment) -> Finding {
-    interval_in(&Environment::default(), 0.0, trial)
+    let loss = 0.0;
+    interval_in(&Environment::default(), loss, trial)
 }
 
 pub(crate) fn interval_in(environment: &Environment, loss: f64, trial: &Experiment) -> Finding {
@@ -113,6 +114,7 @@ pub(crate) fn interval_in(environment: &Environment, loss: f64, trial: &Experime
     implementation.run_for(WARM_UP);
     implementation.take_changes();
 
+    // The first `trial.slow` members stall, and one of the others crashes.
     let mut rng = fork(trial.seed, Consumer::Scenario);
     let victim = members[rng.random_range(trial.slow..members.len())];
     let crash_after = trial.lasting.mul_f64(CRASH_WITHIN * rng.random::<f64>());
@@ -129,6 +131,7 @@ pub(crate) fn interval_in(environment: &Environment, loss: f64, trial: &Experime
         stall_starts.insert((cycle.mul_f64(phase), member));
     }
 
+    // Play the stalls in time order, and insert the crash before the first that follows it.
     let start = implementation.now();
     let sent_before = implementation.sent();
     let mut crashed_at = None;
@@ -148,6 +151,7 @@ pub(crate) fn interval_in(environment: &Environment, loss: f64, trial: &Experime
         stall_starts.insert((offset + trial.length + trial.between, member));
     }
 
+    // Without slow members, the loop has not crashed the victim.
     let crashed_at =
         crashed_at.unwrap_or_else(|| crash(implementation.as_mut(), victim, start + crash_after));
     run_to(implementation.as_mut(), start + trial.lasting);
@@ -185,6 +189,7 @@ fn count_verdicts(changes: &[Change], slow: usize, victim: Member, crashed_at: I
         let is_dead = change.to == View::Dead;
         let is_own_verdict = change.why.is_some();
 
+        // Verdicts about the crashed member are correct. All others are false.
         if subject == victim && at >= crashed_at {
             if is_dead && finding.declared.is_none() {
                 finding.declared = Some(at.since(crashed_at).as_secs_f64());

@@ -7,6 +7,11 @@ use rumord::time::Instant;
 use crate::engine::world::{Checking, Options, Recording};
 use crate::environment::{Environment, memory};
 
+/// The field of `/proc/self/status` with the current resident memory.
+const RESIDENT: &str = "VmRSS:";
+/// The field with its peak.
+const RESIDENT_PEAK: &str = "VmHWM:";
+
 /// A member crashes this long before the end, leaving time for detection.
 pub(crate) fn detection_time(environment: &Environment) -> Duration {
     environment.config.pause_tolerance + 10 * environment.config.probe_period
@@ -34,7 +39,8 @@ pub struct Scale {
 /// Runs `nodes` members with full tables for `length`, during which one host fails.
 #[must_use]
 pub fn scale(nodes: usize, length: Duration, seed: u64) -> Scale {
-    scale_in(&Environment::default(), nodes, 0.0, length, seed, || ())
+    let loss = 0.0;
+    scale_in(&Environment::default(), nodes, loss, length, seed, || ())
 }
 
 /// Calls `on_second` after each virtual second.
@@ -48,7 +54,7 @@ pub(crate) fn scale_in(
 ) -> Scale {
     let detection = detection_time(environment);
 
-    let memory_before = memory("VmRSS:");
+    let memory_before = memory(RESIDENT);
     let started = WallInstant::now();
     let mut world = environment.world(
         nodes,
@@ -61,6 +67,7 @@ pub(crate) fn scale_in(
     let members = world.start_full(nodes);
     let setup = started.elapsed().as_secs_f64();
 
+    // Run the healthy cluster until the crash.
     let started = WallInstant::now();
     let end = Instant::ORIGIN + length;
     let crash_at = Instant::ORIGIN + length.saturating_sub(detection);
@@ -70,6 +77,7 @@ pub(crate) fn scale_in(
         on_second();
     }
 
+    // Fail one host, and run to the end even if it is detected earlier.
     let victim = members[0];
     world.fail_host(victim);
     let mut detected_after = None;
@@ -91,7 +99,7 @@ pub(crate) fn scale_in(
         wall: started.elapsed().as_secs_f64(),
         events: world.events(),
         empty: memory_before,
-        peak: memory("VmHWM:"),
+        peak: memory(RESIDENT_PEAK),
         buried: detected_after.map(|length| length.as_secs_f64()),
         agreed: fingerprints.all(|fingerprint| Some(fingerprint) == first),
     }

@@ -1,4 +1,4 @@
-//! The latency and cost of a steady stream of health changes.
+//! The latency and cost of gossip while service instances keep failing and recovering.
 
 use std::time::Duration;
 
@@ -38,7 +38,8 @@ pub struct Trial {
     pub seed: u64,
 }
 
-/// The result of one run. Rates cover the trial's duration, and counts also the wait after it.
+/// The result of one run. Rates cover the trial's duration. Counts also include the wait for the last
+/// changes to spread.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Outcome {
@@ -88,12 +89,14 @@ pub fn measure(environment: &Environment, trial: &Trial) -> Outcome {
     let datagrams_before = world.tally().sent;
     change_health(&mut world, &nodes, trial, &mut rng);
 
+    // Take the rates now, so that the quiet wait below does not lower them.
     let seconds = trial.duration.as_secs_f64();
     let members = nodes.len() as f64;
     let rate = |(&id, before): (_, u64)| (sent(&world, id) - before) as f64 / seconds;
     let byte_rates: Vec<f64> = nodes.iter().zip(bytes_before).map(rate).collect();
     let datagrams = (world.tally().sent - datagrams_before) as f64 / seconds / members;
 
+    // Wait for the last changes to reach all members.
     let end = world.now() + timeout(environment);
     while world.versions.pending() > 0 && world.now() < end {
         world.run_for(POLL_INTERVAL);
@@ -142,7 +145,8 @@ fn change_health(
     let mut failed = Vec::new();
     for at in times {
         world.run_for(at.since(world.now()));
-        let instance = if !failed.is_empty() && rng.random() {
+        let is_recovery = !failed.is_empty() && rng.random::<bool>();
+        let instance = if is_recovery {
             failed[rng.random_range(0..failed.len())]
         } else {
             rng.random_range(0..nodes.len() * trial.instances)

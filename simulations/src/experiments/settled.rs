@@ -37,6 +37,7 @@ impl Settled {
         seed: u64,
         prepare: impl FnOnce(&mut World, &mut Xoshiro256PlusPlus),
     ) -> Self {
+        // The size goes into the upper half, so that it cannot cancel out a small seed.
         let seed = seed ^ (nodes as u64).rotate_left(32) ^ loss.to_bits();
         // Long enough for every member to be probed.
         let warm_up = config.probe_period;
@@ -55,6 +56,7 @@ impl Settled {
 
         let nodes = world.start_full(nodes);
         world.run_for(warm_up);
+        // The traffic of the warm-up is not measured.
         world.network.topology.traffic = Default::default();
         Settled { world, nodes, rng }
     }

@@ -61,6 +61,7 @@ impl Stalls {
         (WARM_UP_STALLS * self.gap).clamp(WARM_UP_MIN, WARM_UP_MAX)
     }
 
+    /// A gap within 80 % of the mean, in either direction.
     fn draw_gap(&self, rng: &mut Xoshiro256PlusPlus) -> Duration {
         self.gap.mul_f64(rng.random_range(0.2..1.8))
     }
@@ -92,6 +93,7 @@ pub struct StallSchedule {
 impl StallSchedule {
     /// Picks the stalling members of `cluster` at random.
     pub fn new(stalls: Stalls, cluster: &[Member], now: Instant, seed: u64) -> Self {
+        // The world draws from `Consumer::Hosts` too. The inverted seed gives a separate stream.
         let mut rng = fork(!seed, Consumer::Hosts);
         let count = stalls.members.of(cluster.len());
         let members: BTreeSet<Member> = cluster.sample(&mut rng, count).copied().collect();

@@ -1,6 +1,7 @@
 //! The exact cost of an anti-entropy sync between two nodes on a lossless link.
 //!
-//! The two protocol cores, called sides 0 and 1, are driven directly, without a simulated world.
+//! The two nodes, called sides 0 and 1, are driven directly, without a simulated world. Their tables
+//! are filled with members that have left, so that the nodes talk only to each other.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -23,6 +24,8 @@ const ONE_WAY_LATENCY: Duration = Duration::from_micros(250);
 const CLUSTER: &str = "default";
 const GENERATION: Generation = Generation(1_764_000_000);
 const RECORDS_PER_FRAME: usize = 2000;
+/// Every table starts with the records of the two sides.
+const OWN_RECORDS: usize = 2;
 /// Time for piggybacked gossip to drain.
 const DRAIN_TIME: Duration = Duration::from_secs(20);
 /// The measurement window.
@@ -98,8 +101,10 @@ pub fn exchange(count: usize, differing: usize) -> SyncCost {
 /// both check for differences at the same instant too, and their syncs cross.
 pub(crate) fn exchange_with_initiators(count: usize, differing: usize) -> (SyncCost, usize) {
     let mut pair = Pair::new();
-    // The two sides' own records make up the rest of `count`.
-    let batch: Vec<RecordUpdate> = (0..count - 2)
+
+    // Give both sides the same table.
+    let departed = count - OWN_RECORDS;
+    let batch: Vec<RecordUpdate> = (0..departed)
         .map(|n| departed_record(n, Incarnation(0)))
         .collect();
     pair.load(0, &batch);
@@ -107,14 +112,16 @@ pub(crate) fn exchange_with_initiators(count: usize, differing: usize) -> (SyncC
     pair.run(DRAIN_TIME);
     assert_eq!(pair.sides[0].fingerprint(), pair.sides[1].fingerprint());
 
+    // Make evenly spaced records newer, on alternating sides.
     for side in [0, 1] {
-        let newer: Vec<RecordUpdate> = (0..differing.min(count - 2))
+        let newer: Vec<RecordUpdate> = (0..differing.min(departed))
             .filter(|n| n % 2 == side)
-            .map(|n| departed_record(n * (count - 2) / differing.max(1), Incarnation(1)))
+            .map(|n| departed_record(n * departed / differing.max(1), Incarnation(1)))
             .collect();
         pair.load(side, &newer);
     }
 
+    // Count the traffic of the whole window, and note when the tables become equal.
     let start = pair.now;
     let syncs = |pair: &Pair| pair.sides.each_ref().map(|side| side.stats().exchanges);
     let syncs_before = syncs(&pair);
@@ -219,6 +226,7 @@ impl Pair {
             };
             self.now = self.now.max(at);
 
+            // At the same instant, an arrival comes before a deadline.
             match self
                 .in_flight
                 .iter()
@@ -290,6 +298,7 @@ impl Pair {
                     }
                     let stream = StreamId(self.streams.len() as u64);
                     self.streams.push((side, exchange));
+                    // Opening a stream is charged one more latency than a datagram.
                     let request = Delivery::Request(stream, frames);
                     self.send(arrival + ONE_WAY_LATENCY, other, request);
                 }
@@ -304,6 +313,7 @@ impl Pair {
                         self.send(arrival, side, Delivery::Closed(stream));
                     }
                 }
+                // Nobody listens at any other address.
                 Transmit::Datagram { .. } | Transmit::Open { .. } => {}
             }
         }
@@ -366,6 +376,7 @@ fn fake_seed() -> Sender {
     }
 }
 
+/// Wraps a record for the wire, with an arbitrary version and age.
 fn update(record: &std::sync::Arc<Record>) -> RecordUpdate {
     RecordUpdate {
         record: record.clone(),

@@ -15,6 +15,7 @@ pub fn predicted_rounds(nodes: usize) -> f64 {
 
 /// Spreads one change, and returns the number of informed members at the start and after each round.
 pub fn informed_per_round(nodes: usize, seed: u64) -> Vec<usize> {
+    // Mixing in the size gives each cluster size its own random stream.
     let mut rng = fork(seed ^ (nodes as u64).rotate_left(32), Consumer::Scenario);
     let mut is_informed = vec![false; nodes];
     is_informed[0] = true;
@@ -22,9 +23,11 @@ pub fn informed_per_round(nodes: usize, seed: u64) -> Vec<usize> {
 
     let mut counts = vec![1];
     while informed.len() < nodes {
+        // The range is fixed here, so members informed in this round send only in the next.
         for sender in 0..informed.len() {
             let peer = (informed[sender] + rng.random_range(1..nodes)) % nodes;
-            if !std::mem::replace(&mut is_informed[peer], true) {
+            if !is_informed[peer] {
+                is_informed[peer] = true;
                 informed.push(peer);
             }
         }

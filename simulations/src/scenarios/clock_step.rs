@@ -27,24 +27,27 @@ pub(super) const SCENARIO: Scenario = Scenario {
 };
 
 fn play(stage: &mut Stage) -> Result<(), String> {
-    // Over a day after the release, a node that is years behind rejects all other generations.
+    // The simulated wall clock starts one day after rumord's release date. Wait until it is later
+    // than that, so that a node that is years behind rejects all other generations as too far ahead.
     stage.world.run_for(seconds(10));
     let nodes = stage.start_cluster(30);
     let since = stage.world.now();
 
     // Spare the first members, which serve as join addresses.
-    let (rest, last) = nodes.split_at(nodes.len() - LARGE_STEPS.len());
-    let slightly_off =
-        step_and_restart(stage, &rest[rest.len() - SMALL_STEPS.len()..], &SMALL_STEPS)?;
+    let (rest, for_large_steps) = nodes.split_at(nodes.len() - LARGE_STEPS.len());
+    let for_small_steps = &rest[rest.len() - SMALL_STEPS.len()..];
+
+    let slightly_off = step_and_restart(stage, for_small_steps, &SMALL_STEPS)?;
     stage.wait_until("set by less than a day, back after", seconds(5), |world| {
         slightly_off
             .iter()
             .all(|&node| world.everyone_sees_process(node))
     })?;
 
-    let far_off = step_and_restart(stage, last, &LARGE_STEPS)?;
+    let far_off = step_and_restart(stage, for_large_steps, &LARGE_STEPS)?;
     stage.world.run_for(seconds(60));
     stage.no_deaths_except(since, &far_off)?;
+    // The last of `LARGE_STEPS` is the one forwards.
     let year_ahead = far_off[2];
     stage.record(
         "a year ahead, refused and told so",
@@ -74,7 +77,7 @@ fn step_and_restart(
         stage.world.step_wall_clock(node, step);
     }
     stage.world.run_for(seconds(60));
-    stage.no_deaths_except(since, &[])?;
+    stage.no_deaths(since)?;
 
     let restarted = nodes.iter().map(|&node| restart(&mut stage.world, node));
     Ok(restarted.collect())

@@ -51,6 +51,7 @@ impl ColdStart {
                 changing: nodes,
                 ..Footprint::default()
             };
+            // Refuse a size that does not fit in memory.
             footprint.concurrency()?;
         }
 
@@ -96,7 +97,8 @@ impl ColdStart {
 fn start_all(stage: &mut Stage, nodes: usize, loss: f64) -> Result<Duration, String> {
     stage.replace_world(fast_world(stage.seed(), loss));
 
-    // The join lists connect all members if this prime does not divide their number.
+    // The entries of a join list are `stride` members apart. The lists connect all members if the
+    // stride is a prime that does not divide their number.
     let stride = if nodes.is_multiple_of(331) { 337 } else { 331 };
     for number in 0..nodes {
         let join_address = |index| address((number * 7 + index * stride + 1) % nodes);

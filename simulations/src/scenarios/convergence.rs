@@ -25,6 +25,7 @@ fn play(stage: &mut Stage) -> Result<(), String> {
 
     let mut slowest = Duration::ZERO;
     for change in 0..CHANGES {
+        // The arbitrary strides give each change another pair of members.
         let accuser = nodes[7 * change];
         let subject = nodes[MEMBERS - 1 - 31 * change];
         let watch = stage.world.accuse(accuser, subject);
@@ -45,7 +46,7 @@ fn play(stage: &mut Stage) -> Result<(), String> {
     if slowest > SPREAD_WITHIN {
         return Err(format!("it took {slowest:?}, more than {SPREAD_WITHIN:?}"));
     }
-    stage.no_deaths_except(since, &[])
+    stage.no_deaths(since)
 }
 
 fn millis(duration: Duration) -> f64 {

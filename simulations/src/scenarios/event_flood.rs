@@ -17,6 +17,9 @@ const EVENTS_PER_SECOND: usize = 1000;
 const FLOOD_SECONDS: usize = 5;
 const BATCHES_PER_SECOND: usize = 50;
 const BATCH_INTERVAL: Duration = milliseconds(20);
+const EVENT_BYTES: usize = 80;
+/// The bytes per second that a member may send in addition to its rate limit for events.
+const RATE_MARGIN: u64 = 65_536;
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "event-flood",
@@ -34,12 +37,13 @@ fn play(stage: &mut Stage) -> Result<(), String> {
     };
     let bytes_before = most_bytes_sent(stage);
 
-    let mut slowest = 0.0;
+    let mut slowest_tag_change = 0.0;
     let mut largest_backlog = 0;
     for batch in 0..FLOOD_SECONDS * BATCHES_PER_SECOND {
+        // Each of the two senders publishes half of a batch.
         let count = EVENTS_PER_SECOND / BATCHES_PER_SECOND / 2;
         for (sender, delivery) in [(0, Delivery::AtLeastOnce), (1, Delivery::AtMostOnce)] {
-            let bodies = (0..count).map(|n| vec![n as u8; 80]).collect();
+            let bodies = (0..count).map(|n| vec![n as u8; EVENT_BYTES]).collect();
             stage.world.publish(nodes[sender], delivery, bodies);
             let waiting = stage.world.process(nodes[sender]).node.event_backlog();
             largest_backlog = waiting.events.max(largest_backlog);
@@ -53,7 +57,7 @@ fn play(stage: &mut Stage) -> Result<(), String> {
                 .world
                 .run_until(milliseconds(500), |world| world.everyone_reads(nodes[0]));
             let spread_time = spread_time.ok_or("a change of tags was not known within 500 ms")?;
-            slowest = spread_time.as_secs_f64().max(slowest);
+            slowest_tag_change = spread_time.as_secs_f64().max(slowest_tag_change);
             stage
                 .world
                 .run_for(BATCH_INTERVAL.saturating_sub(spread_time));
@@ -70,7 +74,7 @@ fn play(stage: &mut Stage) -> Result<(), String> {
     );
     stage.record(
         "slowest change of tags meanwhile",
-        format!("{slowest:.3} s"),
+        format!("{slowest_tag_change:.3} s"),
     );
 
     let published = EVENTS_PER_SECOND * FLOOD_SECONDS;
@@ -86,8 +90,8 @@ fn play(stage: &mut Stage) -> Result<(), String> {
         event_total(stage, EventCount::Asked),
     );
 
-    if rate > u64::from(Config::lan().event_rate) + 65_536 {
+    if rate > u64::from(Config::lan().event_rate) + RATE_MARGIN {
         return Err(format!("{rate} bytes a second"));
     }
-    stage.no_deaths_except(since, &[])
+    stage.no_deaths(since)
 }

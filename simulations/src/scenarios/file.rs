@@ -1,5 +1,7 @@
 //! Plays scenario files, which [`rumord_scenario`] parses, in the simulator.
 //!
+//! A *timeline* is a file's timed faults and checks, resolved for one cluster size.
+//!
 //! | Module | Purpose |
 //! |---|---|
 //! | `spec` | the settings, zones and latencies of a file |
@@ -26,6 +28,8 @@ use crate::report::svg::short;
 
 /// Maximum number of user events times members, all of which stay in memory.
 const DELIVERIES_MAX: f64 = 1e7;
+/// The position of an error that concerns no particular part of the file.
+const NO_SPAN: std::ops::Range<usize> = 0..0;
 
 /// Command line options that take precedence over a file.
 #[derive(Clone, Default)]
@@ -56,7 +60,7 @@ impl Script {
         let file = File::read(input, Runner::Simulator)?;
         let mut spec = spec::read(&file, input)?;
         if file.faults.is_empty() && file.checks.is_empty() && file.duration.0.is_zero() {
-            return Err(input.error(0..0, "nothing to run; add faults, checks or a duration"));
+            return Err(input.error(NO_SPAN, "nothing to run; add faults, checks or a duration"));
         }
 
         // The first source that gives any size wins.
@@ -76,7 +80,7 @@ impl Script {
         if sizes.is_empty() || sizes.iter().any(|size| !(2..=MEMBERS_MAX).contains(size)) {
             let problem =
                 format!("expected 2 to {MEMBERS_MAX} members; write a size such as nodes = 20");
-            return Err(input.error(file.nodes.map_or(0..0, |nodes| nodes.span()), problem));
+            return Err(input.error(file.nodes.map_or(NO_SPAN, |nodes| nodes.span()), problem));
         }
 
         spec.overlay(overrides.spec);
@@ -137,7 +141,8 @@ impl Script {
                         .map(|failure| format!("{label_prefix}{failure}")),
                 );
                 for index in first_figure..stage.figures.len() {
-                    stage.figures[index].0.insert_str(0, &key_prefix);
+                    let (key, _) = &mut stage.figures[index];
+                    key.insert_str(0, &key_prefix);
                     stage.labels[index].insert_str(0, &label_prefix);
                 }
             }
@@ -167,6 +172,8 @@ fn timeline(
         }
         Ok((0..nodes).filter(|&member| zones[member] == zone).collect())
     };
+
+    // Members that the environment lists keep their names, unless the run has another size.
     let listed_members = &environment.spec.members;
     let all = match listed_members.len() == nodes {
         true => listed_members

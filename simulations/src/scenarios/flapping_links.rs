@@ -89,7 +89,7 @@ fn play(stage: &mut Stage) -> Result<(), String> {
         repair(&mut stage.world, rules);
     }
     stage.wait_until("all alive after the repair", seconds(10), World::all_alive)?;
-    stage.no_deaths_except(since, &[])
+    stage.no_deaths(since)
 }
 
 fn repair(world: &mut World, rules: [RuleId; 2]) {

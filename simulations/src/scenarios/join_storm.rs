@@ -1,11 +1,16 @@
 //! Hundreds of nodes join through one member at the same instant.
 
+use std::time::Duration;
+
 use super::Scenario;
-use super::stage::{Stage, seconds};
+use super::stage::{Stage, milliseconds, seconds};
 use crate::engine::world::{Start, World};
 
 /// The number of joining nodes.
 const JOINERS: usize = 500;
+const POLL_INTERVAL: Duration = milliseconds(50);
+/// Enough polls for 30 s.
+const POLLS_MAX: usize = 600;
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "join-storm",
@@ -25,8 +30,8 @@ fn play(stage: &mut Stage) -> Result<(), String> {
     }
 
     let mut converged_after = None;
-    for _ in 0..600 {
-        stage.world.run_for(seconds(1) / 20);
+    for _ in 0..POLLS_MAX {
+        stage.world.run_for(POLL_INTERVAL);
         if stage.world.all_alive() {
             converged_after = Some(stage.world.now().since(since));
             break;
@@ -40,5 +45,5 @@ fn play(stage: &mut Stage) -> Result<(), String> {
 
     let all_ready = |world: &World| world.up().all(|process| process.node.state().ready);
     stage.wait_until("all ready after another", seconds(5), all_ready)?;
-    stage.no_deaths_except(since, &[])
+    stage.no_deaths(since)
 }

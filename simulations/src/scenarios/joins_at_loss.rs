@@ -56,7 +56,7 @@ fn play(stage: &mut Stage) -> Result<(), String> {
         if let Some(violation) = violation {
             return Err(violation.to_string());
         }
-        stage.no_deaths_except(rumord::time::Instant::ORIGIN, &[])?;
+        stage.no_deaths(rumord::time::Instant::ORIGIN)?;
         let label = format!("loss {percent} %: all alive in the end");
         stage.wait_until(&label, seconds(5), World::all_alive)?;
     }

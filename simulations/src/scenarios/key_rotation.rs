@@ -1,4 +1,7 @@
-//! Key rotation under packet loss while a member is down.
+//! Rotates the encryption key under packet loss while a member is down.
+//!
+//! Each member's *keyring* has the installed keys, of which the *primary* one encrypts. A *poll* asks
+//! all members which keys they have.
 
 use std::time::Duration;
 
@@ -18,7 +21,12 @@ const LOSS: f64 = 0.2;
 /// The timeout for a poll, and for a returning member to catch up.
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// The interval at which a wait checks its condition.
-const POLL_INTERVAL: Duration = Duration::from_millis(10);
+const CHECK_INTERVAL: Duration = Duration::from_millis(10);
+
+// The keys in order of use, as arguments of `ring_key`. The cluster starts with the first.
+const FIRST_KEY: u8 = 0;
+const SECOND_KEY: u8 = 1;
+const THIRD_KEY: u8 = 2;
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "key-rotation",
@@ -46,20 +54,37 @@ fn play(stage: &mut Stage) -> Result<(), String> {
     // The member misses a rotation, but returns while its key is still installed.
     stage.world.crash(away);
     stage.world.run_for(seconds(10));
-    rotate(stage, nodes[0], Rotation { old: 0, new: 1 }, always_up)?;
+    rotate(
+        stage,
+        nodes[0],
+        Rotation {
+            old: FIRST_KEY,
+            new: SECOND_KEY,
+        },
+        always_up,
+    )?;
     let returned = stage.world.restart(away, Restart::default());
-    let uses_new_key = |world: &World| primary_key(world, returned) == Some(ring_key(1).id());
+    let uses_new_key =
+        |world: &World| primary_key(world, returned) == Some(ring_key(SECOND_KEY).id());
     let after = until(stage, "the returned member has the new key", uses_new_key)?;
     stage.record("new key at the returned member after", format!("{after:?}"));
     until(stage, "all are alive again", World::all_alive)?;
     let running = [always_up, &[returned]].concat();
-    remove_key(stage, nodes[1], 0, &running)?;
+    remove_key(stage, nodes[1], FIRST_KEY, &running)?;
 
     // The member misses a second rotation, and returns after its key was removed.
     stage.world.crash(returned);
     stage.world.run_for(seconds(10));
-    rotate(stage, nodes[2], Rotation { old: 1, new: 2 }, always_up)?;
-    remove_key(stage, nodes[3], 1, always_up)?;
+    rotate(
+        stage,
+        nodes[2],
+        Rotation {
+            old: SECOND_KEY,
+            new: THIRD_KEY,
+        },
+        always_up,
+    )?;
+    remove_key(stage, nodes[3], SECOND_KEY, always_up)?;
     let late = stage.world.restart(returned, Restart::default());
     stage.world.run_for(seconds(30));
 
@@ -68,6 +93,7 @@ fn play(stage: &mut Stage) -> Result<(), String> {
         "frames of the late member that two others could not open",
         undecrypted,
     );
+    // The late member must list nobody but itself.
     if stage.world.process(late).node.records().count() > 1 {
         return Err("a member without any key of the ring was admitted".into());
     }
@@ -174,7 +200,7 @@ fn until(
         if stage.world.now().since(started_at) >= TIMEOUT {
             return Err(format!("not within {TIMEOUT:?}: {description}"));
         }
-        stage.world.run_for(POLL_INTERVAL);
+        stage.world.run_for(CHECK_INTERVAL);
     }
     Ok(stage.world.now().since(started_at))
 }

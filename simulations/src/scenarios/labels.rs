@@ -1,4 +1,7 @@
-//! Display labels for the results of built-in scenarios, whose keys in exported data are fixed.
+//! Display labels for the results of built-in scenarios.
+//!
+//! A scenario records each result under a key. The keys appear in exported data and so cannot change;
+//! this module rewords them for display.
 
 /// Parts of keys and their wording in labels. The first match applies.
 const WORDING: &[(&str, &str)] = &[

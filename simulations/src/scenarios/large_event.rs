@@ -1,5 +1,5 @@
-//! Events of the maximum size are announced instead of gossiped, and each member must pull each of
-//! them about once.
+//! Events of the maximum size do not fit in a datagram, so gossip only announces them and members
+//! pull their bodies. Each member must pull each event about once.
 
 use rumord::protocol::EventCount;
 
@@ -12,6 +12,7 @@ use crate::net::link::Link;
 const MEMBERS: usize = 50;
 /// The number of events published at each loss rate.
 const EVENTS: usize = 2;
+const EVENT_BYTES: usize = 65_536;
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "large-event",
@@ -24,14 +25,16 @@ fn play(stage: &mut Stage) -> Result<(), String> {
     for (loss, bound) in [(0.0, seconds(1)), (0.1, seconds(8))] {
         stage.world.set_usual_link(Link::LAN.losing(loss));
         let pulled_before = event_total(stage, EventCount::Pulled);
-        let event = publish(stage, nodes[7], EVENTS, BytesEach(65_536))?;
+        let event = publish(stage, nodes[7], EVENTS, BytesEach(EVENT_BYTES))?;
         let prefix = format!("{} %", loss * 100.0);
         await_delivery(stage, &prefix, nodes[7], &event, bound)?;
 
         let pulled = event_total(stage, EventCount::Pulled) - pulled_before;
         stage.record(&format!("{prefix}: pulled"), pulled);
         let needed = (EVENTS * (MEMBERS - 1)) as u64;
-        if pulled < needed || pulled > needed * 5 / 4 {
+        // Up to a quarter of the pulls may be repeated.
+        let allowed = needed * 5 / 4;
+        if pulled < needed || pulled > allowed {
             return Err(format!("{pulled} pulled, {needed} needed"));
         }
     }

@@ -1,4 +1,5 @@
-//! Every process pauses once a minute for just under the tolerance.
+//! Every process pauses once a minute for just under the pause tolerance. Nobody may be declared
+//! dead.
 
 use std::time::Duration;
 
@@ -17,6 +18,8 @@ const MINUTES: u32 = 5;
 const MINUTE: Duration = Duration::from_secs(60);
 /// The packet loss rates, one per run.
 const LOSSES: [f64; 2] = [0.0, 0.1];
+/// The share of pauses that have the maximum length.
+const LONGEST_SHARE: f64 = 0.5;
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "long-pauses",
@@ -44,8 +47,7 @@ fn play(stage: &mut Stage) -> Result<(), String> {
             // A pause starts in the first 50 s of its minute, so it ends over 2 s before the next.
             for minute in 0..MINUTES {
                 let begin = MINUTE * minute + seconds(50).mul_f64(rng.random::<f64>());
-                // About half of the pauses have the maximum length.
-                let length = match rng.random_bool(0.5) {
+                let length = match rng.random_bool(LONGEST_SHARE) {
                     true => longest,
                     false => longest.mul_f64(rng.random::<f64>()),
                 };
@@ -67,7 +69,7 @@ fn play(stage: &mut Stage) -> Result<(), String> {
 
         let percent = loss * 100.0;
         stage.record(&format!("loss {percent} %: pauses"), pauses.len());
-        stage.no_deaths_except(since, &[])?;
+        stage.no_deaths(since)?;
         stage.wait_until("all alive in the end", seconds(10), World::all_alive)?;
     }
     Ok(())

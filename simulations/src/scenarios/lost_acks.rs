@@ -26,6 +26,9 @@ fn play(stage: &mut Stage) -> Result<(), String> {
     let mut most_retries = 0;
     for round in 0..5 {
         let sender = nodes[99 - round];
+
+        // Cut each of the first members off from every third member, a different third in the next
+        // round. Links to the sender stay up, so that its direct requests for an ack are answered.
         let mut cuts = Vec::new();
         for member in 0..CUT_MEMBERS {
             let others = (0..nodes.len()).filter(|other| (other + member) % 3 == round % 3);

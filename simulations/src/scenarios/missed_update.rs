@@ -88,12 +88,14 @@ fn time_repair(
     world.run_for(Duration::from_millis(2000 + 37 * trial as u64));
     run_until_tables_equal(world, seconds(20))?;
 
-    // The update is the subject's refutation.
-    let subject = nodes[trial * 13 + 1];
-    let accuser = nodes[trial * 13 + 2];
+    // The update is the subject's refutation. Each trial uses three other members.
+    let first = trial * 13 + 1;
+    let subject = nodes[first];
+    let accuser = nodes[first + 1];
+    let bystander = nodes[first + 2];
     let rule = match missing {
         Missing::One => {
-            let rule = world.block_inbound(nodes[trial * 13 + 3], TransportFilter::Everything);
+            let rule = world.block_inbound(bystander, TransportFilter::Everything);
             world.accuse(accuser, subject)?;
             rule
         }

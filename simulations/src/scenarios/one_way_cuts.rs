@@ -46,5 +46,5 @@ fn play(stage: &mut Stage) -> Result<(), String> {
         stage.world.remove_rule(rule);
     }
     stage.wait_until("all alive after the repair", seconds(10), World::all_alive)?;
-    stage.no_deaths_except(since, &[])
+    stage.no_deaths(since)
 }

@@ -6,6 +6,14 @@ use super::stage::{Stage, seconds};
 use super::user_events::{BytesEach, await_delivery, check_event_count, publish};
 use crate::engine::world::{NodeIdChoice, Restart};
 
+/// The number of members that publish before the receivers crash, and the events of each.
+const EARLY_SENDERS: usize = 3;
+const EARLY_EVENTS_EACH: usize = 5;
+/// The events published while the receivers are down.
+const MISSED_EVENTS: usize = 20;
+/// The events published after their return.
+const LATE_EVENTS: usize = 3;
+
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "receiver-restarts",
     story: "receivers restart with and without their data: no event is missed or repeated",
@@ -17,8 +25,8 @@ pub(super) const SCENARIO: Scenario = Scenario {
 fn play(stage: &mut Stage) -> Result<(), String> {
     let nodes = stage.start_cluster(10);
 
-    for &sender in &nodes[..3] {
-        let before = publish(stage, sender, 5, BytesEach(100))?;
+    for &sender in &nodes[..EARLY_SENDERS] {
+        let before = publish(stage, sender, EARLY_EVENTS_EACH, BytesEach(100))?;
         await_delivery(stage, "before", sender, &before, seconds(1))?;
     }
 
@@ -26,7 +34,7 @@ fn play(stage: &mut Stage) -> Result<(), String> {
     stage.world.crash(nodes[8]);
     stage.world.crash(nodes[9]);
     stage.world.run_for(seconds(2));
-    let meanwhile = publish(stage, nodes[0], 20, BytesEach(100))?;
+    let meanwhile = publish(stage, nodes[0], MISSED_EVENTS, BytesEach(100))?;
     stage.world.run_for(seconds(10));
 
     let with_data = stage.world.restart(nodes[8], Restart::default());
@@ -41,13 +49,18 @@ fn play(stage: &mut Stage) -> Result<(), String> {
     stage.wait_until("the sender knows after", seconds(10), |world| {
         world.sender_knows(nodes[0], &meanwhile)
     })?;
-    check_event_count(stage, &[with_data], 35)?;
+    let published = EARLY_SENDERS * EARLY_EVENTS_EACH + MISSED_EVENTS;
+    check_event_count(stage, &[with_data], published)?;
     check_event_count(stage, &[without_data], 0)?;
 
     // Both receive the events that are published after their return.
-    let after = publish(stage, nodes[1], 3, BytesEach(100))?;
+    let after = publish(stage, nodes[1], LATE_EVENTS, BytesEach(100))?;
     await_delivery(stage, "after", nodes[1], &after, seconds(2))?;
     stage.world.run_for(seconds(10));
-    check_event_count(stage, &[without_data], 3)?;
-    check_event_count(stage, &[with_data, nodes[0], nodes[7]], 38)
+    check_event_count(stage, &[without_data], LATE_EVENTS)?;
+    check_event_count(
+        stage,
+        &[with_data, nodes[0], nodes[7]],
+        published + LATE_EVENTS,
+    )
 }

@@ -1,5 +1,5 @@
-//! A node of the green cluster takes over the address of a crashed member of the blue cluster. The
-//! two clusters must not merge.
+//! Two clusters, blue and green, share a network. A green node takes over the address of a crashed
+//! blue member, and the clusters must not merge.
 
 use super::Scenario;
 use super::stage::{Stage, seconds};

@@ -10,6 +10,10 @@ use super::user_events::{BytesEach, await_delivery, check_event_count, publish};
 use crate::engine::process::ProcessId;
 use crate::engine::world::Restart;
 
+/// The number of at-least-once events, and also of at-most-once events.
+const EVENTS_PER_KIND: usize = 10;
+const EVENTS: usize = 2 * EVENTS_PER_KIND;
+
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "replayed-packets",
     story: "old event datagrams are replayed, also after a restart: no duplicates",
@@ -18,15 +22,15 @@ pub(super) const SCENARIO: Scenario = Scenario {
 
 fn play(stage: &mut Stage) -> Result<(), String> {
     let nodes = stage.start_cluster(5);
-    let last_event = publish(stage, nodes[0], 10, BytesEach(100))?;
-    let bodies = (0..10).map(|n| vec![n; 50]).collect();
+    let last_event = publish(stage, nodes[0], EVENTS_PER_KIND, BytesEach(100))?;
+    let bodies = (0..EVENTS_PER_KIND).map(|n| vec![n as u8; 50]).collect();
     stage.world.publish(nodes[0], Delivery::AtMostOnce, bodies);
     await_delivery(stage, "at first", nodes[0], &last_event, seconds(1))?;
     stage.world.run_for(seconds(1));
-    check_event_count(stage, &nodes, 20)?;
+    check_event_count(stage, &nodes, EVENTS)?;
 
     replay(stage, nodes[0], &nodes[1..]);
-    check_event_count(stage, &nodes, 20)?;
+    check_event_count(stage, &nodes, EVENTS)?;
 
     stage.world.crash(nodes[4]);
     stage.world.run_for(seconds(1));
@@ -36,7 +40,7 @@ fn play(stage: &mut Stage) -> Result<(), String> {
     })?;
     replay(stage, nodes[0], &[restarted]);
     stage.world.run_for(seconds(5));
-    check_event_count(stage, &[restarted, nodes[1], nodes[2], nodes[3]], 20)
+    check_event_count(stage, &[restarted, nodes[1], nodes[2], nodes[3]], EVENTS)
 }
 
 /// Sends every event of `sender` again, newest first, in datagrams that imitate the originals.

@@ -28,7 +28,9 @@ fn play(stage: &mut Stage) -> Result<(), String> {
     for &node in &nodes {
         stage.world.leave(node, seconds(1));
         stage.world.run_for(seconds(1));
+        // A leave only announces the departure, so the process still has to be ended.
         stage.world.crash(node);
+
         let successor = stage.world.restart(node, REPLACED);
         let is_known = |world: &World| world.everyone_sees_process(successor);
         let known_after = stage.world.run_until(seconds(1), is_known);
@@ -54,5 +56,5 @@ fn play(stage: &mut Stage) -> Result<(), String> {
             .count();
         stage.record(&format!("announced as {}", kind.as_str()), count);
     }
-    stage.no_deaths_except(since, &[])
+    stage.no_deaths(since)
 }

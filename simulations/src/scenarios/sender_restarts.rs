@@ -6,6 +6,11 @@ use super::stage::{Stage, milliseconds, seconds};
 use super::user_events::{BytesEach, await_delivery, check_event_count, publish};
 use crate::engine::world::Restart;
 
+/// The number of events in each of the three phases.
+const UNSENT_EVENTS: usize = 3;
+const PARTLY_SENT_EVENTS: usize = 2;
+const LATER_EVENTS: usize = 1;
+
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "sender-restarts",
     story: "a publisher crashes before gossiping an event, or during a partition, and restarts",
@@ -16,7 +21,7 @@ fn play(stage: &mut Stage) -> Result<(), String> {
     let nodes = stage.start_cluster(20);
 
     // The event was accepted but not yet gossiped.
-    let unsent = publish(stage, nodes[0], 3, BytesEach(100))?;
+    let unsent = publish(stage, nodes[0], UNSENT_EVENTS, BytesEach(100))?;
     stage.world.crash(nodes[0]);
     stage.world.run_for(seconds(3));
     let first_sender = stage.world.restart(nodes[0], Restart::default());
@@ -24,7 +29,7 @@ fn play(stage: &mut Stage) -> Result<(), String> {
 
     // Some members are cut off during gossip, and the sender crashes before they return.
     let rules = stage.world.partition(&nodes[15..]);
-    let partly_sent = publish(stage, nodes[1], 2, BytesEach(100))?;
+    let partly_sent = publish(stage, nodes[1], PARTLY_SENT_EVENTS, BytesEach(100))?;
     stage.world.run_for(milliseconds(200));
     stage.world.crash(nodes[1]);
     stage.world.run_for(seconds(20));
@@ -42,10 +47,14 @@ fn play(stage: &mut Stage) -> Result<(), String> {
     )?;
 
     // The new generation can publish too.
-    let later = publish(stage, second_sender, 1, BytesEach(100))?;
+    let later = publish(stage, second_sender, LATER_EVENTS, BytesEach(100))?;
     await_delivery(stage, "of the new life", second_sender, &later, seconds(5))?;
 
     let mut all = nodes[2..].to_vec();
     all.extend([first_sender, second_sender]);
-    check_event_count(stage, &all, 6)
+    check_event_count(
+        stage,
+        &all,
+        UNSENT_EVENTS + PARTLY_SENT_EVENTS + LATER_EVENTS,
+    )
 }

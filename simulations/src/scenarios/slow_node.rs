@@ -117,8 +117,10 @@ fn detection_time(finding: &Finding) -> String {
         .map_or("never".to_owned(), |after| format!("{after:.3} s"))
 }
 
-/// The time allowed from a crash to its first verdict. It includes one missed turn: if the observer has stalled,
-/// the first probe waits for the end of that stall or for the next observer.
+/// The time allowed from a crash to its first verdict.
+///
+/// The observer that is due to probe the crashed member may be stalled. The first probe then waits
+/// for the end of that stall or for the next observer, whichever comes first.
 fn detection_bound(stall: Duration) -> Duration {
     let probe_delay = stall.min(Config::lan().probe_period);
     probe_delay + pause_tolerance() + VERDICT_MARGIN

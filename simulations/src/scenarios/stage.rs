@@ -46,7 +46,8 @@ impl Stage {
         }
     }
 
-    /// Continues in `world`, carrying over the digest if one is recorded.
+    /// Continues in `world`. The trace digest and the rate of forged exit notices carry over, if
+    /// the old world has them.
     pub(super) fn replace_world(&mut self, mut world: World) {
         world.digest = self.world.final_digest();
         world.inherit_forged_exits(&self.world);
@@ -123,6 +124,11 @@ impl Stage {
             }
             None => Err(format!("{label}: not within {bound:?}")),
         }
+    }
+
+    /// Checks that no member was declared dead after `since`.
+    pub(super) fn no_deaths(&mut self, since: Instant) -> Result<(), String> {
+        self.no_deaths_except(since, &[])
     }
 
     /// Checks that only members in `except` were declared dead after `since`.

@@ -49,7 +49,7 @@ fn release_after_restart(stage: &mut Stage, nodes: &[ProcessId]) -> Result<(), S
     stage.world.remove_rule(rule);
     stage.world.run_for(seconds(5));
     stage.wait_until("all alive after they came", seconds(1), World::all_alive)?;
-    stage.no_deaths_except(since, &[])
+    stage.no_deaths(since)
 }
 
 /// Holds the datagrams from `victim` to half of the others until `release_after` seconds

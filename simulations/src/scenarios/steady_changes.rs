@@ -1,5 +1,5 @@
 //! A large cluster gossips a hundred changes a second. All must arrive, and they must share
-//! datagrams so that the traffic stays within the push budget.
+//! datagrams so that the traffic stays within the push budget, a member's rate limit for gossip.
 
 use std::time::Duration;
 
@@ -34,13 +34,16 @@ fn play(stage: &mut Stage) -> Result<(), String> {
         let changes = (DURATION.as_nanos() / CHANGE_INTERVAL.as_nanos()) as usize;
         let mut watches = Vec::new();
         for n in 0..changes {
+            // Each change is a refutation. The strides give each one another pair of members.
             let accuser = nodes[(n * 37 + 5) % MEMBERS];
-            watches.extend(stage.world.accuse(accuser, nodes[(n * 7) % MEMBERS]));
+            let subject = nodes[(n * 7) % MEMBERS];
+            watches.extend(stage.world.accuse(accuser, subject));
             stage.world.run_for(CHANGE_INTERVAL);
         }
         let byte_rate =
             (bytes_sent(stage) - bytes_before) as f64 / DURATION.as_secs_f64() / MEMBERS as f64;
 
+        // Every change must reach all members.
         let converged_after = run_until_tables_equal(&mut stage.world, seconds(30));
         let converged_after = converged_after.ok_or_else(|| describe_divergence(&stage.world))?;
         let mut spread_times: Vec<Duration> = watches
@@ -66,6 +69,7 @@ fn play(stage: &mut Stage) -> Result<(), String> {
         stage.record(&label, format!("{:.2} s", converged_after.as_secs_f64()));
         stage.record_syncs();
 
+        // The traffic and the time to converge must stay within their limits.
         let budget = f64::from(Config::lan().push_rate) + OTHER_BYTES_PER_SECOND;
         let burst = f64::from(Config::lan().push_burst) / DURATION.as_secs_f64();
         if byte_rate > budget + burst {

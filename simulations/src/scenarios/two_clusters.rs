@@ -28,6 +28,7 @@ fn play(stage: &mut Stage) -> Result<(), String> {
     stage.world.run_for(seconds(30));
 
     let since = stage.world.now();
+    // The first member of each cluster stays, because the restarted ones join through it.
     for pair in (1..).take(SWAPS) {
         swap(&mut stage.world, pair, &mut blue, &mut green);
         stage.world.run_for(seconds(7));
@@ -47,7 +48,7 @@ fn play(stage: &mut Stage) -> Result<(), String> {
     if count_foreign_members(&stage.world) > 0 || !stage.world.all_alive() {
         return Err("the clusters have merged, or lost somebody".to_owned());
     }
-    stage.no_deaths_except(since, &[])
+    stage.no_deaths(since)
 }
 
 /// Crashes one member of each cluster and restarts it a second later at the other's address.

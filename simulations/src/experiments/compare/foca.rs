@@ -5,6 +5,9 @@
 //! size, auto-renewing identities and the postcard codec. A member without peers keeps announcing
 //! itself. After a pause, queued packets are handled before expired timers, which is the most
 //! favourable order.
+//!
+//! A foca identity is an address and a counter, the *bump*. A higher bump replaces a lower one, like
+//! a generation in rumord.
 
 mod host;
 
@@ -21,7 +24,7 @@ use super::implementation::{Change, Implementation, Member, Sent, Setting};
 use crate::engine::queue::{Class, Queue};
 use crate::net::network::{Dropped, Network, Packet};
 use crate::rng::{Consumer, fork};
-use host::{Core, Host, Identity, Scheduled, SimRuntime, Timer};
+use host::{FocaNode, Host, Identity, Scheduled, SimRuntime, Timer};
 
 /// The [`Identity::bump`] at the start of the simulation. foca's example uses the Unix time.
 const EPOCH_SECONDS: u64 = rumord::protocol::RELEASE_UNIX_SECONDS;
@@ -85,8 +88,9 @@ impl FocaWorld {
         &mut self,
         member: Member,
         delay: Duration,
-        action: impl FnOnce(&mut Core, SimRuntime<'_>),
+        action: impl FnOnce(&mut FocaNode, SimRuntime<'_>),
     ) {
+        let records_changes = self.setting.keeping;
         let Host {
             foca,
             restarts,
@@ -106,7 +110,7 @@ impl FocaWorld {
             gate,
             active,
             rejoins,
-            changes: self.setting.keeping.then_some(&mut self.changes),
+            changes: records_changes.then_some(&mut self.changes),
         };
         action(foca, runtime);
     }
@@ -194,6 +198,7 @@ impl FocaWorld {
             return;
         }
 
+        // A stalled member skips this attempt, but still retries.
         if host.gate.is_running() {
             for &contact in &contacts {
                 let to = *self.hosts[contact.0].foca.identity();
@@ -248,7 +253,8 @@ impl Implementation for FocaWorld {
             let others = others.map(|&other| ::foca::Member::alive(other));
             self.drive(member, delay, |foca, runtime| {
                 // Nothing is broadcast, so nothing has to fit into a datagram.
-                let _ = foca.apply_many(others, false, runtime);
+                let broadcast = false;
+                let _ = foca.apply_many(others, broadcast, runtime);
             });
         }
         members
@@ -317,8 +323,10 @@ impl Implementation for FocaWorld {
 
     fn is_change_known(&self) -> bool {
         self.last_change.is_some_and(|(member, bump)| {
-            self.others(member)
-                .all(|other| other.active_bump(member) >= Some(bump))
+            self.others(member).all(|other| {
+                let listed = other.active_bump(member);
+                listed.is_some_and(|listed| listed >= bump)
+            })
         })
     }
 

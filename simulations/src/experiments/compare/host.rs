@@ -1,4 +1,5 @@
-//! Host simulation for the compared protocols: addresses, stalls and partitions.
+//! Addresses, stalls and partitions for foca, SWIM and Lifeguard, which do not run in rumord's
+//! simulated world.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::net::{SocketAddr, SocketAddrV4};
@@ -18,7 +19,8 @@ pub fn address_of(member: Member) -> SocketAddrV4 {
     SocketAddrV4::new([10, a, b, c].into(), PORT)
 }
 
-/// The inverse of [`address_of`]. The caller must check that the member exists.
+/// The inverse of [`address_of`]. The caller must check that the member exists: an IPv6 address
+/// gives an index that no member has.
 #[must_use]
 pub fn member_at(address: SocketAddr) -> Member {
     let SocketAddr::V4(address) = address else {
@@ -121,10 +123,13 @@ impl<T> Gate<T> {
             Condition::Stopped => {
                 network.drop(Dropped::NoListener);
             }
-            _ if self.backlog.inbox.len() >= SOCKET_PACKETS_MAX => {
-                network.drop(Dropped::SocketFull);
+            Condition::Paused | Condition::Blocked => {
+                if self.backlog.inbox.len() >= SOCKET_PACKETS_MAX {
+                    network.drop(Dropped::SocketFull);
+                } else {
+                    self.backlog.inbox.push_back(packet);
+                }
             }
-            _ => self.backlog.inbox.push_back(packet),
         }
         None
     }

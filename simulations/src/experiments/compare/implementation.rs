@@ -1,4 +1,5 @@
-//! The interface through which measures drive a protocol.
+//! The interface that each compared protocol implements, so that the same measurement can start,
+//! disturb and observe a cluster of any of them.
 
 use std::time::Duration;
 

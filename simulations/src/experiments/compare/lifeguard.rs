@@ -33,6 +33,8 @@ use crate::rng::{Consumer, fork};
 const JOIN_INTERVAL: Duration = Duration::from_secs(1);
 /// The range of incarnations reserved for each process of a member.
 const INCARNATIONS_PER_PROCESS: u32 = 1 << 16;
+/// The incarnation with which a member's first process starts.
+const FIRST_INCARNATION: u32 = 1;
 
 /// An event in the simulation's queue.
 #[derive(Debug)]
@@ -63,7 +65,7 @@ struct Host {
 
 /// SWIM or Lifeguard members in simulated time.
 pub struct LifeguardWorld {
-    settings: Settings,
+    parameters: Settings,
     records_changes: bool,
     now: Instant,
     queue: Queue<Scheduled>,
@@ -78,21 +80,28 @@ pub struct LifeguardWorld {
 }
 
 impl LifeguardWorld {
-    /// An empty world of members with these parameters.
+    /// An empty world. `environment` gives its network and seed, and `parameters` configures the
+    /// protocol of every member.
     #[must_use]
-    pub fn with(setting: &Setting, settings: Settings) -> Self {
+    pub fn with(environment: &Setting, parameters: Settings) -> Self {
+        let Setting {
+            seed,
+            link,
+            keeping: records_changes,
+            ..
+        } = *environment;
         LifeguardWorld {
-            settings,
-            records_changes: setting.keeping,
+            parameters,
+            records_changes,
             now: Instant::ORIGIN,
             queue: Queue::new(),
-            network: Network::new(setting.seed, setting.link),
+            network: Network::new(seed, link),
             hosts: Vec::new(),
             partitions: Partitions::default(),
             last_change: None,
             changes: Vec::new(),
             stream_bytes: 0,
-            rng: fork(setting.seed, Consumer::Nodes),
+            rng: fork(seed, Consumer::Nodes),
         }
     }
 
@@ -100,9 +109,9 @@ impl LifeguardWorld {
         let rng = Xoshiro256PlusPlus::seed_from_u64(self.rng.next_u64());
         Host {
             node: Node::new(
-                self.settings,
+                self.parameters,
                 member,
-                restarts * INCARNATIONS_PER_PROCESS + 1,
+                restarts * INCARNATIONS_PER_PROCESS + FIRST_INCARNATION,
                 rng,
             ),
             restarts,
@@ -333,7 +342,7 @@ impl Implementation for LifeguardWorld {
             let others = members.clone();
             self.drive(member, |node, now, effects| {
                 for other in others {
-                    node.add_peer(other, 1, now);
+                    node.add_peer(other, FIRST_INCARNATION, now);
                 }
                 node.start_timers(now, effects);
             });

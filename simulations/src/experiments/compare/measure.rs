@@ -1,6 +1,7 @@
 //! The framework that takes the same measurement on every protocol.
 //!
-//! A [`Measure`] acts on a warmed-up cluster, the [`Stage`], and returns one value per [`Figure`].
+//! A [`Measure`] is one experiment, such as a crash. It acts on a warmed-up cluster, the [`Stage`],
+//! and returns one value for each of its [`Figure`]s, which are the rows of the comparison table.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -224,6 +225,7 @@ impl Stage {
         let members = implementation.start_full(trial.nodes);
 
         let mut rng = fork(trial.seed, Consumer::Scenario);
+        // Up to a second more varies the phase at which the measurement starts.
         let offset = Duration::from_micros(rng.random_range(0..1_000_000));
         implementation.run_for(WARM_UP + offset);
         Stage {
@@ -234,15 +236,15 @@ impl Stage {
         }
     }
 
-    /// All status changes so far, oldest first.
-    fn log(&mut self) -> &[Change] {
+    /// Adds the cluster's new status changes to the log, and returns all of it, oldest first.
+    fn update_log(&mut self) -> &[Change] {
         self.log.append(&mut self.contender.take_changes());
         &self.log
     }
 
     /// The dead verdicts at or after `since`.
     fn verdicts(&mut self, since: Instant) -> impl Iterator<Item = &Change> {
-        let log = self.log().iter();
+        let log = self.update_log().iter();
         log.filter(move |change| change.to == View::Dead && change.at >= since)
     }
 
@@ -297,11 +299,16 @@ impl Stage {
         falsely_dead.count() as f64
     }
 
+    /// The number of members declared dead since `since`.
+    pub(super) fn count_declared_dead(&mut self, since: Instant) -> f64 {
+        self.held_dead(since, &[])
+    }
+
     /// False suspicions and false deaths since `since`, assuming no crashes.
     #[must_use]
     pub fn mistakes(&mut self, since: Instant) -> [Mistakes; 2] {
         let mut ledger = Ledger::default();
-        for change in self.log().iter().filter(|change| change.at >= since) {
+        for change in self.update_log().iter().filter(|change| change.at >= since) {
             ledger.note(change);
         }
         let (suspicions, deaths, _) = ledger.close(self.contender.now());

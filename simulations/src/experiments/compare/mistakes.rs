@@ -133,6 +133,7 @@ impl Ledger {
             return;
         }
 
+        // A false death also counts as a false suspicion, because `Dead` ranks above `Suspect`.
         for (tracker, threshold) in [
             (&mut self.suspicions, View::Suspect),
             (&mut self.deaths, View::Dead),

@@ -13,6 +13,8 @@ use crate::environment::Environment;
 use crate::net::rules::RuleId;
 
 const NAME_PREFIX: &str = "n";
+/// The [`Evidence::rule`] of a verdict that the observer received from another member.
+const RECEIVED_RULE: &str = "told";
 
 /// rumord members in simulated time.
 pub struct RumordWorld {
@@ -90,7 +92,7 @@ fn view_after(event: &MemberEvent) -> Option<View> {
 /// Describes the evidence for a suspicion or death, unless the observer learned it through gossip.
 fn own_evidence(event: &MemberEvent) -> Option<String> {
     let is_accusation = matches!(event.kind, EventKind::MemberSuspect | EventKind::MemberDead);
-    let is_own = |evidence: &&Evidence| is_accusation && evidence.rule != "told";
+    let is_own = |evidence: &&Evidence| is_accusation && evidence.rule != RECEIVED_RULE;
     let evidence = event.evidence.as_ref().filter(is_own)?;
     Some(format!(
         "rule {}, phi {:.1}, {} witnesses, silent for {:.3} s",

@@ -1,4 +1,5 @@
-//! The simulation speed of an idle cluster, in node-periods per second of wall time.
+//! The simulation speed of an idle cluster, in node-periods per second of wall time. A node-period
+//! is one member simulated for one probe period.
 //!
 //! The result depends on the machine. The protocols alternate on one thread, so that load affects
 //! both equally.
@@ -16,6 +17,7 @@ const WARM_UP: Duration = Duration::from_secs(5);
 const NODE_PERIODS: usize = 200_000;
 /// The minimum number of periods in one measurement.
 const PERIODS_MIN: usize = 30;
+const NO_LOSS: f64 = 0.0;
 
 /// The node-periods per second of wall time in each turn.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -33,7 +35,7 @@ pub fn speeds(nodes: usize, turns: usize, seed: u64) -> Speeds {
     for turn in 0..turns as u64 {
         let setting = Setting {
             keeping: false,
-            ..Setting::lan(nodes, 0.0, seed + turn)
+            ..Setting::lan(nodes, NO_LOSS, seed + turn)
         };
         speeds.rumord.push(speed::<RumordWorld>(&setting));
         speeds.foca.push(speed::<FocaWorld>(&setting));

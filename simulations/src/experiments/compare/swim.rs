@@ -13,6 +13,11 @@ const RELAYS: f64 = 3.0;
 const ALPHA: f64 = 5.0;
 /// The size of a message without updates, in bytes (section 5 of the SWIM paper: at most 15).
 pub const MESSAGE_BYTES: f64 = 15.0;
+/// A direct probe takes a ping and an ack.
+const DIRECT_MESSAGES: f64 = 2.0;
+/// An indirect probe takes a request, a ping, an ack and the forwarded ack.
+const INDIRECT_MESSAGES: f64 = 4.0;
+const SECONDS_PER_HOUR: f64 = 3600.0;
 
 /// Expected seconds from a crash to the first failed probe, with `share` of the members running:
 /// one period divided by 1 - e^-share (section 3.1).
@@ -47,22 +52,24 @@ pub fn infection_seconds(nodes: usize, loss: f64) -> f64 {
 #[must_use]
 pub fn probe_failure(loss: f64, helpers: f64) -> f64 {
     let delivery_rate = 1.0 - loss;
-    let [direct_success, indirect_success] = [2.0, 4.0].map(|hops| libm::pow(delivery_rate, hops));
+    let direct_success = libm::pow(delivery_rate, DIRECT_MESSAGES);
+    let indirect_success = libm::pow(delivery_rate, INDIRECT_MESSAGES);
     (1.0 - direct_success) * libm::pow(1.0 - indirect_success, helpers)
 }
 
 /// False suspicions per member and hour.
 #[must_use]
 pub fn suspicions_per_hour(loss: f64) -> f64 {
-    probe_failure(loss, RELAYS) * 3600.0 / PERIOD
+    probe_failure(loss, RELAYS) * SECONDS_PER_HOUR / PERIOD
 }
 
 /// The datagrams sent per member and second: a ping and an ack, plus four per relay when the direct
 /// probe fails.
 #[must_use]
 pub fn datagrams_per_second(loss: f64) -> f64 {
-    let direct_failure = probe_failure(loss, 0.0);
-    (2.0 + 4.0 * RELAYS * direct_failure) / PERIOD
+    let no_relays = 0.0;
+    let direct_failure = probe_failure(loss, no_relays);
+    (DIRECT_MESSAGES + INDIRECT_MESSAGES * RELAYS * direct_failure) / PERIOD
 }
 
 #[cfg(test)]

@@ -5,6 +5,9 @@
 //! push delay, to its successors on a ring and to random members, and repeats that at intervals of
 //! the push gap. Anti-entropy, batching, skipped repeats and the detector's extra probes are left out.
 //!
+//! The ring is the order of members that gossip follows, not the consistent hash of keys. The member
+//! that makes the change is its origin.
+//!
 //! Ring neighbours share most of their successors, and chains overtake each other because latency
 //! varies. A formula such as `fanout^k` captures neither, so the model is evaluated by sampling.
 
@@ -28,6 +31,11 @@ const SAMPLES: usize = 40;
 const LOSSY: f64 = 0.15;
 /// The share below which members forward a change of a tag to fewer peers.
 const LOW_LOSS: f64 = 0.06;
+/// The member that makes the change.
+const ORIGIN: usize = 0;
+/// The members of a zone up to this size have too few predecessors on its ring to rely on the narrow
+/// first push of a routine change.
+const SMALL_ZONE_MAX: usize = 3;
 
 /// The model's counterpart of a run.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -50,11 +58,17 @@ pub fn predict(environment: &Environment, trial: &Trial, change: Change) -> Opti
     let (full_pushes, forwards) = match trial.spreader {
         Spreader::Product if trial.concurrency() > 1 => return None,
         Spreader::Product => {
-            let full = push_schedule(environment, trial, false);
-            let is_routine = change == Change::Tag;
-            (full, push_schedule(environment, trial, is_routine))
+            let forwarding = match change {
+                Change::Tag => Urgency::Routine,
+                _ => Urgency::Full,
+            };
+            (
+                push_schedule(environment, trial, Urgency::Full),
+                push_schedule(environment, trial, forwarding),
+            )
         }
-        Spreader::Infection => Default::default(),
+        // Piggybacking has no pushes.
+        Spreader::Infection => (Vec::new(), Vec::new()),
     };
 
     let mut model = Model {
@@ -107,13 +121,23 @@ impl Push {
     }
 }
 
-/// rumord's push schedule, as in `protocol::common::fanout`. Forwarding a tag change is routine.
-fn push_schedule(environment: &Environment, trial: &Trial, is_routine: bool) -> Vec<Push> {
+/// How widely a member pushes a change at first.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Urgency {
+    Full,
+    /// A forwarded tag change, whose first push goes to fewer peers while loss is low.
+    Routine,
+}
+
+/// rumord's push schedule, as in `protocol::common::fanout`.
+fn push_schedule(environment: &Environment, trial: &Trial, urgency: Urgency) -> Vec<Push> {
     // A probe is acknowledged only if both the ping and the ack arrive.
     let miss_rate = 1.0 - (1.0 - trial.loss) * (1.0 - trial.loss);
+
+    // Each push is given as random peers, ring successors and successors to skip.
     let mut schedule = if miss_rate >= LOSSY {
         vec![Push::new(4, 4, 0), Push::new(2, 4, 4)]
-    } else if is_routine && miss_rate < LOW_LOSS {
+    } else if urgency == Urgency::Routine && miss_rate < LOW_LOSS {
         vec![Push::new(1, 3, 0), Push::new(2, 4, 3), Push::new(0, 4, 7)]
     } else if trial.nodes > NARROW_MAX {
         vec![Push::new(3, 4, 0), Push::new(0, 2, 4), Push::new(0, 2, 6)]
@@ -121,6 +145,7 @@ fn push_schedule(environment: &Environment, trial: &Trial, is_routine: bool) -> 
         vec![Push::new(2, 3, 0), Push::new(1, 2, 3), Push::new(0, 2, 5)]
     };
 
+    // A configured fanout replaces only the first push.
     if let Some(fanout) = environment.spec.fanout {
         let fanout = usize::from(fanout.get());
         let random = (fanout / 2).max(1);
@@ -149,7 +174,7 @@ enum Step {
 struct Model<'a> {
     environment: &'a Environment,
     trial: &'a Trial,
-    /// The schedule of the origin, which is member 0, and of small zones.
+    /// The schedule of the origin and of small zones.
     full_pushes: Vec<Push>,
     /// The schedule of all other members.
     forwards: Vec<Push>,
@@ -169,7 +194,7 @@ impl Model<'_> {
         self.draw_rings();
 
         self.steps.clear();
-        self.plan(Duration::ZERO, 0, Step::Receive);
+        self.plan(Duration::ZERO, ORIGIN, Step::Receive);
         for member in 0..nodes {
             let phase = config.probe_period.mul_f64(self.rng.random());
             self.plan(phase, member, Step::Probe);
@@ -210,8 +235,9 @@ impl Model<'_> {
     }
 
     fn schedule(&self, member: usize) -> &[Push] {
-        let is_small_zone = |ring: &Vec<usize>| ring.len() <= 3 && ring.contains(&member);
-        if member == 0 || self.rings.iter().any(is_small_zone) {
+        let is_small_zone =
+            |ring: &Vec<usize>| ring.len() <= SMALL_ZONE_MAX && ring.contains(&member);
+        if member == ORIGIN || self.rings.iter().any(is_small_zone) {
             &self.full_pushes
         } else {
             &self.forwards
@@ -251,6 +277,8 @@ impl Model<'_> {
     /// The receivers of a push, as in `protocol::context::push_peers`.
     fn peers(&mut self, member: usize, push: Push) -> Vec<usize> {
         let mut peers = self.peers_by_zone(member, push).unwrap_or_default();
+
+        // The ring of the whole cluster supplies the receivers that are still missing.
         for peer in self.on_ring(member, self.trial.nodes, push) {
             if peers.len() < push.peer_count() && !peers.contains(&peer) {
                 peers.push(peer);
@@ -284,7 +312,7 @@ impl Model<'_> {
             .filter(|(_, turn)| turn % zone_size == rank);
         let mut zones = BTreeSet::from_iter(own_copies.map(|(zone, _)| zone));
 
-        if member == 0 && push.offset == 0 {
+        if member == ORIGIN && push.offset == 0 {
             // The origin's first push also goes to the two nearest zones in each direction.
             let distances = [1, 2, zone_count - 1, zone_count - 2];
             zones.extend(distances.map(|distance| (zone + distance) % zone_count));
@@ -331,7 +359,8 @@ impl Model<'_> {
     fn transit(&mut self, from: usize, to: usize) -> Option<Duration> {
         let zone = |member: usize| self.topology.zones.get(member).copied().unwrap_or(0);
         let latency = self.topology.latencies[zone(from)][zone(to)];
-        (!self.rng.random_bool(self.trial.loss)).then(|| latency.draw(&mut self.rng))
+        let is_lost = self.rng.random_bool(self.trial.loss);
+        (!is_lost).then(|| latency.draw(&mut self.rng))
     }
 
     fn plan(&mut self, at: Duration, member: usize, step: Step) {

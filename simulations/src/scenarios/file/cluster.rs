@@ -70,7 +70,9 @@ impl<'a> Cluster<'a> {
         let length = fault.until.map_or(Duration::ZERO, |until| until - fault.at);
         for &member in &*fault.nodes {
             let id = self.processes[member];
-            self.running[member] &= !fault.kind.is_fatal();
+            if fault.kind.is_fatal() {
+                self.running[member] = false;
+            }
             match fault.kind {
                 Kind::Stop {} => world.pause(id, length),
                 Kind::Kill(_) => world.exit(id),
@@ -82,6 +84,7 @@ impl<'a> Cluster<'a> {
                     world.delay_timers(id, Lateness::Mean(Duration::from_millis(ms.into())))
                 }
                 Kind::ClockStep { seconds } => world.step_wall_clock(id, seconds.into()),
+                // The other kinds act on the network, below.
                 _ => {}
             }
         }
@@ -170,6 +173,7 @@ impl<'a> Cluster<'a> {
             match fault.kind {
                 Kind::LateTimers { .. } => world.delay_timers(id, Lateness::None),
                 Kind::ClockStep { seconds } => world.step_wall_clock(id, -i64::from(seconds)),
+                // A fault that ended the process is reverted by a restart.
                 _ if fault.kind.is_fatal() => self.restart(world, member),
                 _ => {}
             }
@@ -216,7 +220,8 @@ impl<'a> Cluster<'a> {
             .extend(events.into_iter().map(|event| (publisher, event)));
     }
 
-    /// Waits for the events of running members to spread.
+    /// Waits until the events of running publishers have reached all running members that have a data
+    /// directory. The others do not get earlier events after a restart.
     pub fn await_delivery(&mut self, world: &mut World) -> EventTotals {
         let mut pending = std::mem::take(&mut self.published);
         let published = pending.len();

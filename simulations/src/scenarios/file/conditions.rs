@@ -1,4 +1,6 @@
 //! The checks of a scenario file that wait for a state of the member tables: `status` and `agreement`.
+//!
+//! A check names *observers*, whose tables it reads, and the members that it looks up in them.
 
 use rumord::member::Status;
 use rumord_scenario::{Check, Expected};
@@ -10,8 +12,8 @@ use crate::engine::world::World;
 /// A `status` or `agreement` check that has not held yet.
 pub struct Condition<'a> {
     pub check: &'a Check,
-    /// The pair of observer and member that failed last. Starting there keeps the evaluation after
-    /// every event cheap.
+    /// The index of the pair of observer and member that failed last. The check is evaluated after
+    /// every simulated event, and starting at that pair usually ends the evaluation at once.
     cursor: usize,
 }
 

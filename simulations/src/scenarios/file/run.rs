@@ -1,4 +1,8 @@
-//! Plays one timeline and reports its figures.
+//! Plays the timed faults and checks of a scenario file for one cluster size and loss rate, and
+//! records the results.
+//!
+//! A *condition* is a check that waits for a state of the member tables. The *final agreement* is a
+//! condition that is added to the file's own: all tables must be equal in the end.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -54,6 +58,7 @@ pub fn play(
     let traffic_before = Traffic::of(world);
     let suspicions_before = suspicions_raised(world);
 
+    // Tables cannot agree if a fault divides the cluster for good.
     let final_agreement = (!timeline.stays_divided()).then(|| Check::final_agreement(timeline));
     let checks: Vec<&Check> = timeline.checks.iter().chain(&final_agreement).collect();
     let mut verdicts = Verdicts::new(timeline);
@@ -93,17 +98,22 @@ pub fn play(
     }
 
     if member_seconds > 0.0 {
-        let (bytes, mode) = match timeline.is_encrypted() {
-            true if uses_cipher(timeline) => (traffic.bytes, "encrypted"),
-            true => (traffic.encrypted_bytes(), "encrypted"),
-            false => (traffic.bytes, "unencrypted"),
-        };
-        stage.record(
-            "bytes per member and second",
-            format!("{:.0}, {mode}", bytes as f64 / member_seconds),
-        );
+        record_traffic(stage, timeline, traffic, member_seconds);
     }
     failures
+}
+
+fn record_traffic(stage: &mut Stage, timeline: &Timeline, traffic: Traffic, member_seconds: f64) {
+    let (bytes, mode) = match timeline.is_encrypted() {
+        // The bytes already include the overhead if the cipher really ran.
+        true if uses_cipher(timeline) => (traffic.bytes, "encrypted"),
+        true => (traffic.encrypted_bytes(), "encrypted"),
+        false => (traffic.bytes, "unencrypted"),
+    };
+    stage.record(
+        "bytes per member and second",
+        format!("{:.0}, {mode}", bytes as f64 / member_seconds),
+    );
 }
 
 /// Records the result of each check, and describes those that failed.
@@ -267,11 +277,16 @@ fn run_steps(
             }
         }
 
+        // Settle each condition that holds or has run out of time.
         pending.retain_mut(|(index, condition)| {
             let waited = now - condition.check.at;
             if condition.holds(world, cluster) {
                 results.insert(*index, Ok(waited));
-            } else if condition.check.deadline <= Some(now) {
+            } else if condition
+                .check
+                .deadline
+                .is_none_or(|deadline| deadline <= now)
+            {
                 let mut obstacle = condition.obstacle(world, cluster);
                 let is_final_agreement = *index == cluster.timeline.checks.len();
                 if is_final_agreement {

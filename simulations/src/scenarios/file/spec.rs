@@ -3,6 +3,7 @@
 use rumord_scenario::{File, Input};
 use toml::Spanned;
 
+use super::NO_SPAN;
 use crate::environment::spec::{Spec, latency};
 use crate::environment::{Environment, settings};
 
@@ -44,6 +45,7 @@ pub fn read(file: &File, input: &Input) -> Result<Spec, String> {
         spec.zone_tags = true;
     }
 
+    // These keys apply only to real agents.
     for (key, given) in [
         ("disks", file.disks.is_some()),
         ("memory_growth_mib", file.bounds.memory_growth_mib.is_some()),
@@ -54,7 +56,9 @@ pub fn read(file: &File, input: &Input) -> Result<Spec, String> {
             file.bounds.log_kib_per_minute.is_some(),
         ),
     ] {
-        spec.ignored.extend(given.then(|| key.to_owned()));
+        if given {
+            spec.ignored.extend([key.to_owned()]);
+        }
     }
     Ok(spec)
 }
@@ -76,7 +80,8 @@ fn read_flags(file: &File, input: &Input) -> Result<Spec, String> {
             .map_err(|problem| input.error(word.span(), problem))?;
     }
 
-    settings::resolve(spec.profile(), &spec.settings)
-        .map_err(|problem| input.error(file.flags.first().map_or(0..0, Spanned::span), problem))?;
+    settings::resolve(spec.profile(), &spec.settings).map_err(|problem| {
+        input.error(file.flags.first().map_or(NO_SPAN, Spanned::span), problem)
+    })?;
     Ok(spec)
 }

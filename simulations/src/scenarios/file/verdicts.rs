@@ -1,5 +1,7 @@
 //! The history of status changes in a run of a scenario file, and the checks on it: when members
 //! were reported, how often they died, and whether a fault explains each death.
+//!
+//! Here a *verdict* is any status change in one member's table, and that member is its *observer*.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -15,6 +17,8 @@ use crate::engine::world::World;
 const GRACE_PERIODS: u32 = 3;
 /// Outages closer together than this many probe periods count as one.
 const MERGE_PERIODS: f64 = 1.5;
+/// The rule that a verdict's evidence names when a member is evicted for packet loss.
+const EVICTION_RULE: &str = "degraded";
 
 /// A status change in one observer's table.
 struct Verdict {
@@ -68,13 +72,15 @@ impl<'a> Verdicts<'a> {
         for (at, observer, event) in world.take_member_events() {
             let observer = index(world.process(observer).name.as_str());
             let was_alive = event.from == Some(Status::Alive);
+            let is_alive = event.to == Status::Alive;
             if at >= start
-                && was_alive != (event.to == Status::Alive)
+                && was_alive != is_alive
                 && let Some(observer) = observer
             {
                 *self.alive_changes.entry(observer).or_default() += 1;
             }
 
+            // Events that only repeat a status are left out. A restart counts as a change.
             let is_verdict = match event.to {
                 Status::Suspect => event.kind == MemberSuspect,
                 Status::Dead => event.kind == MemberDead,
@@ -119,7 +125,7 @@ impl<'a> Verdicts<'a> {
         if event
             .evidence
             .as_ref()
-            .is_some_and(|evidence| evidence.rule == "degraded")
+            .is_some_and(|evidence| evidence.rule == EVICTION_RULE)
         {
             *cause = DeathCause::Eviction;
         }
@@ -145,18 +151,21 @@ impl<'a> Verdicts<'a> {
     /// The time until each member of `check` was given `status` by some observer.
     pub fn first_reports(&self, check: &Check, status: Status) -> Result<Duration, String> {
         let mut missing: BTreeSet<usize> = check.members.iter().copied().collect();
-        let last = self
-            .matching(check, status)
-            .filter(|verdict| missing.remove(&verdict.member))
-            .map(|verdict| verdict.at - check.at)
-            .max();
+        let mut longest = Duration::ZERO;
+        for verdict in self.matching(check, status) {
+            let is_first_report = missing.remove(&verdict.member);
+            if is_first_report {
+                longest = longest.max(verdict.at - check.at);
+            }
+        }
+
         match missing.first() {
             Some(&member) => Err(format!(
                 "{} was not reported {} in time",
                 self.timeline.names[member],
                 status.as_str()
             )),
-            None => Ok(last.unwrap_or_default()),
+            None => Ok(longest),
         }
     }
 
@@ -215,13 +224,21 @@ impl<'a> Verdicts<'a> {
     /// Describes the first death of each member that no fault explains.
     pub fn unexplained_deaths(&self, config: &Config) -> Vec<String> {
         let mut reported_members = BTreeSet::new();
-        let unexplained = self.deaths().filter(|verdict| {
-            !self.is_explained(verdict, config) && reported_members.insert(verdict.member)
-        });
-        unexplained.map(|verdict| self.describe(verdict)).collect()
+        let mut descriptions = Vec::new();
+        for verdict in self.deaths() {
+            if self.is_explained(verdict, config) {
+                continue;
+            }
+            let is_first = reported_members.insert(verdict.member);
+            if is_first {
+                descriptions.push(self.describe(verdict));
+            }
+        }
+        descriptions
     }
 
-    /// Whether the member was replaced, or hidden from the observer for the pause tolerance.
+    /// Whether a fault explains a death: the member restarted without its data, or an outage hid it
+    /// from the observer for the pause tolerance. An outage is a series of such faults with short gaps.
     fn is_explained(&self, verdict: &Verdict, config: &Config) -> bool {
         let merge_gap = config.probe_period.mul_f64(MERGE_PERIODS);
         let mut outage: Option<(Duration, Duration)> = None;
@@ -245,6 +262,7 @@ impl<'a> Verdicts<'a> {
             let replaced =
                 fault.kind.is_fatal() && self.timeline.stateless.contains(&verdict.member);
 
+            // A verdict may follow the end of the outage, and later still if the process had ended.
             let grace = GRACE_PERIODS * config.probe_period
                 + 2 * config.pause_tolerance * u32::from(fault.kind.is_fatal());
             let justifies_death = replaced || to - from >= config.pause_tolerance;

@@ -14,7 +14,7 @@ use crate::experiments::compare::implementation::{Change, Member, View};
 use crate::net::network::{Content, Network, Packet};
 
 /// One member's instance of foca.
-pub type Core = Foca<Identity, PostcardCodec, Xoshiro256PlusPlus, NoCustomBroadcast>;
+pub type FocaNode = Foca<Identity, PostcardCodec, Xoshiro256PlusPlus, NoCustomBroadcast>;
 /// A timer of a member.
 pub type Timer = foca::Timer<Identity>;
 
@@ -60,7 +60,7 @@ pub enum Scheduled {
 
 /// A member and its view of the others.
 pub struct Host {
-    pub foca: Core,
+    pub foca: FocaNode,
     pub restarts: u32,
     /// The [`Identity::bump`] of each member that this one lists as active, by member index.
     pub active: Vec<Option<u64>>,

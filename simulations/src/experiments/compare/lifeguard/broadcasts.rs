@@ -33,7 +33,7 @@ impl Broadcasts {
     }
 
     /// Takes up to `count` updates for a message. Each is sent `transmit_limit` times in total.
-    pub fn next(&mut self, count: usize, transmit_limit: u32) -> Vec<Update> {
+    pub fn take_for_message(&mut self, count: usize, transmit_limit: u32) -> Vec<Update> {
         if self.queue.len() > count {
             // The sort is stable, so older updates win ties.
             self.queue.sort_by_key(|broadcast| broadcast.transmits);
@@ -70,7 +70,7 @@ mod tests {
         }
         broadcasts.add(update(1, 1));
         let next_message = |broadcasts: &mut Broadcasts| -> Vec<_> {
-            let next = broadcasts.next(2, 2).into_iter();
+            let next = broadcasts.take_for_message(2, 2).into_iter();
             next.map(|update| (update.subject.0, update.incarnation))
                 .collect()
         };

@@ -7,6 +7,14 @@ const HEADER_BYTES: usize = 24;
 /// Bytes of one update.
 pub const UPDATE_BYTES: usize = 18;
 
+// A header and an update both start with a one-byte code. These are the offsets of the 32-bit
+// fields that follow it.
+const HEADER_SEQUENCE_AT: usize = 1;
+const HEADER_TARGET_AT: usize = 5;
+const UPDATE_SUBJECT_AT: usize = 1;
+const UPDATE_INCARNATION_AT: usize = 5;
+const UPDATE_ACCUSER_AT: usize = 9;
+
 /// Gossip about one member's status.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Update {
@@ -85,7 +93,7 @@ impl Message {
         let kind = match header[0] {
             0 => Kind::Ping,
             1 => Kind::Ack,
-            2 => Kind::PingReq(Member(read_u32(header, 5)? as usize)),
+            2 => Kind::PingReq(Member(read_u32(header, HEADER_TARGET_AT)? as usize)),
             3 => Kind::Nack,
             4 => Kind::Gossip,
             _ => return None,
@@ -99,16 +107,16 @@ impl Message {
                 _ => return None,
             };
             Some(Update {
-                subject: Member(read_u32(bytes, 1)? as usize),
+                subject: Member(read_u32(bytes, UPDATE_SUBJECT_AT)? as usize),
                 view,
-                incarnation: read_u32(bytes, 5)?,
-                accuser: Member(read_u32(bytes, 9)? as usize),
+                incarnation: read_u32(bytes, UPDATE_INCARNATION_AT)?,
+                accuser: Member(read_u32(bytes, UPDATE_ACCUSER_AT)? as usize),
             })
         };
         let updates: Option<Vec<Update>> = rest.chunks_exact(UPDATE_BYTES).map(update).collect();
         Some(Message {
             kind,
-            sequence: read_u32(header, 1)?,
+            sequence: read_u32(header, HEADER_SEQUENCE_AT)?,
             updates: updates?,
         })
     }

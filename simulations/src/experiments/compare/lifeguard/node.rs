@@ -19,6 +19,10 @@ use crate::experiments::compare::implementation::{Change, Member, View};
 const GOSSIP_TO_DEAD: Duration = Duration::from_secs(30);
 /// The nack timeout as a share of the direct probe timeout.
 const NACK_AFTER: f64 = 0.8;
+/// A search for random peers gives up after this many draws per known peer.
+const DRAWS_PER_PEER: usize = 3;
+/// Gossip is not answered, so its sequence number is unused.
+const NO_SEQUENCE: u32 = 0;
 
 /// A member's timer.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -282,7 +286,7 @@ impl Node {
     }
 
     fn ping(&mut self, target: Member, sequence: u32, effects: &mut Effects) {
-        let mut updates = self.next_broadcasts();
+        let mut updates = self.take_broadcasts();
 
         // Lifeguard's buddy system: a ping tells a suspect about the suspicion, so that it can refute.
         if let Some(status) = self.status_of(target)
@@ -312,13 +316,14 @@ impl Node {
         }
     }
 
-    fn next_broadcasts(&mut self) -> Vec<Update> {
+    fn take_broadcasts(&mut self) -> Vec<Update> {
         let limit = self.settings.retransmit.of(self.member_count());
-        self.broadcasts.next(self.settings.piggyback, limit)
+        self.broadcasts
+            .take_for_message(self.settings.piggyback, limit)
     }
 
     fn send(&mut self, to: Member, kind: Kind, sequence: u32, effects: &mut Effects) {
-        let updates = self.next_broadcasts();
+        let updates = self.take_broadcasts();
         let message = Message {
             kind,
             sequence,
@@ -336,7 +341,9 @@ impl Node {
 
         let is_eligible = |other, peer: &Peer| other != target && peer.view == View::Alive;
         let relays = self.random_peers(self.settings.helpers, is_eligible);
-        if let Some(probe) = self.probe.as_mut().filter(|_| self.settings.nacks) {
+        if self.settings.nacks
+            && let Some(probe) = &mut self.probe
+        {
             probe.nacks_expected = relays.len() as u32;
         }
         for relay in relays {
@@ -351,6 +358,7 @@ impl Node {
         };
 
         // A nack shows that this member's own network works, so only missing nacks count against it.
+        // If none was expected, the failed probe itself counts.
         let penalty = match probe.nacks_expected {
             0 => 1,
             expected => expected.saturating_sub(probe.nacks),
@@ -381,21 +389,7 @@ impl Node {
         match message.kind {
             Kind::Ping => self.send(from, Kind::Ack, sequence, effects),
             Kind::Ack => self.on_ack(sequence, effects),
-            Kind::PingReq(target) => {
-                self.sequence += 1;
-                let relayed = RelayedProbe {
-                    requester: from,
-                    sequence,
-                };
-                self.relays.insert(self.sequence, relayed);
-                self.ping(target, self.sequence, effects);
-
-                let share = if self.settings.nacks { NACK_AFTER } else { 1.0 };
-                let timeout = now + self.settings.direct.mul_f64(share);
-                effects
-                    .timers
-                    .push((timeout, Timer::RelayTimeout(self.sequence)));
-            }
+            Kind::PingReq(target) => self.relay_probe(now, from, target, sequence, effects),
             Kind::Nack => {
                 if let Some(probe) = self
                     .probe
@@ -409,6 +403,31 @@ impl Node {
         }
     }
 
+    /// Pings `target` on behalf of `requester`, whose probe has this `sequence` number.
+    fn relay_probe(
+        &mut self,
+        now: Instant,
+        requester: Member,
+        target: Member,
+        sequence: u32,
+        effects: &mut Effects,
+    ) {
+        self.sequence += 1;
+        let relayed = RelayedProbe {
+            requester,
+            sequence,
+        };
+        self.relays.insert(self.sequence, relayed);
+        self.ping(target, self.sequence, effects);
+
+        let share = if self.settings.nacks { NACK_AFTER } else { 1.0 };
+        let timeout = now + self.settings.direct.mul_f64(share);
+        effects
+            .timers
+            .push((timeout, Timer::RelayTimeout(self.sequence)));
+    }
+
+    /// Completes this member's own probe, or forwards the ack of a relayed one.
     fn on_ack(&mut self, sequence: u32, effects: &mut Effects) {
         if let Some(probe) = self
             .probe
@@ -436,7 +455,7 @@ impl Node {
         let is_eligible =
             |_, peer: &Peer| peer.view != View::Dead || now.since(peer.since) < GOSSIP_TO_DEAD;
         for peer in self.random_peers(fanout, is_eligible) {
-            self.send(peer, Kind::Gossip, 0, effects);
+            self.send(peer, Kind::Gossip, NO_SEQUENCE, effects);
         }
     }
 
@@ -447,7 +466,7 @@ impl Node {
         is_eligible: impl Fn(Member, &Peer) -> bool,
     ) -> Vec<Member> {
         let mut chosen = Vec::new();
-        for _ in 0..3 * self.probe_order.len() {
+        for _ in 0..DRAWS_PER_PEER * self.probe_order.len() {
             if chosen.len() == count {
                 break;
             }

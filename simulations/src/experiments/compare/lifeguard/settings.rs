@@ -6,6 +6,8 @@ use crate::experiments::compare::implementation::Profile;
 
 /// Maximum updates in memberlist's 1,400-byte datagram.
 const UPDATES_MAX: usize = 76;
+/// log2 of 32, the largest cluster that uses the base push-pull interval.
+const BASE_CLUSTER_LOG2: f64 = 5.0;
 
 /// Parameters. Every part of Lifeguard can be switched off.
 #[derive(Clone, Copy, PartialEq, Debug)]
@@ -170,6 +172,7 @@ impl Settings {
         match self.suspicion {
             Suspicion::Fixed(_) => 0,
             Suspicion::Confirmed { confirmations, .. } => {
+                // Neither the suspect nor its first accuser can confirm.
                 let has_enough_peers = members >= confirmations + 2;
                 if has_enough_peers { confirmations } else { 0 }
             }
@@ -202,7 +205,7 @@ impl Settings {
     /// The push-pull interval for a cluster of `members`. It grows with each doubling beyond 32.
     #[must_use]
     pub fn exchange_period(&self, members: usize) -> Option<Duration> {
-        let doublings = libm::ceil(libm::log2(members.max(1) as f64) - 5.0).max(0.0);
+        let doublings = libm::ceil(libm::log2(members.max(1) as f64) - BASE_CLUSTER_LOG2).max(0.0);
         Some(self.exchange? * (1 + doublings as u32))
     }
 }

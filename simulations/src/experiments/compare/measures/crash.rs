@@ -1,4 +1,5 @@
-//! One member's host fails silently.
+//! The time to detect that one member's host has failed silently. The figures call it T_D, as Chen,
+//! Toueg and Aguilera do.
 
 use std::time::Duration;
 
@@ -28,7 +29,8 @@ fn take(stage: &mut Stage) -> Values {
 }
 
 fn formula(nodes: usize, loss: f64) -> Values {
-    let first = swim::detection_seconds(1.0) + swim::suspicion_seconds(nodes);
+    let running_share = 1.0;
+    let first = swim::detection_seconds(running_share) + swim::suspicion_seconds(nodes);
     let all = first + swim::infection_seconds(nodes, loss);
     vec![Some(first), Some(all)]
 }

@@ -29,6 +29,7 @@ fn take(stage: &mut Stage) -> Values {
         stage.contender.crash(victim);
     }
 
+    // A victim is no longer checked once all survivors have marked it dead.
     let mut undetected = victims.clone();
     let known = stage.until(LIMIT, |cluster| {
         while undetected

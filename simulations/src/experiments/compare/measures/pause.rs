@@ -29,10 +29,11 @@ fn take(stage: &mut Stage) -> Values {
     stage.contender.pause(member, PAUSE);
     stage.contender.run_for(PAUSE + AFTERMATH);
 
-    let all_deaths = stage.held_dead(paused_at, &[]);
+    let all_deaths = stage.count_declared_dead(paused_at);
     let healthy_deaths = stage.held_dead(paused_at, &[member]);
+    let paused_deaths = all_deaths - healthy_deaths;
     vec![
-        Some(all_deaths - healthy_deaths),
+        Some(paused_deaths),
         Some(healthy_deaths),
         Some(stage.forced_rejoins() - rejoins_before),
     ]

@@ -14,6 +14,7 @@ impl Node {
         }
 
         let Some(peer) = self.peer(update.subject) else {
+            // Only an alive update introduces a member.
             if update.view == View::Alive {
                 self.add_peer(update.subject, update.incarnation, now);
                 self.broadcasts.add(update);
@@ -47,6 +48,7 @@ impl Node {
 
         self.incarnation = update.incarnation;
         self.broadcast_alive();
+        // Having to refute suggests that this member is slow, so its own probes slow down.
         if is_accused {
             self.adjust_health(1);
         }
@@ -120,7 +122,9 @@ impl Node {
         };
 
         let is_repeat = peer.accusers.contains(&update.accuser);
-        if is_repeat || peer.accusers.len() > expected {
+        // The first accuser raised the suspicion, and each further one confirmed it.
+        let is_fully_confirmed = peer.accusers.len() > expected;
+        if is_repeat || is_fully_confirmed {
             return;
         }
 
@@ -144,6 +148,7 @@ impl Node {
         let Some(peer) = self.peer(subject) else {
             return;
         };
+        // Timers are never cancelled, so this one may belong to a suspicion that has ended.
         if peer.view != View::Suspect || now < peer.deadline {
             return;
         }
