@@ -1,9 +1,9 @@
 //! Random faults against random clusters, each run drawn from one seed.
 //!
 //! A run has two phases, as in TigerBeetle's simulator. The safety phase injects faults and checks
-//! every invariant after every event. In the liveness phase, faults stop for a core of nodes, the
-//! rest stay down, and the core must converge within a time limit. The converged core then
-//! faces single faults, so that no other fault can explain a failure.
+//! every invariant after every event. The liveness phase ends all faults and runs only the
+//! *survivors*, a set of nodes that was chosen in advance ([`Plan::core`]). They must converge within
+//! a time limit. They then face single faults, so that no other fault can explain a failure.
 //!
 //! The code has five layers. Each imports only from those before it:
 //!
@@ -41,7 +41,8 @@ pub struct Report {
     pub plan: Plan,
     /// The result of the run.
     pub outcome: Outcome,
-    /// A minimal set of faults that reproduces the failure; `None` if the run passed.
+    /// The indices in [`Plan::faults`] of a minimal set that reproduces the failure; `None` if the
+    /// run passed.
     pub enough: Option<BTreeSet<usize>>,
 }
 

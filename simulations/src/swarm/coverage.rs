@@ -1,10 +1,13 @@
 //! Coverage counters, which show what a swarm has exercised.
+//!
+//! A counter has a group and a label, such as `fault` and `crash`. A swarm that leaves a required
+//! counter at zero has not tested that feature, even if all its runs pass.
 
 use std::collections::BTreeMap;
 use std::fmt;
 
 use rumord::protocol::{
-    Direction, Event, EventKind, JoinOutcome, Notification, ProbeKind, ProbeOutcome, RefusalReason,
+    Direction, Event, EventKind, JoinOutcome, Notification, ProbeKind, ProbeOutcome,
     SuspicionOutcome, WatchAction,
 };
 use rumord::wire::MessageKind;
@@ -32,31 +35,32 @@ pub struct Coverage {
 
 impl Coverage {
     /// Adds one to a counter.
-    pub fn count(&mut self, group: &'static str, word: &'static str) {
-        self.add(group, word, 1);
+    pub fn count(&mut self, group: &'static str, label: &'static str) {
+        self.add(group, label, 1);
     }
 
-    fn add(&mut self, group: &str, word: &str, amount: u64) {
-        let words = self.counts.entry(group.to_owned()).or_default();
-        *words.entry(word.to_owned()).or_insert(0) += amount;
+    fn add(&mut self, group: &str, label: &str, amount: u64) {
+        let labels = self.counts.entry(group.to_owned()).or_default();
+        *labels.entry(label.to_owned()).or_insert(0) += amount;
     }
 
     /// Adds another run's counts.
     pub fn merge(&mut self, other: &Coverage) {
-        for (group, word, amount) in other.counts() {
-            self.add(group, word, amount);
+        for (group, label, amount) in other.counts() {
+            self.add(group, label, amount);
         }
     }
 
-    /// All counts with their groups and words, sorted.
+    /// All counts with their groups and labels, sorted.
     pub fn counts(&self) -> impl Iterator<Item = (&str, &str, u64)> {
-        self.counts.iter().flat_map(|(group, words)| {
-            let words = words.iter();
-            words.map(move |(word, &amount)| (group.as_str(), word.as_str(), amount))
+        self.counts.iter().flat_map(|(group, labels)| {
+            let labels = labels.iter();
+            labels.map(move |(label, &amount)| (group.as_str(), label.as_str(), amount))
         })
     }
 
-    /// Counts everything that a world has seen since it began.
+    /// Adds the messages, probes, events and packet faults of a world since it began. A second call
+    /// would count them again.
     pub fn take_in(&mut self, world: &World) {
         for process in world.processes() {
             let stats = process.node.stats();
@@ -101,6 +105,7 @@ impl Coverage {
             Event::KeyringChanged(_) => self.count("event", "keyring-changed"),
             Event::KeyringPolled(_) => self.count("event", "keyring-polled"),
             Event::Examined(_) => self.count("event", "examined"),
+            // `missing` requires none of these.
             Event::KeyringSet(_) | Event::ProbeAnswered(_) | Event::Late(_) => {}
         }
     }
@@ -121,10 +126,10 @@ impl Coverage {
         }
     }
 
-    pub(crate) fn amount(&self, group: &str, word: &str) -> u64 {
-        let words = self.counts.get(group);
-        words
-            .and_then(|words| words.get(word))
+    pub(crate) fn amount(&self, group: &str, label: &str) -> u64 {
+        let labels = self.counts.get(group);
+        labels
+            .and_then(|labels| labels.get(label))
             .copied()
             .unwrap_or(0)
     }
@@ -132,83 +137,128 @@ impl Coverage {
     /// The required items that were never covered.
     #[must_use]
     pub fn missing(&self) -> Vec<Item> {
-        let mut required: Vec<Item> = Vec::new();
-        required.extend(Fault::WORDS.map(|word| ("fault", word)));
-        required.push(("fault", ANNOUNCE_RESTART));
-        required.extend([("fault", "stall-disk"), ("key", "new"), ("key", "known")]);
-        required.extend([
-            ("fault", "firewall"),
-            ("situation", "metadata-arrives-in-fragments"),
-            ("situation", "refusal-without-an-exit"),
-            ("situation", "peers-that-left-together-meet"),
-        ]);
-        required.push(("situation", "unsynced-writes-are-lost"));
-
-        required.extend(MetadataEdit::WORDS.map(|word| ("saying", word)));
-        required.extend(OperationKind::ALL.map(|kind| ("command", kind.label())));
-        required.extend(FleetOperation::ALL.map(|operation| ("command", operation.label())));
-        required.extend(
-            ["other-settings", "revert", "running-revert", "calm-clone"]
-                .map(|word| ("fleet", word)),
-        );
-
-        let events = [
-            "forgotten-while-running",
-            "reverted",
-            "skipped-by-age",
-            "not-handed-over",
-            "partly-handed-over",
-        ];
-        required.extend(events.map(|word| ("event", word)));
-        required.extend(["patched", "fetched"].map(|word| ("metadata", word)));
-        let outcomes = ["responded", "no-handler", "timed-out", "unreachable"];
-        required.extend(outcomes.map(|word| ("query", word)));
-        required.extend(["coordinate-moved", "watched"].map(|word| ("event", word)));
-
-        required.extend(PlannedEvents::WORDS.map(|word| ("sending", word)));
-        required.extend(KeyChange::WORDS.map(|word| ("rekeying", word)));
-        required.extend(PlannedReport::WORDS.map(|word| ("reporting", word)));
-        required.extend(
-            MessageKind::ALL
-                .iter()
-                .map(|kind| ("message", kind.as_str())),
-        );
-        required.extend(EventKind::ALL.iter().map(|kind| ("event", kind.as_str())));
-        required.extend(["generation-raised", "leave-completed"].map(|word| ("event", word)));
-        required.extend(ProbeKind::ALL.iter().map(|kind| ("probe", kind.as_str())));
-        required.extend(
-            ProbeOutcome::ALL
-                .iter()
-                .map(|outcome| ("outcome", outcome.as_str())),
-        );
-        required.extend(
-            SuspicionOutcome::ALL
-                .iter()
-                .map(|outcome| ("suspicion", outcome.as_str())),
-        );
-        required.extend(["suspect", "dead"].map(|word| ("mistake", word)));
-
-        let joins = [
-            "joined",
-            "itself",
-            "unreachable",
-            "name-conflict",
-            "future-generation",
-        ];
-        required.extend(joins.map(|word| ("join", word)));
-
-        let lost = [
-            Dropped::Loss,
-            Dropped::Cut,
-            Dropped::NoListener,
-            Dropped::Outage,
-        ];
-        required.extend(lost.map(|reason| ("lost", reason.as_str())));
-        required.extend(["duplicated", "delayed", "damaged"].map(|word| ("link", word)));
-
-        required.retain(|&(group, word)| self.amount(group, word) == 0);
-        required
+        let mut missing = [
+            required_faults(),
+            required_commands(),
+            required_notifications(),
+            required_workloads(),
+            required_protocol_activity(),
+            required_network_effects(),
+        ]
+        .concat();
+        missing.retain(|&(group, label)| self.amount(group, label) == 0);
+        missing
     }
+}
+
+/// The counters of one group.
+fn items(group: &'static str, labels: impl IntoIterator<Item = &'static str>) -> Vec<Item> {
+    labels.into_iter().map(|label| (group, label)).collect()
+}
+
+/// Every kind of fault, new and repeated idempotency keys, and some rare results of faults.
+fn required_faults() -> Vec<Item> {
+    let situations = [
+        "metadata-arrives-in-fragments",
+        "refusal-without-an-exit",
+        "peers-that-left-together-meet",
+        "unsynced-writes-are-lost",
+    ];
+    [
+        items("fault", Fault::WORDS),
+        items("fault", [ANNOUNCE_RESTART, "stall-disk"]),
+        items("key", ["new", "known"]),
+        items("fault", ["firewall"]),
+        items("situation", situations),
+    ]
+    .concat()
+}
+
+/// Every kind of metadata change, command and fleet operation.
+fn required_commands() -> Vec<Item> {
+    [
+        items("saying", MetadataEdit::WORDS),
+        items("command", OperationKind::ALL.map(OperationKind::label)),
+        items("command", FleetOperation::ALL.map(FleetOperation::label)),
+        items(
+            "fleet",
+            ["other-settings", "revert", "running-revert", "calm-clone"],
+        ),
+    ]
+    .concat()
+}
+
+/// What nodes must have told their applications.
+fn required_notifications() -> Vec<Item> {
+    let events = [
+        "forgotten-while-running",
+        "reverted",
+        "skipped-by-age",
+        "not-handed-over",
+        "partly-handed-over",
+    ];
+    [
+        items("event", events),
+        items("metadata", ["patched", "fetched"]),
+        items(
+            "query",
+            ["responded", "no-handler", "timed-out", "unreachable"],
+        ),
+        items("event", ["coordinate-moved", "watched"]),
+    ]
+    .concat()
+}
+
+/// Every kind of user event, keyring change and traffic report.
+fn required_workloads() -> Vec<Item> {
+    [
+        items("sending", PlannedEvents::WORDS),
+        items("rekeying", KeyChange::WORDS),
+        items("reporting", PlannedReport::WORDS),
+    ]
+    .concat()
+}
+
+/// Every kind of message, member event and probe, and the results of probes, suspicions and joins.
+fn required_protocol_activity() -> Vec<Item> {
+    let messages = MessageKind::ALL.iter().map(|kind| kind.as_str());
+    let events = EventKind::ALL.iter().map(|kind| kind.as_str());
+    let probes = ProbeKind::ALL.iter().map(|kind| kind.as_str());
+    let probe_outcomes = ProbeOutcome::ALL.iter().map(|outcome| outcome.as_str());
+    let suspicions = SuspicionOutcome::ALL.iter().map(|outcome| outcome.as_str());
+    let joins = [
+        "joined",
+        "itself",
+        "unreachable",
+        "name-conflict",
+        "future-generation",
+    ];
+    [
+        items("message", messages),
+        items("event", events),
+        items("event", ["generation-raised", "leave-completed"]),
+        items("probe", probes),
+        items("outcome", probe_outcomes),
+        items("suspicion", suspicions),
+        items("mistake", ["suspect", "dead"]),
+        items("join", joins),
+    ]
+    .concat()
+}
+
+/// What the network must have done to packets.
+fn required_network_effects() -> Vec<Item> {
+    let drops = [
+        Dropped::Loss,
+        Dropped::Cut,
+        Dropped::NoListener,
+        Dropped::Outage,
+    ];
+    [
+        items("lost", drops.map(|reason| reason.as_str())),
+        items("link", ["duplicated", "delayed", "damaged"]),
+    ]
+    .concat()
 }
 
 fn join_label(outcome: &JoinOutcome) -> &'static str {
@@ -216,7 +266,6 @@ fn join_label(outcome: &JoinOutcome) -> &'static str {
         JoinOutcome::Joined { .. } => "joined",
         JoinOutcome::Itself => "itself",
         JoinOutcome::Unreachable => "unreachable",
-        JoinOutcome::Refused(RefusalReason::Unavailable) => "unavailable",
         JoinOutcome::Refused(reason) => reason.as_str(),
     }
 }
@@ -224,13 +273,13 @@ fn join_label(outcome: &JoinOutcome) -> &'static str {
 impl fmt::Display for Coverage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut group = "";
-        for (next_group, word, amount) in self.counts() {
+        for (next_group, label, amount) in self.counts() {
             if next_group != group {
                 let start = if group.is_empty() { "" } else { "\n" };
                 write!(f, "{start}  {next_group:<10}")?;
                 group = next_group;
             }
-            write!(f, " {word} {amount}")?;
+            write!(f, " {label} {amount}")?;
         }
         Ok(())
     }

@@ -1,15 +1,21 @@
 //! Describes a run before it begins. Nothing here touches a simulated node.
 //!
-//! A seed yields a [`Plan`](definition::Plan), which expands to a [`Script`](script::Script). Only
-//! scripts are executed, and they can also be written by hand.
+//! A [`Script`](script::Script) lists everything that happens in a run. Only scripts are executed,
+//! and they can also be written by hand.
+//!
+//! A [`Plan`](definition::Plan) is the first stage of drawing a script from a seed. It holds the
+//! cluster, and keeps the faults in a list of their own, so that a failing run can be repeated with
+//! fewer of them. Expanding it into a script draws the rest, such as commands, sites and outages.
 //!
 //! Each module imports only from those before it:
 //!
 //! 1. The faults and workloads: `fault`, `metadata`, `events`, `key_changes`, `reports`,
 //!    `operations`.
-//! 2. The script and its text form: `script`, `phrase`, `grammar`.
-//! 3. The generators: `random_faults`, `crash_loop`, `storage`, `outages`, `sites`.
-//! 4. The plan: `definition`, `turnover`, `draw`, `expand`.
+//! 2. The script: `script` is the type, `phrase` makes printers and parsers from tables, and
+//!    `grammar` holds the tables of the text form.
+//! 3. The generators of faults: `random_faults`, `crash_loop`, `storage`, `outages`, `sites`.
+//! 4. The plan: `definition` is the type, `turnover` adds members that leave or join late, `draw`
+//!    makes a plan from a seed, and `expand` makes a script from a plan.
 
 mod crash_loop;
 pub(super) mod definition;

@@ -7,8 +7,9 @@ use super::execution::run::RunOptions;
 use super::plan::definition::Plan;
 use super::plan::script::Script;
 
-/// The most runs that are spent on shrinking one plan, and one script.
+/// The most runs that are spent on shrinking one plan.
 const PLAN_ATTEMPTS: usize = 150;
+/// The most runs that are spent on shrinking one script.
 const SCRIPT_ATTEMPTS: usize = 600;
 
 /// The indices of a minimal set of faults with which `plan` still breaks `invariant`.
@@ -23,6 +24,7 @@ impl Script {
     /// A copy without the statements that are not needed to break `invariant`.
     pub(crate) fn shrunk(&self, options: RunOptions, invariant: &str) -> Script {
         let all = self.statements();
+        // A subset goes through the parser, which rejects statements that no longer make a run.
         let keeping = |kept: &BTreeSet<usize>| {
             let lines = kept.iter().map(|&index| format!("{}\n", all[index]));
             String::from_iter(lines).parse::<Script>()

@@ -1,5 +1,9 @@
 //! Checks what each node would answer about its cluster. A node that is cut off must not claim to
 //! know the whole cluster, and a node that is connected must soon serve it.
+//!
+//! A node's [`ClusterView`] says how far its answers can be trusted. It is `Whole` if the node claims
+//! to know every member, and `Searching` while the node expects the table within seconds and answers
+//! nothing. A node *lists* a member if its table has it. *Keys* are those of the hash ring.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -16,7 +20,7 @@ use crate::net::rules::TransportFilter;
 
 /// The time in which a node notices a cut, in addition to twice its pause tolerance.
 const NOTICE_TIME: Duration = Duration::from_secs(10);
-/// The time for which a node may answer nothing while it searches: 10 s and a probe period.
+/// The longest time for which a node may be `Searching`: 10 s and a probe period.
 const SEARCH_TIME: Duration = Duration::from_secs(14);
 /// The time in which a node serves the whole table once a member of the cluster reaches it.
 const SERVE_TIME: Duration = Duration::from_secs(40);
@@ -80,6 +84,7 @@ impl Answers {
                 .map(|peer| peer.id)
                 .collect(),
         });
+        // A stalled node cannot notice the cut, so its time starts again.
         if !runs_normally(process) {
             cut.since = now;
         }
@@ -89,14 +94,18 @@ impl Answers {
         let peers = Vec::from_iter(
             peers.filter(|peer| peer.is_up() && !peer.node.state().leaving && !is_ephemeral(peer)),
         );
-        let has_keys = |peer: &&Process| {
+        let keeps_keys = |peer: &&Process| {
             let member = node.member(peer.name.hash(), process.clock.local(now));
-            member.as_ref().is_some_and(is_present)
+            member.as_ref().is_some_and(keeps_ring_keys)
         };
-        if peers.len() >= 2
+        // A node that loses its only peer cannot tell its own fault from that of the peer.
+        let has_lost_several = peers.len() >= 2;
+
+        // The table of a node that is returning, as after a restart, may still lack members.
+        if has_lost_several
             && node.state().ready
             && !node.is_returning()
-            && !peers.iter().all(has_keys)
+            && !peers.iter().all(keeps_keys)
         {
             return Err(Violation {
                 invariant: "a-lone-node-gains-no-keys",
@@ -106,7 +115,7 @@ impl Answers {
 
         let has_noticed = now.since(cut.since) > 2 * process.config.pause_tolerance + NOTICE_TIME;
         if node.view() == ClusterView::Whole
-            && ((peers.len() >= 2 && has_noticed) || misses_earlier_peers(world, process))
+            && ((has_lost_several && has_noticed) || misses_earlier_peers(world, process))
         {
             return Err(Violation {
                 invariant: "a-lone-node-denies-nothing",
@@ -165,6 +174,7 @@ impl Answers {
         };
         // A process that started while its clock was far ahead is rightly refused.
         let is_acceptable = process.generation <= latest_accepted_generation(world);
+        // A node that knows of another process under its name may have lost the name to it.
         let is_reached = is_acceptable
             && node.view() != ClusterView::Whole
             && node.rival().is_none()
@@ -198,8 +208,9 @@ fn is_cut_off(world: &World, process: &Process) -> bool {
     })
 }
 
-/// Whether the observer still gives `member` its keys on the hash ring.
-fn is_present(member: &MemberState) -> bool {
+/// Whether the observer still gives `member` its keys on the hash ring. It does so for a dead member
+/// if it reached that verdict while it was isolated.
+fn keeps_ring_keys(member: &MemberState) -> bool {
     member.status.is_active() || member.isolated_verdict
 }
 
@@ -212,10 +223,10 @@ fn is_ephemeral(process: &Process) -> bool {
 
 /// Whether `observer` lists the other process `subject` as alive.
 fn lists_alive(observer: &Process, subject: &Process) -> bool {
-    let record = observer
-        .node
-        .record_of(&subject.name)
-        .filter(|_| observer.name != subject.name);
+    if observer.name == subject.name {
+        return false;
+    }
+    let record = observer.node.record_of(&subject.name);
     record.is_some_and(|record| {
         record.standing.status == Status::Alive
             && record.standing.instance() == (subject.node.state().generation, subject.node_id)
@@ -228,7 +239,7 @@ fn lists_alive(observer: &Process, subject: &Process) -> bool {
 /// Whether `process` has met nobody, although a peer that was active in its previous run is
 /// running.
 fn misses_earlier_peers(world: &World, process: &Process) -> bool {
-    let is_running = |earlier: &Process| {
+    let has_running_peer = |earlier: &Process| {
         // A peer that announced a restart may have been scaled down.
         let left = earlier.node.last_view().unwrap_or_default().left;
         let mut peers = world
@@ -247,6 +258,6 @@ fn misses_earlier_peers(world: &World, process: &Process) -> bool {
     let earlier = process.restored_from.map(|id| world.process(id));
     earlier
         .filter(|earlier| earlier.address == process.address)
-        .is_some_and(is_running)
+        .is_some_and(has_running_peer)
         && !process.events.iter().any(has_met)
 }

@@ -1,4 +1,8 @@
 //! A model of each member's tags and services, built from the changes that it accepted.
+//!
+//! The checks compare every node's table with the model, and require all nodes to store the same
+//! contents under one version. A process is *copied* when its host is reverted to a snapshot of its
+//! memory. The copy and the original may then publish different contents under one version.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,6 +25,11 @@ use crate::swarm::plan::operations::Edit;
 const SERVICES: usize = 12;
 /// The number of tags among which one is edited.
 const TAGS: usize = 30;
+/// A number of tags that does not fit in one record, and the share of members that get so many.
+const MANY_TAGS: usize = 9 * TAGS;
+const MANY_TAGS_SHARE: f64 = 0.15;
+/// The share of tag edits that remove the tag.
+const REMOVAL_SHARE: f64 = 0.2;
 
 /// The metadata that was published under one version. Once a process has been copied, each process
 /// has its own entry; until then the only key is `None`.
@@ -89,6 +98,7 @@ impl Catalog {
             });
         match result {
             Some(Ok(_)) => changes.into_iter().for_each(|change| member.apply(change)),
+            // Only a registration may be refused for lack of space.
             Some(Err(ServiceError::Metadata(MetadataError::TooLarge(_))))
                 if matches!(edit, Edit::Register(_)) => {}
             other => return Err(format!("{id} answered {edit:?} with {other:?}")),
@@ -138,14 +148,15 @@ impl Catalog {
             (Some(Ok(_)), MetadataChange::Tags(tags)) => {
                 self.members.entry(id).or_default().tags = tags;
             }
+            // The model has no maintenance windows, and a refused change leaves it as it was.
             (Some(Ok(_) | Err(MetadataError::TooLarge(_))), _) => {}
             (other, _) => return Err(format!("{id} answered a metadata change with {other:?}")),
         }
         self.record(world, id)
     }
 
-    /// Updates the model of a process that has begun to leave. It withdraws its instances if it
-    /// must wait.
+    /// Updates the model of a process that has begun to leave. A leaver that must wait for its peers
+    /// withdraws its service instances first, and the model then drops them too.
     pub fn note_leave(&mut self, world: &World, id: ProcessId) {
         if let Some(own) = world.process(id).node.own_metadata()
             && own.service_set().instances().is_empty()
@@ -193,7 +204,8 @@ impl Catalog {
 
         for observer in world.up() {
             let revision = observer.node.revision();
-            if self.checked.insert(observer.id, revision) == Some(revision) {
+            let last_checked = self.checked.insert(observer.id, revision);
+            if last_checked == Some(revision) {
                 continue;
             }
             for record in observer.node.records() {
@@ -270,22 +282,24 @@ fn as_single_edit<'a>(old: &'a Tags, change: &'a MetadataChange) -> Option<Comma
     let MetadataChange::Tags(new) = change else {
         return None;
     };
-    let mut keys = old
+
+    // A key that is in both maps occurs twice.
+    let mut changed_keys = old
         .keys()
         .chain(new.keys())
         .filter(|&key| old.get(key) != new.get(key));
-    let key = keys
-        .next()
-        .filter(|&first| keys.all(|other| other == first))?;
+    let key = changed_keys.next()?;
+    if changed_keys.any(|other| other != key) {
+        return None;
+    }
     Some(Command::SetTag(key, new.get(key).map(String::as_str)))
 }
 
 /// Changes or removes one tag, after adding many if there are few.
 fn edit_tag(mut tags: Tags, rng: &mut impl Rng) -> Tags {
     if tags.len() < TAGS / 2 {
-        // Some members get more tags than fit in one record.
-        let count = if rng.random_bool(0.15) {
-            9 * TAGS
+        let count = if rng.random_bool(MANY_TAGS_SHARE) {
+            MANY_TAGS
         } else {
             TAGS
         };
@@ -293,7 +307,7 @@ fn edit_tag(mut tags: Tags, rng: &mut impl Rng) -> Tags {
     }
 
     let key = format!("tag{}", rng.random_range(0..TAGS));
-    if rng.random_bool(0.2) {
+    if rng.random_bool(REMOVAL_SHARE) {
         tags.remove(&key);
     } else {
         tags.insert(key, hex(rng.random_range(0..100), rng));

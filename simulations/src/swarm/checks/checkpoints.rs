@@ -1,5 +1,8 @@
 //! Makes nodes wait for a checkpoint, and checks that after a success their peers have their
 //! changes.
+//!
+//! A *checkpoint* is a revision of a node's table. It is reached when the other members have
+//! confirmed that they have the node's changes up to that revision.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -51,13 +54,15 @@ impl Checkpoints {
     /// Checks that the members which `id` has listed throughout have its record from before the
     /// wait.
     pub fn on_reached(&self, world: &World, id: ProcessId, mark: u64) -> Result<(), String> {
+        // Only the latest wait is recorded, so the end of an earlier one cannot be checked.
         let Some(Wait { own, .. }) = self.0.get(&id).filter(|wait| wait.mark <= mark) else {
             return Ok(());
         };
         let waiter = world.process(id);
         let now = waiter.clock.local(world.now());
 
-        // A reverted host, or a copy of one, can lose what it has confirmed.
+        // A member counts if it has been active for longer than the wait can have lasted. Its name
+        // must have had only one process, because a reverted host can lose what it has confirmed.
         let is_steady = |member: &&Process| {
             let listed = waiter.node.member(member.name.hash(), now);
             let is_only_process = world

@@ -1,5 +1,11 @@
 //! Checks that what a node reports about its events and its leave is true at the moment of the
 //! report.
+//!
+//! - An *origin* publishes at-least-once events. It *owes* an event to a member until the member has
+//!   acknowledged it. A member that cannot get an event reports a *gap* instead.
+//! - A *holder* is any other member that has stored the event, and from which it can be fetched.
+//! - A *leaver* is a node that leaves or announces a restart. It first *hands over* its events, by
+//!   waiting for their acks, and then announces its departure.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -45,10 +51,14 @@ struct Departure {
 }
 
 impl Claims {
-    /// Call this before a node departs. A node that is not ready has nobody to wait for, so it gets
-    /// no time.
+    /// Call this before a node departs. A node that is not ready has nobody to wait for, so it may
+    /// finish at once.
     pub fn expect_departure(&mut self, leaver: &Process, now: Instant, timeout: Duration) {
-        let timeout = timeout * u32::from(leaver.node.state().ready);
+        let timeout = if leaver.node.state().ready {
+            timeout
+        } else {
+            Duration::ZERO
+        };
         self.departures.entry(leaver.id).or_insert(Departure {
             timeout_at: leaver.clock.local(now) + timeout,
             searched: leaver.events.len(),
@@ -60,23 +70,35 @@ impl Claims {
     /// Checks the reports that are new. Call this after every event of the simulation that can
     /// change one.
     pub fn check(&mut self, world: &World, sent: &[PublishedBatch]) -> Result<(), Failure> {
+        self.check_deliveries(world, sent)?;
+        self.check_departures(world, sent)
+    }
+
+    /// Checks what each origin says about the delivery of its events.
+    fn check_deliveries(&mut self, world: &World, sent: &[PublishedBatch]) -> Result<(), Failure> {
         for origin in world.up().filter(|process| process.store.has_published()) {
             let state = OriginState {
                 acks_received: origin.node.stats().events.get(EventCount::Acks),
                 table_revision: origin.node.revision(),
                 batches: sent.len(),
             };
-            if self.checked.insert(origin.id, state) != Some(state) {
+            let last_checked = self.checked.insert(origin.id, state);
+            if last_checked != Some(state) {
                 let mut own_batches = sent
                     .iter()
                     .filter(|batch| origin.store.continues(batch.sender));
                 own_batches.try_for_each(|batch| check_delivery(world, origin, batch))?;
             }
         }
+        Ok(())
+    }
 
+    /// Checks the leaves and announced restarts that have completed since the last call.
+    fn check_departures(&mut self, world: &World, sent: &[PublishedBatch]) -> Result<(), Failure> {
         for (&id, departure) in &mut self.departures {
             let leaver = world.process(id);
             let searched = std::mem::replace(&mut departure.searched, leaver.events.len());
+            // The two views differ only while a node announces its departure.
             let is_announced = leaver.node.view() != leaver.node.lookup_view();
             let was_announced = std::mem::replace(&mut departure.is_announced, is_announced);
 
@@ -127,7 +149,8 @@ fn lists(observer: &Process, member: &Process) -> bool {
 /// Checks that a member that is no longer `owed` an event has stored it, joined after it, or
 /// reported its loss.
 ///
-/// Acks are cumulative, so the ends of a batch and of its gaps stand for all of it.
+/// An ack covers all earlier events too. So it is enough to check the first and last event of the
+/// batch, and the last event of each gap within it.
 fn check_delivery(world: &World, origin: &Process, batch: &PublishedBatch) -> Result<(), Failure> {
     let (Some(&first), Some(&last)) = (batch.events.first(), batch.events.last()) else {
         return Ok(());
@@ -138,16 +161,20 @@ fn check_delivery(world: &World, origin: &Process, batch: &PublishedBatch) -> Re
         .map(EventRange::last_event)
         .filter(|end| (first..last).contains(end));
     for event in BTreeSet::from_iter(lost.chain([first, last])) {
+        // If the origin has renumbered the event, it tracks the delivery under the latest number.
         let event = world.identities(event).last().unwrap_or(event);
         let Some(state) = origin.node.delivery(&event) else {
             continue;
         };
 
         let is_report_true = |member: &Process| match member.disk.write_of(&event) {
+            // The member has reported the loss, and the origin does not claim a delivery.
             _ if !state.delivered.contains(&member.name) && has_missed(world, member, event) => {
                 true
             }
+            // A write that is not synced yet must not have been acknowledged.
             Some(_) => false,
+            // A gap or a rejection settles the event, but must not count as a delivery.
             None if member.store.has_lost(&event) || member.store.rejected.contains(&event) => {
                 !state.delivered.contains(&member.name)
             }
@@ -219,6 +246,7 @@ fn check_handover(
         !own_batches.clone().all(|batch| is_owed(&batch))
     });
 
+    // First count the events that are really lost, from the stores of all processes.
     let has = |member: &Process, event| {
         world
             .identities(event)
@@ -226,6 +254,7 @@ fn check_handover(
     };
     let status = |member: &Process| leaver.node.status_of(&member.name);
     let is_lost = |batch: &PublishedBatch, event| {
+        // Whether the leaver has no reason to wait for this process.
         let is_settled = |candidate: &Process| {
             has(candidate, event)
                 || !batch.is_owed_to(candidate)
@@ -234,7 +263,7 @@ fn check_handover(
                     .identities(event)
                     .any(|event| has_missed(world, candidate, event))
         };
-        // An ack stays valid when its sender restarts.
+        // An ack stays valid when its sender restarts, so every process of the name counts.
         let lacks = |member: &Process| {
             lists(leaver, member)
                 && status(member).is_some_and(Status::is_active)
@@ -258,6 +287,7 @@ fn check_handover(
     };
     let lost: usize = own_batches.filter(is_owed).map(count_lost).sum();
 
+    // Then look for the one excuse for giving up early.
     let batches_of_any_run = sent
         .iter()
         .filter(|batch| world.process(batch.sender).name == leaver.name);
@@ -310,6 +340,7 @@ fn check_announcement(
     let informed =
         BTreeSet::from_iter(world.processes().filter(is_informed).map(|peer| &peer.name));
 
+    // Such a member fetches its table from one that has acknowledged the leave.
     let is_restarting = |member: &Record| {
         let mut departing = world
             .processes()
@@ -334,21 +365,22 @@ fn check_announcement(
         is_down
     };
 
-    let mut active = leaver
+    let has_exited = |member: &Record| {
+        let decision = leaver.node.decision(&member.name);
+        decision.is_some_and(|decision| decision.exited)
+    };
+    // A member can learn of the leave from the others only if one of them has acknowledged it.
+    let can_learn_later = |member: &Record| {
+        acknowledged > 0 && (is_restarting(member) || is_down_for_maintenance(member))
+    };
+    let mut must_know = leaver
         .node
         .records()
         .filter(|record| record.standing.status.is_active())
-        .filter(|record| {
-            !leaver
-                .node
-                .decision(&record.name)
-                .is_some_and(|decision| decision.exited)
-        })
-        .filter(|record| {
-            acknowledged == 0 || !(is_restarting(record) || is_down_for_maintenance(record))
-        });
+        .filter(|record| !has_exited(record) && !can_learn_later(record));
+
     if acknowledged > informed.len()
-        || (!time_left.is_zero() && active.any(|record| !informed.contains(&record.name)))
+        || (!time_left.is_zero() && must_know.any(|record| !informed.contains(&record.name)))
     {
         let detail = format!(
             "{name} left {time_left:?} early with {acknowledged} acks, but only {informed:?} know"

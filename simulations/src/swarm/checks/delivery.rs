@@ -1,4 +1,10 @@
 //! Checks that user events reach the members that are owed them, and no newer members.
+//!
+//! - An at-least-once event is *owed* to every member that was ready when it was published.
+//! - A *holder* is a member that has stored the event.
+//! - A *gap* is a member's report that it has given up on some events.
+//! - An origin may renumber an event. Its *identities* are all the numbers that it has had.
+//! - The *survivors* are the nodes that run after all faults have ended.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -82,7 +88,7 @@ impl PublishedBatch {
     }
 }
 
-/// Checks delivery within the core. If any node has an event, every node that was ready at
+/// Checks delivery among the survivors. If any node has an event, every node that was ready at
 /// publication, or inherited such a node's data, must have it or a justified gap. The sender must
 /// know which of the two each node has.
 ///
@@ -90,7 +96,7 @@ impl PublishedBatch {
 /// Describes the unmet condition.
 pub fn check_delivered(
     world: &World,
-    core: &[ProcessId],
+    survivors: &[ProcessId],
     sent: &[PublishedBatch],
 ) -> Result<(), String> {
     for batch in sent {
@@ -98,20 +104,22 @@ pub fn check_delivered(
             let identities: Vec<_> = world.identities(first).collect();
             for event in &identities {
                 let may_be_lost = may_be_lost(world, sent, batch, event);
-                check_all_have(world, core, batch, event, may_be_lost)?;
+                check_all_have(world, survivors, batch, event, may_be_lost)?;
             }
-            check_sender_knows(world, core, batch, identities.last().unwrap_or(&first))?;
+            check_sender_knows(world, survivors, batch, identities.last().unwrap_or(&first))?;
         }
     }
     Ok(())
 }
 
 /// Checks that a member gets no event from before its first start, whatever the wall clocks show.
-/// An event whose age cannot be known is delivered:
+///
+/// The protocol delivers an event if it cannot know that the event is older than the member. The
+/// check therefore excuses these cases:
 ///
 /// - A member loses its own age when its host reboots or is reverted.
-/// - A peer cannot tell a member whose generation precedes that of the node it replaces from a
-///   reverted one. Such members are in `taken_for_reverted`.
+/// - A new member may start with a lower generation than the node that it replaces. To a peer it
+///   then looks like an old member that was reverted. Such members are in `taken_for_reverted`.
 /// - A restarted holder counts an event's age from when it stored it, or from the reboot.
 /// - The time that an event spends in transit is not counted, even if a fault holds it up.
 /// - An at-most-once event has no age. A large one is in transit while its hops keep fetching it.
@@ -134,13 +142,15 @@ pub fn check_no_old_events(
             let is_large = event.payload.len() > DATAGRAM_PAYLOAD_BYTES;
             let is_relayed = is_large && event.delivery == Delivery::AtMostOnce;
 
-            let copies = world.processes().filter_map(|holder| {
+            // The event may seem as young as the latest copy whose holder could not know its age.
+            let undated_copies = world.processes().filter_map(|holder| {
                 let stored = Duration::from_millis(*holder.store.stored_ms.get(&reference)?);
                 let started = holder.clock.started;
                 let has_restarted = Instant::ORIGIN + stored <= started && started <= *at;
                 (has_restarted || (is_relayed && stored < first_start)).then_some(stored)
             });
-            let dated = copies.fold(Duration::from_millis(event.unix_ms), Duration::max);
+            let apparent_time =
+                undated_copies.fold(Duration::from_millis(event.unix_ms), Duration::max);
             let transit = TRANSIT_TIME * if is_large { HOPS } else { 1 };
             let predates = |sent| {
                 sent + transit + fault_delay(script, sent, at.since(Instant::ORIGIN)) < first_start
@@ -150,8 +160,10 @@ pub fn check_no_old_events(
                 is_relayed && predates(Duration::from_millis(event.unix_ms))
             });
             if taken_for_reverted.contains(&process.node_id) {
-                situation::note_if("old-event-for-a-member-of-unknown-age", || predates(dated));
-            } else if predates(dated) {
+                situation::note_if("old-event-for-a-member-of-unknown-age", || {
+                    predates(apparent_time)
+                });
+            } else if predates(apparent_time) {
                 let name = &process.name;
                 return Err(format!("{name}, new at {first_start:?}, has {reference:?}"));
             }
@@ -160,25 +172,31 @@ pub fn check_no_old_events(
     Ok(())
 }
 
-/// Whether the node of `member` has run with a generation before that of another node of its name,
-/// and a peer therefore takes it to be older than the simulation. The peer drops that age when it
-/// meets the next node of the name, so this must be observed during the run.
+/// Whether a peer mistakes `member` for a reverted node, and so for one that is older than the
+/// simulation. That happens if `member` has had a lower generation than another node of its name.
+///
+/// The peer drops that age when it meets the next node of the name, so this must be observed during
+/// the run.
 pub fn is_taken_for_reverted(world: &World, member: &Process) -> bool {
-    let generations = |is_own: bool| {
-        let namesakes = world
+    let namesakes = || {
+        world
             .processes()
-            .filter(|process| process.name == member.name);
-        namesakes
-            .filter(move |process| (process.node_id == member.node_id) == is_own)
-            .flat_map(|process| [process.generation, process.node.state().generation])
+            .filter(|process| process.name == member.name)
     };
+    let generations = |process: &Process| [process.generation, process.node.state().generation];
+    let own_runs = namesakes().filter(|process| process.node_id == member.node_id);
+    let other_runs = namesakes().filter(|process| process.node_id != member.node_id);
+    let lowest_own = own_runs.flat_map(generations).min();
+    let highest_other = other_runs.flat_map(generations).max();
+    let is_behind = highest_other.is_some_and(|other| lowest_own.is_none_or(|own| own < other));
+
     let overestimates = |peer: &Process| {
         let age = peer
             .node
             .peer_age(&member.name, peer.clock.local(world.now()));
-        age > Some(2 * world.now().since(Instant::ORIGIN))
+        age.is_some_and(|age| age > 2 * world.now().since(Instant::ORIGIN))
     };
-    generations(true).min() < generations(false).max() && world.processes().any(overestimates)
+    is_behind && world.processes().any(overestimates)
 }
 
 /// The longest that faults can have delayed messages between `from` and `to`.
@@ -217,31 +235,34 @@ fn may_be_lost(
     sent.iter().any(overtakes)
 }
 
-/// Checks that if one core node has `event`, every one that is owed it has it or a justified gap.
+/// Checks that if one survivor has `event`, all to which it is owed have it or a justified gap.
 fn check_all_have(
     world: &World,
-    core: &[ProcessId],
+    survivors: &[ProcessId],
     batch: &PublishedBatch,
     event: &EventRef,
     may_be_lost: bool,
 ) -> Result<(), String> {
     let origin = &world.process(batch.sender).name;
-    let core = || core.iter().map(|&id| world.process(id));
-    let Some(holder) = core().find(|process| process.store.has(event)) else {
+    let survivors = || survivors.iter().map(|&id| world.process(id));
+    let Some(holder) = survivors().find(|process| process.store.has(event)) else {
         return Ok(());
     };
 
     let is_retained =
         !world.has_expired(event) && event.generation <= latest_accepted_generation(world);
-    for process in core() {
+    for process in survivors() {
         let is_owed = batch.is_owed_to(process);
+        // A node that lists this or a later generation of the origin must take the event. Any other
+        // node must take it only if it has not expired and its generation is not from the future.
         let accepts = |process: &Process| match process.node.record_of(origin) {
             Some(record) if record.standing.generation >= event.generation => true,
             _ => is_retained,
         };
 
         let lost = process.store.has_lost(event);
-        // A member cannot tell that it has the event under the number that replaced this one.
+        // A member that has the event under another number cannot tell that it is the same one, so
+        // it may report a gap for this number.
         let has_renumbered = || {
             world
                 .identities(*event)
@@ -263,16 +284,16 @@ fn check_all_have(
     Ok(())
 }
 
-/// Checks that the sender no longer owes `event` to a core node, and counts no lost copy as
+/// Checks that the sender no longer owes `event` to a survivor, and counts no lost copy as
 /// delivered.
 fn check_sender_knows(
     world: &World,
-    core: &[ProcessId],
+    survivors: &[ProcessId],
     batch: &PublishedBatch,
     event: &EventRef,
 ) -> Result<(), String> {
-    let core = || core.iter().map(|&id| world.process(id));
-    let Some(sender) = core().find(|process| process.store.continues(batch.sender)) else {
+    let survivors = || survivors.iter().map(|&id| world.process(id));
+    let Some(sender) = survivors().find(|process| process.store.continues(batch.sender)) else {
         return Ok(());
     };
 
@@ -286,7 +307,7 @@ fn check_sender_knows(
     let Some(state) = sender.node.delivery(event) else {
         return Err(format!("{name} knows nothing of its {event:?}"));
     };
-    if let Some(process) = core()
+    if let Some(process) = survivors()
         .find(|process| process.store.has_lost(event) && state.delivered.contains(&process.name))
     {
         return Err(format!(
@@ -295,7 +316,7 @@ fn check_sender_knows(
         ));
     }
 
-    match core().find(|process| state.owed.contains(&process.name)) {
+    match survivors().find(|process| state.owed.contains(&process.name)) {
         Some(owed) => Err(format!(
             "{name} does not know that {} has {event:?}",
             owed.name

@@ -58,7 +58,8 @@ impl FaultHistory {
         self.is_stalled(one, at) || self.is_stalled(other, at) || self.is_cut(one, other, at)
     }
 
-    /// Whether faults kept `observer` from reaching `member`. An unusable relay is `None`.
+    /// Whether faults kept `observer` from reaching `member`, both directly and through enough of
+    /// the `relays`. A relay that the observer could not use is `None`, and counts as broken.
     pub fn separates(
         &self,
         observer: SocketAddr,

@@ -1,4 +1,6 @@
 //! Liveness conditions that must hold after all faults have ended.
+//!
+//! They apply to the *survivors*: the nodes that run from then on, while all others stay down.
 
 use std::time::Duration;
 
@@ -19,17 +21,17 @@ pub const EXPIRY_SKEW: Duration = Duration::from_secs(5);
 /// All nodes refuse a generation that is further ahead of the true time than this.
 const AHEAD_MAX: Duration = Duration::from_secs(24 * 3600);
 
-/// The time for which agreement must then persist.
+/// The time for which agreement must persist once it is reached.
 #[must_use]
 pub fn steady_for(config: &Config) -> Duration {
     2 * config.pause_tolerance + Duration::from_secs(5)
 }
 
-/// The requirement that a core of nodes agrees on the membership.
+/// The requirement that the survivors agree on the membership.
 #[derive(Debug)]
 pub struct Convergence {
     /// The nodes that must converge. All others are down.
-    pub core: Vec<ProcessId>,
+    pub survivors: Vec<ProcessId>,
 }
 
 /// A report that a member is dead.
@@ -40,17 +42,17 @@ pub struct Death {
 }
 
 impl Convergence {
-    /// Checks that all core nodes have equal tables that list exactly the core as alive.
+    /// Checks that the survivors have equal tables that list exactly the survivors as alive.
     ///
     /// # Errors
     /// Describes the unmet condition.
     pub fn check_agreement(&self, world: &World) -> Result<(), String> {
         let first_fingerprint = self
-            .core
+            .survivors
             .first()
             .map(|&id| world.process(id).node.fingerprint());
 
-        for &id in &self.core {
+        for &id in &self.survivors {
             let observer = world.process(id);
             if !observer.node.state().ready || observer.node.is_returning() {
                 return Err(format!("{} has not joined", observer.name));
@@ -59,17 +61,17 @@ impl Convergence {
                 return Err(format!("{} advertises an old address", observer.name));
             }
 
-            for &subject in &self.core {
+            for &subject in &self.survivors {
                 self.check_shows_alive(world, id, subject)?;
             }
             for record in observer.node.records() {
                 let member = &record.name;
-                let is_core = self
-                    .core
+                let is_survivor = self
+                    .survivors
                     .iter()
                     .any(|&id| world.process(id).name == *member);
                 let status = observer.node.status_of(member);
-                if !is_core && status.is_some_and(Status::is_active) {
+                if !is_survivor && status.is_some_and(Status::is_active) {
                     let status = status.map_or("unknown", Status::as_str);
                     return Err(format!(
                         "{} shows {member} {status}, it is down",
@@ -86,14 +88,14 @@ impl Convergence {
         Ok(())
     }
 
-    /// Checks agreement, and that each node of the core has detected it.
+    /// Checks agreement, and that each survivor has detected it.
     ///
     /// # Errors
     /// Describes the unmet condition.
     pub fn check_known_agreement(&self, world: &World) -> Result<(), String> {
         self.check_agreement(world)?;
-        let mut core = self.core.iter().map(|&id| world.process(id));
-        match core.find(|process| !process.node.has_converged()) {
+        let mut survivors = self.survivors.iter().map(|&id| world.process(id));
+        match survivors.find(|process| !process.node.has_converged()) {
             Some(process) => {
                 let known = process.node.agreeing();
                 Err(format!("{} knows only of {known} that agree", process.name))
@@ -102,20 +104,20 @@ impl Convergence {
         }
     }
 
-    /// Checks that `holder` is ready, and that no core node lists another process under its name.
+    /// Checks that `owner` is ready, and that no survivor lists another process under its name.
     ///
     /// # Errors
     /// Describes the unmet condition.
-    pub fn check_name_is_kept(&self, world: &World, holder: ProcessId) -> Result<(), String> {
-        let holder = world.process(holder);
-        let own = holder.node.record_of(&holder.name);
+    pub fn check_name_is_kept(&self, world: &World, owner: ProcessId) -> Result<(), String> {
+        let owner = world.process(owner);
+        let own = owner.node.record_of(&owner.name);
         let own = own.map(|record| record.standing.instance());
         let lists_other = |&id: &ProcessId| {
-            let stored = world.process(id).node.record_of(&holder.name);
+            let stored = world.process(id).node.record_of(&owner.name);
             stored.map(|record| record.standing.instance()) != own
         };
-        if !holder.node.state().ready || self.core.iter().any(lists_other) {
-            return Err(format!("{} has lost its name", holder.name));
+        if !owner.node.state().ready || self.survivors.iter().any(lists_other) {
+            return Err(format!("{} has lost its name", owner.name));
         }
         Ok(())
     }
@@ -149,13 +151,14 @@ impl Convergence {
         ))
     }
 
-    /// Checks that `id` has the same metadata as the first node and as each member itself.
+    /// Checks the metadata in the table of `id`. That of a survivor must equal the survivor's own,
+    /// and that of a member that is down must equal the copy at the first survivor.
     fn check_metadata(&self, world: &World, id: ProcessId) -> Result<(), String> {
         let observer = world.process(id);
-        let first = self.core.first().map(|&first| world.process(first));
+        let first = self.survivors.first().map(|&first| world.process(first));
         for record in observer.node.records() {
             let name = &record.name;
-            let owner = self.core.iter().map(|&id| world.process(id));
+            let owner = self.survivors.iter().map(|&id| world.process(id));
             let owner = owner.into_iter().find(|process| process.name == *name);
             let expected = match (owner, first) {
                 (Some(owner), _) => owner.node.own_metadata(),
@@ -172,25 +175,27 @@ impl Convergence {
         Ok(())
     }
 
-    /// The end of the core's last quarantine.
+    /// The time at which the last quarantine of a survivor ends, or time zero if none has one.
     #[must_use]
     pub fn last_quarantine(&self, world: &World) -> Instant {
-        let core = self.core.iter().map(|&id| world.process(id));
-        let ends = core.filter_map(|process| {
+        let survivors = self.survivors.iter().map(|&id| world.process(id));
+        let ends = survivors.filter_map(|process| {
             let ends = process.node.state().quarantine_ends?;
             Some(process.clock.reaches(ends))
         });
         ends.max().unwrap_or(Instant::ORIGIN)
     }
 
-    /// The latest report since `agreed` that a core member is dead.
+    /// The latest report since `agreed` that a survivor is dead.
     #[must_use]
     pub fn last_death(&self, world: &World, agreed: Instant) -> Option<Death> {
-        let core: Vec<_> = self.core.iter().map(|&id| world.process(id)).collect();
+        let survivors: Vec<_> = self.survivors.iter().map(|&id| world.process(id)).collect();
         let deaths = world.member_events().filter(|report| {
             report.at > agreed
                 && report.event.kind == EventKind::MemberDead
-                && core.iter().any(|member| member.name == report.event.member)
+                && survivors
+                    .iter()
+                    .any(|member| member.name == report.event.member)
         });
         let last = deaths.max_by_key(|report| report.at)?;
         Some(Death {
@@ -199,7 +204,7 @@ impl Convergence {
         })
     }
 
-    /// Checks that agreement still holds, and that no core member was declared dead since `agreed`.
+    /// Checks that agreement still holds, and that no survivor was declared dead since `agreed`.
     ///
     /// # Errors
     /// Describes the unmet condition.
@@ -211,13 +216,13 @@ impl Convergence {
     }
 }
 
-/// Checks that all core nodes have the same keyring.
+/// Checks that all survivors have the same keyring.
 ///
 /// # Errors
 /// Names a node with a different keyring.
-pub fn check_keyrings(world: &World, core: &[ProcessId]) -> Result<(), String> {
+pub fn check_keyrings(world: &World, survivors: &[ProcessId]) -> Result<(), String> {
     let ring = |id: ProcessId| world.process(id).node.keyring();
-    let Some((&first, others)) = core.split_first() else {
+    let Some((&first, others)) = survivors.split_first() else {
         return Ok(());
     };
     let sum = |id| ring(id).map(|ring| ring.sum());
@@ -233,5 +238,6 @@ pub fn check_keyrings(world: &World, core: &[ProcessId]) -> Result<(), String> {
 
 /// The last generation that a node with a correct clock accepts.
 pub(crate) fn latest_accepted_generation(world: &World) -> Generation {
-    Generation((world.wall_clock(0) + AHEAD_MAX).as_secs())
+    let true_time = world.wall_clock(0);
+    Generation((true_time + AHEAD_MAX).as_secs())
 }

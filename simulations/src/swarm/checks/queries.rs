@@ -11,7 +11,7 @@ use rumord::protocol::{Command, Notification, QueryAnswer, ReceivedQuery};
 use crate::engine::process::{Condition, ProcessId};
 use crate::engine::world::World;
 
-/// The largest payload. About a quarter of the payloads need TCP.
+/// The largest payload is two to this power in bytes. About a quarter of the payloads need TCP.
 const PAYLOAD_BYTES_LOG2_MAX: u32 = 14;
 
 /// All queries of a run.
@@ -46,8 +46,9 @@ impl Queries {
         rng: &mut impl Rng,
     ) -> bool {
         for &id in recipients {
-            // Every fourth process has no handler.
-            if id.0 % 4 != 3 && world.process(id).condition == Condition::Running {
+            // Every fourth process has no handler, so that some results are `NoHandler`.
+            let has_handler = id.0 % 4 != 3;
+            if has_handler && world.process(id).condition == Condition::Running {
                 world.command(id, Command::ServeQueries);
             }
         }
@@ -142,6 +143,7 @@ impl Queries {
         self.unanswered.retain(|(id, query)| {
             let process = world.process(*id);
             if !process.runs() {
+                // A stalled process answers later, and one that has ended never does.
                 return process.is_up();
             }
             let answer = QueryAnswer::Response(response(&process.name, &query.payload));
@@ -152,7 +154,7 @@ impl Queries {
     }
 
     /// Checks that the queries of all running processes have finished.
-    pub fn pending(&self, world: &World) -> Result<(), String> {
+    pub fn check_finished(&self, world: &World) -> Result<(), String> {
         match self
             .open
             .keys()

@@ -2,6 +2,8 @@
 //!
 //! A node may declare a running member dead only if faults have separated those two for about the
 //! pause tolerance. Every other node that reports the death must have it from such a verdict.
+//!
+//! The file also checks that a member that a node has forgotten does not reappear there.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -16,7 +18,8 @@ use super::history::FaultHistory;
 use crate::engine::process::{Process, ProcessId};
 use crate::engine::world::World;
 
-/// Faults justify a verdict for this many pause tolerances plus [`EVIDENCE_TIME`].
+/// A fault can justify a verdict that comes up to this many pause tolerances later, plus
+/// [`EVIDENCE_TIME`].
 const EVIDENCE_TOLERANCES: u32 = 3;
 /// See [`EVIDENCE_TOLERANCES`].
 const EVIDENCE_TIME: Duration = Duration::from_secs(5);
@@ -25,7 +28,8 @@ const EVIDENCE_TIME: Duration = Duration::from_secs(5);
 const SEPARATED_SHARE: f64 = 0.8;
 /// The resolution at which a separation is measured.
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(20);
-/// The samples that two processes need to learn of each other, which allows for retries of a join.
+/// Two processes are taken to know each other once the path between them has worked at this many
+/// samples. That allows for retries of a join.
 const MEETING_SAMPLES: usize = 100;
 /// The rule of a verdict that the observer received by gossip.
 const RULE_RECEIVED: &str = "told";
@@ -80,6 +84,7 @@ impl Removals {
             && at.since(removal.at) >= observer.config.dead_retention
             && running_process(world, event).is_some()
         {
+            // The removal has expired, so only earlier generations stay forgotten.
             removal.generation = Generation(removal.generation.0.saturating_sub(1));
         } else if event.generation <= removal.generation && event.member != observer.name {
             return Err(Failure {
@@ -134,14 +139,14 @@ impl VerdictChecker {
             let claim = death_claim(verdict.event);
             let instance = (claim.member.clone(), claim.generation);
 
-            let is_repeated = if verdict.observer.name == claim.member {
+            let repeats_justified_verdict = if verdict.observer.name == claim.member {
                 // A member accepts its eviction in its current incarnation, which may be a later
                 // one.
                 self.evicted.contains(&instance)
             } else {
                 verdict.rule() == RULE_RECEIVED && self.declared.contains(&claim)
             };
-            if !is_repeated && !verdict.is_justified() {
+            if !repeats_justified_verdict && !verdict.is_justified() {
                 return Err(verdict.failure());
             }
 
@@ -190,6 +195,7 @@ impl Verdict<'_> {
             SAMPLE_INTERVAL * separated.len() as u32 >= tolerance.mul_f64(SEPARATED_SHARE);
 
         let is_enough = match self.rule() {
+            // Gossip is justified only by an earlier first-hand verdict, which the caller looks for.
             RULE_RECEIVED => false,
             // Packet loss leads to an eviction before the tolerance has passed, but a pause must
             // not.
@@ -281,7 +287,8 @@ impl Verdict<'_> {
         status.is_some_and(Status::is_active)
     }
 
-    /// Whether faults lasted until the staleness limit, which forces a verdict without a witness.
+    /// Whether faults lasted for about half the dead retention. After so long a silence, a node
+    /// declares a member dead even without a witness.
     fn is_forced(&self, member: &Process) -> bool {
         let limit = self.observer.config.dead_retention / 2;
         let samples = self.samples(limit.min(self.at.since(Instant::ORIGIN)));

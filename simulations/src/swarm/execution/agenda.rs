@@ -48,6 +48,8 @@ impl Run<'_> {
     pub(super) fn advance(&mut self, end: Instant) -> Result<(), Failure> {
         while self.world.now() < end {
             let step = end.since(self.world.now()).min(POLL_INTERVAL);
+            // What nodes report about events and leaves must be true at that moment, so it is checked
+            // after every event. Corrupted packets can forge the acks behind those reports.
             let mut claims = Ok(());
             self.world.run_until(step, |world| {
                 if !self.script.corrupts_packets() {

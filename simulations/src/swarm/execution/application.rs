@@ -17,7 +17,9 @@ pub(super) const TIMEOUT_MAX: Duration = Duration::from_secs(10);
 pub(super) const CATALOG_INVARIANT: &str = "catalogs-match-accepted-changes";
 pub(super) const SUBSCRIBER_INVARIANT: &str = "subscribers-get-the-latest-tags";
 /// The share of changes after which their member waits for a checkpoint.
-const AWAITED_SHARE: f64 = 0.1;
+const CHECKPOINT_SHARE: f64 = 0.1;
+/// The chance of each member to be among the recipients of a query.
+const RECIPIENT_SHARE: f64 = 0.8;
 
 impl Run<'_> {
     /// Runs a command if its node is running normally.
@@ -37,14 +39,18 @@ impl Run<'_> {
         let applied = match kind {
             OperationKind::Edit(edit) => {
                 let edited = application.catalog.edit(world, id, edit, rng);
-                if rng.random_bool(AWAITED_SHARE) {
+                if rng.random_bool(CHECKPOINT_SHARE) {
                     application.checkpoints.start(world, id);
                 }
                 self.require(CATALOG_INVARIANT, edited)?
             }
             OperationKind::Query => {
-                let all = self.slots.iter().flatten().copied();
-                let recipients: Vec<_> = all.filter(|_| rng.random_bool(0.8)).collect();
+                let mut recipients = Vec::new();
+                for &member in self.slots.iter().flatten() {
+                    if rng.random_bool(RECIPIENT_SHARE) {
+                        recipients.push(member);
+                    }
+                }
                 let timeout = TIMEOUT_MAX / rng.random_range(1..30);
                 application
                     .queries
@@ -55,6 +61,7 @@ impl Run<'_> {
                 true
             }
             OperationKind::ChangeAddress => {
+                // Nodes start in 10.99.0.0/24, and the last byte keeps the slots apart.
                 let ip = [10, 98, rng.random(), slot as u8 + 1];
                 world.change_address(id, (ip, rng.random_range(1024..=u16::MAX)).into());
                 true
@@ -83,6 +90,7 @@ impl Run<'_> {
         self.world.command(id, Command::RefreshCoordinates);
     }
 
+    /// Makes `id` remove `member` by force, and checks that it is gone from that table at once.
     fn force_forget(&mut self, id: ProcessId, member: ProcessId) -> Result<(), Failure> {
         let name = self.world.process(member).name.clone();
         self.world.command(id, Command::ForceForget(&name));

@@ -38,6 +38,7 @@ impl Run<'_> {
                 self.schedule(self.world.now() + length, Action::Stop(clone));
             }
             FleetOperation::Revert(length) => {
+                // The restart ends the process `id`, whose last state then serves as the snapshot.
                 self.restart(slot, Restart::default());
                 self.schedule(self.world.now() + length, Action::Revert(slot, id));
             }

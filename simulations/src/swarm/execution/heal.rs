@@ -1,4 +1,7 @@
-//! Ends all faults, does what an operator would do afterwards, and waits for the core to agree.
+//! Ends all faults, does what an operator would do afterwards, and waits for agreement.
+//!
+//! The *survivors* are the nodes that the script chooses to run from then on. All others are stopped.
+//! An *island* is a group of survivors that has no way to find the rest without an operator.
 
 use std::time::Duration;
 
@@ -23,8 +26,8 @@ const HEALED_LOSS_MAX: f64 = 0.05;
 const OPERATOR_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Run<'_> {
-    /// Ends all faults, stops duplicates and the nodes outside the core, and starts those inside
-    /// it. A running node is restarted only if [`must_restart`](Self::must_restart) says so.
+    /// Ends all faults, and leaves exactly the survivors running. A running survivor is restarted
+    /// only if [`must_restart`](Self::must_restart) says so.
     pub(super) fn heal(&mut self) -> Result<(), Failure> {
         self.history.end(self.world.now());
         self.world.set_usual_link(healed_link(self.script.link));
@@ -45,7 +48,7 @@ impl Run<'_> {
             }
         }
 
-        // Wait for the clock to yield a new generation.
+        // Generations come from the clock in whole seconds, so the wait yields a new one.
         self.advance(self.world.now() + OPERATOR_TIME)?;
         for slot in self.script.core() {
             if self.running(slot).is_none() {
@@ -63,11 +66,10 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Connects the groups of core nodes that know no current address of each other, by adding a
-    /// seed to one node of each. The groups are found by a graph search.
+    /// Connects the islands, by adding a seed to one node of each. They are found by a graph search.
     pub(super) fn join_islands(&mut self) {
-        let core = self.script.core().into_iter();
-        let mut unreached: Vec<_> = core.filter_map(|slot| self.running(slot)).collect();
+        let survivors = self.script.core().into_iter();
+        let mut unreached: Vec<_> = survivors.filter_map(|slot| self.running(slot)).collect();
         let Some(first) = unreached.pop() else {
             return;
         };
@@ -80,7 +82,10 @@ impl Run<'_> {
             frontier.extend(met);
             unreached = rest;
 
-            if let Some(isolated) = unreached.pop_if(|_| frontier.is_empty()) {
+            // The search has exhausted one island, so any node that remains is on another.
+            if frontier.is_empty()
+                && let Some(isolated) = unreached.pop()
+            {
                 let mut seeds = self.world.process(isolated).joins.clone();
                 seeds.push(self.world.address(first));
                 self.world.set_seeds(isolated, &seeds);
@@ -120,7 +125,8 @@ impl Run<'_> {
         has_met && slot_of(other.name.as_str()).is_some_and(|slot| !self.script.may_displace(slot))
     }
 
-    /// Whether the node is leaving, or holds a generation from a clock that was far ahead.
+    /// Whether the node is leaving, or its table has a generation from a clock that was far ahead,
+    /// which nodes with a correct clock refuse.
     fn must_restart(&self, slot: Slot) -> bool {
         self.running(slot).is_some_and(|id| {
             let node = &self.world.process(id).node;
@@ -130,7 +136,8 @@ impl Run<'_> {
         })
     }
 
-    /// The generation that an intact data directory yields once an impossible one is removed.
+    /// The generation of a survivor that is restarted: the true time, or one more than its last if
+    /// that is higher. A last generation that peers would refuse is ignored.
     fn fresh_generation(&self, slot: Slot) -> Generation {
         let clock = self.world.wall_clock(0).as_secs();
         let last = self.slots[slot].map(|id| self.world.process(id).node.state().generation);
@@ -138,20 +145,22 @@ impl Run<'_> {
         Generation(clock.max(last.map_or(0, |generation| generation.0 + 1)))
     }
 
-    /// Waits until the core agrees, and has all keys and events. Returns the time of that.
-    pub(super) fn agree(
+    /// Waits until the survivors agree on the membership and the keyring, and have all events.
+    /// Returns the time at which they do.
+    pub(super) fn await_agreement(
         &mut self,
         convergence: &Convergence,
         healed: Instant,
     ) -> Result<Instant, Failure> {
         let check = |run: &Self| {
             convergence.check_known_agreement(&run.world)?;
-            liveness::check_keyrings(&run.world, &convergence.core)?;
-            delivery::check_delivered(&run.world, &convergence.core, &run.sent)
+            liveness::check_keyrings(&run.world, &convergence.survivors)?;
+            delivery::check_delivered(&run.world, &convergence.survivors, &run.sent)
         };
 
         let mut deadline = healed + liveness::CONVERGENCE_TIMEOUT;
         while let Err(reason) = check(self) {
+            // A node cannot converge while it is in quarantine, so the time limit starts after that.
             deadline = deadline
                 .max(convergence.last_quarantine(&self.world) + liveness::CONVERGENCE_TIMEOUT);
             if self.world.now() >= deadline {

@@ -1,4 +1,7 @@
 //! Injects faults into the simulated world, and schedules their ends.
+//!
+//! A *slot* is one node's place in the cluster. It keeps its name while processes come and go.
+//! A fault is skipped if its slot has no process in a state that the fault can strike.
 
 use std::time::Duration;
 
@@ -74,7 +77,8 @@ impl Run<'_> {
         }
     }
 
-    /// Returns `None` if the fault does not apply.
+    /// Injects a fault of a process, and passes other kinds on. Returns `None` if the fault does
+    /// not apply, as the next two functions do.
     fn inject_fault(&mut self, fault: &Fault) -> Option<()> {
         match fault {
             Fault::Crash(slot) => {
@@ -232,7 +236,7 @@ impl Run<'_> {
     /// started.
     pub(super) fn restart(&mut self, slot: Slot, restart: Restart) -> Option<()> {
         let id = self.slots[slot]?;
-        // Failures alternate between the process and its host.
+        // Peers that watch a process notice an exit at once, but not a crash. Both are exercised.
         if id.0.is_multiple_of(2) {
             self.world.exit(id);
         } else {
@@ -308,6 +312,7 @@ impl Run<'_> {
                     .count("sites", if share < 1.0 { "lossy" } else { "cut" });
             }
             Impairment::Delay(delay) => {
+                // The number of the action that will end the delay serves as its unique id.
                 let id = self.scheduled;
                 self.world
                     .network
@@ -332,6 +337,7 @@ impl Run<'_> {
         processes.map(|process| process.address).collect()
     }
 
+    /// Crashes the process of `slot`, if it has one.
     pub(super) fn stop(&mut self, slot: Slot) {
         if let Some(id) = self.slots[slot] {
             self.world.crash(id);

@@ -1,4 +1,7 @@
 //! Runs a script through all of its phases, and reports the outcome.
+//!
+//! The safety phase injects the faults. In the liveness phase, the *survivors*, the nodes that run
+//! after all faults have ended, must reach agreement and keep it.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
@@ -15,6 +18,9 @@ use crate::swarm::coverage::Coverage;
 use crate::swarm::plan::definition::Plan;
 use crate::swarm::plan::script::Script;
 
+/// The interval at which a node that waits for convergence gossips its progress.
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
+
 /// The result of a run.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Outcome {
@@ -28,7 +34,7 @@ pub struct Outcome {
     pub trace: String,
 }
 
-/// Runs a plan and the commands drawn from its seed. A panic of the core counts as a failure.
+/// Runs a plan and the commands drawn from its seed. A panic in the protocol counts as a failure.
 #[must_use]
 pub fn attempt(plan: &Plan, options: RunOptions) -> Outcome {
     plan.script().run(options)
@@ -43,7 +49,7 @@ pub fn attempt_without_commands(plan: &Plan, options: RunOptions) -> Outcome {
 }
 
 impl Script {
-    /// Runs the script. A panic of the core counts as a failure.
+    /// Runs the script. A panic in the protocol counts as a failure.
     #[must_use]
     pub fn run(&self, options: RunOptions) -> Outcome {
         let (mut outcome, situations) = situation::record(|| run_caught(self, options));
@@ -116,9 +122,10 @@ pub fn digest(plan: &Plan) -> Result<Digest, Failure> {
 }
 
 impl Run<'_> {
-    /// Ends all faults and checks that the core reaches and keeps agreement. Returns the time that
-    /// it took, or `None` if agreement is not required.
+    /// Ends all faults and checks that the survivors reach and keep agreement. Returns the time
+    /// that it took, or `None` if agreement is not required.
     fn heal_and_agree(&mut self) -> Result<Option<Duration>, Failure> {
+        // Network faults are ended early. All other pending actions are dropped.
         for (_, action) in std::mem::take(&mut self.agenda) {
             if let Action::RemoveRules(_) | Action::EndDetour(_) = action {
                 self.act(action)?;
@@ -126,13 +133,14 @@ impl Run<'_> {
         }
         self.heal()?;
         let healed = self.world.now();
+        // Corrupted packets can have forged records, so such a run is checked only for safety.
         if self.script.corrupts_packets() {
             self.advance(healed + liveness::CONVERGENCE_TIMEOUT)?;
             return Ok(None);
         }
 
         let mut convergence = Convergence {
-            core: self
+            survivors: self
                 .script
                 .core()
                 .iter()
@@ -140,21 +148,42 @@ impl Run<'_> {
                 .collect(),
         };
         if self.script.awaits_convergence
-            && let Some(&waiter) = convergence.core.first()
+            && let Some(&waiter) = convergence.survivors.first()
         {
-            let pause = Duration::from_millis(200);
             self.world
-                .await_agreement(waiter, liveness::CONVERGENCE_TIMEOUT, pause);
+                .await_agreement(waiter, liveness::CONVERGENCE_TIMEOUT, PROGRESS_INTERVAL);
         }
 
-        let mut agreed = self.agree(&convergence, healed)?;
+        let agreed = self.await_lasting_agreement(&convergence, healed)?;
+
+        self.check_applications(&convergence.survivors)?;
+        let old_events =
+            delivery::check_no_old_events(&self.world, self.script, &self.taken_for_reverted);
+        self.require("new-members-get-no-old-events", old_events)?;
+        let winners = idempotency::check_winners(&self.world, &convergence.survivors);
+        self.require("a-key-has-one-winner", winners)?;
+
+        self.run_trials(&convergence)?;
+        self.check_snapshot(&mut convergence)?;
+        self.check_clone(&convergence)?;
+        Ok(Some(agreed.since(healed)))
+    }
+
+    /// Waits until the survivors agree, and checks that they go on agreeing. Returns the time at
+    /// which the lasting agreement began.
+    fn await_lasting_agreement(
+        &mut self,
+        convergence: &Convergence,
+        healed: Instant,
+    ) -> Result<Instant, Failure> {
+        let mut agreed = self.await_agreement(convergence, healed)?;
         self.advance(agreed + liveness::steady_for(&self.script.config))?;
         let death = convergence.last_death(&self.world, agreed);
         if death.is_some_and(|death| {
             death.at.since(healed) < verdicts::evidence_time(&self.script.config)
         }) {
             // Evidence from the last faults can still cause a death, which is then refuted.
-            agreed = self.agree(&convergence, healed)?;
+            agreed = self.await_agreement(convergence, healed)?;
             self.advance(agreed + liveness::steady_for(&self.script.config))?;
         }
 
@@ -166,17 +195,6 @@ impl Run<'_> {
             }
             self.advance(self.world.now() + POLL_INTERVAL)?;
         }
-
-        self.check_applications(&convergence.core)?;
-        let old_events =
-            delivery::check_no_old_events(&self.world, self.script, &self.taken_for_reverted);
-        self.require("new-members-get-no-old-events", old_events)?;
-        let winners = idempotency::check_winners(&self.world, &convergence.core);
-        self.require("a-key-has-one-winner", winners)?;
-
-        self.run_trials(&convergence)?;
-        self.check_snapshot(&mut convergence)?;
-        self.check_clone(&convergence)?;
-        Ok(Some(agreed.since(healed)))
+        Ok(agreed)
     }
 }

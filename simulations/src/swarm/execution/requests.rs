@@ -1,4 +1,7 @@
-//! Checks the applications of the converged core, and sends a last query and coordinate refresh.
+//! Checks the applications once the cluster has converged, and sends a last query and coordinate
+//! refresh, which must now succeed.
+//!
+//! The *survivors* are the nodes that run after all faults have ended.
 
 use super::application::{CATALOG_INVARIANT, SUBSCRIBER_INVARIANT, TIMEOUT_MAX};
 use super::run::{POLL_INTERVAL, Run};
@@ -7,22 +10,24 @@ use crate::rng::{Consumer, fork};
 use crate::swarm::checks::failure::Failure;
 
 impl Run<'_> {
-    /// Checks the catalogs, watches, queries and coordinates of a `core` that has converged.
-    pub(super) fn check_applications(&mut self, core: &[ProcessId]) -> Result<(), Failure> {
-        let catalogs = self.application.catalog.check_model(&self.world, core);
+    /// Checks the catalogs, watches, queries and coordinates of the converged `survivors`.
+    pub(super) fn check_applications(&mut self, survivors: &[ProcessId]) -> Result<(), Failure> {
+        let catalogs = self.application.catalog.check_model(&self.world, survivors);
         self.require(CATALOG_INVARIANT, catalogs)?;
-        let copies = self.application.subscribers.check(&self.world, core);
+        let copies = self.application.subscribers.check(&self.world, survivors);
         self.require(SUBSCRIBER_INVARIANT, copies)?;
         self.require("only-running-members-are-watched", self.check_watches())?;
 
-        let Some(&origin) = core.first() else {
+        let Some(&origin) = survivors.first() else {
             return Ok(());
         };
+
+        // Earlier queries may rightly miss members, so they must finish before the count is reset.
         self.await_requests()?;
         let rng = &mut fork(self.script.seed, Consumer::Scenario);
         let queries = &mut self.application.queries;
         queries.missed = 0;
-        let accepted = queries.start(&mut self.world, origin, core, TIMEOUT_MAX, rng);
+        let accepted = queries.start(&mut self.world, origin, survivors, TIMEOUT_MAX, rng);
         self.refresh_coordinates(origin);
         self.await_requests()?;
 
@@ -36,13 +41,13 @@ impl Run<'_> {
     /// Waits until no running process has an open query or refresh.
     fn await_requests(&mut self) -> Result<(), Failure> {
         let end = self.world.now() + TIMEOUT_MAX + POLL_INTERVAL;
-        while self.pending_requests().is_err() && self.world.now() < end {
+        while self.check_requests_finished().is_err() && self.world.now() < end {
             self.advance(self.world.now() + POLL_INTERVAL)?;
         }
-        self.require("requests-finish", self.pending_requests())
+        self.require("requests-finish", self.check_requests_finished())
     }
 
-    fn pending_requests(&self) -> Result<(), String> {
+    fn check_requests_finished(&self) -> Result<(), String> {
         let refreshing = &self.application.refreshing;
         match self
             .world
@@ -50,10 +55,11 @@ impl Run<'_> {
             .find(|process| refreshing.contains(&process.id))
         {
             Some(process) => Err(format!("{} still waits for coordinates", process.name)),
-            None => self.application.queries.pending(&self.world),
+            None => self.application.queries.check_finished(&self.world),
         }
     }
 
+    /// Checks that no node still watches for the exit of a member that is down.
     fn check_watches(&self) -> Result<(), String> {
         for watcher in self.world.up() {
             let mut watched = watcher.node.watched();
@@ -66,6 +72,7 @@ impl Run<'_> {
         Ok(())
     }
 
+    /// Checks that `id` has the network coordinate of every running member after its refresh.
     fn check_coordinates(&self, id: ProcessId) -> Result<(), String> {
         // A refresh gives up after three attempts, so it is complete only on a reliable link.
         let is_reliable = self.script.link.loss.share() == 0.0 && self.script.link.reordered == 0.0;

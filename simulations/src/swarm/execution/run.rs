@@ -1,4 +1,6 @@
 //! The state of a run in progress: the simulated world, the scheduled actions and the checks.
+//!
+//! A *slot* is one node's place in the cluster. It keeps its name while processes come and go.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -60,6 +62,7 @@ pub(super) enum Action {
     Stop(ProcessId),
     /// Starts the next of this many short outages.
     RepeatOutage(Slot, u32),
+    /// Ends the delay of a process's timers.
     TimersOnTime(ProcessId),
     /// Continues a rolling deployment at this slot, with this interval.
     Deploy(Slot, Duration, Restart),
@@ -147,9 +150,11 @@ impl<'a> Run<'a> {
             run.world.set_config(&name(slot), script.config_of(slot));
             run.coverage.count("fleet", "other-settings");
         }
-        for slot in (0..script.nodes).filter(|_| script.has_zone_tags) {
-            run.world
-                .set_zone(&name(slot), &script.site_of(slot).to_string());
+        if script.has_zone_tags {
+            for slot in 0..script.nodes {
+                let zone = script.site_of(slot).to_string();
+                run.world.set_zone(&name(slot), &zone);
+            }
         }
 
         for (index, &(at, _)) in script.steps.iter().enumerate() {

@@ -1,4 +1,6 @@
 //! Carries out the steps of a script. A step is skipped if its node is in no state to take it.
+//!
+//! A *slot* is one node's place in the cluster. It keeps its name while processes come and go.
 
 use std::mem::discriminant;
 
@@ -134,14 +136,15 @@ impl Run<'_> {
 
     fn report(&mut self, slot: Slot, about: Slot, answered: bool) {
         if let Some((id, about)) = self.healthy(slot).zip(self.slots[about]) {
-            self.world
-                .report_traffic(id, about, answered.into(), (!answered).into());
+            let successes = u32::from(answered);
+            let failures = u32::from(!answered);
+            self.world.report_traffic(id, about, successes, failures);
             self.coverage
                 .count("reporting", PlannedReport::WORDS[usize::from(answered)]);
         }
     }
 
-    /// Publishes an event unless the node knows its key, as an agent does.
+    /// Publishes an event unless the node knows its idempotency key, as an agent does.
     pub(super) fn publish_once(&mut self, slot: Slot, key: u8, body: u8) {
         let Some(id) = self.publisher(slot) else {
             return;

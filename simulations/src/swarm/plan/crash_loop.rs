@@ -6,19 +6,28 @@ use std::time::Duration;
 use rand::RngExt;
 use rumord::member::Delivery;
 
-use super::events::PlannedEvents;
+use super::events::{PlannedEvents, draw_small_or_large};
 use super::fault::{Fault, Planned};
 use crate::engine::world::{NodeIdChoice, Restart};
 use crate::rng::{Consumer, fork};
 
 /// The share of runs that end with a crash loop.
 const SHARE: f64 = 0.3;
+/// The share of crash loops in which the sender can lose its data directory, and the chance that it
+/// does at each restart.
+const WIPING_SHARE: f64 = 0.25;
+const WIPE_CHANCE: f64 = 0.3;
+/// The share of crash loops in which the absent node is cut off. In the others it is down.
+const PARTITIONED_SHARE: f64 = 0.5;
+/// A retention short enough for events to expire during the absence, and the share that has it.
+const SHORT_RETENTION: Duration = Duration::from_secs(60);
+const SHORT_RETENTION_SHARE: f64 = 0.3;
 
 /// The faults and events of one crash loop.
 pub struct CrashLoop {
     pub faults: Vec<Planned>,
     pub sendings: Vec<PlannedEvents>,
-    /// A retention short enough for events to expire during the absence.
+    /// The event retention, if it replaces that of the plan.
     pub retention: Option<Duration>,
     pub ends: Duration,
 }
@@ -33,11 +42,16 @@ pub fn draw(seed: u64, nodes: usize, begin: Duration) -> Option<CrashLoop> {
 
     let sender = rng.random_range(0..nodes);
     let absent = (sender + rng.random_range(1..nodes)) % nodes;
-    let wipe_chance = if rng.random_bool(0.25) { 0.3 } else { 0.0 };
+    let wipe_chance = if rng.random_bool(WIPING_SHARE) {
+        WIPE_CHANCE
+    } else {
+        0.0
+    };
     let mut faults = Vec::new();
     let mut sendings = Vec::new();
     let mut at = begin;
 
+    // The sender restarts again and again, and publishes once in each run.
     for _ in 0..rng.random_range(2..=12) {
         let node_id = if rng.random_bool(wipe_chance) {
             NodeIdChoice::Fresh
@@ -61,14 +75,15 @@ pub fn draw(seed: u64, nodes: usize, begin: Duration) -> Option<CrashLoop> {
             slot: sender,
             delivery: Delivery::AtLeastOnce,
             events: rng.random_range(1..=3),
-            bytes: if rng.random_bool(0.2) { 5000 } else { 50 },
+            bytes: draw_small_or_large(&mut rng),
         });
         // The next restart comes anywhere from before the first broadcast to well after it.
         at += Duration::from_micros(1 << rng.random_range(6..20));
     }
 
+    // The other node is absent from the first restart until some time after the last.
     at += Duration::from_secs(rng.random_range(0..80));
-    if rng.random_bool(0.5) {
+    if rng.random_bool(PARTITIONED_SHARE) {
         faults.push(Planned {
             at: begin,
             fault: Fault::Partition([absent].into(), at - begin),
@@ -88,7 +103,9 @@ pub fn draw(seed: u64, nodes: usize, begin: Duration) -> Option<CrashLoop> {
     Some(CrashLoop {
         faults,
         sendings,
-        retention: rng.random_bool(0.3).then_some(Duration::from_secs(60)),
+        retention: rng
+            .random_bool(SHORT_RETENTION_SHARE)
+            .then_some(SHORT_RETENTION),
         ends: at + Duration::from_secs(1),
     })
 }

@@ -52,12 +52,14 @@ pub struct Plan {
     pub reportings: Vec<PlannedReport>,
     /// The time at which all faults end.
     pub ends: Duration,
-    /// The nodes that must agree in the end; the others are down then.
+    /// The survivors: the nodes that run after all faults have ended, and must then agree. The
+    /// others are stopped.
     pub core: BTreeSet<Slot>,
 }
 
 impl Plan {
-    /// The commands of the run, in time order. They are not a field because `Plan` is exhaustive.
+    /// The commands of the run, in time order. They are drawn on demand, because a new field would
+    /// break programs that construct a `Plan`.
     pub(crate) fn operations(&self) -> Vec<Operation> {
         draw_operations(self.seed, self.starts.len(), self.ends)
     }

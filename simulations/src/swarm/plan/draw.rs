@@ -29,6 +29,17 @@ const STARTS_WITHIN_MS: u64 = 4000;
 const SHORT_RETENTION: Duration = Duration::from_secs(60);
 /// Maximum clock drift in parts per million.
 const DRIFT_PPM_MAX: i32 = 200;
+/// The share of runs with [`SHORT_RETENTION`].
+const SHORT_RETENTION_SHARE: f64 = 0.3;
+/// The share of runs that probe in round-robin order.
+const ROUND_ROBIN_SHARE: f64 = 0.3;
+/// The share of runs whose faults begin while the cluster forms. The others wait for [`WARM_UP`].
+const EARLY_FAULTS_SHARE: f64 = 0.3;
+const WARM_UP: Duration = Duration::from_secs(30);
+/// The share of runs that have WAN latency although their profile is not meant for it.
+const UNEXPECTED_WAN_SHARE: f64 = 0.1;
+/// The share of runs in which every node is made to run in the end.
+const ALL_SURVIVE_SHARE: f64 = 0.3;
 
 impl Plan {
     /// The plan that follows from `seed`.
@@ -65,10 +76,10 @@ impl Plan {
         let mut rng = fork(seed, Consumer::Scenario);
         let nodes = rng.random_range(2..=NODES_MAX);
         let (profile, mut config) = draw_config(&mut rng);
-        if rng.random_bool(0.3) {
+        if rng.random_bool(SHORT_RETENTION_SHARE) {
             config.dead_retention = SHORT_RETENTION;
         }
-        if rng.random_bool(0.3) {
+        if rng.random_bool(ROUND_ROBIN_SHARE) {
             config.schedule = Schedule::RoundRobin;
         }
 
@@ -76,8 +87,11 @@ impl Plan {
         let starts = (0..nodes).map(|slot| draw_start(slot, nodes, &mut rng));
         let starts: Vec<_> = starts.collect();
 
-        let begin = if rng.random_bool(0.3) { 0 } else { 30 };
-        let begin = Duration::from_secs(begin);
+        let begin = if rng.random_bool(EARLY_FAULTS_SHARE) {
+            Duration::ZERO
+        } else {
+            WARM_UP
+        };
         let faults = draw_faults(nodes, begin, config.pause_tolerance, &mut rng);
         let last_fault = faults.last().map_or(begin, |planned| planned.at);
         let quiet_time = Duration::from_millis(rng.random_range(100..20_000));
@@ -95,7 +109,7 @@ impl Plan {
             rekeyings: draw_key_changes(seed, nodes, ends),
             reportings: draw_reports(seed, nodes, ends),
             ends,
-            core: draw_core(nodes, &mut rng),
+            core: draw_survivors(nodes, &mut rng),
         }
     }
 }
@@ -109,7 +123,7 @@ fn draw_config(rng: &mut Xoshiro256PlusPlus) -> (&'static str, Config) {
 }
 
 fn draw_link(profile: &str, rng: &mut Xoshiro256PlusPlus) -> Link {
-    let latency = if profile == "wan" || rng.random_bool(0.1) {
+    let latency = if profile == "wan" || rng.random_bool(UNEXPECTED_WAN_SHARE) {
         Latency::WAN
     } else {
         Latency::LAN
@@ -124,6 +138,7 @@ fn draw_link(profile: &str, rng: &mut Xoshiro256PlusPlus) -> Link {
         _ => Loss::Independent(0.0),
     };
 
+    // With this `chance`, a link affects up to `share_max` of its packets. Otherwise it affects none.
     let mut sometimes = |chance: f64, share_max: f64| {
         let share = rng.random_range(0.0..share_max);
         if rng.random_bool(chance) { share } else { 0.0 }
@@ -165,9 +180,9 @@ fn draw_start(slot: Slot, nodes: usize, rng: &mut Xoshiro256PlusPlus) -> StartPl
 }
 
 /// Draws the nodes that must agree in the end: at least two, and often all.
-fn draw_core(nodes: usize, rng: &mut Xoshiro256PlusPlus) -> BTreeSet<Slot> {
+fn draw_survivors(nodes: usize, rng: &mut Xoshiro256PlusPlus) -> BTreeSet<Slot> {
     let all: Vec<Slot> = (0..nodes).collect();
-    let size = if rng.random_bool(0.3) {
+    let size = if rng.random_bool(ALL_SURVIVE_SHARE) {
         nodes
     } else {
         rng.random_range(2..=nodes)

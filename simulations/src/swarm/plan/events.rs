@@ -3,7 +3,7 @@
 use std::fmt;
 use std::time::Duration;
 
-use rand::RngExt;
+use rand::{Rng, RngExt};
 use rumord::member::{Delivery, EVENT_PAYLOAD_BYTES_MAX};
 
 use super::fault::{Slot, name};
@@ -11,10 +11,13 @@ use crate::rng::{Consumer, fork};
 
 /// Maximum batches per run.
 const BATCHES_MAX: usize = 8;
-/// A larger payload is fetched at each hop of its broadcast.
+/// The largest payload that travels in a datagram. A larger one is fetched at each hop of its
+/// broadcast.
 pub const DATAGRAM_PAYLOAD_BYTES: usize = 1200;
 /// Maximum events per batch.
 const EVENTS_MAX: usize = 6;
+/// The share of random batches with at-least-once delivery.
+const AT_LEAST_ONCE_SHARE: f64 = 0.7;
 
 /// A batch of events to publish.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -73,12 +76,19 @@ pub(crate) struct Batch {
 impl Batch {
     /// The coverage label.
     pub fn word(self) -> &'static str {
-        let large = usize::from(self.bytes > DATAGRAM_PAYLOAD_BYTES);
-        let index = match self.delivery {
-            Delivery::AtMostOnce => 0,
-            Delivery::AtLeastOnce => 2,
-        };
-        PlannedEvents::WORDS[index + large]
+        let [
+            at_most_once,
+            large_at_most_once,
+            at_least_once,
+            large_at_least_once,
+        ] = PlannedEvents::WORDS;
+        let is_large = self.bytes > DATAGRAM_PAYLOAD_BYTES;
+        match self.delivery {
+            Delivery::AtMostOnce if is_large => large_at_most_once,
+            Delivery::AtMostOnce => at_most_once,
+            Delivery::AtLeastOnce if is_large => large_at_least_once,
+            Delivery::AtLeastOnce => at_least_once,
+        }
     }
 
     /// Payloads that are distinct for each `number`.
@@ -98,6 +108,19 @@ impl fmt::Display for PlannedEvents {
     }
 }
 
+/// Draws a payload size that usually fits in a datagram, and sometimes must be fetched.
+pub(super) fn draw_small_or_large(rng: &mut impl Rng) -> usize {
+    const SMALL_BYTES: usize = 50;
+    const LARGE_BYTES: usize = 5000;
+    const LARGE_SHARE: f64 = 0.2;
+
+    if rng.random_bool(LARGE_SHARE) {
+        LARGE_BYTES
+    } else {
+        SMALL_BYTES
+    }
+}
+
 /// Generates the workload up to `ends`, in time order.
 #[must_use]
 pub fn draw_event_batches(seed: u64, nodes: usize, ends: Duration) -> Vec<PlannedEvents> {
@@ -108,7 +131,7 @@ pub fn draw_event_batches(seed: u64, nodes: usize, ends: Duration) -> Vec<Planne
         .map(|_| PlannedEvents {
             at: ends.mul_f64(rng.random_range(0.05..1.0)),
             slot: rng.random_range(0..nodes),
-            delivery: if rng.random_bool(0.7) {
+            delivery: if rng.random_bool(AT_LEAST_ONCE_SHARE) {
                 Delivery::AtLeastOnce
             } else {
                 Delivery::AtMostOnce

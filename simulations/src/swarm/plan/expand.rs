@@ -12,7 +12,8 @@ use super::script::{MemberSettings, Profile, Script, Step, Trial};
 use super::{outages, sites};
 use crate::rng::{Consumer, fork};
 
-/// The share of runs in which settings differ, and of their members that have other settings.
+/// The share of runs in which settings differ. It is also the share of members in such a run that
+/// get other settings.
 const DIFFERING_SHARE: f64 = 0.3;
 /// The shares of runs that end with a reverted publisher, and with a clone beside its original.
 const REVERTED_SHARE: f64 = 0.2;
@@ -21,6 +22,12 @@ const CLONED_SHARE: f64 = 0.3;
 const TRIAL_SHARE: f64 = 0.15;
 /// The longest notice of a restart is two to this power in milliseconds, or 4 s.
 const ANNOUNCED_LOG2_MS_MAX: u32 = 12;
+/// The share of crashes and restarts that are announced.
+const ANNOUNCED_SHARE: f64 = 0.5;
+/// Rotating the run's seed by these numbers of bits gives the settings and the trials their own
+/// random streams.
+const SETTINGS_SEED_ROTATION: u32 = 8;
+const TRIALS_SEED_ROTATION: u32 = 40;
 
 impl Plan {
     /// Everything that happens when the plan is run.
@@ -102,7 +109,10 @@ impl Plan {
 /// Gives some members other settings. Tolerances only grow, because a shorter one would justify
 /// more deaths.
 fn vary_settings(script: &mut Script) {
-    let rng = &mut fork(script.seed.rotate_left(8), Consumer::Scenario);
+    let rng = &mut fork(
+        script.seed.rotate_left(SETTINGS_SEED_ROTATION),
+        Consumer::Scenario,
+    );
     if !rng.random_bool(DIFFERING_SHARE) {
         return;
     }
@@ -123,7 +133,7 @@ fn vary_settings(script: &mut Script) {
 fn announce(script: &mut Script, planned: &Planned) {
     let mut rng = Xoshiro256PlusPlus::seed_from_u64(planned.at.as_nanos() as u64);
     if let Fault::Crash(slot) | Fault::Restart(slot, _) = planned.fault
-        && rng.random_bool(0.5)
+        && rng.random_bool(ANNOUNCED_SHARE)
     {
         let lead = Duration::from_millis(1 << rng.random_range(0..=ANNOUNCED_LOG2_MS_MAX));
         script.add(planned.at.saturating_sub(lead), Step::AnnounceRestart(slot));
@@ -132,13 +142,19 @@ fn announce(script: &mut Script, planned: &Planned) {
 
 /// Adds a trial of forgetting a running member, or of a deployment, to some scripts.
 fn append_command_trials(script: &mut Script) {
-    let rng = &mut fork(script.seed.rotate_left(40), Consumer::Scenario);
-    let mut core = Vec::from_iter(script.core());
-    core.shuffle(rng);
-    if let [one, other, ..] = core[..] {
-        let trials = [Trial::Forget(one, other), Trial::Deploy(one)].into_iter();
-        script
-            .trials
-            .extend(trials.filter(|_| rng.random_bool(TRIAL_SHARE)));
+    let rng = &mut fork(
+        script.seed.rotate_left(TRIALS_SEED_ROTATION),
+        Consumer::Scenario,
+    );
+    let mut survivors = Vec::from_iter(script.core());
+    survivors.shuffle(rng);
+    let [one, other, ..] = survivors[..] else {
+        return;
+    };
+
+    for trial in [Trial::Forget(one, other), Trial::Deploy(one)] {
+        if rng.random_bool(TRIAL_SHARE) {
+            script.trials.push(trial);
+        }
     }
 }

@@ -230,6 +230,7 @@ impl FromStr for Script {
             let line = line.split_once('#').map_or(line, |(code, _)| code).trim();
             let words: Vec<_> = line.split_whitespace().collect();
 
+            // No statement gives the cluster's size. It follows from the highest node that is named.
             let named = words.iter().filter_map(|word| slot_of(word));
             script.nodes = named.map(|slot| slot + 1).fold(script.nodes, usize::max);
 

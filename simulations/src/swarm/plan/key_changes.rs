@@ -1,4 +1,4 @@
-//! The workload of keyring changes.
+//! The workload of changes to the keyring, which holds the cluster's encryption keys.
 //!
 //! Frames are not encrypted here, but keyrings are replicated as usual and must converge after any
 //! sequence of changes.

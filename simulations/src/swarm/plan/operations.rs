@@ -1,5 +1,8 @@
 //! The workload of commands: service changes, tag edits, queries, address changes, removals
 //! and fleet operations.
+//!
+//! A *series* is a run of changes to one member's services and tags. A *fleet operation* is something
+//! that operators or their infrastructure do to a host, such as cloning it.
 
 use std::fmt;
 use std::time::Duration;
@@ -184,6 +187,7 @@ pub fn draw_operations(seed: u64, nodes: usize, ends: Duration) -> Vec<Operation
 /// Draws series of service and tag changes, without their seeds. Some may fall after `ends`.
 fn draw_catalog_edits(nodes: usize, ends: Duration, rng: &mut impl Rng) -> Vec<Operation> {
     let mut operations = Vec::new();
+    // Only the first `owners` slots make changes.
     let owners = rng.random_range(1..=nodes);
 
     for number in 0..rng.random_range(0..=SERIES_MAX) {
@@ -248,6 +252,7 @@ fn draw_fleet_operations(nodes: usize, ends: Duration, rng: &mut impl Rng) -> Ve
 fn draw_series(mut at: Duration, rng: &mut impl Rng) -> Vec<(Duration, Edit)> {
     let gap_max = draw_gap(rng);
     let step = |number| {
+        // The first change takes one of the first two arms, and only it can register many instances.
         let edit = match rng.random_range(if number == 0 { 0..2 } else { 1..10 }) {
             0 => Edit::Register(rng.random_range(2..=30)),
             1 | 2 => Edit::Register(1),

@@ -1,4 +1,6 @@
 //! The machinery of the script grammar: one table per type yields both its printer and its parser.
+//!
+//! A *phrase* is a value that is written as one or more words of a line.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

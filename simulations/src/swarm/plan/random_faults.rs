@@ -18,6 +18,10 @@ use crate::rng::{Consumer, fork};
 const FAULTS_MAX: usize = 16;
 /// The longest time between two faults.
 const GAP_MS_MAX: u64 = 12_000;
+/// The share of crashes, leaves and clock steps that are followed by a restart.
+const RESTARTED_SHARE: f64 = 0.7;
+/// The share of restarts that keep the address.
+const SAME_ADDRESS_SHARE: f64 = 0.7;
 /// The longest time from a crash, leave or clock step to the restart that follows it.
 const DOWN_MS_MAX: u64 = 25_000;
 /// The largest mean lag of slow timers.
@@ -51,7 +55,7 @@ pub fn draw_faults(
         let fault = draw_fault(nodes, tolerance, rng);
 
         if let Fault::Crash(slot) | Fault::Leave(slot) | Fault::StepClock(slot, _) = fault
-            && rng.random_bool(0.7)
+            && rng.random_bool(RESTARTED_SHARE)
         {
             let down = Duration::from_millis(rng.random_range(1..DOWN_MS_MAX));
             let fault = Fault::Restart(slot, draw_restart(rng));
@@ -100,8 +104,9 @@ fn draw_fault(nodes: usize, tolerance: Duration, rng: &mut Xoshiro256PlusPlus) -
 /// Draws a fault's duration. At least half are shorter than the pause tolerance, and so must be
 /// harmless.
 fn draw_length(tolerance: Duration, rng: &mut Xoshiro256PlusPlus) -> Duration {
-    let longest = if rng.random_bool(0.5) { 0.9 } else { 5.0 };
-    let millis = tolerance.as_millis() as f64 * rng.random_range(0.01..longest);
+    let is_short = rng.random_bool(0.5);
+    let tolerances_max = if is_short { 0.9 } else { 5.0 };
+    let millis = tolerance.as_millis() as f64 * rng.random_range(0.01..tolerances_max);
     Duration::from_millis(millis as u64)
 }
 
@@ -137,7 +142,8 @@ fn draw_side(nodes: usize, rng: &mut Xoshiro256PlusPlus) -> BTreeSet<Slot> {
     (first..first + size).map(|slot| slot % nodes).collect()
 }
 
-/// A deployment keeps addresses. If all nodes moved, no join address would work.
+/// Draws how the nodes of a deployment restart. They keep their addresses, because no join address
+/// would work if all moved.
 fn draw_deploy_restart(rng: &mut Xoshiro256PlusPlus) -> Restart {
     Restart {
         address: AddressChoice::Kept,
@@ -145,9 +151,10 @@ fn draw_deploy_restart(rng: &mut Xoshiro256PlusPlus) -> Restart {
     }
 }
 
-/// A kept node id implies a data directory, and so a stored generation.
+/// Draws how a node restarts. A node that keeps its id has kept its data directory, which also
+/// stores the generation, so it always takes the next one.
 fn draw_restart(rng: &mut Xoshiro256PlusPlus) -> Restart {
-    let address = if rng.random_bool(0.7) {
+    let address = if rng.random_bool(SAME_ADDRESS_SHARE) {
         AddressChoice::Kept
     } else {
         AddressChoice::Fresh

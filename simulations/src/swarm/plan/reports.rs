@@ -11,6 +11,10 @@ use crate::rng::{Consumer, fork};
 
 /// Maximum reports per run.
 const REPORTS_MAX: usize = 300;
+/// The share of runs with reports.
+const SHARE: f64 = 0.5;
+/// The share of reports which say that the member has answered.
+const ANSWERED_SHARE: f64 = 0.3;
 
 /// An application's report about another member.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -49,9 +53,10 @@ impl fmt::Display for PlannedReport {
 #[must_use]
 pub fn draw_reports(seed: u64, nodes: usize, ends: Duration) -> Vec<PlannedReport> {
     let mut rng = fork(seed, Consumer::Reportings);
-    let count = match rng.random_bool(0.5) {
-        true => rng.random_range(1..=REPORTS_MAX),
-        false => 0,
+    let count = if rng.random_bool(SHARE) {
+        rng.random_range(1..=REPORTS_MAX)
+    } else {
+        0
     };
 
     let mut reports: Vec<_> = (0..count)
@@ -59,7 +64,7 @@ pub fn draw_reports(seed: u64, nodes: usize, ends: Duration) -> Vec<PlannedRepor
             at: ends.mul_f64(rng.random_range(0.0..1.0)),
             slot: rng.random_range(0..nodes),
             about: rng.random_range(0..nodes),
-            answered: rng.random_bool(0.3),
+            answered: rng.random_bool(ANSWERED_SHARE),
         })
         .collect();
 

@@ -1,4 +1,5 @@
-//! A complete description of one run, which does not depend on the generator.
+//! A complete description of one run. Unlike a seed, it describes the same run after the random
+//! generators have changed, so a failure can be kept as a test.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -56,7 +57,8 @@ pub struct Script {
     /// The chances that a member of the converged cluster is reverted, and that one is cloned.
     pub(crate) revert_chance: f64,
     pub(crate) clone_chance: f64,
-    /// The labels of the situations that the run must bring about.
+    /// The situations that the run must bring about. A situation is a rare branch that the code
+    /// labels with `situation::note`.
     pub(crate) expected: Vec<String>,
 }
 
@@ -222,7 +224,7 @@ impl Script {
         &self.expected
     }
 
-    /// The nodes that must agree in the end.
+    /// The survivors: the nodes that run after all faults have ended, and must then agree.
     pub(crate) fn core(&self) -> BTreeSet<Slot> {
         self.started()
             .filter(|slot| !self.down.contains(slot))

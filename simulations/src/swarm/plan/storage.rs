@@ -1,4 +1,6 @@
 //! The workload for the stores: slow disks, idempotency keys, bursts and expiring retentions.
+//!
+//! A *store* is where a node keeps its user events on disk. An *origin* is their publisher.
 
 use std::time::Duration;
 
@@ -6,7 +8,7 @@ use rand::RngExt;
 use rand::rngs::Xoshiro256PlusPlus;
 use rumord::member::{Delivery, EVENT_PAYLOAD_BYTES_MAX};
 
-use super::events::Batch;
+use super::events::{Batch, draw_small_or_large};
 use super::fault::{Fault, Slot};
 use super::script::{Statement, Step};
 use crate::engine::world::Restart;
@@ -17,6 +19,9 @@ use crate::rng::{Consumer, fork};
 const RETENTION_MIN: Duration = Duration::from_secs(60);
 /// Bursts and long absences take long to simulate, so they occur only up to this cluster size.
 const SMALL_CLUSTER: usize = 8;
+/// The two kinds of batch of which a burst consists.
+const MANY_TINY_EVENTS: Batch = at_least_once(3000, 1);
+const LARGEST_EVENTS: Batch = at_least_once(48, EVENT_PAYLOAD_BYTES_MAX);
 
 /// Collects the statements of the workload.
 struct StorageWorkload {
@@ -47,6 +52,7 @@ pub(crate) fn draw(seed: u64, nodes: usize, link: Link, ends: Duration) -> Vec<S
         }
     };
 
+    // Each part occurs independently, in the given share of runs.
     workload.sometimes(0.7, StorageWorkload::slow_disks);
     workload.sometimes(0.4, StorageWorkload::stalled_disk);
     workload.sometimes(0.3, StorageWorkload::departure_after_events);
@@ -78,7 +84,8 @@ impl StorageWorkload {
         let length = 10 * self.draw_delay(11);
         self.add(at, Step::StallDisk(stalled, length));
         self.publish(at, origin);
-        if self.rng.random_bool(0.5) {
+        let crashes = self.rng.random_bool(0.5);
+        if crashes {
             self.restart(at + length / 2, stalled);
         }
     }
@@ -120,7 +127,9 @@ impl StorageWorkload {
             let requests = self.rng.random_range(2..=4);
             for request in 0..requests {
                 let at = first + window * self.rng.random_range(0..10) / 10;
-                let step = Step::PublishOnce(self.draw_node(), key, 1 + request % 2);
+                // Retries alternate between two bodies.
+                let body = 1 + request % 2;
+                let step = Step::PublishOnce(self.draw_node(), key, body);
                 self.add(at, step);
             }
         }
@@ -131,23 +140,26 @@ impl StorageWorkload {
             .push(Statement::EventRetention(RETENTION_MIN));
     }
 
-    /// More events or bytes than a write window holds, while one node's disk or link is stalled.
+    /// More events or bytes than a node may have waiting for its disk, while one
+    /// node's disk or link is stalled.
     fn burst(&mut self) {
         let at = self.draw_time();
         let origin = self.draw_node();
         let slow = (origin + self.rng.random_range(1..self.nodes)) % self.nodes;
         let length = Duration::from_secs(self.rng.random_range(5..20));
-        let stall = match self.rng.random_bool(0.7) {
-            true => Step::StallDisk(slow, length),
-            false => Step::Fault(Fault::Outage(slow, length)),
+        let stalls_disk = self.rng.random_bool(0.7);
+        let stall = if stalls_disk {
+            Step::StallDisk(slow, length)
+        } else {
+            Step::Fault(Fault::Outage(slow, length))
         };
         self.add(at, stall);
 
         // Simulated TCP is too slow on a lossy link to carry large events within the time limit.
         let batch = if self.rng.random() || self.is_lossy {
-            at_least_once(3000, 1)
+            MANY_TINY_EVENTS
         } else {
-            at_least_once(48, EVENT_PAYLOAD_BYTES_MAX)
+            LARGEST_EVENTS
         };
         for second in 0..self.rng.random_range(3..=6) {
             let step = Step::Publish(origin, batch);
@@ -184,7 +196,7 @@ impl StorageWorkload {
     }
 
     fn publish(&mut self, at: Duration, origin: Slot) {
-        let bytes = if self.rng.random_bool(0.2) { 5000 } else { 50 };
+        let bytes = draw_small_or_large(&mut self.rng);
         let batch = at_least_once(self.rng.random_range(1..=6), bytes);
         self.add(at, Step::Publish(origin, batch));
     }
@@ -214,7 +226,7 @@ impl StorageWorkload {
     }
 }
 
-fn at_least_once(events: usize, bytes: usize) -> Batch {
+const fn at_least_once(events: usize, bytes: usize) -> Batch {
     Batch {
         delivery: Delivery::AtLeastOnce,
         events,

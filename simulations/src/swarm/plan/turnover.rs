@@ -1,5 +1,8 @@
 //! Plans publishers that leave for good, and a member that joins late. Independent random faults
 //! almost never produce the orders of events that make these hard.
+//!
+//! An *origin* is a member that publishes events. A plan's `core` is the set of nodes that run after
+//! all faults have ended.
 
 use std::time::Duration;
 
@@ -9,12 +12,12 @@ use rand::seq::IndexedRandom;
 use rumord::member::Delivery;
 
 use super::definition::Plan;
-use super::events::PlannedEvents;
+use super::events::{PlannedEvents, draw_small_or_large};
 use super::fault::{Fault, Planned, Slot};
 use crate::engine::world::{NodeIdChoice, Restart};
 use crate::rng::{Consumer, fork};
 
-/// The share of runs that end with a late join, with a departure, and with a hasty leave.
+/// The share of runs with each of the three endings: a late join, a departure and a hasty leave.
 const SHARE: f64 = 0.25;
 
 /// Appends faults to a plan, some time apart.
@@ -32,7 +35,9 @@ pub(crate) fn append(plan: &mut Plan) {
 
     let chosen: Vec<Slot> = slots.sample(&mut turnover.rng, 3).copied().collect();
     if turnover.rng.random_bool(SHARE) {
-        turnover.late_join(chosen[0], chosen[1]);
+        let origin = chosen[0];
+        let late = chosen[1];
+        turnover.late_join(origin, late);
     }
     if let [origin, absent, holder] = chosen[..]
         && turnover.rng.random_bool(SHARE)
@@ -40,6 +45,7 @@ pub(crate) fn append(plan: &mut Plan) {
         turnover.departure(origin, absent, holder);
     }
 
+    // The leaver drops out of the core, which must keep at least two nodes.
     let core: Vec<Slot> = turnover.plan.core.iter().copied().collect();
     if let Some(&origin) = core.choose(&mut turnover.rng)
         && turnover.rng.random_bool(SHARE)
@@ -66,7 +72,9 @@ impl Turnover<'_> {
         self.wait(1..10);
     }
 
-    /// An origin publishes while a member is down, and then disappears from all tables.
+    /// An origin publishes while a member is down, and then disappears from all tables, because it
+    /// leaves and all others restart. The absent member must get the events from one that has stored
+    /// them, so `holder` is kept running.
     fn departure(&mut self, origin: Slot, absent: Slot, holder: Slot) {
         self.inject(Fault::Crash(absent));
         for _ in 0..self.rng.random_range(0..3) {
@@ -108,7 +116,7 @@ impl Turnover<'_> {
             slot,
             delivery: Delivery::AtLeastOnce,
             events: self.rng.random_range(1..=6),
-            bytes: if self.rng.random_bool(0.2) { 5000 } else { 50 },
+            bytes: draw_small_or_large(&mut self.rng),
         });
     }
 
