@@ -316,7 +316,8 @@ impl UserEvents {
         let last_event = heads
             .rfind(|head| head.origin == member)
             .and_then(|head| self.sample(Series::of_head(head).event(head.upto)));
-        // The run applies only to this node's own acks, not to the sets that it passes on.
+        // The run that confirmed this node's gaps says nothing about other members' gaps, so it
+        // goes only with this node's own acks, not with the sets that it passes on.
         let run = match self.gaps.confirmed_by(member) {
             Some(generation) if !own.is_empty() => Some(run_sample(member, generation)),
             _ => None,
@@ -416,8 +417,9 @@ impl UserEvents {
     fn on_ack_set(&mut self, cx: &mut Context, set: &AckSet) {
         let series = Series::of_head(&set.head);
         let is_own = series.origin == cx.local.hash;
-        // A set of an earlier generation may be meant for the run that sent the events. Its members
-        // may have reported gaps to that run, which this one does not know.
+        // This node has restarted since it sent these events. A member in the set may have skipped
+        // some of them and reported the gap only to the earlier run. This run would take that
+        // member's ack for a delivery, so it ignores the set and leaves the members to retries.
         if is_own && series.generation < cx.local.generation {
             return;
         }
@@ -425,7 +427,8 @@ impl UserEvents {
         let Ok(received) = self.decode_holders(cx, &set.who) else {
             return cx.reject(Rejection::Event);
         };
-        // Indexes into a different table are meaningless.
+        // The set names members by their positions in the sender's table. That table differs from
+        // this node's, so the positions would stand for the wrong members.
         let Some(received) = received else { return };
 
         if is_own {

@@ -196,8 +196,9 @@ impl UserEvents {
             deadline: cx.now + COMPARE_TIMEOUT,
         });
 
-        // A reply over UDP may be cut short. That is not acceptable for departed origins, because
-        // each of their checksums is compared only once.
+        // A reply over UDP may omit heads that do not fit. A later comparison finds those of listed
+        // origins. A checksum of departed origins is compared only once, though, so this node would
+        // never learn of the omitted events. It uses TCP for those.
         if fits && self.origins.pending_checksum.is_none() && !cx.needs_tcp(member) {
             return self.send_datagram(cx, to, &message);
         }
@@ -340,8 +341,9 @@ impl UserEvents {
         wanted
     }
 
-    /// The frames of heads that precede the table in a join reply. A member that `is_new` also gets
-    /// those of expired events, which it would otherwise miss when their origin returns.
+    /// The frames of heads that precede the table in a join reply. A member that `is_new` starts
+    /// after these heads, so it also gets those of departed origins whose events have expired. If
+    /// such an origin returned, the member would otherwise find its old events missing.
     pub fn heads_for_joiner(&self, cx: &Context, is_new: bool) -> Vec<Message> {
         let at_most_once = self.at_most_once.marks().map(|mark| EventHead::at(&mark));
         let heads: Vec<_> = self

@@ -196,8 +196,9 @@ impl Window {
         }
 
         if !is_first && sequence - self.next > JUMP_MAX {
-            // One bogus number must not silence the origin, but after a long absence a jump is
-            // real.
+            // If this node believed one bogus high number, it would drop all of the origin's real
+            // events as late. After a long absence a jump is real, though, so a second event with a
+            // nearby number confirms it.
             let is_confirmed = self.unconfirmed_jump.is_some_and(|before| {
                 before != sequence && before.abs_diff(sequence) < BUFFERED_MAX as u64
             });

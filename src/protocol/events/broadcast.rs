@@ -124,8 +124,9 @@ impl UserEvents {
         })
     }
 
-    /// Whether broadcasts wait for a join. They carry no age, so after a long wait they would reach
-    /// members that are newer than the events.
+    /// Whether broadcasts wait until this node has joined or has found itself alone. A node that is
+    /// alone does not hold them back, and leaves its events to retries. A broadcast does not state
+    /// an event's age, so after a long wait, members that started after the event would deliver it.
     pub(super) fn defers_broadcasts(&self, cx: &Context) -> bool {
         cx.life == Life::Joining && !self.is_alone
     }
@@ -213,8 +214,8 @@ impl UserEvents {
             }
         }
 
-        let gap = cx.config.push_gap;
-        self.broadcasts.requeue(batch, cx.now, gap);
+        let pause = cx.config.push_gap;
+        self.broadcasts.requeue(batch, cx.now, pause);
     }
 
     /// Sends this origin's `events` with the ages of `spans` and with [samples](super::revert::Sample),
@@ -231,19 +232,19 @@ impl UserEvents {
             return self.send_datagram(cx, to, &Message::Events(events));
         }
 
-        let carried = events.told.iter().map(|item| item.what.event_ref());
+        let items = events.told.iter().map(|item| item.what.event_ref());
         let asked = events
             .asked
             .iter()
             .map(|head| Series::of_head(head).event(head.upto));
-        let named = carried.chain(asked);
-        let whole = events.told.iter().filter_map(|item| match &item.what {
+        let mentioned = items.chain(asked);
+        let with_payload = events.told.iter().filter_map(|item| match &item.what {
             ToldWhat::Whole(event) => Some(event.event_ref()),
             ToldWhat::Announced(_) => None,
         });
 
         let mut ages = self.ages_for(cx, member, spans);
-        ages.samples = self.samples_for(cx, named.clone(), whole);
+        ages.samples = self.samples_for(cx, mentioned.clone(), with_payload);
         let mut frame = MessageV2::AgedEvents((ages.clone(), events.clone())).encode(cx.cluster);
         if frame.len() > cx.datagram_budget() {
             // A single sample can be left out: the first unacknowledged event serves as its own
@@ -252,7 +253,7 @@ impl UserEvents {
                 return self.send_datagram(cx, to, &Message::Events(events));
             }
 
-            ages.samples = self.samples_for(cx, named, std::iter::empty());
+            ages.samples = self.samples_for(cx, mentioned, std::iter::empty());
             let announce = |item: &ToldEvent| ToldEvent {
                 what: ToldWhat::Announced(item.what.event_ref()),
                 ..*item

@@ -164,11 +164,11 @@ impl BroadcastQueue {
         }
     }
 
-    /// Requeues sent events that have rounds left, due after `gap`.
-    pub fn requeue(&mut self, batch: Vec<Broadcast>, now: Instant, gap: Duration) {
+    /// Requeues sent events that have rounds left, due after `pause`.
+    pub fn requeue(&mut self, batch: Vec<Broadcast>, now: Instant, pause: Duration) {
         for mut broadcast in batch {
             broadcast.round += 1;
-            broadcast.due = now + gap;
+            broadcast.due = now + pause;
             // Only the first round collects acknowledgements.
             broadcast.item.collects = false;
             if broadcast.round < broadcast.rounds && self.repeats.len() < FORWARDED_MAX {

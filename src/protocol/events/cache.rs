@@ -223,7 +223,8 @@ impl EventCache {
     /// The cached events of `span`, in order.
     pub fn span(&self, span: &EventSpan) -> impl Iterator<Item = &Arc<UserEvent>> + use<'_> {
         let key = |sequence: u64| (Series::of_span(span), sequence);
-        // An empty range would panic.
+        // `BTreeMap::range` panics if the end precedes the start, as it does when `span.last` is
+        // less than `span.first`.
         let range = key(span.first)..=key(span.last.max(span.first));
         self.events.range(range).map(|(_, entry)| &entry.event)
     }
@@ -238,13 +239,14 @@ impl EventCache {
             .map(|(&(_, sequence), _)| sequence)
     }
 
-    /// Whether no at-least-once event is cached.
+    /// Whether [`Self::len`] is 0. At-most-once events may still be cached; [`Self::holds_nothing`]
+    /// checks those too.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.events.is_empty()
     }
 
-    /// Whether no event of either kind is cached.
+    /// Whether the cache holds neither at-least-once nor at-most-once events.
     #[must_use]
     pub fn holds_nothing(&self) -> bool {
         self.events.is_empty() && self.transient.is_empty()
@@ -315,14 +317,18 @@ mod tests {
         }
         cache.settle(series("n1"), 2);
         assert_eq!(cache.trim(now), 1);
-        assert_eq!(cache.first_of(series("n1")), Some(2), "its first has gone");
+        assert_eq!(
+            cache.first_of(series("n1")),
+            Some(2),
+            "a settled event is evicted first"
+        );
         cache.insert(&event("n1", 4, 2 * large), now);
         assert_eq!(cache.trim(now), 2);
         assert_eq!(cache.first_of(series("n2")), None);
         assert_eq!(
             cache.first_of(series("n1")),
             Some(3),
-            "the oldest has gone too"
+            "the other settled event is evicted too"
         );
     }
 
@@ -378,7 +384,7 @@ mod tests {
         }
         assert!(cache.get(&transient(1).event_ref()).is_none());
         assert!(cache.get(&transient(2).event_ref()).is_some());
-        assert!(cache.is_empty(), "nobody is unacked it");
+        assert!(cache.is_empty(), "at-most-once events do not count");
         cache.trim(now + TRANSIENT_TIME);
         assert!(cache.get(&transient(2).event_ref()).is_none());
     }

@@ -7,6 +7,9 @@
 //!
 //! A series is *blocked* while an earlier series of its origin is incomplete, and *blocking* while
 //! later events wait for it. A blocked series is not fetched until its turn comes.
+//!
+//! The *search* for missing events asks one peer after another, in rounds. If no peer supplies
+//! them, this node gives them up as lost and reports them as a [*gap*](super::gaps).
 
 use std::time::Duration;
 
@@ -30,6 +33,8 @@ const FETCHES_MAX: usize = 8;
 const FETCH_TIMEOUT: Duration = Duration::from_secs(5);
 /// Random draws to find a member that was not asked yet.
 const DRAWS: usize = 8;
+/// Makes `skip_overtaken` give up only the events that the sequencer already knows of.
+const NO_FURTHER_EVENTS: u64 = 0;
 
 impl UserEvents {
     /// Records that `source` has `event`, and schedules a fetch of it and its predecessors after
@@ -51,8 +56,10 @@ impl UserEvents {
             if upto <= self.sequencer.head(series) || self.is_obsolete(cx, series) {
                 return false;
             }
-            // Only another peer's copy counts as waiting. The origin's copy becomes unavailable and
-            // available again together with the earlier events, so skipping those would gain nothing.
+            // Suppose that `source` offers series 2 while this node still lacks the end of series
+            // 1. Marking series 2 as waiting lets this node give up series 1 after a timeout. That
+            // helps only if `source` is not the origin: while the origin is unreachable, series 2
+            // cannot be fetched from it either, and when it returns, it brings both.
             if source != series.origin && self.sequencer.is_blocked(series) {
                 situation::note("peer-offers-a-blocked-series");
                 self.sequencer.note_waiting(series, upto);
@@ -73,7 +80,8 @@ impl UserEvents {
         if !queued {
             cx.count_dropped(Queue::EventPulls);
         } else if self.sequencer.is_blocking(series) && event.delivery == Delivery::AtLeastOnce {
-            // Later events prove that these exist, so a fruitless round must not drop them.
+            // The queue drops an entry once a whole round of peers has failed to supply it. Later
+            // events prove that these ones exist, so the entry must stay for another round.
             self.fetches.mark_certain(&FetchKey::of(event));
         }
         queued
@@ -118,6 +126,8 @@ impl UserEvents {
         let at_most_once = &self.at_most_once;
         self.fetches.retain(|key, upto| match key.single_event() {
             Some(event) => !at_most_once.has(&event),
+            // The head of a blocked series cannot move yet. Once the sequencer knows that these
+            // events exist, the entry is not needed: `want_oldest` queues it again in its turn.
             None if sequencer.is_blocked(key.series) => sequencer.known(key.series) < upto,
             None => sequencer.head(key.series) < upto,
         });
@@ -187,7 +197,8 @@ impl UserEvents {
         }
     }
 
-    /// Handles the ages that begin the reply to a fetch.
+    /// Handles the first frame of the reply to a fetch, in which `member` states how long ago the
+    /// requested events were published; see [`ages`](super::ages).
     pub fn on_event_ages(
         &mut self,
         cx: &mut Context,
@@ -195,6 +206,7 @@ impl UserEvents {
         member: NameHash,
         ages: &EventAges,
     ) {
+        // The peer has begun to reply, so it may have the events even if the rest times out.
         for key in self.fetches.running(exchange) {
             self.fetches.note_claim(&key, member);
         }
@@ -221,7 +233,8 @@ impl UserEvents {
     ) {
         let running = self.fetches.running(exchange);
 
-        // Before the last frame, `kept` carries links.
+        // The wire field `kept` has two uses. In the last frame, it lists the ranges that the peer
+        // retains. In earlier frames, it lists links, whose events this node needs first.
         if !values.last {
             for link in values.kept.iter() {
                 let event = Series::of_span(link).event(link.last);
@@ -247,10 +260,12 @@ impl UserEvents {
         cx.close_exchange(exchange);
         for key in running {
             let mut outcome = self.outcome_of(&key, &values.kept);
-            // An overtaken series is given up only after an answer, because that brings its link,
-            // which may reveal that earlier series are missing too. A busy peer sends no link.
+            // If this node has already started a later series of the origin, it can no longer
+            // deliver this one in order, and gives it up. It waits for a peer's answer first,
+            // because the answer brings the link, which may reveal that earlier series are missing
+            // too. A busy peer sends no link, so its reply does not count.
             let is_answered = key.single.is_none() && outcome != FetchOutcome::Busy;
-            if is_answered && self.skip_overtaken(cx, key.series, 0) {
+            if is_answered && self.skip_overtaken(cx, key.series, NO_FURTHER_EVENTS) {
                 outcome = FetchOutcome::Complete;
             }
             self.finish_fetch(cx, &key, member, outcome);
@@ -273,7 +288,8 @@ impl UserEvents {
             return FetchOutcome::Complete;
         }
 
-        // Learning of an earlier series is progress too.
+        // The fetch has made progress if the head has reached the first requested event. It also
+        // has if the series is now blocked: the reply's link has revealed an earlier one to fetch.
         let has_advanced = self
             .fetches
             .requested_from(key)
@@ -307,11 +323,13 @@ impl UserEvents {
         member: NameHash,
         outcome: FetchOutcome,
     ) {
-        // The denials of members that have died since must not count towards a gap.
+        // This node gives events up once enough of the active members have denied them. The denial
+        // of a member that has died since must not stand in for one that was never asked.
         self.fetches
             .retain_peers(key, |peer| cx.table.is_active(peer));
         let denials = self.fetches.ended(key, member, outcome, cx.now);
-        // An at-most-once event causes neither a stall nor a gap.
+        // An at-most-once event may be lost, so this node reports neither a stuck transfer nor a
+        // gap for it.
         if key.single.is_some() {
             return;
         }
@@ -326,8 +344,10 @@ impl UserEvents {
             FetchOutcome::Denied(_) => {}
         }
 
-        // Others deny the events, so the search now waits for this peer, but only if it claims them.
-        // If it cannot be asked for its heads, it is assumed to claim them.
+        // Other peers have denied the events, but the fetch from `member` has failed, perhaps
+        // because it has them and its reply is large. The search keeps waiting for `member` only if
+        // it claims them, so this node asks for its heads over UDP. If that request does not fit
+        // into a datagram, this node assumes the claim rather than give up events that may exist.
         let delays_search =
             outcome == FetchOutcome::Failed && denials.is_some_and(|denials| denials.members > 0);
         if delays_search && !self.ask_heads_over_udp(cx, member) {

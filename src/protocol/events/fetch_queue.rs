@@ -27,7 +27,7 @@ const DENIALS_MAX: usize = 64;
 /// Failed fetches, about one per round, after which the search stops waiting for a peer that claims
 /// nothing.
 const SILENT_FETCHES: u32 = 4;
-/// Pause after a fruitless fetch.
+/// Pause after a fetch that made no progress.
 const PAUSE: Duration = Duration::from_millis(50);
 
 /// Identifies a queue entry: the rest of an at-least-once series, or one at-most-once event.
@@ -167,7 +167,9 @@ impl FetchQueue {
 
         if upto > wanted.upto {
             wanted.upto = upto;
-            // Peers may have caught up by now, except those whose copies have expired.
+            // A newer event has appeared, so the peers that were asked in vain may have caught up,
+            // and can be asked again. A peer that retains only later events stays excluded: its
+            // copies of the missing ones have expired.
             let denials = &wanted.denials;
             wanted
                 .asked
@@ -272,8 +274,8 @@ impl FetchQueue {
         Some((source?, requested))
     }
 
-    /// Ends a fruitless round. Events that are known to exist are retried later. Events that a peer
-    /// has only claimed are dropped from the queue.
+    /// Ends a round in which no peer has supplied the events. Events that are known to exist are
+    /// retried later. Events that a peer has only claimed are dropped from the queue.
     fn end_round(&mut self, key: &FetchKey, now: Instant) {
         let Some(wanted) = self.wanted.get_mut(key) else {
             return;
@@ -342,7 +344,8 @@ impl FetchQueue {
         // Only a peer's latest answer counts.
         wanted.denials.remove(&source);
         wanted.not_before = now + PAUSE;
-        // Such a peer may still supply the events, so it can be asked again in this round.
+        // A peer that was busy or sent only a part may still supply the events, so it can be asked
+        // again in this round.
         if matches!(outcome, FetchOutcome::Partial | FetchOutcome::Busy) {
             wanted.asked.retain(|&member| member != source);
         }
@@ -363,7 +366,8 @@ impl FetchQueue {
                 wanted.sources.push_back(source);
                 return None;
             }
-            // As long as no peer has answered, the fault may be this node's, so no failure counts.
+            // As long as no peer has answered, this node's own connections may be at fault. The
+            // failures then say nothing about the peers, so none is counted against them.
             FetchOutcome::Failed if wanted.denials.is_empty() => wanted.failing.clear(),
             FetchOutcome::Failed => {
                 failing.fetches = failing.fetches.saturating_add(1);
@@ -481,7 +485,11 @@ mod tests {
         assert_eq!(fetches.wanted(&key(1)), None);
         fetches.ended(&key(3), peer(8), FetchOutcome::Partial, now);
         let (source, _) = next_request(&mut fetches, now).expect("goes on");
-        assert_eq!(source, peer(9), "in the order of what is lacked");
+        assert_eq!(
+            source,
+            peer(9),
+            "entries are served in the order of their keys"
+        );
     }
 
     #[test]
@@ -504,7 +512,11 @@ mod tests {
         assert_eq!(found, Some((peer(7), vec![(key(1), 5)])));
         fetches.started(&[(key(1), 5)], peer(7), ExchangeId(1));
         fetches.ended(&key(1), peer(7), FetchOutcome::Failed, later);
-        assert_eq!(next_request(&mut fetches, later), None, "a pause");
+        assert_eq!(
+            next_request(&mut fetches, later),
+            None,
+            "a pause follows a failed fetch"
+        );
         assert_eq!(next_request(&mut fetches, later + PAUSE), None);
         assert!(fetches.is_empty(), "given up");
     }

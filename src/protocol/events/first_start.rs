@@ -263,9 +263,10 @@ impl UserEvents {
 
     /// Whether `series` precedes the first start, because a later one of its origin began before it.
     pub(super) fn was_never_owed(&self, cx: &Context, series: Series) -> bool {
-        // A lower generation can be the younger one, if the origin lost its data and its clock went
-        // back. So if a peer has sent the events with their ages, the ages decide. Events that they
-        // place before the first start have been skipped already, and the rest are owed.
+        // A lower generation normally means earlier events, but not if the origin lost its data and
+        // its clock went back. So if a peer has sent the events with their ages, this node trusts
+        // the ages. It has already skipped the events that they place before its first start, and
+        // must deliver the rest or report them as lost.
         if self.sequencer.arrived_with_ages(series) {
             return false;
         }

@@ -7,16 +7,18 @@
 //! receiver withholds its acknowledgements, so the origin's retries also drive the retransmission of
 //! the report. A restarted origin has forgotten the reports and receives them again.
 //!
-//! A peer *denies* an event when it answers a fetch without having it. An origin is *running* if it
-//! is alive and has not restarted since the event. Missing events count as lost:
+//! The *search* for missing events asks one peer after another. A peer *denies* an event when it
+//! answers a fetch without having it. An origin is *running* if it is alive and has not restarted
+//! since the event. Missing events count as lost:
 //!
 //! - at once, if the origin and every other member deny them. If the origin is running, five
 //!   denials including its own suffice.
 //! - 30 s after the first denial, if a running origin denies them, or else all alive members do, up
 //!   to 32 and including the origin if it is alive.
 //! - after they have blocked later events for 10 minutes while fetches failed.
-//! - as soon as a member has answered a fetch, if a later series has overtaken them because their
-//!   origin lost its data directory.
+//! - as soon as a member has answered a fetch, if they are *overtaken*: this node has already
+//!   started a later series, because their origin lost its data directory and could not refer back
+//!   to them.
 //!
 //! A fetch that times out is no denial, because the peers that have the events are the ones whose
 //! replies are large and slow. The search waits for such a peer only while the events have not expired
@@ -66,7 +68,8 @@ pub struct Gaps {
 struct Search {
     /// A delivery in this or an earlier generation ends the search.
     generation: Generation,
-    /// The first denial. Earlier failures do not count, because no peer was searched.
+    /// The first denial. Fetches that failed before it do not start the timeout, because they did
+    /// not show whether any peer has the events.
     denied_at: Option<Instant>,
     /// The first denial since the last skip.
     searched_at: Option<Instant>,
@@ -111,7 +114,8 @@ impl Gaps {
         self.local_of(origin).find_map(|(_, by)| by)
     }
 
-    /// Whether `origin` knows of all local gaps, so that an acknowledgement cannot mislead it.
+    /// Whether `origin` knows of all local gaps in its events. An acknowledgement covers skipped
+    /// events too, so an origin that did not know of a gap would count its events as delivered.
     pub fn may_acknowledge(&self, cx: &Context, origin: NameHash) -> bool {
         self.unconfirmed(cx, origin).next().is_none()
     }
@@ -132,7 +136,7 @@ impl Gaps {
         }
     }
 
-    /// Records a fruitless fetch and starts the timeouts that apply.
+    /// Records a fetch that failed or was denied, and starts the timeouts that apply.
     fn note_failure(
         &mut self,
         series: Series,
@@ -171,7 +175,8 @@ impl Gaps {
 }
 
 impl UserEvents {
-    /// After a fruitless fetch, the sequence number up to which `series` is lost, if any.
+    /// After a fetch that failed or was denied, the sequence number up to which `series` is lost,
+    /// if any.
     pub(super) fn lost_upto(
         &mut self,
         cx: &Context,
@@ -198,7 +203,8 @@ impl UserEvents {
         let upto = match denials.first {
             // A peer retains the series from `first` on, so only the events before it can be lost.
             Some(first) => first - 1,
-            // The origin has not sent these events; skipping them would drop its future ones.
+            // The running origin itself does not know these events, so it has not sent them yet. If
+            // this node skipped their numbers, it would later drop the real events as duplicates.
             None if origin_is_running && denials.by_origin => return None,
             // Later events are waiting, or the origin itself no longer has these.
             None if is_blocking || denials.by_origin => self.sequencer.known(series),
@@ -223,8 +229,10 @@ impl UserEvents {
             .fetches
             .count_silent(&FetchKey::of_series(series), has_expired);
 
-        // `denied_at` may date from before a skip, and then says nothing about who has these events.
-        // They need a search of their own.
+        // `denied_at` survives a skip. If this node has given up events 1 to 5 and now misses 6,
+        // the timeout may have passed before any peer was asked for 6. So enough peers must also
+        // have been asked since the skip or, if the origin is running, enough time must have
+        // passed.
         let is_searched = denials.members + silent >= ASKED_MAX.min(active).max(1)
             || (origin_is_running && elapsed(search.searched_at, DENIED_TIMEOUT));
         let is_denied = is_searched && (denials.by_origin || !origin_is_up);

@@ -102,7 +102,8 @@ impl UserEvents {
         for &member in members {
             let after = self.last_before_meeting(series, member).unwrap_or(0);
             let acked = self.pending_acks.last_ack(generation, member);
-            // Until it answers, a member may be older than this node knows, and so be owed more.
+            // `after` only says when this node met the member, which may have joined earlier and so
+            // be owed earlier events. Its range therefore starts no later than its ack.
             ranges.push(StoredRange {
                 after: after.min(acked),
                 upto: acked,

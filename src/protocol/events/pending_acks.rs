@@ -1,8 +1,9 @@
 //! Tracks which members have yet to acknowledge this node's events, and when to retry each.
 //!
-//! A *series* is the events that this node sent in one generation, and its *head* is the last of them.
-//! A *collection* first gathers an event's [acknowledgements](super::acks) along the paths of its
-//! broadcast. When it ends, the members that it has missed are *owed* the events, and get retries.
+//! A *series* is the events that this node sent in one generation, and its *head* is the last of
+//! them. A *collection* first gathers an event's [acknowledgements](super::acks) along the paths of
+//! its broadcast. When it ends, this node still *owes* the events to every member whose
+//! acknowledgement is missing, and sends retries to those members.
 
 use std::time::Duration;
 
@@ -10,8 +11,9 @@ use crate::member::{Generation, NameHash};
 use crate::sorted::SortedMap;
 use crate::time::{Instant, doubled};
 
-/// Generations tracked individually, as many as one retry can name. Receivers reach older ones by
-/// following links.
+/// Generations tracked individually, as many as one retry can name. A receiver still finds older
+/// ones, because the first event of each series travels with a reference to the last event of the
+/// series before.
 pub const GENERATIONS_MAX: usize = 4;
 /// Maximum interval between retries.
 const PAUSE_MAX: Duration = Duration::from_secs(10);
@@ -57,9 +59,11 @@ struct Acked {
 struct LocalSeries {
     /// The last sequence number sent.
     head: u64,
-    /// Retries cover the events up to here.
+    /// Retries ask members to acknowledge the events up to here. It advances when a collection
+    /// ends, so it lags behind `head` while acknowledgements may still be on their way.
     asked_upto: u64,
-    /// The value of `asked_upto` before the last collection.
+    /// The value of `asked_upto` before the last collection ended. If collections have ended at
+    /// events 5 and 8, this is 5 and `asked_upto` is 8.
     asked_before: u64,
     acked: SortedMap<NameHash, Acked>,
     /// The highest acknowledgement ever received.
@@ -93,7 +97,9 @@ pub struct Unacked {
     pub generation: Generation,
     /// The member has acknowledged the events up to here.
     pub acked: u64,
-    /// The member probably has the events up to here as well.
+    /// The events up to here were already due for retries before the last collection ended, so the
+    /// member probably has them. A retry carries only the later events, and the member fetches any
+    /// earlier ones that it lacks.
     pub probably_has: u64,
     /// The member must acknowledge the events up to here.
     pub upto: u64,
@@ -250,8 +256,12 @@ impl PendingAcks {
             })
     }
 
-    /// Whether a member has acknowledged an event of any generation. An untracked generation is
-    /// covered by any acknowledgement in the next tracked one. `None` if there is no such generation.
+    /// Whether the peer `by` has acknowledged the event `sequence` of `generation`. `None` if
+    /// neither that generation nor a later one is tracked.
+    ///
+    /// A member starts a series only after it has finished the earlier ones. So if only generations
+    /// 3 to 6 are tracked, an acknowledgement of any event of generation 3 also covers all of
+    /// generations 1 and 2.
     pub fn covers(&self, generation: Generation, sequence: u64, by: Peer) -> Option<bool> {
         let tracked = self.generations().find(|&tracked| tracked >= generation)?;
         let needed = if tracked == generation { sequence } else { 1 };
@@ -370,6 +380,8 @@ mod tests {
 
     const MS: Duration = Duration::from_millis(1);
     const GENERATION: Generation = Generation(5);
+    /// A limit for `take_due` that these tests never reach.
+    const BATCH_MAX: usize = 9;
 
     fn peer(n: u64) -> Peer {
         Peer::new(NameHash::from_wire(n.to_be_bytes()), Generation(1))
@@ -449,8 +461,8 @@ mod tests {
         pending_acks.schedule_retry(member, now + MS);
         let mut pauses = Vec::new();
         for _ in 0..24 {
-            assert_eq!(pending_acks.take_due(now, 9, 100 * MS), [member]);
-            assert_eq!(pending_acks.take_due(now, 9, 100 * MS), []);
+            assert_eq!(pending_acks.take_due(now, BATCH_MAX, 100 * MS), [member]);
+            assert_eq!(pending_acks.take_due(now, BATCH_MAX, 100 * MS), []);
             let due = pending_acks.next_due().expect("asked again");
             pauses.push(due.since(now).as_millis());
             now = due;
@@ -473,7 +485,7 @@ mod tests {
         pending_acks.schedule_retry(member, now);
         while !pending_acks.is_unresponsive(member) {
             now = pending_acks.next_due().expect("asked again");
-            pending_acks.take_due(now, 9, 100 * MS);
+            pending_acks.take_due(now, BATCH_MAX, 100 * MS);
         }
         let waited = now.since(Instant::ORIGIN).as_secs();
         assert!((30..60).contains(&waited), "{waited} s");

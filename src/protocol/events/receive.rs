@@ -83,8 +83,8 @@ impl UserEvents {
             self.apply_ages(cx, ages);
         }
 
-        // Requests come first because they name earlier series, which a version 1 origin does not
-        // link to.
+        // Handle the acknowledgement requests before the events. A version 1 origin sends no links,
+        // so only its requests tell this node that an earlier series must be delivered first.
         self.on_ack_requests(cx, events);
         for item in events.told.iter() {
             let event = item.what.event_ref();
@@ -257,7 +257,9 @@ impl UserEvents {
         };
         if let Some(reason) = undelivered {
             cx.stats.events.add(reason, 1);
-            // The first event of a series arrives with its link, so earlier losses are known by now.
+            // A later series has already started, so this one is given up. That can be done now,
+            // because a first event arrives with its link, which has revealed any earlier missing
+            // series.
             if is_at_least_once && reason == EventCount::Late && event.sequence == 1 {
                 self.skip_overtaken(cx, Series::of(&reference), 1);
             }

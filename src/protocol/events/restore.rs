@@ -50,7 +50,9 @@ impl UserEvents {
     pub(super) fn restore_head(&mut self, cx: &mut Context, event: &EventRef) {
         self.start_after(cx, event);
 
-        // Generations from a clock that was ahead must not displace those that peers accept.
+        // Only the highest few generations are retried. An earlier run whose clock was ahead may
+        // have a higher generation than this run, and peers reject its events. Such a generation is
+        // tracked only if there is room, so that it displaces none that peers accept.
         let has_room = event.generation <= cx.local.generation
             || self.pending_acks.generations().count() < GENERATIONS_MAX;
         if event.origin == cx.local.hash && event.delivery == Delivery::AtLeastOnce && has_room {

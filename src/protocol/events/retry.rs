@@ -6,7 +6,7 @@
 //!
 //! A *series* is the events that one member, their *origin*, sent in one generation. A *collection*
 //! gathers the acknowledgements of one event along the paths of its broadcast; see [`acks`](super::acks).
-//! A member is *owed* the events that it has not acknowledged.
+//! The origin *owes* a member the events that the member has not acknowledged.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -38,7 +38,8 @@ pub struct AckRequest {
     upto: u64,
     /// Whether a partial acknowledgement was sent.
     answered: bool,
-    /// Whether the series is too old to be tracked, and so counts as complete.
+    /// Whether the series is too old for this node to track. The request is then acknowledged in
+    /// full.
     obsolete: bool,
 }
 

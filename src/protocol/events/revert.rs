@@ -8,13 +8,15 @@
 //! its events as duplicates. It learns of the revert when a peer is ahead of it:
 //!
 //! - The peer knows a later heartbeat, or has another event under the same number. It then refuses
-//!   the origin's events and tells the origin. A message need not contain a number that both have,
-//!   so events and acks come with samples: hashes of the events to which they connect.
+//!   the origin's events and tells the origin. The peer may have nothing to compare, though: if it
+//!   has event 5 of the discarded run, a new event 6 looks like the next in order. Events and acks
+//!   therefore come with *samples*, which are hashes of nearby events, here of the new event 5.
 //! - The peer's head in the origin's series is beyond the origin's own.
 //! - The cluster lists a later run, which the lifecycle handles.
-//! - The peer has events of a later run, whose record is gone. Members accept no events beyond the
-//!   generation of a running origin, so those would otherwise never reach the rest. An origin that
-//!   has lost its data directory after a clock correction is in the same position.
+//! - The peer has events of a later run, but no table lists that run any more. Members refuse
+//!   events from a higher generation than their running origin's, so the members that lack these
+//!   events could never get them unless the origin moves past that generation. The same happens to
+//!   an origin that has lost its data directory and whose clock was set back.
 //!
 //! The origin then takes a new generation, and publishes again the events that no member has stored.
 //! They form a series of their own in the generation before the new one, so the caller numbers the
@@ -115,34 +117,42 @@ impl UserEvents {
         Some((event, content_hash(self.cache.get(&event)?)))
     }
 
-    /// The samples for a message that refers to the `named` events and carries the `whole` ones.
+    /// The samples to send with a message. `mentioned` are all events that it carries, announces or
+    /// asks an acknowledgement for, and `with_payload` are those that it carries in full.
     ///
     /// Of the local events that no member has acknowledged, these are sampled:
     ///
     /// - the first one,
-    /// - the last named one,
-    /// - the predecessor of the first named one, and of each stretch of consecutive whole ones.
+    /// - the last mentioned one,
+    /// - the predecessor of the first mentioned one, and of each stretch of consecutive ones with a
+    ///   payload.
     ///
     /// Whatever a receiver's head is, it then either has an event to compare before it delivers or
     /// acknowledges the message, or it has to fetch.
+    ///
+    /// For example, events up to 2 are acknowledged, and a message carries 5, 6 and 8 and announces
+    /// 7. The samples are 3, 4, 7 and 8. A receiver that has up to 7 from the discarded run finds a
+    /// different hash there, and so does not deliver the new 8.
     pub(super) fn samples_for(
         &self,
         cx: &Context,
-        named: impl Iterator<Item = EventRef>,
-        whole: impl Iterator<Item = EventRef>,
+        mentioned: impl Iterator<Item = EventRef>,
+        with_payload: impl Iterator<Item = EventRef>,
     ) -> EventSamples {
         let series = Series::new(cx.local.hash, cx.local.generation);
         let acked = self.pending_acks.acked_by_any(series.generation);
         let own_sequence =
             |event: EventRef| (event == series.event(event.sequence)).then_some(event.sequence);
-        let named: BTreeSet<u64> = named.filter_map(own_sequence).collect();
-        let whole: BTreeSet<u64> = whole.filter_map(own_sequence).collect();
+        let mentioned: BTreeSet<u64> = mentioned.filter_map(own_sequence).collect();
+        let with_payload: BTreeSet<u64> = with_payload.filter_map(own_sequence).collect();
 
-        let starts = named.first().into_iter().chain(&whole);
+        // Take the predecessors, except those that the receiver can compare by their payload. Then
+        // add the last mentioned event and the first unacknowledged one.
+        let starts = mentioned.first().into_iter().chain(&with_payload);
         let numbers: BTreeSet<u64> = starts
             .map(|number| number.saturating_sub(1))
-            .filter(|number| !whole.contains(number))
-            .chain(named.last().copied())
+            .filter(|number| !with_payload.contains(number))
+            .chain(mentioned.last().copied())
             .chain([acked + 1])
             .collect();
 
@@ -178,6 +188,8 @@ impl UserEvents {
         events: &Events,
         ages: Option<&EventAges>,
     ) -> Option<Series> {
+        // Look among the datagram's items (`told`) for an event that differs from the one that this
+        // node has cached under the same number.
         let conflict = events.told.iter().find_map(|item| match &item.what {
             ToldWhat::Whole(event) if event.delivery == Delivery::AtLeastOnce => {
                 let cached = self.cache.get(&event.event_ref())?;
@@ -191,6 +203,7 @@ impl UserEvents {
             return Some(Series::of(&event));
         }
 
+        // Otherwise the samples or the heartbeat may show that the sender itself was reverted.
         let sender = &events.sender;
         let is_reverted = ages.is_some_and(|ages| self.check_reuse(cx, &ages.samples))
             || self.check_heartbeat(cx, sender);
@@ -254,10 +267,14 @@ impl UserEvents {
     /// that arrive later may be for the discarded run's events, so they cannot move it forward.
     pub fn note_revert(&mut self, cx: &Context, reused: Option<u64>) {
         let series = Series::new(cx.local.hash, cx.local.generation);
+        // A node that is still joining, and has published nothing in this generation, has no events
+        // to renumber.
         if cx.life == Life::Joining && self.sequencer.head(series) == 0 {
             return;
         }
 
+        // Renumbering starts at the first event that no member has acknowledged, or earlier if this
+        // or a previous report names an earlier reused number.
         let first_unacked = self.pending_acks.acked_by_any(cx.local.generation) + 1;
         let noted_before = self.reverts.first_reused.map(|event| event.sequence);
         let first = reused
@@ -282,47 +299,54 @@ impl UserEvents {
     }
 
     /// Withdraws the events that may have reused a number, and publishes them in the `reserved`
-    /// generation.
+    /// generation. If 6 is the first such number, events 6 and 7 become events 1 and 2 there.
     pub fn renumber(&mut self, cx: &mut Context, reserved: Generation) {
         let Some(first) = self.reverts.first_reused.take() else {
             return;
         };
 
         let series = Series::of(&first);
-        let kept = first.sequence - 1;
+        let last_unchanged = first.sequence - 1;
         let events = self.cache.take(&series.span(first.sequence, SEQUENCE_MAX));
         let renumbering = Renumbering {
             first,
             to: reserved,
         };
 
-        // The events keep their ages under their new numbers.
+        // Carry over how long ago each event was published. A new member needs that to skip the
+        // events from before its first start.
         let ages = self
             .sequencer
             .ages(series)
             .map(|ages| ages.covering(first.sequence, SEQUENCE_MAX, cx.now));
         for (upto, age) in ages.unwrap_or_default() {
-            let event = Series::new(series.origin, reserved).event(upto - kept);
+            let event = Series::new(series.origin, reserved).event(upto - last_unchanged);
             self.sequencer
                 .note_age(&event, Duration::from_millis(age), cx.now);
         }
 
-        let count = self.sequencer.head(series).saturating_sub(kept);
-        self.sequencer.rewind(series, kept);
-        self.pending_acks.rewind(series.generation, kept);
+        // Withdraw the old numbers, so that they are neither retried nor broadcast any more.
+        let count = self.sequencer.head(series).saturating_sub(last_unchanged);
+        self.sequencer.rewind(series, last_unchanged);
+        self.pending_acks.rewind(series.generation, last_unchanged);
         self.broadcasts
             .remove(|event| renumbering.apply(event).is_some());
 
+        // Remember the mapping, because the caller may still refer to events by their old numbers.
         if self.reverts.renumberings.len() >= RENUMBERINGS_MAX {
             self.reverts.renumberings.remove(0);
         }
         self.reverts.renumberings.push(renumbering);
-        // The clock was reverted too, so the member is older than it seems.
+        // A member skips the events that are older than its first start. The revert has set this
+        // node's clock back too, so that start seems more recent than it was, and the node would
+        // skip events that it must deliver. Without a first start, it skips none by age.
         self.first_starts.local = None;
         cx.notify(Notification::Reverted(renumbering));
 
+        // Publish the cached events under their new numbers.
         self.on_publish(cx, &events);
-        // Events that have left the cache count too. Peers fetch them from the store or log a gap.
+        // Withdrawn events that have left the cache were not published just now, but the new
+        // series' head must include them. Peers fetch them from the store or report them as lost.
         let renumbered = Series::new(series.origin, reserved);
         if self.sequencer.head(renumbered) < count {
             situation::note("uncached-events-are-renumbered");
@@ -330,8 +354,9 @@ impl UserEvents {
         }
         situation::note_if("events-are-renumbered", || !events.is_empty());
 
-        // A broadcast would make these events look new. They are only announced, and then travel
-        // with their ages.
+        // Publishing has queued broadcasts, which state no age, so a member that joined after the
+        // events would take them for new. Drop those broadcasts. `end_collection` then announces
+        // the last event, and peers get the events with their ages from a fetch or a retry.
         self.broadcasts
             .remove(|event| Series::of(event) == renumbered);
         self.end_collection(cx);

@@ -438,7 +438,8 @@ impl Sequencer {
             return false;
         }
 
-        // Eviction forgets the head, so the events of such a series could be delivered twice.
+        // If this series was evicted, its head is forgotten. Accepting its events again could then
+        // deliver them a second time.
         let may_be_evicted = self
             .evicted
             .is_some_and(|newest| series.generation <= newest)

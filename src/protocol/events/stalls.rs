@@ -1,4 +1,6 @@
-//! Reports transfers of events that make no progress although the peer is alive.
+//! Reports *stalled* transfers: deliveries or fetches of events that make no progress although the
+//! peer is alive. They are unrelated to the stalls of a process that the failure detector allows
+//! for.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
