@@ -18,10 +18,33 @@
 //!
 //! # Returning
 //!
-//! A node saves its [`last_view`] of the cluster, and the [`join_list`] decides whether the next run returns there.
-//! A node that has lost all members tries to [`rejoin`] through its [`peer_cache`]. It waits for its [`saved_peers`],
+//! A node saves its [`last_view`] of the cluster, and the [`join_list`] decides whether the next run returns there. A
+//! node that has lost all members tries to [`rejoin`] through its [`peer_cache`]. It waits for its [`saved_peers`],
 //! follows their [`renames`], and announces its return to those that [`left_together`] with it. Its [`search`] and
 //! its contact with members decide its [`cluster_view`].
+//!
+//! # Terms
+//!
+//! A *run* lasts from one start of a node to its stop. A member is *listed* while the table has a record of it whose
+//! retention has not ended. It is *missing* if the table neither lists it nor has its tombstone. These words describe
+//! the peers that a node knows of outside its table:
+//!
+//! - A *saved* peer is one that a run passes to the next in its [`SavedState`](super::saved::SavedState).
+//! - A *cached* peer is one whose address this run keeps in the [`peer_cache`], in order to ping it. Saved members
+//!   are cached at the start, and dead members when their retention ends. Each cached peer is stored or hidden.
+//! - A *stored* peer is a cached peer that readers see, as dead with the rule `stored`. Saved members start as stored
+//!   peers. So do the active members when a node drops its table after a long suspension.
+//! - A *hidden* peer is a cached peer that is kept only for its address. A stored peer becomes hidden when it has
+//!   been silent for the retention, or is renamed or forgotten.
+//!
+//! For example, A saves B and restarts. It caches B as a stored peer, and pings it. If B returns, the table lists it
+//! and the cache drops it. If B stays silent for the retention, A hides it but keeps pinging it.
+//!
+//! *Remembered* is not a further state. [`Remembered`](crate::member::Remembered) is the type that describes any of
+//! these peers, and [`Lifecycle::remembered`] returns the cached peers that are missing and were not forgotten.
+//!
+//! *View* has two uses. The *last view* is what a run saves about its cluster. The *cluster view* says whether the
+//! table is complete enough to answer queries from.
 //!
 //! Only this subsystem changes the node's [`Life`](super::Life) and generation.
 
@@ -102,11 +125,11 @@ pub struct Lifecycle {
     /// Whether this node will skip the events that its seed already has, as of the last command.
     is_new_member: bool,
     view: ClusterView,
-    /// The same as `view`, except that a departure does not change it.
+    /// The cluster view by which lookups are answered. It equals `view`, except that a departure does not change it.
     lookup_view: ClusterView,
     /// Whether this node is ready and no longer searches for its cluster. A departing node keeps the value that it had.
     has_table: bool,
-    /// The cluster before the latest search. `None` if this node was not a member then.
+    /// What this node knew of its cluster before the latest search. `None` if it was not a member then.
     last_view: Option<LastView>,
     search: Option<Search>,
     /// The latest contacts from a cluster while this node was alone or joining.
@@ -134,7 +157,7 @@ pub struct Lifecycle {
     admissions: SortedMap<StreamId, Admission>,
     /// The join requests of other nodes that wait until this node has tried its own seeds.
     held_joins: SortedMap<StreamId, Join>,
-    /// Whether the caller is looking up the join list for the first time.
+    /// Whether the caller has yet to resolve the host names in the join list for the first time.
     awaits_lookup: bool,
     join_budget: TokenBucket,
     conflict: Conflict,

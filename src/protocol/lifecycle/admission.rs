@@ -68,8 +68,8 @@ impl Lifecycle {
             };
             cx.refuse(stream, code, None);
         } else if self.is_yielding(cx) {
-            // A refused copy may be listed as a join address. Admitting members would spread its
-            // later generation without a probe of the original.
+            // This node may be a refused copy whose address is in other nodes' join lists. If it admitted them, they
+            // would spread its later generation, and nobody would have probed the original.
             cx.refuse(stream, RefusalCode::UNAVAILABLE, None);
         } else if member == cx.local.hash {
             // The joiner has this node's name. It may be this very process, if a join address leads back here.

@@ -50,9 +50,11 @@ impl Lifecycle {
             }
             // This node's own record already outranks the claim.
             Claimant::EarlierRun => {}
-            // This node is not admitted yet. A refused join will reveal whether the winner still runs.
+            // This node is not admitted yet. The seed will probe the winner, and refuse the join if that process
+            // still runs.
             Claimant::Winner if cx.life == Life::Joining => {}
-            // A later run had this address, as after a revert to a snapshot. The next admission decides.
+            // A later run had this node's address, as when the host was reverted to a snapshot. This node yields and
+            // asks for admission again, which decides whether it gets the name back.
             Claimant::Winner if is_at_own_address => {
                 self.yield_name(cx, membership);
             }

@@ -67,14 +67,14 @@ impl Lifecycle {
         }
         self.prune_awaited_restarts(cx);
 
-        // Remember these for the saved state and for the next join request.
+        // The saved state and the next join request need these.
         self.note_others(!cx.is_alone());
         self.is_new_member = cx.life == Life::Joining && events.is_new_member();
 
         self.update_view(cx, membership, events);
     }
 
-    /// Stores the current view, and reports the start and the end of an isolation.
+    /// Sets the current view, and reports the start and the end of an isolation.
     fn update_view(&mut self, cx: &mut Context, membership: &Membership, events: &mut UserEvents) {
         let view = self.decide_view(cx, membership);
         if cx.life != Life::Leaving {
@@ -119,9 +119,11 @@ impl Lifecycle {
         }
     }
 
-    /// Whether a joining node already answers as a member. A former member does so while it searches for its
-    /// cluster, unless somebody objects. It stays in [`Life::Joining`] meanwhile, so that a copy of its disk cannot
-    /// outrank the original.
+    /// Whether a joining node already answers as a member. A former member does so while it searches for its cluster,
+    /// unless it is refused or another process has won its name.
+    ///
+    /// It stays in [`Life::Joining`] meanwhile, because it may have started from a copy of a running member's disk.
+    /// As a ready node, it would spread its later generation and take the name from the original.
     fn answers_before_admission(&self, cx: &Context) -> bool {
         let is_former_member = self.last_view.is_some();
         if !is_former_member || self.search.is_none() {

@@ -313,7 +313,8 @@ impl Lifecycle {
             Claimant::Winner => NameGoesTo::Rival,
             Claimant::EarlierRun | Claimant::LosingCopy => NameGoesTo::ThisNode,
         };
-        // A copy's ping can overtake the gossip that makes this node supersede the copy.
+        // A copy's ping can arrive before the gossip about its later generation. This node will supersede the copy
+        // when that gossip arrives, so it must not yield to the ping.
         if !self.outranks_copy(cx, &incoming) {
             self.on_rival(cx, prober, membership, &incoming, name_goes_to);
         }

@@ -1,8 +1,8 @@
 //! Removes a stopped member from the whole cluster.
 //!
-//! A dead or left member is forgotten at once. One that is active, or known only from an earlier run,
-//! is probed first and removed only if it stays silent. The tombstone outranks every incarnation of
-//! its generation. A later generation is a new member, or a forgotten one that was still running.
+//! A dead or left member is forgotten at once. An active member or a [stored peer](super) is probed first, and
+//! removed only if it stays silent. The tombstone outranks every incarnation of its generation. A later generation is
+//! a new member, or a forgotten one that was still running.
 //!
 //! A record is *listed* until its retention ends. After that, the table keeps it only to reject older records.
 //! The tombstone is sent to every *awaited* member: each active one that is not switched off for maintenance.
@@ -154,8 +154,8 @@ impl Lifecycle {
         }
     }
 
-    /// The progress of forgetting a member for which there is no record, and so no tombstone to spread.
-    /// Only a forced removal applies, on a lone node that still remembers the member's leave.
+    /// The progress of forgetting a member for which there is no record, and so no tombstone to spread. Only a forced
+    /// removal applies, on a lone node whose last view says that the member has left.
     fn forgetting_without_record(&self, cx: &Context, member: NameHash) -> Forgetting {
         if !self.is_former_peer_of_lone_node(cx, member) {
             return Forgetting::Unknown;
@@ -252,7 +252,7 @@ impl Lifecycle {
         cx.table.active().is_empty() && self.has_left_earlier(member)
     }
 
-    /// The standing of `member`. One that is known only from an earlier run may still be alive.
+    /// The standing of `member`. A stored peer is presumed to be alive, although readers see it as dead.
     fn presumed_standing(&self, cx: &Context, member: NameHash) -> Option<Standing> {
         let stored = self.stored_record(cx, member).map(|record| record.standing);
         stored.or_else(|| Some(cx.table.get(member)?.record.standing))
@@ -268,8 +268,8 @@ impl Lifecycle {
         }
     }
 
-    /// Whether this generation is being probed or has answered recently. An answer expires sooner
-    /// if nobody would report the member's failure: during maintenance, and once it is forgotten.
+    /// Whether this generation is being probed or has answered recently. The answer expires sooner if the member is
+    /// in maintenance or already forgotten, because nobody would report its failure if it stopped after answering.
     fn has_liveness_check(&self, cx: &Context, member: NameHash, generation: Generation) -> bool {
         match self.removals.get(&member) {
             Some(Stage::Probing {
@@ -394,11 +394,12 @@ impl Lifecycle {
                 since,
                 until,
             }) => {
-                // After a local stall the answer may still be queued.
+                // The timer is late, so this node has stalled. The member's answer may be waiting in its input queue.
                 if punctuality == Punctuality::Late {
                     *until = (*until).max(now + ANSWER_MARGIN);
                 }
-                // Silence proves nothing until some other member answers, if there is one.
+                // This node has heard from nobody since the check began, so it may be the one that is cut off. If it
+                // has other members, it waits until one of them answers.
                 if membership.last_contact() < *since && cx.table.active().len() > 1 {
                     *until = (*until).max(now + ANSWER_MARGIN);
                 }
@@ -455,7 +456,7 @@ impl Lifecycle {
         member: NameHash,
     ) {
         let stored = self.stored_record(cx, member);
-        // Keep the member's address if it may only be across a partition.
+        // Cache the member's address if it may only be across a partition.
         self.before_forgetting(cx, member);
         membership.declare_forgotten(cx, gossip, prober, member, stored);
         self.start_confirming(cx, member);
@@ -518,7 +519,8 @@ impl Lifecycle {
             return;
         }
 
-        // A later generation replaces the tombstone, and its record may not fit into a ping.
+        // If the member has returned, its new record has replaced the tombstone. `send_tombstone` would send that
+        // record instead, and it may not fit into a ping.
         let has_returned = cx
             .table
             .get(member)

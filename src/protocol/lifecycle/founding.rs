@@ -1,10 +1,10 @@
 //! Keeps joiners from founding a second cluster beside a running one.
 //!
-//! Nodes that start together found their cluster by admitting each other. Two replacements for members of
-//! a running cluster would do the same, and own every key. A node that is not yet a member therefore
-//! holds join requests until it has tried all of its own seeds. It waits `join_retry` for a seed that does not
-//! answer. If a seed has said that it is probing another process with this node's name, the node waits for
-//! the result.
+//! Nodes that start together found their cluster by admitting each other. Two new hosts that replace members of a
+//! running cluster could do the same, before either has reached that cluster. They would then claim every key. A node
+//! that is not yet a member therefore holds join requests until it has tried all of its own seeds. It waits
+//! `join_retry` for a seed that does not answer. If a seed has said that it is probing another process with this
+//! node's name, the node waits for the result.
 
 use std::time::Duration;
 
@@ -18,14 +18,15 @@ use crate::sorted::SortedMap;
 use crate::time::Instant;
 use crate::wire::{Join, RefusalCode};
 
-/// The longest wait for the first lookup of the join list.
+/// The longest wait for the caller to resolve the host names in the join list for the first time.
 const LOOKUP_WAIT: Duration = Duration::from_secs(5);
 
 impl Lifecycle {
     /// Returns `request` if admission can decide on it now. Otherwise holds it, and asks all seeds at once.
     pub fn hold_join(&mut self, cx: &mut Context, stream: StreamId, request: Join) -> Option<Join> {
         let joiner = &request.record.record;
-        // A request under this node's own name is refused anyway, and may be one that this node is waiting for.
+        // A request under this node's own name is refused anyway. It may be this node's own request to a seed address
+        // that leads back here, and holding it would make the node wait for itself.
         if !self.would_found(cx) || joiner.name.hash() == cx.local.hash {
             return Some(request);
         }

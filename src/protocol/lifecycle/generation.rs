@@ -25,8 +25,8 @@ use crate::wire::{Age, RecordUpdate};
 
 /// The longest pause between two raises. Twice this time without one resets the backoff.
 const PAUSE_MAX: Duration = Duration::from_secs(30);
-/// The number of generations by which a ready node passes a later run. It skips one, under which it publishes its
-/// unacknowledged events again.
+/// The number of generations by which a ready node passes a later run. To pass generation 7 it takes 9, and publishes
+/// its unacknowledged events again under 8.
 const RAISE_STEP: u64 = 2;
 
 /// Tracks whether this node has recently been out of contact with its cluster.

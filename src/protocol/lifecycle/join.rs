@@ -215,8 +215,8 @@ impl Lifecycle {
         };
 
         let has_peers = !cx.table.active().is_empty();
-        // Ask the seed for a notice if it must first probe the holder of this name. It would otherwise
-        // look frozen, and this node could found a second cluster meanwhile.
+        // Ask the seed for a notice if it must first probe the holder of this name. Without one, this node would take
+        // the delay for a frozen seed, and could meanwhile found a second cluster with its own joiners.
         let wants_notice = self.would_found(cx) && !self.seeds.is_checking_name(seed);
         let marks = [
             has_peers.then_some(Extension::HAS_PEERS),
@@ -351,7 +351,8 @@ impl Lifecycle {
 
         let is_this_process = |holder: &RecordUpdate| self.is_own_process(cx, &holder.record);
         if refused.holder.iter().any(is_this_process) {
-            // A peer also names this node as the holder if it still answers at its old address.
+            // The refusal names this process as the holder. Either the request has reached this node itself, or this
+            // node has moved and a peer has found it still answering at its old address.
             let has_refused_itself = std::mem::take(&mut self.has_received_own_join);
             if !has_refused_itself && self.has_moved(cx) {
                 return self.retry_after_move(cx, route);

@@ -12,18 +12,22 @@ use crate::protocol::saved::{LastRun, SavedState};
 use crate::protocol::startup::JoinEntry;
 
 impl Lifecycle {
-    /// Sets the join list of this run. The node's own address is omitted unless it is the only entry, because
-    /// it could be in the list of any cluster.
+    /// Sets the join list of this run. The node's own address is omitted unless it is the only entry. It could be in
+    /// both the old and the new list of a host that has moved, and would make them look like lists of one cluster.
     pub fn set_join_list(&mut self, cx: &Context, mut entries: Vec<JoinEntry>) {
         if entries.len() > 1 {
             entries.retain(|entry| entry.address != own_address(cx));
         }
 
+        // An entry without an address is a name that the caller still has to resolve.
         self.awaits_lookup = entries.iter().any(|entry| entry.address.is_none());
         self.join_list = entries;
     }
 
-    /// Whether the node has left the cluster of its `saved` state, and is told to join another.
+    /// Whether the node is moving to another cluster, and must ignore the members and the last view in `saved`.
+    ///
+    /// That takes a join list in which no entry is from the previous list or is the address of a saved member. A node
+    /// that has saved members must also have left them. Otherwise it contacts both them and its new seeds.
     pub fn is_changing_cluster(&self, saved: &SavedState) -> bool {
         let leads_back = |entry: &JoinEntry| {
             let mut addresses = saved.members.iter().map(|member| member.address);
@@ -31,11 +35,14 @@ impl Lifecycle {
                 || addresses.any(|address| Some(address) == entry.address)
         };
 
-        let has_no_cluster = saved.last_run.has_left || saved.members.is_empty();
-        has_no_cluster && !self.join_list.is_empty() && !self.join_list.iter().any(leads_back)
+        // A node without saved members has nobody to return to, whether or not it has left. If it restored its last
+        // view, it would answer queries as a former member before the new cluster had admitted it.
+        let is_free_to_move = saved.last_run.has_left || saved.members.is_empty();
+        is_free_to_move && !self.join_list.is_empty() && !self.join_list.iter().any(leads_back)
     }
 
-    /// What the next run needs to know about this one: its view, whether it has left, and its join list.
+    /// What the next run needs to know about this one: its [last view](super::last_view), whether it has left, and
+    /// its join list.
     pub fn last_run(&self, cx: &Context) -> LastRun {
         let mut join = Vec::from_iter(self.join_list.iter().map(|entry| entry.text.clone()));
         if join.is_empty() {

@@ -13,7 +13,7 @@ use crate::protocol::saved::{LastView, Peers};
 const LEFT_MAX: usize = 256;
 
 impl Lifecycle {
-    /// Adopts the view of the previous run.
+    /// Adopts the last view of the previous run.
     pub fn restore_view(&mut self, cx: &Context, view: &LastView) {
         for member in &view.forgotten {
             self.peer_cache.remember_forgotten(member.clone(), cx.now);
@@ -22,7 +22,7 @@ impl Lifecycle {
         self.last_view = Some(view.clone());
     }
 
-    /// The view to save for the next run.
+    /// The last view to save for the next run.
     pub fn last_view(&self, cx: &Context) -> Option<LastView> {
         let view = self.with_time_limits(cx, self.known_cluster(cx)?);
         Some(LastView {
@@ -32,7 +32,8 @@ impl Lifecycle {
         })
     }
 
-    /// The cluster as this run knows it. A run that has not found its cluster passes on the previous run's view.
+    /// The cluster as this run knows it. A run that has not found its cluster passes on the last view that it
+    /// restored.
     fn known_cluster(&self, cx: &Context) -> Option<LastView> {
         let has_peers = cx.awaited_members().next().is_some();
         if !self.has_table {
@@ -86,7 +87,7 @@ impl Lifecycle {
         in_this_run.chain(in_earlier_runs).take(LEFT_MAX).collect()
     }
 
-    /// The forgotten members whose addresses are still cached, in case they were only cut off.
+    /// The forgotten members that are still cached as hidden peers, in case they were only cut off.
     fn forgotten_to_save(&self, cx: &Context) -> Vec<Remembered> {
         let forgotten = self.peer_cache.iter(cx.now).filter(|(member, peer)| {
             let entry = cx.table.get(*member);

@@ -51,8 +51,9 @@ pub(super) struct Leaving {
 impl Leaving {
     /// Updates the members whose acks are needed.
     fn update_recipients(&mut self, cx: &Context) {
-        // Members that probably cannot answer are skipped. A leave skips them only once a member that stays has
-        // acknowledged it, because they can then learn of it from that member when they return.
+        // Members that probably cannot answer, such as one that is restarting, are skipped. A leave skips them only
+        // once a member that stays has acknowledged it. That member can tell them of the leave when they return, by
+        // which time this node has stopped.
         let stays = |&member: &NameHash| cx.table.is_active(member) && !is_between_runs(cx, member);
         let can_learn_later = self.acknowledged.iter().any(stays);
         let is_skipped = |member| {

@@ -1,9 +1,11 @@
 //! Brings together nodes that left at the same time, and start again without their seed.
 //!
-//! Each of them has seen the others leave, so none has saved another as a member. A peer that left may also have
-//! moved to another cluster, with its name, node id and address. A ping would make such a host join the sender,
-//! and its reply would look like a return. Both sides therefore contribute evidence. A node only announces its
-//! own return, with a message that gets no reply. The receiver joins it only if it has saved that node id too. A
+//! Each of them has seen the others leave, so none has saved another as a member. They save each other in a separate
+//! list instead, and these peers are not cached.
+//!
+//! A node must not simply ping such a peer. The host may have moved to another cluster, with its name, node id and
+//! address. A ping would make it join the sender, and would merge the two clusters. A node therefore only announces
+//! its own return, with a message that gets no reply. The receiver joins it only if it has saved that node id too. A
 //! host that has moved ignores its saved state and a new host has none, so neither announces nor joins.
 //!
 //! A node never waits for these peers or shows them as members. They only stand in for the seeds, so it drops them
@@ -20,7 +22,7 @@ use crate::situation;
 use crate::time::{Instant, doubled};
 use crate::wire::MessageV2;
 
-/// The maximum number of saved peers. Those that left last stay.
+/// The maximum number of these peers that are saved. Those that left last stay.
 pub const LEFT_TOGETHER_MAX: usize = 256;
 /// A peer that left more than this time before this node cannot have seen this node leave.
 const LEFT_WITHIN: Duration = Duration::from_secs(30);
@@ -109,10 +111,11 @@ impl Lifecycle {
 
     /// Joins through `address`, where `node_id` has announced its return, if this node has saved that id.
     pub fn on_peer_returned(&mut self, cx: &mut Context, node_id: NodeId, address: SocketAddr) {
-        // A node that missed the sender's leave has saved it as a member, but cannot ping it under a new name.
-        let is_member = self.peer_cache.has_stored(node_id) && !self.shared_ids.contains(&node_id);
+        // If this node missed the sender's leave, it has the sender as a stored peer instead. Its pings are for the
+        // saved name, so they do not find a sender that has returned under a new one.
+        let is_stored = self.peer_cache.has_stored(node_id) && !self.shared_ids.contains(&node_id);
         let mut peers = self.left_together.peers.iter();
-        let is_saved = is_member || peers.any(|peer| peer.node_id == node_id);
+        let is_saved = is_stored || peers.any(|peer| peer.node_id == node_id);
 
         // After a change of address, a node may receive its own announcement.
         let is_other = cx.address_of(cx.local.hash) != Some(address);

@@ -1,7 +1,7 @@
 //! The addresses of former members that the table no longer lists.
 //!
-//! A peer that was loaded from an earlier run is *stored*, and shown to readers as dead until its retention ends. All
-//! other peers are *hidden*: they are kept only so that their addresses can be probed.
+//! A *stored* peer is shown to readers as dead until its retention ends. A *hidden* peer is kept only so that its
+//! address can be probed. The [parent module](super) defines these terms.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -9,13 +9,13 @@ use std::time::Duration;
 use crate::member::{NameHash, NodeId, NodeName, Remembered};
 use crate::time::Instant;
 
-/// The maximum number of peers kept only for their address. The most recently seen stay.
+/// The maximum number of hidden peers. The most recently seen stay.
 pub const ADDRESSES_MAX: usize = 256;
 /// The silence after which an address is probed less often.
 const SLOW_PROBES_AFTER: Duration = Duration::from_secs(600);
 /// The probe interval for such an address.
 const SILENT_PAUSE: Duration = Duration::from_secs(30);
-/// The pause after a reply, whose resulting join may be refused.
+/// The pause before an address that has replied is probed again. The reply leads to a join, which may be refused.
 const ANSWERED_PAUSE: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Debug)]
@@ -70,7 +70,7 @@ impl PeerCache {
         self.forget(name);
     }
 
-    /// Keeps `member` only in case it was cut off, so that it is still probed but no longer shown.
+    /// Hides `member` and marks it as forgotten. It is still probed, in case it was only cut off.
     pub fn forget(&mut self, member: NameHash) {
         if let Some(cached) = self.peers.get_mut(&member) {
             self.revision += u64::from(cached.hide());
@@ -78,7 +78,8 @@ impl PeerCache {
         }
     }
 
-    /// Stops showing `member`. Unlike with a forgotten member, a reply from any process of its name still counts.
+    /// Hides `member`, which runs under another name now. Unlike with a forgotten member, a reply from any process
+    /// that has the former name still leads to a join.
     pub fn note_renamed(&mut self, member: NameHash) {
         if let Some(cached) = self.peers.get_mut(&member) {
             self.revision += u64::from(cached.hide());
@@ -98,7 +99,7 @@ impl PeerCache {
         renamed.map(|cached| cached.member.name.clone()).collect()
     }
 
-    /// Whether a peer of an earlier run that is still shown has `node_id`.
+    /// Whether a stored peer has `node_id`.
     pub fn has_stored(&self, node_id: NodeId) -> bool {
         let mut peers = self.peers.values().map(|cached| &cached.member);
         peers.any(|peer| peer.stored && peer.node_id == node_id)
@@ -110,7 +111,7 @@ impl PeerCache {
             .is_some_and(|cached| cached.was_forgotten)
     }
 
-    /// Records whether a peer that was restored from an earlier run is active again.
+    /// Records whether any stored peer is active again.
     pub fn note_active(&mut self, is_active: impl Fn(NameHash) -> bool) {
         self.has_met_stored |= self
             .peers
@@ -118,7 +119,7 @@ impl PeerCache {
             .any(|(&member, cached)| cached.member.stored && is_active(member));
     }
 
-    /// Whether a peer of an earlier run has been active in this one.
+    /// Whether a stored peer has been active since the last one was added.
     #[must_use]
     pub fn has_met_stored(&self) -> bool {
         self.has_met_stored
@@ -175,7 +176,7 @@ impl PeerCache {
         self.peers.is_empty()
     }
 
-    /// Whether any stored peer was restored from an earlier run within `timeout`.
+    /// Whether any stored peer was added less than `timeout` ago.
     #[must_use]
     pub fn is_expecting(&self, now: Instant, timeout: Duration) -> bool {
         self.peers
@@ -225,7 +226,7 @@ impl PeerCache {
 }
 
 impl CachedPeer {
-    /// Stops showing the peer. Returns whether it was shown.
+    /// Hides the peer. Returns whether it was stored.
     fn hide(&mut self) -> bool {
         std::mem::take(&mut self.member.stored)
     }
@@ -282,11 +283,11 @@ mod tests {
         }
 
         let revision = cache.revision();
-        let shown =
+        let stored =
             |cache: &PeerCache, now| cache.iter(now).filter(|(_, peer)| peer.stored).count();
         cache.prune(start, 24 * HOUR, |_, _| false);
         assert_eq!(
-            (shown(&cache, start), cache.iter(start).count()),
+            (stored(&cache, start), cache.iter(start).count()),
             (240, 300)
         );
         assert_eq!(cache.revision(), revision + 60);
@@ -294,7 +295,7 @@ mod tests {
         let later = start + 24 * HOUR;
         let dropped = cache.prune(later, 24 * HOUR, |_, _| false);
         assert_eq!(dropped, 300 - ADDRESSES_MAX);
-        assert_eq!(shown(&cache, later), 0);
+        assert_eq!(stored(&cache, later), 0);
         assert_eq!(cache.iter(later).count(), ADDRESSES_MAX);
         let oldest = cache.iter(later).map(|(_, peer)| peer.silence).max();
         assert!(oldest < Some(53 * HOUR), "{oldest:?}");

@@ -62,8 +62,8 @@ impl Lifecycle {
 
     /// Whether the cluster may be refusing this node's clock. Only a join request can find that out.
     pub(super) fn doubts_clock(&self, cx: &Context) -> bool {
-        // A seed may never send a join of its own. Its only sign of a refusal is then that no
-        // joiner probes it.
+        // A seed may never send a join of its own, so it receives no refusal. If its joiners reject its generation,
+        // its only sign of that is that none of them probes it.
         let is_overdue = |at| cx.now.since(at) >= PROBED_PERIODS * cx.config.probe_period;
         let is_ignored =
             !self.was_accepted() && self.refused_clock.seed_since.is_some_and(is_overdue);

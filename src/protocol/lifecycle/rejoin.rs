@@ -1,7 +1,7 @@
 //! Finds the cluster again after a restart, a long partition or a long suspension.
 //!
-//! The node caches the addresses of former members. A *stored* peer is one from an earlier run that readers still
-//! see, as dead. A member is *listed* while the table has a record of it whose retention has not ended.
+//! The node pings its cached peers, which are former members that the table no longer lists. The [parent
+//! module](super) defines *saved*, *cached*, *stored* and *hidden* peers.
 //!
 //! A cached address may belong to anybody by now, so it only receives an empty ping. A reply
 //! from a known member leads to an ordinary join. Only seeds lead to unknown members.
@@ -46,13 +46,15 @@ impl Lifecycle {
         self.try_seeds(cx);
     }
 
-    /// Adds the members known to an earlier run to the cache, and starts looking for them.
+    /// Caches `members`, and starts looking for them. They are the saved members, or those that were active before a
+    /// long suspension.
     pub fn restore_peers(&mut self, cx: &mut Context, members: &[Remembered]) {
         for peer in members.iter().take(MEMBERS_MAX) {
             let mut peer = peer.clone();
             let member = peer.name.hash();
 
-            // A saved member that also counts as having left may have been scaled down. It is probed but not shown.
+            // The last run saved this peer both as a member and as having left. It had announced a restart and not
+            // returned, so it may have been scaled down. It is hidden, but still probed.
             if self.has_left_earlier(member) {
                 cx.restore_restart(member, (peer.generation, peer.node_id), Duration::ZERO);
                 peer.stored = false;
@@ -76,8 +78,9 @@ impl Lifecycle {
         }
     }
 
-    /// Whether `responder` is a present or former member that was not forgotten. The reply of any other
-    /// proves nothing, because an address may pass to another cluster, along with a host name derived from it.
+    /// Whether `responder` is a present or former member that was not forgotten. A reply from any other node does not
+    /// show that this node has found its cluster. The address may have passed to a host of another cluster, along
+    /// with a host name that is derived from it.
     pub fn is_acquainted(&self, cx: &Context, responder: NameHash) -> bool {
         match cx.table.get(responder) {
             Some(entry) => !entry.is_forgotten(),
@@ -88,12 +91,12 @@ impl Lifecycle {
         }
     }
 
-    /// The members of an earlier run that may still be running, although the table does not list
-    /// them. A node gives up on them after [`RETURN_TIMEOUT`], but only if it has found another
-    /// member of that run and is not alone.
+    /// The stored peers that may still be running, although the table does not list them. A node gives up on them
+    /// after [`RETURN_TIMEOUT`], but only if it has met a stored peer again and is not alone.
     pub fn awaited(&self, cx: &Context) -> Vec<NodeName> {
-        // Neither time nor a new member shows that the former peers are gone. A key rotation
-        // without them would split the cluster.
+        // A node that has met no former peer may itself be cut off, however long it has waited and whichever new
+        // members have joined it. If it gave up, a key rotation would go ahead without those peers and split the
+        // cluster.
         let is_back = self.peer_cache.has_met_stored() && !cx.table.active().is_empty();
         if is_back && !self.peer_cache.is_expecting(cx.now, RETURN_TIMEOUT) {
             return Vec::new();
@@ -103,8 +106,8 @@ impl Lifecycle {
         stored.map(|peer| peer.name).collect()
     }
 
-    /// The cached former members that the table does not list, ordered by name hash. Those that
-    /// the search waits for stay visible, so that an operator can forget them.
+    /// The cached peers that are missing and were not forgotten, ordered by name hash. A hidden peer is returned as
+    /// stored while the search waits for it, so that an operator can see it and forget it.
     pub fn remembered(&self, cx: &Context, now: Instant) -> impl Iterator<Item = Remembered> {
         self.peer_cache
             .iter(now)
@@ -117,7 +120,7 @@ impl Lifecycle {
             })
     }
 
-    /// The last record of `member`, if it is shown only because an earlier run knew it.
+    /// A record for `member`, if it is missing and is either a stored peer or one that the search waits for.
     pub fn stored_record(&self, cx: &Context, member: NameHash) -> Option<Record> {
         let former = self.peer_cache.get(member)?;
         let is_shown = (former.stored || self.expects(member)) && is_missing(cx, member);
@@ -165,8 +168,9 @@ impl Lifecycle {
         }
     }
 
-    /// Keeps the address of a dead member that this node is about to forget, if the node may be on
-    /// the smaller side of a partition. Two sides that forget each other would never meet otherwise.
+    /// Caches the address of a dead member that this node is about to forget, if the node may be on the smaller side
+    /// of a partition. If both sides forgot each other and kept no address, neither would ping the other after the
+    /// repair.
     pub fn before_forgetting(&mut self, cx: &Context, member: NameHash) {
         let is_half_gone = cx.table.iter().count() >= 2 * cx.table.size();
         if is_half_gone {
@@ -200,7 +204,8 @@ impl Lifecycle {
             let Some(entry) = table.get(member) else {
                 return false;
             };
-            // An address that `before_forgetting` has cached outlives a listed tombstone.
+            // A tombstone replaces a stored peer at once. A hidden peer, such as one that `before_forgetting` has
+            // cached, stays for as long as the tombstone is listed.
             if entry.is_forgotten() {
                 return is_stored || !entry.listed;
             }
@@ -298,7 +303,7 @@ pub fn active_peers(cx: &Context, silence: Duration) -> Vec<Remembered> {
         .collect()
 }
 
-/// The cache entry for a listed member that was last seen `silence` ago. It is not shown to readers.
+/// Describes a listed member that was last seen `silence` ago as a hidden peer.
 pub(super) fn cache_entry(cx: &Context, member: NameHash, silence: Duration) -> Option<Remembered> {
     let record = &cx.table.get(member)?.record;
     Some(Remembered {

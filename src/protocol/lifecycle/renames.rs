@@ -1,11 +1,13 @@
 //! Recognises saved peers that have returned under another name, as a container does on its old volume.
 //!
-//! The active member with a missing peer's node id takes that peer's place in every wait. The former name is
-//! no longer shown, in later runs either. It is still probed, because the member may instead be a renamed clone
-//! whose original is out of reach.
+//! Suppose that this node has saved `web-1`, and `web-2` becomes active with the same node id. This node then stops
+//! waiting for `web-1`: its search expects `web-2` instead, and it no longer awaits a restart of `web-1`. It also
+//! hides `web-1` from readers, in later runs too. It still pings that peer's address, because `web-2` may instead run
+//! on a copy of the disk, while the original is out of reach.
 //!
-//! An id that two names had at the end of the last run identifies neither. Hosts that were made from one image
-//! with a data directory all have the same id, and each of them is awaited.
+//! Hosts that were made from one image with a data directory all have the same node id. One of them would pass for
+//! all the others under a new name. An id that two names had at the end of the last run therefore proves no rename,
+//! and this node waits for each of those peers.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +17,7 @@ use crate::protocol::context::Context;
 use crate::situation;
 
 impl Lifecycle {
-    /// Hides the cached peers whose rename an earlier run has seen.
+    /// Hides the cached peers that an earlier run has found to be renamed.
     pub(super) fn restore_renames(&mut self) {
         if let Some(view) = &mut self.last_view {
             for name in std::mem::take(&mut view.renamed) {
@@ -24,8 +26,10 @@ impl Lifecycle {
         }
     }
 
-    /// Finds the ids that several names had at once. The search for the saved `peers` must have begun.
+    /// Finds the node ids that several members had at the end of the last run. The search for the saved `peers` must
+    /// have begun, because it determines which of them were active then.
     pub(super) fn note_shared_ids(&mut self, cx: &Context, peers: &[Remembered]) {
+        // Peers that left at the same time as this node were also active until the end.
         let expected = peers.iter().filter(|peer| self.expects(peer.name.hash()));
         let last_active = Vec::from_iter(expected.chain(&self.left_together.peers));
 
@@ -39,10 +43,11 @@ impl Lifecycle {
         }
     }
 
-    /// Replaces each missing saved peer by the active member that has its node id.
+    /// Replaces each missing saved peer by the active member that has its node id. This covers the stored peers, and
+    /// those that [left together](super::left_together) with this node, which are not cached.
     pub(super) fn follow_renames(&mut self, cx: &mut Context) {
-        let shown = self.remembered(cx, cx.now).filter(|peer| peer.stored);
-        let missing = Vec::from_iter(shown.chain(self.left_together.peers.iter().cloned()));
+        let stored = self.remembered(cx, cx.now).filter(|peer| peer.stored);
+        let missing = Vec::from_iter(stored.chain(self.left_together.peers.iter().cloned()));
         if missing.is_empty() {
             return;
         }
@@ -62,6 +67,7 @@ impl Lifecycle {
         }
     }
 
+    /// Stops waiting for the saved peer `name`, which now runs as `successor`.
     fn replace_peer(&mut self, cx: &mut Context, name: &NodeName, successor: NameHash) {
         situation::note("saved-peer-was-renamed");
         let former = name.hash();
@@ -71,11 +77,15 @@ impl Lifecycle {
         }
         self.left_together.peers.retain(|peer| peer.name != *name);
 
-        // A peer that is active under its new name counts as met again. This node itself is no such peer.
+        // `Lifecycle::awaited` gives up on missing peers only after this node has met some stored peer again. The
+        // cache knows this peer only by its former name, so the meeting is recorded under that name. If the successor
+        // is this node itself, it has met nobody.
         if successor != cx.local.hash {
             self.peer_cache.note_active(|member| member == former);
         }
         self.peer_cache.note_renamed(former);
+
+        // Readers no longer see the former name, so the table needs a new revision although no record has changed.
         cx.table.note_seen_change();
     }
 }

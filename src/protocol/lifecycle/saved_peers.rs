@@ -1,9 +1,9 @@
 //! Decides for how long a restarted node waits for each saved peer.
 //!
-//! Agents that restart together lose their tables together, so none of them lists a slower one. They
-//! need not even have heard its announcement. A peer that was running a moment ago therefore gets the
-//! grace period of a restart, in which this node does not claim that anything is absent.
-//! Nodes that join through it do the same.
+//! Suppose that A and B restart together, and A is back first. No table lists B any more, and A may not even have
+//! heard B announce its restart. A would tell its clients that B's services do not exist. It therefore gives the
+//! grace period of a restart to every peer that was running a moment ago, and meanwhile does not claim that anything
+//! is absent. Nodes that join through A do the same.
 //!
 //! An ephemeral peer is not expected to return. It is dropped after its retention, as it would have been
 //! without the restart. A node that reaches nobody drops none, because it may be the one that is cut off.
@@ -28,8 +28,8 @@ use crate::wire::{Extension, Gossip};
 #[derive(Clone, Debug, Default)]
 pub(super) struct SavedPeers {
     restored_at: Instant,
-    /// The peers that may be restarting. Those that have returned are dropped only from the end, so the list is
-    /// empty exactly when none is awaited.
+    /// The peers that may be restarting. A peer that has returned is dropped only once it is last in the list. The
+    /// list may therefore contain such peers, but it is empty exactly when no peer is awaited.
     restarting: Vec<NameHash>,
     grace_ends_at: Instant,
     /// The retention of each ephemeral peer.
@@ -64,7 +64,8 @@ impl Lifecycle {
                 cx.restore_restart(member, (peer.generation, peer.node_id), remaining);
             }
 
-            // After a crash, the saved silence is up to `SEEN_PERIOD` too long. That must not cancel the wait.
+            // A node saves the time at which it last saw its peers only once per `SEEN_PERIOD`. After a crash, a peer
+            // can therefore seem to have been silent for that much longer, and must still be awaited.
             if last.peers == Peers::Running
                 && self.expects(member)
                 && peer.silence < cx.restart_grace() + SEEN_PERIOD
@@ -125,8 +126,8 @@ impl Lifecycle {
         Some(Extension::awaited(missing, remaining))
     }
 
-    /// Adopts the [`awaited_restarts`](Self::awaited_restarts) of a seed, unless this node has its own
-    /// knowledge of the cluster.
+    /// Adopts the [`awaited_restarts`](Self::awaited_restarts) of a seed, unless this node already has its cluster's
+    /// table or awaits restarts itself.
     pub fn adopt_awaited_restarts(&mut self, cx: &Context, gossip: &Gossip) {
         if !self.has_table
             && !self.awaits_restarts()
@@ -211,7 +212,7 @@ impl Lifecycle {
         }
     }
 
-    /// Adds the time limits of the current peers to the `view` that is saved for the next run.
+    /// Adds the time limits of the current peers to `view`, the last view that is saved for the next run.
     pub(super) fn with_time_limits(&self, cx: &Context, view: LastView) -> LastView {
         let mut ephemeral = Vec::new();
         let mut restarting = Vec::new();

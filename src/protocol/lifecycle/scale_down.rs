@@ -10,7 +10,8 @@ use super::Lifecycle;
 use crate::member::NameHash;
 use crate::protocol::context::Context;
 
-/// The time for which a member that has not returned is listed as dead. It ends within ten minutes of the announcement.
+/// The time for which a member that has not returned is listed as dead. It is chosen so that the member counts as
+/// having left within ten minutes of its announcement.
 const DEAD_FOR: Duration = Duration::from_secs(480);
 
 impl Lifecycle {

@@ -1,14 +1,21 @@
 //! Decides for how long a node searches for a cluster that its table does not list yet, as after a restart.
 //!
-//! Gossip brings members one by one, so only the table from a join is known to be whole. If its source
-//! is searching too, as when a whole cluster restarts, the node waits a moment longer for its former
-//! peers. A node that finds nobody cannot tell whether they are gone or out of reach, so time alone
-//! ends the search only if it knew them to be gone.
+//! Gossip brings members one by one, so a node cannot tell from it when it knows them all. Only the table from a join
+//! shows that. If the sender of that table is searching too, as when a whole cluster restarts, the node waits a
+//! moment longer for its former peers.
 //!
-//! The *expected* peers are those that were active last, and for which the search waits. A table is *partial* if its
-//! sender still lacks expected peers of its own, and otherwise *whole*. A search *settles* when it stops waiting for
-//! the peers that are still missing. It is *overdue* when it has taken too long; it then goes on, but the node reports
-//! itself as alone.
+//! A node that finds nobody cannot tell whether its peers have stopped or it is cut off from them. If they were
+//! running when it last knew them, it keeps searching, however long that takes. Otherwise it would tell clients that
+//! their services do not exist. If they had all left or died by then, it can give up after [`SEARCH_TIME`].
+//!
+//! # Terms
+//!
+//! - The *expected* peers are those that were active last, and for which the search waits.
+//! - A table is *partial* if its sender still lacks expected peers, or has only received a partial table itself. The
+//!   sender says so with a *mark*, the extension [`Extension::PARTIAL_TABLE`]. Any other table is *whole*.
+//! - A search *settles* when it stops waiting for the peers that are still missing.
+//! - A search is *overdue* when it has taken too long. It then goes on, but the node reports itself as alone.
+//! - An *outsider* is a node that must not answer queries as a member, for example before its first admission.
 
 use std::time::Duration;
 
@@ -25,7 +32,7 @@ use crate::sorted::SortedSet;
 use crate::time::Instant;
 use crate::wire::{Extension, Gossip, Ping};
 
-/// The time for which a node answers nothing while it searches.
+/// The time after which a search is overdue. Until then, the node answers discovery queries with an error.
 const SEARCH_TIME: Duration = Duration::from_secs(10);
 /// The time after which nodes that reach each other stop waiting for the rest of their cluster, as
 /// one side of a partition does.
@@ -56,7 +63,8 @@ impl ContactSeries {
     }
 
     /// Whether the cluster is presumed to be running. That holds until it has been silent for as long as the series
-    /// has lasted. A brief contact, such as that of a departing member, therefore does not prolong a search.
+    /// has lasted: after 20 s of pings, for another 20 s. A brief contact, such as that of a departing member,
+    /// therefore does not prolong a search.
     fn is_ongoing(self, now: Instant) -> bool {
         now.since(self.latest) < self.latest.since(self.first).min(CONTACT_PAUSE_MAX)
     }
@@ -71,7 +79,8 @@ pub(super) struct Search {
     former: SortedSet<NameHash>,
     /// Whether a cluster has contacted this node or sent it a table.
     is_contacted: bool,
-    /// The search's own clock. Only deadlines and tables advance it, so other input ends no wait.
+    /// The search's own clock. It advances only at a deadline or when a table arrives, so that no other input can
+    /// make one of the search's time limits expire.
     now: Instant,
     /// The time at which a node that has found nobody considers itself alone.
     overdue_at: Instant,
@@ -119,7 +128,8 @@ impl Search {
 }
 
 impl Lifecycle {
-    /// Whether the table may lack running members or their metadata.
+    /// Whether this node is still searching for its cluster, or began to depart before it had the cluster's table. In
+    /// both cases its table may lack running members or their metadata.
     pub fn is_returning(&self, cx: &Context) -> bool {
         self.search.is_some() || (cx.life == Life::Leaving && !self.has_table)
     }
@@ -149,6 +159,8 @@ impl Lifecycle {
             return;
         };
 
+        // Contact starts the `RETURN_TIMEOUT`, which ends the search. It counts only once this node has some member's
+        // metadata, because it would otherwise end the search without knowing any peer's services.
         let is_in_contact = cx.life == Life::Ready
             && cx.now.since(membership.last_contact()) <= cx.config.pause_tolerance
             && cx
@@ -170,12 +182,16 @@ impl Lifecycle {
 
     /// Whether `search` has nobody left to wait for.
     fn is_over(&self, cx: &Context, search: &Search) -> bool {
+        // The reply to a join only announces large metadata, which this node then fetches. If the search ended before
+        // that had arrived, the node would find none of those members' services, and would claim their keys.
         let has_settled = search.settles_at.is_some_and(|at| search.now >= at)
             && !cx
                 .announced
                 .members()
                 .any(|member| cx.lacks_metadata(member));
 
+        // Peers that have left or were forgotten will not return. After a partial table, however, the sender still
+        // lacks members, and this node may never have known them.
         let all_expected_are_removed = !search.expected.is_empty()
             && !search.has_partial_table
             && search
@@ -213,9 +229,10 @@ impl Lifecycle {
             .as_ref()
             .map_or(Peers::None, |view| view.peers)
         {
-            // Peers that were running may only be out of reach, however long that lasts.
+            // Peers that were running may only be out of reach, however long that lasts. The exception is a peer that
+            // counts as having left, because it may have been scaled down.
             Peers::Running if !search.expected.iter().all(has_left) => false,
-            // The cluster that this node belonged to may be running behind the seeds.
+            // No seed has answered yet, and this node's former cluster may still be running at their addresses.
             Peers::Running | Peers::Departed if has_silent_seeds => false,
             // A cluster keeps contacting this node.
             _ if self.contact_series.is_some_and(is_ongoing) => false,
@@ -234,9 +251,11 @@ impl Lifecycle {
         }
     }
 
-    /// Stops waiting for `member`. The search ends with the last one, unless a cluster has made contact
-    /// whose table is still to be fetched.
+    /// Stops waiting for `member`. If that was the last expected peer, the search settles, unless a cluster has made
+    /// contact whose table is still to be fetched.
     pub(super) fn stop_expecting(&mut self, member: NameHash) {
+        // A table also sets `is_contacted`, so `has_partial_table` is what shows that the fetch has already happened.
+        // A whole table needs no such test, because `on_table` has then set `settles_at`.
         if let Some(search) = &mut self.search
             && search.expected.remove(&member)
             && search.expected.is_empty()
@@ -246,8 +265,11 @@ impl Lifecycle {
         }
     }
 
-    /// Whether this node should ask a member for its table. One that awaits former peers does not ask
-    /// newcomers, which may know only what it has told them.
+    /// Whether this node should ask a member for its table. A node that is joining, or has yielded its name to
+    /// another process ([`Life::Silent`]), always does, because the same request asks for admission.
+    ///
+    /// A ready node that expects former peers asks only once it has met one. Until then, its members are newcomers,
+    /// which may know only what it has told them.
     pub(super) fn needs_table(&self, cx: &Context) -> bool {
         let is_waiting = |search: &Search| {
             search.settles_at.is_none() && (search.expected.is_empty() || search.has_met_peer(cx))
@@ -260,7 +282,8 @@ impl Lifecycle {
     /// Starts the search of a former member, given the `peers` that it knew.
     pub(super) fn expect_peers(&mut self, cx: &mut Context, peers: &[Remembered]) {
         let is_recent = |peer: &Remembered| peer.stored && peer.silence < cx.table.retention();
-        // Without a saved view, peers that were seen within the retention show that this node was a member.
+        // The last run may have saved members but no last view. If any of them was seen within the retention, this
+        // node was a member all the same.
         if self.last_view.is_none() && peers.iter().any(is_recent) {
             self.presume_running_peers();
         }
@@ -301,8 +324,8 @@ impl Lifecycle {
         }
     }
 
-    /// Notes that a cluster has contacted this node. One that has never had a table, as after a
-    /// restart without stored peers, learns from this that there is one to fetch.
+    /// Notes that a cluster has contacted this node. A node that has never had a table, as after a restart without
+    /// saved peers, learns from this that there is one to fetch.
     pub fn expect_cluster(&mut self, cx: &Context) {
         if cx.life == Life::Joining || cx.is_alone() {
             let new = || Search::until(cx.now + cx.config.pause_tolerance.min(SEARCH_TIME));
@@ -311,8 +334,10 @@ impl Lifecycle {
         }
     }
 
-    /// Expects the cluster of a member that pings this node's name, unless the ping is for a forgotten run.
-    /// The host may have been reused since, and the sender will not join it.
+    /// Expects the cluster of a member that pings this node's name.
+    ///
+    /// A ping for an earlier run that the sender has forgotten is ignored. The host may have been reused since, and
+    /// the sender will not join it, so this node would wait for a table that never comes.
     pub fn expect_sender(&mut self, cx: &Context, ping: &Ping) {
         let seeks_forgotten_run = ping.gossip.extensions.has(Extension::TARGET_FORGOTTEN)
             && ping.target.generation != cx.local.generation;
@@ -321,14 +346,15 @@ impl Lifecycle {
         }
     }
 
-    /// The mark for a table that this node sends to a joiner, if it is known to be partial.
+    /// The extension that warns a joiner that this node's table is partial. `None` if it is not known to be.
     pub fn table_mark(&self, cx: &Context) -> Option<Extension> {
         let search = self.search.as_ref()?;
         let is_partial = search.has_partial_table || search.misses_peers(cx);
         is_partial.then(|| Extension::mark(Extension::PARTIAL_TABLE))
     }
 
-    /// Handles the push that precedes a partial table in the reply to a join.
+    /// Records that the table in the reply to the join `exchange` will be partial, if the `gossip` that precedes it
+    /// has the mark.
     pub fn on_table_mark(&mut self, cx: &Context, exchange: ExchangeId, gossip: &Gossip) {
         if gossip.extensions.has(Extension::PARTIAL_TABLE) {
             // Drop the marks of joins that have ended without a table.
@@ -340,9 +366,11 @@ impl Lifecycle {
 
     /// Updates the search after the reply to a join has been merged, and before the node is ready.
     pub fn on_table(&mut self, cx: &mut Context, exchange: ExchangeId, sender: NameHash) {
-        // Verdicts from a long isolation hide the sender's records until they are refuted.
-        let is_hidden = self.expects(sender) && !cx.table.is_active(sender);
-        let is_partial = self.partial_replies.remove(&exchange) || is_hidden;
+        // During a long isolation, this node has declared its peers dead. Those verdicts outrank the records in the
+        // table until the peers refute them. If even the sender is still not active, the table therefore counts as
+        // partial.
+        let is_sender_inactive = self.expects(sender) && !cx.table.is_active(sender);
+        let is_partial = self.partial_replies.remove(&exchange) || is_sender_inactive;
         // This node already had its cluster's table, so there is no search to update.
         if self.has_table && self.search.is_none() {
             return;
@@ -353,13 +381,14 @@ impl Lifecycle {
 
         let search = self.search.get_or_insert_default();
         search.now = cx.now;
-        // An outsider has answered no queries so far, so its search time starts with this table.
+        // Until now this node was an outsider, so its `SEARCH_TIME` starts only with this table.
         if is_outsider {
             search.overdue_at = cx.now + SEARCH_TIME;
         }
         if search.expected.is_empty() && !search.has_partial_table {
-            // A newcomer restarts its `RETURN_TIMEOUT`, so that it searches for as long as the sender does.
-            // If it finished first, it would pass the sender's partial table back as whole.
+            // This node is a newcomer: it expects no peers of its own. It restarts its `RETURN_TIMEOUT`, so that it
+            // searches for at least as long as the sender does. If it finished first, it would stop marking its table
+            // as partial. The sender could then fetch its own partial table back, and take it for the whole cluster.
             search.in_contact_since = None;
         }
         search.is_contacted = true;

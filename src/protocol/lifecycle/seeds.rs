@@ -29,12 +29,12 @@ const RETRY_JITTER: Range<f64> = 0.75..1.25;
 /// The maximum number of seeds learned from source addresses, which can be forged.
 const DISCOVERED_MAX: usize = 4;
 
-/// An address that is not the responder's own may be a balancer. It counts as leading only to this
-/// node after this many such answers in a row.
+/// The number of times in a row that a seed must lead to this node before it counts as leading nowhere else. This
+/// applies to any address but the node's own, because it may be a balancer that picks another backend next time.
 const SELF_ANSWERS: u8 = 8;
-/// Nodes that start together behind a balancer can pair off and stay apart. Such an address is
-/// therefore joined through this many times, at intervals of up to [`ADMISSION_JITTER`]. It is then
-/// rechecked whenever its age has doubled, and first after [`RECHECK_MIN`].
+/// The number of times that a node joins through an address that may be a balancer, at intervals of up to
+/// [`ADMISSION_JITTER`]. With a single join, four nodes that start together could form two pairs and stay apart. The
+/// address is then rechecked whenever its age has doubled, and first after [`RECHECK_MIN`].
 const INDIRECT_ADMISSIONS: u8 = 2;
 /// The longest pause between those admissions.
 const ADMISSION_JITTER: Duration = Duration::from_millis(100);
@@ -261,7 +261,7 @@ impl Seeds {
         Some(DueSeed { address, attempt })
     }
 
-    /// Stores the redirect targets of a busy seed and returns the first to try.
+    /// Records the redirect targets of a busy seed and returns the first to try.
     pub fn redirect(
         &mut self,
         address: SocketAddr,
