@@ -1,8 +1,8 @@
 //! Hundreds of agents on one machine: startup, a mass failure, CPU starvation and recovery.
 //!
-//! Reading every agent's log would be a large part of the load, so a sample is polled instead.
-//! Those agents are the *observers*. The mass failure, or *incident*, stops a quarter of the agents with
-//! SIGSTOP and later resumes them.
+//! Reading every agent's log would be a large part of the load, so only a few agents are polled
+//! for their tables. The mass failure, or *incident*, stops a quarter of the agents with SIGSTOP and
+//! later resumes them.
 
 use std::process::{Child, Stdio};
 use std::time::{Duration, Instant};
@@ -40,7 +40,7 @@ pub struct Scenario {
 /// The measurements of one cluster. Times are `None` after [`TIMEOUT`].
 pub struct CrowdResults {
     pub title: String,
-    /// The time from the last start until the observers list every agent.
+    /// The time from the last start until the polled agents list every agent.
     pub formed: Option<Duration>,
     /// The packets per agent until then.
     pub packets_to_form: f64,
@@ -50,11 +50,11 @@ pub struct CrowdResults {
 
 /// The measurements while a quarter of the agents is stopped, and afterwards.
 pub struct Incident {
-    /// The time until the observers list none of the stopped agents.
+    /// The time until the polled agents list none of the stopped agents.
     pub detected: Option<Duration>,
     /// The usage until then.
     pub during: Usage,
-    /// The time from resuming them until the observers list all agents again.
+    /// The time from resuming them until the polled agents list all agents again.
     pub returned: Option<Duration>,
     /// The usage once [`RECOVERY`] has passed.
     pub after: Usage,
@@ -152,12 +152,12 @@ impl Crowd {
         Usage::during(&self.agents, || thread::sleep(length)).1
     }
 
-    /// The time until every observer has listed exactly the first `count` agents as alive or suspect, or
-    /// `None` after [`TIMEOUT`].
+    /// The time until every polled agent has listed exactly the first `count` agents as alive or
+    /// suspect, or `None` after [`TIMEOUT`].
     pub fn wait_for_active(&self, count: usize) -> Option<Duration> {
         let start = Instant::now();
         let expected = Some((0..count).collect());
-        // The observers are spread evenly over the agents that are never stopped.
+        // The polled agents are spread evenly over the agents that are never stopped.
         for observer in (0..OBSERVERS).map(|n| n * self.survivors() / OBSERVERS) {
             while self.program.active_members(observer) != expected {
                 if start.elapsed() > TIMEOUT {

@@ -48,11 +48,13 @@ pub fn mutated(bytes: &[u8], other: &[u8], rng: &mut Rng) -> Vec<u8> {
 
 fn mutate_once(bytes: &mut Vec<u8>, other: &[u8], rng: &mut Rng) {
     if bytes.is_empty() {
+        // There is nothing to change, so start with up to 39 random bytes.
         let count = rng.below(40);
         *bytes = rng.bytes(count);
         return;
     }
 
+    // The mutation applies to the byte at `start`, or to a range of 1 to 16 bytes from there.
     let start = rng.below(bytes.len());
     let end = start + 1 + rng.below((bytes.len() - start).min(16));
     // The width of each arm is the weight of its mutation.
@@ -61,6 +63,7 @@ fn mutate_once(bytes: &mut Vec<u8>, other: &[u8], rng: &mut Rng) {
         5..=7 => bytes[start] = BOUNDARY_BYTES[rng.below(BOUNDARY_BYTES.len())],
         8..=9 => bytes[start] = rng.byte(),
         10 => bytes.truncate(start),
+        // Append 1 to 40 random bytes.
         11 => {
             let count = 1 + rng.below(40);
             bytes.extend(rng.bytes(count));
@@ -72,6 +75,7 @@ fn mutate_once(bytes: &mut Vec<u8>, other: &[u8], rng: &mut Rng) {
         13 => {
             bytes.drain(start..end);
         }
+        // Replace the range with 1 to 64 bytes of `other`.
         14 if !other.is_empty() => {
             let from = rng.below(other.len());
             let until = from + 1 + rng.below((other.len() - from).min(64));
@@ -79,6 +83,7 @@ fn mutate_once(bytes: &mut Vec<u8>, other: &[u8], rng: &mut Rng) {
         }
         // There is nothing to splice in.
         14 => bytes[start] = 0,
+        // Replace everything with up to 199 random bytes.
         _ => {
             let count = rng.below(200);
             *bytes = rng.bytes(count);

@@ -176,7 +176,7 @@ pub fn fault_numbers(text: &str) -> Result<BTreeSet<usize>, String> {
 }
 
 /// Parses the name of an injected bug.
-pub fn tampering(word: &str) -> Result<InjectedBug, String> {
+pub fn injected_bug(word: &str) -> Result<InjectedBug, String> {
     InjectedBug::from_word(word)
         .ok_or_else(|| format!("unknown bug {word:?}: expected one of {INJECTED_BUG_NAMES:?}"))
 }

@@ -1,11 +1,15 @@
 //! The `check` command: runs the model checker and the merge check, or replays a failed path.
+//!
+//! The model checker explores every order of steps from each initial state, which the flags call an
+//! *opening*. A *path* is one such sequence of steps. The merge check verifies that replicas of a
+//! member's record converge in whatever order they receive its updates.
 
 use std::io::Write;
 
 use clap::Args;
 
 use super::CommandError;
-use super::arguments::tampering;
+use super::arguments::injected_bug;
 use super::progress::Progress;
 use crate::engine::world::InjectedBug;
 use crate::model_check::explore::{self, Path};
@@ -38,7 +42,7 @@ pub struct CheckArguments {
     #[arg(long)]
     trace: Option<Path>,
     /// Inject a known bug, to verify that it is caught
-    #[arg(long, value_parser = tampering, default_value = "none")]
+    #[arg(long, value_parser = injected_bug, default_value = "none")]
     broken: InjectedBug,
 }
 
@@ -110,7 +114,7 @@ fn search_from(
     let parameters = search_parameters(initial_state, arguments);
     for depth in 1..=arguments.depth as usize {
         match search(&parameters, depth) {
-            Ok(found) => progress.aside(|| print_row(&initial_state, &found, out))?,
+            Ok(found) => progress.suspend(|| print_row(&initial_state, &found, out))?,
             Err(broken) => return Err(CommandError::Broken(broken.to_string())),
         }
         out.flush()?;
@@ -154,21 +158,23 @@ fn check_merge(length: u32, out: &mut impl Write) -> Result<(), CommandError> {
         return Ok(());
     }
 
+    let without_metadata = merge::bare();
     let MergeStats {
         records, states, ..
-    } = merge::replicas(&merge::bare()).map_err(CommandError::Broken)?;
+    } = merge::replicas(&without_metadata).map_err(CommandError::Broken)?;
     writeln!(
         out,
         "merge: {states} states of three replicas over {records} claims converge in every order"
     )?;
 
-    let described = merge::sequences(&merge::described(), length).map_err(CommandError::Broken)?;
+    let with_metadata = merge::described();
+    let stats = merge::sequences(&with_metadata, length).map_err(CommandError::Broken)?;
     let MergeStats {
         updates,
         sequences,
         merges,
         ..
-    } = described;
+    } = stats;
     writeln!(
         out,
         "merge: {sequences} sequences of {length} of {updates} updates converge ({merges} merges)"

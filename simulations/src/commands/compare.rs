@@ -1,4 +1,7 @@
 //! The `compare` command: takes the same measures on rumord, foca, Lifeguard and SWIM.
+//!
+//! A *measure* is one experiment, such as a crash or a partition. It yields one or more *figures*,
+//! each of which is a row of the table.
 
 mod chart;
 mod labels;
@@ -13,13 +16,15 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::arguments::{Running, Seeded, measure};
-use super::conditions::{Conditions, defaults};
+use super::conditions::{Conditions, default_loss, default_nodes};
 use super::measurement::{Measurement, Output, run_and_report};
 use super::{CommandError, files};
 use crate::experiments::compare::measure::{Measure, Protocol, Stage, Trial, Values};
 use crate::experiments::compare::measures;
 use outcome::Outcome;
 
+/// One measure crashes a quarter of the cluster, which must be at least one member.
+const NODES_MIN: usize = 4;
 const TOO_FEW_MEMBERS: &str = "the cluster is too small to split into quarters";
 
 /// The method, printed with the results.
@@ -35,7 +40,7 @@ that there is no figure: foca does not report suspicions, and the formulas cover
 ";
 
 #[derive(Debug, Args, Serialize, Deserialize)]
-#[command(mut_args(defaults("10,100", "0,0.1")))]
+#[command(mut_args(default_nodes("10,100")), mut_args(default_loss("0,0.1")))]
 pub struct CompareArguments {
     /// Measures to take, such as change,crash [default: all]
     #[arg(long, value_parser = measure, value_delimiter = ',')]
@@ -63,8 +68,10 @@ pub fn compare(arguments: &CompareArguments, out: &mut impl Write) -> Result<(),
             let text = "--speed simulates the default LAN; give only --nodes, --runs and --seed";
             return Err(CommandError::Usage(text.to_owned()));
         }
-        conditions.require_nodes(4, TOO_FEW_MEMBERS)?;
-        conditions.concurrency(0)?;
+        conditions.require_nodes(NODES_MIN, TOO_FEW_MEMBERS)?;
+        // The clusters are idle.
+        let changing_members = 0;
+        conditions.require_memory(changing_members)?;
         return speed::print(
             &conditions.nodes,
             arguments.runs,
@@ -96,12 +103,13 @@ impl Measurement for CompareArguments {
         Some(&self.conditions)
     }
 
+    /// Any member may change status. The memory estimate caps this at the cluster size.
     fn changing_members(&self) -> usize {
         usize::MAX
     }
 
     fn runs(&self) -> Result<Vec<Job>, CommandError> {
-        self.conditions.require_nodes(4, TOO_FEW_MEMBERS)?;
+        self.conditions.require_nodes(NODES_MIN, TOO_FEW_MEMBERS)?;
         let configurations = self.conditions.nodes.len()
             * self.conditions.loss.len()
             * self.measures().len()
@@ -161,7 +169,7 @@ impl Measurement for CompareArguments {
     }
 
     /// Comparisons have no bounds.
-    fn broken(&self, _: &[(Job, Values)]) -> Vec<String> {
+    fn violations(&self, _: &[(Job, Values)]) -> Vec<String> {
         Vec::new()
     }
 }

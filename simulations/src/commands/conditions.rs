@@ -1,7 +1,7 @@
 //! The flags that all experiments share: cluster sizes, loss rates, the network and protocol settings.
 //!
-//! [`Flags`] is the command line as typed. [`Conditions`] is the validated result, which a shard's
-//! header also stores.
+//! [`Flags`] is the command line as typed, and [`Conditions`] is the validated result. When `sweep`
+//! splits an experiment into shards, the header of each shard's file stores the conditions.
 
 use std::num::NonZeroU8;
 use std::path::PathBuf;
@@ -92,6 +92,7 @@ impl Flags {
             Some(path) => members::read(path, self.zone_tag.as_deref())?,
             None => Spec::default(),
         };
+        // An explicit --latency replaces the latencies that were estimated from the member list.
         if let (Some(source), Some(_)) = (&mut spec.source, self.latency) {
             source.latency_method = "round trips replaced by --latency".to_owned();
             spec.zone_latency.clear();
@@ -119,6 +120,7 @@ impl Flags {
             })?;
             settings::set(&mut spec, key, value)?;
         }
+        // A file may hold keys that do not affect a simulation, but --set must name one that does.
         if let Some(key) = spec.ignored.first() {
             return Err(format!(
                 "{key:?} is not a protocol setting; `rumord config default` lists them"
@@ -140,6 +142,7 @@ impl Flags {
 /// The distinct sizes that `--nodes` stands for. Tells the user if a range does not reach its end.
 pub fn sizes(spans: &[Span]) -> Vec<usize> {
     let sizes = distinct(spans.iter().flat_map(|span| match span.last {
+        // Doubling starts at 1, so it would drop a size of 0 before the command can reject it.
         0 => vec![0],
         _ => span.doubles(),
     }));
@@ -159,21 +162,29 @@ pub fn sizes(spans: &[Span]) -> Vec<usize> {
 
 /// The first occurrence of each value.
 pub fn distinct<T: PartialEq>(values: impl Iterator<Item = T>) -> Vec<T> {
-    let mut kept = Vec::new();
+    let mut unique = Vec::new();
     for value in values {
-        if !kept.contains(&value) {
-            kept.push(value);
+        if !unique.contains(&value) {
+            unique.push(value);
         }
     }
-    kept
+    unique
 }
 
-/// Sets a command's defaults for `--nodes` and `--loss`.
-pub fn defaults(nodes: &'static str, loss: &'static str) -> impl Fn(Arg) -> Arg {
-    move |argument| match argument.get_id().as_str() {
-        "nodes" => argument.default_value(nodes),
-        "loss" => argument.default_value(loss),
-        _ => argument,
+/// Sets a command's default for `--nodes`.
+pub fn default_nodes(sizes: &'static str) -> impl Fn(Arg) -> Arg {
+    default_for("nodes", sizes)
+}
+
+/// Sets a command's default for `--loss`.
+pub fn default_loss(rates: &'static str) -> impl Fn(Arg) -> Arg {
+    default_for("loss", rates)
+}
+
+fn default_for(flag: &'static str, value: &'static str) -> impl Fn(Arg) -> Arg {
+    move |argument| match argument.get_id().as_str() == flag {
+        true => argument.default_value(value),
+        false => argument,
     }
 }
 
@@ -204,7 +215,13 @@ impl Conditions {
         Ok(())
     }
 
-    /// The number of runs of the largest size that fit in memory at once.
+    /// Rejects the sizes if even a single run would not fit in memory.
+    pub fn require_memory(&self, changing_members: usize) -> Result<(), CommandError> {
+        self.concurrency(changing_members)?;
+        Ok(())
+    }
+
+    /// The number of runs of the largest size that fit in memory at once. It is an error if none does.
     pub fn concurrency(&self, changing_members: usize) -> Result<usize, CommandError> {
         let footprint = Footprint {
             nodes: self.nodes.iter().copied().max().unwrap_or(0),

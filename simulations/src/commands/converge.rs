@@ -1,4 +1,8 @@
 //! The `converge` command: how long a change takes to reach all members, by cluster size and loss rate.
+//!
+//! A change spreads either by rumord's own gossip ([`Spreader::Product`]) or, for comparison, only
+//! by piggybacking on probes as in SWIM ([`Spreader::Infection`]). A *group* holds the results of one
+//! of these protocols at one loss rate, and is printed as one table with a row per size.
 
 pub(super) mod chart;
 pub(super) mod conclusion;
@@ -14,7 +18,7 @@ use serde_json::Value;
 use self::summary::{Group, Metric, groups};
 use self::workload::ChangeWorkload;
 use super::arguments::{Running, Seeded};
-use super::conditions::{Conditions, defaults};
+use super::conditions::{Conditions, default_loss, default_nodes};
 use super::measurement::{Measurement, Output};
 use super::{CommandError, files, zones};
 use crate::experiments::converge::{Change, Dissemination, Spreader, Trial, converge_in, timeout};
@@ -23,7 +27,7 @@ const HEALTH_HINT: &str = "A health change takes a cheaper path than a refutatio
     under loss. --health measures it, and `rumord-sim report --loss 0,1%` compares the two.";
 
 #[derive(Debug, Args, Serialize, Deserialize)]
-#[command(mut_args(defaults("16..512", "0,0.1")))]
+#[command(mut_args(default_nodes("16..512")), mut_args(default_loss("0,0.1")))]
 pub struct ConvergeArguments {
     /// Changes per run [default: 10, or --together if that is more]
     #[arg(long, value_parser = value_parser!(u32).range(1..=1_000_000))]
@@ -92,6 +96,7 @@ impl Measurement for ConvergeArguments {
             }
         }
 
+        // Shards refer to runs by their index in this order. The order of execution comes from `row`.
         trials.sort_by_key(|trial| std::cmp::Reverse(trial.nodes));
         Ok(trials)
     }
@@ -122,6 +127,7 @@ impl Measurement for ConvergeArguments {
         let (trial, _) = &results[results.len() - 1];
         let largest_size = self.conditions.nodes.iter().copied().max().unwrap_or(0);
 
+        // The newest row may be the first of its table, the last, or both.
         if group.rows.len() == 1 {
             let largest_trial = Trial {
                 nodes: largest_size,
@@ -144,6 +150,7 @@ impl Measurement for ConvergeArguments {
         let groups = groups(&self.conditions, self.change(), results);
         export(Self::NAME, &groups, output)?;
 
+        // The zone tables have no column for the protocol, so with --both they show only rumord.
         let runs = results
             .iter()
             .filter(|(trial, _)| !self.both || trial.spreader == Spreader::Product);
@@ -181,7 +188,7 @@ impl Measurement for ConvergeArguments {
         sentences
     }
 
-    fn broken(&self, results: &[(Trial, Dissemination)]) -> Vec<String> {
+    fn violations(&self, results: &[(Trial, Dissemination)]) -> Vec<String> {
         let seconds = timeout(&self.conditions.environment).as_secs();
         match results.iter().map(|(_, run)| run.times.lost).sum::<usize>() {
             0 => Vec::new(),

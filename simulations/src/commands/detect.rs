@@ -1,4 +1,7 @@
 //! The `detect` command: the time to detect a crash, and the rate of false suspicions and deaths.
+//!
+//! A [`Cell`] holds the runs of one detector at one cluster size and loss rate. Each cell is
+//! printed as one table, and checked against the bounds.
 
 mod bounds;
 pub(super) mod cell;
@@ -13,7 +16,7 @@ use serde_json::{Value, json};
 
 use self::cell::Cell;
 use super::arguments::{Running, Seeded, detector, detectors, positive_seconds, seconds};
-use super::conditions::{Conditions, defaults};
+use super::conditions::{Conditions, default_loss, default_nodes};
 use super::measurement::{Measurement, Output};
 use super::stalls::StallArguments;
 use super::{CommandError, files};
@@ -24,7 +27,7 @@ use crate::experiments::detect::{
 use crate::net::link::LOSS_GOOD;
 
 #[derive(Debug, Args, Serialize, Deserialize)]
-#[command(mut_args(defaults("128", "0")))]
+#[command(mut_args(default_nodes("128")), mut_args(default_loss("0")))]
 pub(crate) struct DetectArguments {
     /// Mean length of loss bursts in seconds; each link direction loses 90 % of packets during a
     /// burst and 1 % otherwise [default: independent loss]
@@ -158,7 +161,7 @@ impl Measurement for DetectArguments {
         Ok(())
     }
 
-    fn broken(&self, results: &[Run]) -> Vec<String> {
+    fn violations(&self, results: &[Run]) -> Vec<String> {
         let cells = Cell::all(results);
         cells
             .iter()

@@ -1,14 +1,16 @@
 //! The `events` command: the time and traffic until all members have acknowledged an event.
+//!
+//! A [`Cell`] holds the statistics of all runs at one cluster size and loss rate.
 
 use clap::{Args, value_parser};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::arguments::{Running, Seeded};
-use super::conditions::{Conditions, defaults};
+use super::conditions::{Conditions, default_loss, default_nodes};
 use super::measurement::{Measurement, Output};
 use super::{CommandError, files};
-use crate::experiments::events::{KNOWN_LATEST, Spread, Trial, spread_in};
+use crate::experiments::events::{KNOWN_LATEST as ACK_DEADLINE, Spread, Trial, spread_in};
 use crate::report::fit::Sample;
 use crate::report::number::fixed;
 use crate::report::svg::short;
@@ -35,7 +37,7 @@ const BYTES_MEAN_MAX: f64 = 10_000.0;
 const BOUNDED_NODES_MAX: usize = 1000;
 
 #[derive(Debug, Args, Serialize, Deserialize)]
-#[command(mut_args(defaults("1000", "0,0.1,0.3")))]
+#[command(mut_args(default_nodes("1000")), mut_args(default_loss("0,0.1,0.3")))]
 pub struct EventsArguments {
     /// Runs per size and loss rate, each with a new cluster
     #[arg(long, default_value_t = 10, value_parser = value_parser!(u64).range(1..))]
@@ -116,7 +118,7 @@ impl Measurement for EventsArguments {
         files::export(output.directory, "events", &records)
     }
 
-    fn broken(&self, results: &[(Trial, Spread)]) -> Vec<String> {
+    fn violations(&self, results: &[(Trial, Spread)]) -> Vec<String> {
         let cells = self.cells(results);
         cells
             .iter()
@@ -130,6 +132,7 @@ struct Cell {
     nodes: usize,
     loss: f64,
     runs: usize,
+    /// The milliseconds until all members had acknowledged, in the runs that did not fail.
     times: Sample,
     /// The runs in which some member did not acknowledge in time.
     failed: usize,
@@ -137,7 +140,9 @@ struct Cell {
     retries: f64,
     /// The mean number of ack messages that the sender received.
     acks: f64,
+    /// The mean bytes per member.
     bytes_mean: f64,
+    /// The most bytes of any member in any run.
     bytes_busiest: u64,
 }
 
@@ -167,10 +172,11 @@ impl EventsArguments {
             violations.push(format!(
                 "at {percent} % loss {} events were not acknowledged by all in {} s",
                 cell.failed,
-                KNOWN_LATEST.as_secs()
+                ACK_DEADLINE.as_secs()
             ));
         }
 
+        // The bounds on latency and traffic are stated only for the default network and settings.
         if cell.nodes > BOUNDED_NODES_MAX || !self.conditions.environment.is_default() {
             return violations;
         }

@@ -9,6 +9,8 @@ use super::arguments::{Span, clusters};
 use super::conditions::{distinct, sizes};
 use crate::experiments::sync_cost::{SyncCost, WINDOW, exchange_with_initiators};
 
+/// The smallest table: the two members' own records, and one that can differ.
+const RECORDS_MIN: usize = 3;
 /// The largest table.
 const RECORDS_MAX: usize = 50_000;
 /// Bound on the bytes per probe period spent on comparing equal tables.
@@ -36,8 +38,12 @@ pub fn exchange_tables(
     out: &mut impl Write,
 ) -> Result<(), CommandError> {
     let sizes = sizes(&arguments.nodes);
-    if sizes.iter().any(|size| !(3..=RECORDS_MAX).contains(size)) {
-        let text = format!("the table size is out of range; give --nodes 3 to {RECORDS_MAX}");
+    if sizes
+        .iter()
+        .any(|size| !(RECORDS_MIN..=RECORDS_MAX).contains(size))
+    {
+        let text =
+            format!("the table size is out of range; give --nodes {RECORDS_MIN} to {RECORDS_MAX}");
         return Err(CommandError::Usage(text));
     }
 
@@ -119,6 +125,7 @@ fn print_row(
 fn idle_bytes(cost: &SyncCost) -> u64 {
     let count_of = |kind: &str| cost.messages.get(kind).copied().unwrap_or_default();
     let total = (count_of("ping") + count_of("ack")) * FINGERPRINT_BYTES + cost.exchange_bytes();
+    // The traffic was counted for `WINDOW`, and the probe period of the lan profile is one second.
     total.div_ceil(WINDOW.as_secs())
 }
 

@@ -1,6 +1,9 @@
 //! The `interval` command: the experiment of the Lifeguard paper, in which one host fails while other
 //! members stall repeatedly. The paper calls the number of slow members C, the length of a stall D,
 //! and the time between stalls I.
+//!
+//! A *healthy* member is one that never stalls. The paper's *anomaly* is the kind of stall: either the
+//! process is suspended, or only its IO is blocked.
 
 use std::io::Write;
 use std::time::Duration;
@@ -10,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::arguments::{Running, Seeded, anomaly, detector, detectors};
-use super::conditions::{Conditions, defaults, distinct};
+use super::conditions::{Conditions, default_loss, default_nodes, distinct};
 use super::measurement::{Measurement, Output};
 use super::{CommandError, files};
 use crate::experiments::compare::implementation::Profile;
@@ -25,7 +28,7 @@ const DEFAULT_SLOW_COUNTS: [usize; 3] = [1, 4, 8];
 /// IP and UDP headers of one datagram.
 const HEADER_BYTES: f64 = 28.0;
 /// Bound on the mean verdict delay beyond the pause tolerance, in probe periods. It applies only if
-/// few members are slow, since those cannot act as observers.
+/// few members are slow, because a stalled member cannot probe the failed host.
 const VERDICT_PERIODS_MAX: f64 = 0.75;
 /// The slow members count as few if they are at most one in this many.
 const SLOW_ONE_IN: usize = 8;
@@ -43,7 +46,7 @@ const HEADING: &str = concat!(
 );
 
 #[derive(Debug, Args, Serialize, Deserialize)]
-#[command(mut_args(defaults("128", "0")))]
+#[command(mut_args(default_nodes("128")), mut_args(default_loss("0")))]
 pub struct IntervalArguments {
     /// Numbers of slow members (C in the paper), such as 1,4 [default: those of 1,4,8 that
     /// are at most a quarter of the cluster]
@@ -146,7 +149,7 @@ impl Measurement for IntervalArguments {
         files::write(output.directory, "interval.svg", &chart(&cells).draw())
     }
 
-    fn broken(&self, results: &[Run]) -> Vec<String> {
+    fn violations(&self, results: &[Run]) -> Vec<String> {
         let is_default_lan = self.conditions.environment.is_default();
         cells(results)
             .iter()
@@ -304,13 +307,19 @@ impl Cell<'_> {
         let seconds: f64 = seconds.sum();
         let datagrams = self.sum(|finding| finding.datagrams) as f64;
         let bytes = self.sum(|finding| finding.bytes) as f64 + HEADER_BYTES * datagrams;
-        let declared = self.first_verdict_times();
+        let first_verdicts = self.first_verdict_times();
         // foca reports neither suspicions nor who has reached a verdict.
         let observed =
             |count: fn(&Finding) -> u64| match self.experiment.protocol.reports_suspicions() {
                 true => self.sum(count).to_string(),
                 false => "-".to_owned(),
             };
+
+        let false_deaths = observed(|finding| finding.wrong);
+        let healthy_declared_dead = observed(|finding| finding.wrong_healthy);
+        // This also counts members that only heard of the verdict through gossip.
+        let healthy_marked_dead = self.sum(|finding| finding.held_healthy);
+        let healthy_suspected = observed(|finding| finding.suspected_healthy);
 
         writeln!(
             out,
@@ -320,13 +329,13 @@ impl Cell<'_> {
             self.detector(),
             self.experiment.slow,
             self.runs.len(),
-            observed(|finding| finding.wrong),
-            observed(|finding| finding.wrong_healthy),
-            self.sum(|finding| finding.held_healthy),
-            observed(|finding| finding.suspected_healthy),
-            fixed(declared.mean_or_nan(), 3),
-            fixed(declared.quantile_of_trials(self.runs.len(), 0.5), 3),
-            declared.format_tail(0.99, 3),
+            false_deaths,
+            healthy_declared_dead,
+            healthy_marked_dead,
+            healthy_suspected,
+            fixed(first_verdicts.mean_or_nan(), 3),
+            fixed(first_verdicts.quantile_of_trials(self.runs.len(), 0.5), 3),
+            first_verdicts.format_tail(0.99, 3),
             self.missed(),
             datagrams / seconds,
             bytes / seconds
@@ -350,10 +359,9 @@ impl Cell<'_> {
         if self.missed() > 0 {
             violations.push(format!("{} crashes were missed", self.missed()));
         }
-        violations.extend(
-            self.late_verdicts()
-                .filter(|_| is_default_lan && self.loss == 0.0),
-        );
+        if is_default_lan && self.loss == 0.0 {
+            violations.extend(self.late_verdicts());
+        }
 
         let context = format!(
             "{} slow members ({})",
@@ -415,9 +423,12 @@ fn chart(cells: &[Cell]) -> Chart {
             cell.detector(),
             cell.experiment.anomaly.as_str()
         );
-        let wrong = cell.sum(|finding| finding.wrong_healthy) as f64;
-        let point = (cell.experiment.slow as f64, wrong / cell.runs.len() as f64);
-        match lines.iter_mut().find(|(known, _)| *known == name) {
+        let false_deaths = cell.sum(|finding| finding.wrong_healthy) as f64;
+        let point = (
+            cell.experiment.slow as f64,
+            false_deaths / cell.runs.len() as f64,
+        );
+        match lines.iter_mut().find(|(existing, _)| *existing == name) {
             Some((_, line)) => line.push(point),
             None => lines.push((name, vec![point])),
         }

@@ -1,5 +1,9 @@
 //! The framework for measuring commands: independent runs and a combined report. `sweep` uses it to
 //! distribute runs over machines.
+//!
+//! A command implements [`Measurement`]. It lists its *runs*, and each run yields a *finding*. A
+//! *bound* is a limit that the findings must keep, or else the command fails. A *shard* is the part
+//! of the runs that one machine executes.
 
 use std::io::Write;
 use std::ops::ControlFlow;
@@ -17,7 +21,7 @@ use crate::parallel::in_order;
 
 /// The width at which sentences are wrapped.
 const WIDTH: usize = 96;
-/// Phrases whose first space is no line break, so that a unit stays with its number.
+/// A line never breaks at the first space of these phrases, so that a unit stays with its number.
 const NON_BREAKING: [&str; 4] = [" %", " ms ", " s ", "log N"];
 
 /// Breaks a paragraph into lines.
@@ -123,7 +127,7 @@ pub trait Measurement: Serialize + DeserializeOwned + Sync {
     }
 
     /// Describes every violated bound.
-    fn broken(&self, results: &[RunResult<Self>]) -> Vec<String>;
+    fn violations(&self, results: &[RunResult<Self>]) -> Vec<String>;
 }
 
 /// A run and its result.
@@ -174,7 +178,9 @@ fn show_row_if_complete<M: Measurement>(
     output: &mut Output,
 ) -> Result<(), CommandError> {
     let row = results.last().and_then(|(run, _)| measurement.row(run));
-    if row.is_none() || row != next.and_then(|run| measurement.row(run)) {
+    // A run without a key is a row of its own.
+    let is_complete = row.is_none() || row != next.and_then(|run| measurement.row(run));
+    if is_complete {
         measurement.show(results, output)?;
         output.text.flush()?;
     }
@@ -224,7 +230,7 @@ pub fn execute_runs<M: Measurement>(
     };
     in_order(&runs, threads, execute, |run, finding| {
         results.push((run.clone(), finding));
-        show_result = progress.aside(|| show(&results, runs.get(results.len())));
+        show_result = progress.suspend(|| show(&results, runs.get(results.len())));
         match show_result {
             Ok(()) => ControlFlow::Continue(()),
             Err(_) => ControlFlow::Break(()),
@@ -243,7 +249,7 @@ pub fn check_bounds<M: Measurement>(
     measurement: &M,
     results: &[RunResult<M>],
 ) -> Result<(), CommandError> {
-    let violations = measurement.broken(results);
+    let violations = measurement.violations(results);
     match violations.is_empty() {
         true => Ok(()),
         false => Err(CommandError::Broken(violations.join("; "))),

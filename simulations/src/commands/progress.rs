@@ -56,7 +56,7 @@ impl Progress {
     }
 
     /// Hides the bar while `write` writes to what may be the same terminal.
-    pub fn aside<R>(&self, write: impl FnOnce() -> R) -> R {
+    pub fn suspend<R>(&self, write: impl FnOnce() -> R) -> R {
         self.bar.suspend(write)
     }
 }
@@ -104,7 +104,7 @@ mod tests {
     fn a_pipe_gets_lines_until_the_command_ends() {
         let progress = Progress::of("detect", 8);
         progress.advance(2);
-        assert_eq!(progress.aside(|| "written"), "written");
+        assert_eq!(progress.suspend(|| "written"), "written");
         let (reader, writer) = std::io::pipe().unwrap();
         let keep_printing = print_lines(progress.bar.clone(), Duration::from_millis(1), writer);
         let mut lines = BufReader::new(reader).lines().map(Result::unwrap);

@@ -1,4 +1,7 @@
 //! The `report` command: convergence, detection and bandwidth on one HTML page.
+//!
+//! The page combines several experiments, whose runs are the [`Job`]s. Convergence is measured for
+//! rumord ([`Spreader::Product`]) and for SWIM-style piggybacking ([`Spreader::Infection`]).
 
 mod page;
 mod summary;
@@ -13,7 +16,7 @@ use serde_json::json;
 
 use self::summary::{Job, Outcome, Summary};
 use super::arguments::{Running, Seeded};
-use super::conditions::{Conditions, defaults};
+use super::conditions::{Conditions, default_loss, default_nodes};
 use super::converge::summary::Metric;
 use super::converge::workload::{CHANGES, ChangeWorkload};
 use super::measurement::{Measurement, Output};
@@ -28,10 +31,13 @@ use crate::experiments::stalls::Portion;
 use crate::report::svg::short;
 
 const HEADING: &str = "members  loss, %  convergence, ms  detection, s  idle bytes per s";
+/// The kinds of runs per seed that count towards the run limit: two protocols' convergence, and
+/// detection.
+const COUNTED_RUNS_PER_SEED: usize = 3;
 const STALLS_HELP: &str = "Length of the recurring stalls under which thresholds are compared";
 
 #[derive(Debug, Args, Serialize, Deserialize)]
-#[command(mut_args(defaults("16..512", "0")))]
+#[command(mut_args(default_nodes("16..512")), mut_args(default_loss("0")))]
 #[command(mut_arg("out", |out| out.help("An .html file, or a directory for the page and data")))]
 #[command(mut_arg("stalls", |stalls| stalls.default_value("100ms..400ms").help(STALLS_HELP)))]
 pub struct ReportArguments {
@@ -80,6 +86,7 @@ impl Measurement for ReportArguments {
             .require_nodes(2, "a change needs two members to spread")?;
         self.stalls.check(&self.conditions)?;
 
+        // Shards refer to jobs by their index in this order. The order of execution comes from `row`.
         let mut grid: Vec<_> = self.conditions.grid().collect();
         grid.sort_by_key(|&(nodes, _)| Reverse(nodes));
         let workload = ChangeWorkload {
@@ -90,7 +97,10 @@ impl Measurement for ReportArguments {
         let mut jobs = Vec::new();
         let mut health_jobs = Vec::new();
         for &(nodes, loss) in &grid {
-            for seed in self.seeded.seeds(workload.runs(nodes), 3 * grid.len())? {
+            for seed in self
+                .seeded
+                .seeds(workload.runs(nodes), COUNTED_RUNS_PER_SEED * grid.len())?
+            {
                 for spreader in [Spreader::Product, Spreader::Infection] {
                     jobs.push(Job::Converge(workload.trial(spreader, nodes, loss, seed)));
                 }
@@ -100,18 +110,7 @@ impl Measurement for ReportArguments {
                     loss,
                     seed,
                 )));
-                jobs.push(Job::Detect(DetectionTrial {
-                    protocol: Protocol::Rumord,
-                    profile: Profile::of(&self.conditions.environment),
-                    nodes,
-                    loss,
-                    burst: None,
-                    course: Workload::Crashes {
-                        times: 1,
-                        together: nodes.div_ceil(CRASH_ONE_IN),
-                    },
-                    seed,
-                }));
+                jobs.push(Job::Detect(self.detection_trial(nodes, loss, seed)));
             }
             jobs.push(Job::Idle { nodes, loss });
         }
@@ -141,8 +140,8 @@ impl Measurement for ReportArguments {
     fn cost(&self, job: &Job) -> u64 {
         let (nodes, _) = job.size_and_loss();
         let runs = match job {
-            // Steady and stalling hosts each have their failures, in runs that are about three times
-            // as long as the others.
+            // The job runs `failures` failures for each of two kinds of host, steady and stalling.
+            // Each such run takes about three times as long as a run of another job.
             Job::Threshold(experiment, _) => 2 * 3 * experiment.failures,
             _ => 1,
         };
@@ -178,6 +177,7 @@ impl Measurement for ReportArguments {
             job => job.size_and_loss(),
         };
 
+        // The runs of the newest row are the last ones in `results`.
         let first = results.partition_point(|(job, _)| job.size_and_loss() != (nodes, loss));
         if first == 0 {
             writeln!(output.text, "{HEADING}")?;
@@ -243,18 +243,35 @@ impl Measurement for ReportArguments {
     }
 
     /// The report has no bounds. Its tables show lost changes, missed crashes and false deaths.
-    fn broken(&self, _: &[(Job, Outcome)]) -> Vec<String> {
+    fn violations(&self, _: &[(Job, Outcome)]) -> Vec<String> {
         Vec::new()
     }
 }
 
 impl ReportArguments {
+    /// A run in which one host in [`CRASH_ONE_IN`] fails, and at least one.
+    fn detection_trial(&self, nodes: usize, loss: f64, seed: u64) -> DetectionTrial {
+        let workload = Workload::Crashes {
+            times: 1,
+            together: nodes.div_ceil(CRASH_ONE_IN),
+        };
+        DetectionTrial {
+            protocol: Protocol::Rumord,
+            profile: Profile::of(&self.conditions.environment),
+            nodes,
+            loss,
+            burst: None,
+            course: workload,
+            seed,
+        }
+    }
+
     /// The comparison of thresholds, which shards of earlier releases lack.
     fn threshold_experiment(&self) -> Option<thresholds::Experiment> {
         let stalls = self.stalls.get()?;
         let smallest = *self.conditions.nodes.iter().min()?;
         let nodes = match stalls.members {
-            // The cluster is not shrunk, because that would change the share of stalling members.
+            // With a fixed number of stalling members, capping the size would change their share.
             Portion::Count(_) => smallest,
             Portion::Percent(_) => smallest.min(thresholds::NODES_MAX),
         };

@@ -8,7 +8,7 @@ use clap::{Args, value_parser};
 use serde_json::json;
 
 use super::arguments::gibibytes;
-use super::conditions::{Conditions, defaults};
+use super::conditions::{Conditions, default_loss, default_nodes};
 use super::measurement::Output;
 use super::progress::Progress;
 use super::{CommandError, files};
@@ -16,12 +16,15 @@ use crate::experiments::scale::{Scale, detection_time, scale_in};
 use crate::report::svg::short;
 
 const GIBIBYTE: f64 = (1_u64 << 30) as f64;
+/// The shortest run: one second more than the 15 s that are reserved for detecting the failure with
+/// the default settings.
+const SECONDS_MIN: u64 = 16;
 
 #[derive(Debug, Args)]
-#[command(mut_args(defaults("2048", "0")))]
+#[command(mut_args(default_nodes("2048")), mut_args(default_loss("0")))]
 pub struct ScaleArguments {
     /// Virtual seconds; a host fails shortly before the end
-    #[arg(long, default_value_t = 30, value_parser = value_parser!(u64).range(16..=1_000_000))]
+    #[arg(long, default_value_t = 30, value_parser = value_parser!(u64).range(SECONDS_MIN..=1_000_000))]
     seconds: u64,
     /// Random seed
     #[arg(long, default_value_t = 1)]
@@ -42,7 +45,8 @@ pub fn scale(arguments: &ScaleArguments, out: &mut impl Write) -> Result<(), Com
     let directory = arguments.out.as_deref();
     let environment = &conditions.environment;
     conditions.require_nodes(3, "two members must survive the crash")?;
-    conditions.concurrency(1)?;
+    let failing_members = 1;
+    conditions.require_memory(failing_members)?;
     files::prepare(directory)?;
 
     // The run must be long enough for the failure to be detected.
@@ -73,6 +77,7 @@ pub fn scale(arguments: &ScaleArguments, out: &mut impl Write) -> Result<(), Com
             "{nodes} members, {seconds} virtual seconds, one host failure, loss {percent} %"
         )?;
         print(nodes, seconds, &result, out)?;
+        let detected_seconds = result.buried;
         records.push(json!({
             "nodes": nodes,
             "loss": loss,
@@ -80,7 +85,7 @@ pub fn scale(arguments: &ScaleArguments, out: &mut impl Write) -> Result<(), Com
             "run_seconds": result.wall,
             "events": result.events,
             "peak_bytes": result.peak,
-            "detected_seconds": result.buried,
+            "detected_seconds": detected_seconds,
         }));
         outcome = outcome.and(check_bounds(arguments, &result));
     }
@@ -112,16 +117,17 @@ fn print(
         format!("{member_seconds_rate:.0}"),
     )?;
 
-    if let (Some(empty), Some(peak)) = (result.empty, result.peak) {
+    let memory_before_setup = result.empty;
+    if let (Some(baseline), Some(peak)) = (memory_before_setup, result.peak) {
+        // Every member's table has an entry for every member.
         let entries = nodes as f64 * nodes as f64;
-        let bytes_per_entry = peak.saturating_sub(empty) as f64 / entries;
+        let bytes_per_entry = peak.saturating_sub(baseline) as f64 / entries;
         line("peak memory", format!("{:.2} GiB", peak as f64 / GIBIBYTE))?;
         line("bytes per table entry", format!("{bytes_per_entry:.1}"))?;
     }
 
-    let detected = result
-        .buried
-        .map_or("never".to_owned(), |seconds| format!("{seconds:.2} s"));
+    let detected_seconds = result.buried;
+    let detected = detected_seconds.map_or("never".to_owned(), |seconds| format!("{seconds:.2} s"));
     line("failure detected by all after", detected)?;
     line(
         "all tables equal",
@@ -132,11 +138,12 @@ fn print(
 
 fn check_bounds(arguments: &ScaleArguments, result: &Scale) -> Result<(), CommandError> {
     let peak = result.peak.map(|peak| peak as f64 / GIBIBYTE);
+    let was_detected = result.buried.is_some();
     let violation = match (peak, arguments.memory_max) {
         (Some(peak), Some(limit)) if peak > limit => {
             format!("peak memory of {peak:.2} GiB exceeds {limit} GiB")
         }
-        _ if result.buried.is_none() => "the crash was not detected by all members".to_owned(),
+        _ if !was_detected => "the crash was not detected by all members".to_owned(),
         _ if !result.agreed => "the tables differ".to_owned(),
         _ => return Ok(()),
     };

@@ -1,4 +1,7 @@
 //! The `scenario` command: runs built-in scenarios or a scenario file, and prints what they measured.
+//!
+//! A scenario plays on a [`Stage`], which holds the simulated world and collects the *figures*: the
+//! labelled values that the scenario measures.
 
 use std::io::Write;
 use std::path::{Path, PathBuf};
@@ -90,11 +93,12 @@ pub fn scenario(arguments: &ScenarioArguments, out: &mut impl Write) -> Result<(
         let mut stage = Stage::new(arguments.seed);
         let environment = scenario.environment();
         let result = scenario.play(&mut stage);
+        // A violated invariant takes precedence over the scenario's own error.
         let violation = stage.world.violations().first().map(ToString::to_string);
         let failure = violation.or(result.err());
         progress.advance(1);
 
-        progress.aside(|| {
+        progress.suspend(|| {
             writeln!(out, "{name}: {}", scenario.description())?;
             print_figures(&stage, is_built_in, out)?;
             match &failure {
@@ -162,6 +166,8 @@ fn select<'a>(name: &'a str, flags: &Flags) -> Result<Vec<(&'a str, Selected)>, 
         .filter(|scenario| name == "all" || name == scenario.name)
     {
         let name = scenario.name;
+        // Flags can override a scenario that has a TOML source. Of those written in Rust, only
+        // `cold-start` accepts any.
         selected.push(match source(name) {
             Some(input) => (name, parse(input)?),
             None if *flags == Flags::default() => (name, Selected::Coded(scenario)),

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::arguments::{Running, Seeded, positive_seconds, share};
-use super::conditions::{Conditions, defaults};
+use super::conditions::{Conditions, default_loss, default_nodes};
 use super::measurement::{Measurement, Output};
 use super::{CommandError, files, zones};
 use crate::experiments::services::{INSTANCES_MAX, Outcome, Trial, measure};
@@ -19,7 +19,7 @@ use crate::report::svg::short;
 const CHANGES_MAX: usize = 1_000_000;
 
 #[derive(Debug, Args, Serialize, Deserialize)]
-#[command(mut_args(defaults("100", "0,0.1,0.3")))]
+#[command(mut_args(default_nodes("100")), mut_args(default_loss("0,0.1,0.3")))]
 pub struct ServicesArguments {
     /// Service instances per member, at most 500
     #[arg(long, default_value_t = 50)]
@@ -145,7 +145,7 @@ impl Measurement for ServicesArguments {
         files::export(output.directory, Self::NAME, &records)
     }
 
-    fn broken(&self, results: &[(Trial, Outcome)]) -> Vec<String> {
+    fn violations(&self, results: &[(Trial, Outcome)]) -> Vec<String> {
         let describe = |row: &Row| {
             format!(
                 "with {} members at {} % loss, {} changes did not reach all members and {} \
@@ -188,7 +188,9 @@ struct Row {
     max_ms: f64,
     /// The share of all changes that reached every member in this time.
     within_500_ms: f64,
+    /// The changes that did not reach all members.
     lost: usize,
+    /// This and the next two fields are per member and second.
     bytes_mean: f64,
     bytes_busiest: f64,
     datagrams: f64,

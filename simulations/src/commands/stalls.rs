@@ -1,4 +1,5 @@
-//! The flags that describe recurring stalls.
+//! The flags that describe recurring stalls: short pauses that some members' processes suffer again
+//! and again throughout a run.
 
 use std::time::Duration;
 

@@ -1,6 +1,11 @@
 //! The commands `swarm`, which runs random faults from many seeds, and `replay`, which traces one run.
 //!
-//! While the faults are injected, members run this workload:
+//! A seed determines a [`Plan`]: a cluster and its numbered faults. A [`Script`] lists the steps of a
+//! run, and can be saved as text. *Shrinking* removes faults for as long as the run fails in the same
+//! way. *Coverage* counts which faults and situations arose.
+//!
+//! While the faults are injected, members run the following workload. Each item says what is checked
+//! during the run, and what is checked *afterwards*, when the faults have ended.
 //!
 //! - **Registrations, health changes, deregistrations and tag edits, singly and in bursts.** Every
 //!   copy of a metadata version equals its owner's. Afterwards, every catalog equals a model of the
@@ -22,10 +27,10 @@
 //!   stopped member is watched.
 //! - **User events and key changes.** Events arrive once and in order. Afterwards, every member has
 //!   the events and the keyring. A new member has no older event whose age is known.
-//! - **Slow and stalled disks, which lose unsynced writes at a crash.** Whenever an origin stops owing
-//!   a member an event, that member has stored it or reported its loss.
+//! - **Slow and stalled disks, which lose unsynced writes at a crash.** Whenever a publisher stops
+//!   waiting for a member's ack of an event, that member has stored the event or reported its loss.
 //! - **Bursts beyond the write window, and absences beyond the retentions.** Afterwards, every member
-//!   has the events, or a gap for those that have expired.
+//!   has the events, or has reported the expired ones as missing.
 //! - **Idempotency keys that are used on several nodes.** Afterwards, members with the same copies show
 //!   the same body.
 //! - **Leaves and announced restarts.** When one completes, another member has stored the node's
@@ -47,7 +52,7 @@ use clap::Args;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::arguments::{Running, Span, fault_numbers, tampering};
+use super::arguments::{Running, Span, fault_numbers, injected_bug};
 use super::measurement::{Measurement, Output};
 use super::{CommandError, files};
 use crate::engine::trace::Tracing;
@@ -63,7 +68,7 @@ pub struct SwarmArguments {
     #[serde(skip)]
     running: Running,
     /// Inject a known bug, to verify that it is caught
-    #[arg(long, value_parser = tampering, default_value = "none")]
+    #[arg(long, value_parser = injected_bug, default_value = "none")]
     broken: InjectedBug,
     /// Report a failure at once, without searching for its minimal faults
     #[arg(long)]
@@ -83,7 +88,7 @@ pub struct ReplayArguments {
     #[arg(long, value_parser = clap::builder::ValueParser::new(fault_numbers))]
     faults: Option<BTreeSet<usize>>,
     /// Inject a known bug, such as heartbeats-revive-the-dead; an unknown name lists the choices
-    #[arg(long, value_parser = tampering, default_value = "none")]
+    #[arg(long, value_parser = injected_bug, default_value = "none")]
     broken: InjectedBug,
     /// Print a minimal script that fails in the same way, instead of the trace
     #[arg(long)]
@@ -97,7 +102,8 @@ pub struct Finding {
     /// The failure, if any.
     failure: Option<String>,
     /// A minimal set of faults that reproduces the failure.
-    enough: Option<BTreeSet<usize>>,
+    #[serde(rename = "enough")]
+    minimal_faults: Option<BTreeSet<usize>>,
     /// Time to converge after the faults ended, if convergence was required.
     agreed_seconds: Option<f64>,
     coverage: Coverage,
@@ -130,7 +136,7 @@ impl Measurement for SwarmArguments {
         };
         Finding {
             failure: outcome.failure.as_ref().map(ToString::to_string),
-            enough: minimal_faults,
+            minimal_faults,
             agreed_seconds: outcome.agreed.map(|length| length.as_secs_f64()),
             coverage: outcome.coverage,
         }
@@ -171,13 +177,14 @@ impl Measurement for SwarmArguments {
         files::export(output.directory, "swarm", &records)
     }
 
-    fn broken(&self, found: &[(u64, Finding)]) -> Vec<String> {
+    fn violations(&self, found: &[(u64, Finding)]) -> Vec<String> {
         let failed: Vec<u64> = failed_seeds(found).collect();
         if !failed.is_empty() {
             return vec![format!("failed with the seeds {failed:?}")];
         }
 
         let missing = total_coverage(found).missing();
+        // A small number of runs cannot be expected to cover everything.
         if found.len() < COVERING_SEEDS || missing.is_empty() {
             return Vec::new();
         }
@@ -217,6 +224,7 @@ fn record((seed, finding): &(u64, Finding)) -> Value {
         "profile": plan.profile,
         "schedule": plan.config.schedule.as_str(),
         "faults": plan.faults.len(),
+        // The core is the set of nodes that never fail.
         "core": plan.core.len(),
         "agreed_seconds": finding.agreed_seconds,
         "failure": finding.failure,
@@ -235,18 +243,18 @@ fn print_failure(
     writeln!(out, "  FAILED {failure}")?;
 
     let all = || (0..plan.faults.len()).collect();
-    let kept: BTreeSet<usize> = finding.enough.clone().unwrap_or_else(all);
-    if finding.enough.is_some() {
+    let selected: BTreeSet<usize> = finding.minimal_faults.clone().unwrap_or_else(all);
+    if finding.minimal_faults.is_some() {
         writeln!(out, "  minimal faults:")?;
     }
-    for &number in finding.enough.iter().flatten() {
+    for &number in finding.minimal_faults.iter().flatten() {
         if let Some(planned) = plan.faults.get(number) {
             writeln!(out, "  #{number} at {:?}: {}", planned.at, planned.fault)?;
         }
     }
 
-    let numbers: Vec<_> = kept.iter().map(usize::to_string).collect();
-    let numbers = if kept.is_empty() {
+    let numbers: Vec<_> = selected.iter().map(usize::to_string).collect();
+    let numbers = if selected.is_empty() {
         "none".into()
     } else {
         numbers.join(",")
@@ -262,9 +270,9 @@ fn print_failure(
         "  rumord-sim replay --seed {seed} --faults {numbers}{bug_flag}"
     )?;
 
-    let script = plan.keeping(&kept).script().to_string();
+    let script = plan.keeping(&selected).script().to_string();
     files::write(output.directory, &format!("seed-{seed}.script"), &script)?;
-    let saved = json!({"seed": seed, "faults": kept, "broken": word});
+    let saved = json!({"seed": seed, "faults": selected, "broken": word});
     let name = format!("seed-{seed}.json");
     files::write(output.directory, &name, &format!("{saved}\n"))
 }
@@ -303,9 +311,9 @@ pub fn replay(arguments: &ReplayArguments, out: &mut impl Write) -> Result<(), C
     let outcome = script.run(options);
     out.write_all(outcome.trace.as_bytes())?;
 
-    if let Some(label) = script
-        .missed(&outcome)
-        .filter(|_| outcome.failure.is_none())
+    // A script can name a situation that it must provoke. A run that passes without it is an error.
+    if outcome.failure.is_none()
+        && let Some(label) = script.missed(&outcome)
     {
         let arisen = outcome
             .coverage
@@ -330,37 +338,38 @@ pub fn replay(arguments: &ReplayArguments, out: &mut impl Write) -> Result<(), C
 /// The script of `seed`, with only these faults if any are given.
 fn draw_script(seed: u64, faults: Option<&BTreeSet<usize>>) -> Result<Script, CommandError> {
     let plan = Plan::draw(seed);
-    let Some(kept) = faults else {
+    let Some(selected) = faults else {
         return Ok(plan.script());
     };
     let count = plan.faults.len();
-    if let Some(wrong) = kept.iter().find(|&&number| number >= count) {
+    if let Some(wrong) = selected.iter().find(|&&number| number >= count) {
         let text = format!("seed {seed} has no fault {wrong}; its {count} faults count from 0");
         return Err(CommandError::Usage(text));
     }
-    Ok(plan.keeping(kept).script())
+    Ok(plan.keeping(selected).script())
 }
 
 /// Reads a script, or a failure file, which names its own injected bug.
 fn read_script(path: &Path, broken: InjectedBug) -> Result<(Script, InjectedBug), CommandError> {
     let text = files::read(path)?;
+    // A failure file is a JSON object. Anything else is a script.
     if !text.trim_start().starts_with('{') {
-        let wrong = |error| CommandError::Usage(format!("{}: {error}", path.display()));
-        return Ok((text.parse().map_err(wrong)?, broken));
+        let invalid = |error| CommandError::Usage(format!("{}: {error}", path.display()));
+        return Ok((text.parse().map_err(invalid)?, broken));
     }
 
-    let wrong = || {
+    let invalid = || {
         let path = path.display();
         CommandError::Usage(format!(
             "{path} is not a failing seed's file; give one a swarm wrote"
         ))
     };
-    let value: Value = serde_json::from_str(&text).map_err(|_| wrong())?;
-    let seed = value["seed"].as_u64().ok_or_else(wrong)?;
-    let faults = value["faults"].as_array().ok_or_else(wrong)?;
+    let value: Value = serde_json::from_str(&text).map_err(|_| invalid())?;
+    let seed = value["seed"].as_u64().ok_or_else(invalid)?;
+    let faults = value["faults"].as_array().ok_or_else(invalid)?;
     let number = |value: &Value| value.as_u64().map(|number| number as usize);
     let faults: Option<BTreeSet<usize>> = faults.iter().map(number).collect();
     let broken = value["broken"].as_str().and_then(InjectedBug::from_word);
-    let (faults, broken) = faults.zip(broken).ok_or_else(wrong)?;
+    let (faults, broken) = faults.zip(broken).ok_or_else(invalid)?;
     Ok((draw_script(seed, Some(&faults))?, broken))
 }

@@ -13,7 +13,7 @@ use clap::{Args, Subcommand};
 use serde_json::{Map, Value, json};
 
 use self::shard::Shard;
-use self::shard_file::ShardFile;
+use self::shard_file::{HEADER_LINE, ShardFile};
 use super::compare::CompareArguments;
 use super::converge::ConvergeArguments;
 use super::detect::DetectArguments;
@@ -162,7 +162,7 @@ pub fn merge(arguments: &MergeArguments, text: &mut impl Write) -> Result<(), Co
         ReportArguments::NAME => merge_shards::<ReportArguments>(&shards, &mut output),
         other => {
             let text = format!("the command {other:?} cannot be sharded; see sweep --help");
-            Err(shard_file::error_at(&first.path, 1, &text))
+            Err(shard_file::error_at(&first.path, HEADER_LINE, &text))
         }
     }
 }
@@ -270,17 +270,17 @@ fn parse_arguments<M: Measurement>(file: &ShardFile) -> Result<M, CommandError> 
     let arguments = &file.header.arguments;
     let measurement = serde_json::from_value(arguments.clone()).ok();
     // Serde skips arguments that this version does not know, so they are missing after a round trip.
-    let known = measurement.filter(|measurement| {
+    let fully_understood = measurement.filter(|measurement| {
         let understood = json!(measurement);
         let mut given = arguments.as_object().into_iter().flatten();
         given.all(|(key, _)| understood.get(key).is_some())
     });
-    known.ok_or_else(|| {
+    fully_understood.ok_or_else(|| {
         let text = format!(
             "{arguments} are not valid arguments of {}; merge with the version that wrote them",
             M::NAME
         );
-        shard_file::error_at(&file.path, 1, &text)
+        shard_file::error_at(&file.path, HEADER_LINE, &text)
     })
 }
 
@@ -295,6 +295,7 @@ fn interleave<M: Measurement>(
         results_by_shard.push(file.findings::<M>(runs.len())?.into_iter());
     }
 
+    // The runs were dealt to the shards in turn.
     let count = results_by_shard.len();
     let with_result =
         |(number, run): (usize, M::Run)| Some((run, results_by_shard[number % count].next()?));

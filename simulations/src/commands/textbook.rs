@@ -50,10 +50,12 @@ impl Row {
     pub fn measure(nodes: usize, runs: u64, first_seed: u64) -> Self {
         let run = |index| informed_per_round(nodes, first_seed.wrapping_add(index));
         let counts = Vec::from_iter((0..runs).map(run));
+        // A run's first count is from before the first round.
         let sample = Sample::new(counts.iter().map(|run| (run.len() - 1) as f64).collect());
 
         let mut informed = Vec::new();
         while informed.last() != Some(&nodes) {
+            // A run that has already ended has informed all members.
             let count = |run: &Vec<usize>| *run.get(informed.len()).unwrap_or(&nodes) as f64;
             let median = Sample::new(counts.iter().map(count).collect()).quantile(0.5);
             informed.push(median as usize);
@@ -166,7 +168,7 @@ impl Measurement for TextbookArguments {
     }
 
     /// The command does not run rumord, so it has no bounds.
-    fn broken(&self, _: &[RunResult<Self>]) -> Vec<String> {
+    fn violations(&self, _: &[RunResult<Self>]) -> Vec<String> {
         Vec::new()
     }
 }

@@ -1,4 +1,7 @@
 //! The `tune` command: runs the `detect` experiment for several candidate settings and recommends one.
+//!
+//! A *candidate* is one set of protocol settings, and the first is the user's own. Each candidate
+//! gets a [`Score`] from runs with host failures and from a *healthy* run, which has none.
 
 mod candidates;
 mod choice;
@@ -13,7 +16,7 @@ use serde_json::{Value, json};
 use self::candidates::{TUNED, candidates, to_toml};
 use self::choice::{EffectiveLimits, GIVEN, Limits, Score, choose};
 use super::arguments::{Running, Seeded};
-use super::conditions::{Conditions, defaults};
+use super::conditions::{Conditions, default_loss, default_nodes};
 use super::detect::cell::Cell;
 use super::measurement::{Measurement, Output, RunResult, execute_runs, finish_report};
 use super::stalls::StallArguments;
@@ -27,6 +30,7 @@ use crate::experiments::detect::{
 use crate::report::number::significant;
 use crate::report::svg::short;
 
+const HOUR: Duration = Duration::from_secs(3600);
 /// The shortest observation of a healthy cluster.
 const HEALTHY_MIN: Duration = Duration::from_secs(30);
 /// The approximate length of a run with a failure, for showing progress.
@@ -41,7 +45,7 @@ const HEADING: &str = concat!(
 );
 
 #[derive(Debug, Args, Serialize, Deserialize)]
-#[command(mut_args(defaults("50", "0.01")))]
+#[command(mut_args(default_nodes("50")), mut_args(default_loss("0.01")))]
 pub(crate) struct TuneArguments {
     /// Host failures per candidate, size and loss rate
     #[arg(long, default_value_t = 20, value_parser = value_parser!(u32).range(1..=10_000))]
@@ -135,26 +139,23 @@ impl Measurement for TuneArguments {
             for (nodes, loss) in self.conditions.grid() {
                 let job = |workload, seed| Job {
                     candidate: index,
-                    trial: DetectionTrial {
-                        protocol: Protocol::Rumord,
-                        profile: Profile::of(candidate),
-                        nodes,
-                        loss,
-                        burst: None,
-                        course: workload,
-                        seed,
-                    },
+                    trial: trial(candidate, nodes, loss, workload, seed),
                 };
 
                 // One run without failures counts false suspicions and traffic.
-                let member_time = Duration::from_secs(3600) * self.member_hours;
+                let member_time = HOUR * self.member_hours;
                 let healthy = Workload::Healthy(HEALTHY_MIN.max(member_time / nodes as u32));
                 jobs.push(job(healthy, self.seeded.seed));
 
-                let together = nodes.div_ceil(CRASH_ONE_IN);
-                let runs = u64::from(self.failures).div_ceil(together as u64);
+                // A large cluster has several failures in each run, so it needs fewer runs.
+                let failures_per_run = nodes.div_ceil(CRASH_ONE_IN);
+                let crashes = Workload::Crashes {
+                    times: 1,
+                    together: failures_per_run,
+                };
+                let runs = u64::from(self.failures).div_ceil(failures_per_run as u64);
                 for seed in self.seeded.seeds(runs, configurations)? {
-                    jobs.push(job(Workload::Crashes { times: 1, together }, seed));
+                    jobs.push(job(crashes, seed));
                 }
             }
         }
@@ -162,7 +163,8 @@ impl Measurement for TuneArguments {
     }
 
     fn cost(&self, Job { trial, .. }: &Job) -> u64 {
-        let length = match trial.course {
+        let workload = trial.course;
+        let length = match workload {
             Workload::Healthy(length) => length,
             Workload::Crashes { .. } => FAILURE_RUN_LENGTH,
         };
@@ -171,13 +173,16 @@ impl Measurement for TuneArguments {
 
     fn measure(&self, Job { candidate, trial }: &Job) -> Observation {
         let stalls = self.stalls.get();
-        let warm_up = match (stalls, trial.course) {
+        let workload = trial.course;
+        let warm_up = match (stalls, workload) {
             (Some(stalls), _) => stalls.warm_up(),
             (None, Workload::Healthy(_)) => WARM_UP,
+            // The experiment itself already waits for `WARM_UP` before the first crash.
             (None, Workload::Crashes { .. }) => Duration::ZERO,
         };
 
         let method = Method {
+            // The invariant checks would take most of the time in a small cluster.
             unchecked: true,
             warm_up,
             stalls,
@@ -275,7 +280,7 @@ impl Measurement for TuneArguments {
         sentences
     }
 
-    fn broken(&self, results: &[RunResult<Self>]) -> Vec<String> {
+    fn violations(&self, results: &[RunResult<Self>]) -> Vec<String> {
         match choose(&scores(results), self.limits()) {
             Some(_) => Vec::new(),
             None => vec!["no candidate is within the limits".to_owned()],
@@ -291,6 +296,26 @@ impl TuneArguments {
     fn limits(&self) -> EffectiveLimits {
         let tolerance = self.conditions.environment.config.pause_tolerance;
         self.limits.resolve(tolerance)
+    }
+}
+
+/// The parameters of one run of rumord under independent loss.
+fn trial(
+    candidate: &Environment,
+    nodes: usize,
+    loss: f64,
+    workload: Workload,
+    seed: u64,
+) -> DetectionTrial {
+    DetectionTrial {
+        protocol: Protocol::Rumord,
+        profile: Profile::of(candidate),
+        nodes,
+        loss,
+        burst: None,
+        // A trial's `course` is its workload.
+        course: workload,
+        seed,
     }
 }
 
@@ -317,6 +342,7 @@ fn format_row(index: usize, candidate: &Environment, score: &Score) -> String {
     let tolerance = format!("{:?}", config.pause_tolerance);
     let timeout = format!("{:?}", config.ack_timeout);
 
+    // A score's time stays at 0 if no failure was ever suspected, or ever detected by all members.
     let seconds_or_never = |seconds: f64| match seconds > 0.0 {
         true => format!("{seconds:.2}"),
         false => "never".to_owned(),

@@ -34,9 +34,10 @@ pub fn report(
     }
 
     let mut records = Vec::new();
-    for cell in conditions.grid() {
-        let is_wanted =
-            |run: &&Run<'_>| (run.nodes, run.loss) == cell && !run.results.delays.is_empty();
+    for size_and_loss in conditions.grid() {
+        let is_wanted = |run: &&Run<'_>| {
+            (run.nodes, run.loss) == size_and_loss && !run.results.delays.is_empty()
+        };
         records.extend(print_table(
             zones,
             &Vec::from_iter(runs.iter().filter(is_wanted)),
@@ -54,6 +55,7 @@ fn print_table(zones: &[Zone], runs: &[&Run<'_>], out: &mut dyn Write) -> io::Re
 
     let total = |count: fn(&Run<'_>) -> u64| runs.iter().map(|run| count(run) as f64).sum::<f64>();
     let changes = total(|run| run.changes as u64);
+    // Crossing traffic goes from one zone to another.
     let crossing_bytes = total(|run| run.results.traffic.crossing_bytes);
     let crossing_share = crossing_bytes / total(|run| run.results.traffic.bytes);
     let bytes_per_change = crossing_bytes / changes;
@@ -62,7 +64,7 @@ fn print_table(zones: &[Zone], runs: &[&Run<'_>], out: &mut dyn Write) -> io::Re
     let width = zones
         .iter()
         .map(|zone| zone.name.chars().count())
-        .fold(4, usize::max);
+        .fold("from".len(), usize::max);
     writeln!(
         out,
         "network time for a change to reach the last member of a zone, in ms: {nodes} members, loss {} %\n\

@@ -9,7 +9,8 @@ const ENTRY_BYTES: u64 = 64;
 const ZONE_ENTRY_BYTES: u64 = 100;
 /// Bytes per member for everything but its table.
 const MEMBER_BYTES: u64 = 64 << 10;
-/// Bytes per observer for a member that changes: a private copy of its record, and its events.
+/// Bytes that every member needs for each member that changes: a private copy of the changed record,
+/// and the events about it.
 const CHANGE_BYTES: u64 = 512;
 const GIBIBYTE: f64 = (1_u64 << 30) as f64;
 

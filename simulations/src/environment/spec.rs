@@ -123,6 +123,7 @@ impl FromStr for Zone {
         };
 
         let name = name.trim().to_owned();
+        // A colon separates the two zones of a latency entry, as in `a:b=40ms`.
         if name.is_empty() || name.contains(':') || !matches!(members, None | Some(1..=MEMBERS_MAX))
         {
             return Err(invalid());

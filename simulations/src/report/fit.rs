@@ -2,6 +2,11 @@
 
 use super::number::fixed;
 
+/// The 97.5th percentile of the standard normal distribution, which bounds a 95 % interval.
+const NORMAL_97_5: f64 = 1.96;
+/// Above this many degrees of freedom, the normal distribution stands in for Student's.
+const STUDENT_DEGREES_MAX: usize = 60;
+
 /// Mean and quantiles of a sample.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Sample {
@@ -63,8 +68,8 @@ impl Sample {
         self.quantile_of_trials(self.len(), share)
     }
 
-    /// The quantile over `trials` attempts, of which the sample holds those that finished. The others
-    /// count as the longest, and the result is NaN if the quantile falls among them.
+    /// The quantile over `trials` attempts, of which the sample holds those that finished. The
+    /// unfinished ones rank above all values, and the result is NaN if the quantile falls among them.
     pub(crate) fn quantile_of_trials(&self, trials: usize, share: f64) -> f64 {
         let rank = libm::ceil(share * trials as f64) as usize;
         let value = self.sorted.get(rank.max(1) - 1);
@@ -74,7 +79,7 @@ impl Sample {
     /// The 95 % confidence interval of the median, whatever the distribution. The number of values below the
     /// true median is binomial, with a standard deviation of √n / 2.
     pub(crate) fn median_interval(&self) -> (f64, f64) {
-        let margin = 1.96 / 2.0 / libm::sqrt(self.len().max(1) as f64);
+        let margin = NORMAL_97_5 / 2.0 / libm::sqrt(self.len().max(1) as f64);
         (self.quantile(0.5 - margin), self.quantile(0.5 + margin))
     }
 
@@ -123,6 +128,7 @@ impl Line {
     #[must_use]
     pub fn through(points: &[(f64, f64)]) -> Option<Self> {
         let count = points.len();
+        // Two points always fit exactly, which leaves nothing from which to estimate the error.
         if count < 3 {
             return None;
         }
@@ -190,9 +196,10 @@ fn student_t(degrees_of_freedom: usize) -> f64 {
         12.706, 4.303, 3.182, 2.776, 2.571, 2.447, 2.365, 2.306, 2.262, 2.228, 2.201, 2.179, 2.160,
         2.145, 2.131, 2.120, 2.110, 2.101, 2.093, 2.086,
     ];
+    // Past the end of the table, its last entry gives a slightly wider interval than necessary.
     let index = degrees_of_freedom.clamp(1, TABLE.len()) - 1;
-    if degrees_of_freedom > 60 {
-        1.96
+    if degrees_of_freedom > STUDENT_DEGREES_MAX {
+        NORMAL_97_5
     } else {
         TABLE[index]
     }

@@ -6,6 +6,7 @@ pub fn significant(value: f64) -> String {
         return "0".to_owned();
     }
     let magnitude = libm::floor(libm::log10(value.abs()));
+    // A value from 1 to 10 has magnitude 0, and needs two decimals for three digits.
     let decimals = (2.0 - magnitude).clamp(0.0, 12.0) as usize;
     format!("{value:.decimals$}")
 }

@@ -3,6 +3,7 @@
 use std::error::Error;
 use std::ops::Range;
 
+use plotters::coord::Shift;
 use plotters::coord::types::RangedCoordf64;
 use plotters::prelude::*;
 use plotters::style::text_anchor::{HPos, Pos, VPos};
@@ -162,6 +163,7 @@ impl Chart {
             .build_cartesian_2d(xs, ys)?;
         chart
             .configure_mesh()
+            // The ticks of the x axis are drawn below, from `marks`.
             .x_labels(0)
             .y_labels(8)
             .y_label_formatter(&|y| format_y_tick(*y))
@@ -194,16 +196,7 @@ impl Chart {
             root.draw_text(&texts.join(", "), &FONT.into(), (x + 6, y - 18))?;
         }
 
-        // The legend has two columns.
-        for (series, index) in legend_entries.iter().zip(0..) {
-            let x = 76 + 320 * (index % 2);
-            let y = LEGEND_ROW_HEIGHT as i32 * (index / 2);
-            legend.draw(&Rectangle::new(
-                [(x, y), (x + 12, y + 12)],
-                series.rgb().filled(),
-            ))?;
-            legend.draw_text(&series.name, &FONT.into(), (x + 18, y + 1))?;
-        }
+        draw_legend(&legend, &legend_entries)?;
         Ok(root.present()?)
     }
 
@@ -295,6 +288,26 @@ impl Series {
         }
         Ok(())
     }
+}
+
+/// Draws a swatch and a name for each of the `entries`, in two columns.
+fn draw_legend(
+    area: &DrawingArea<SVGBackend<'_>, Shift>,
+    entries: &[&Series],
+) -> Result<(), Box<dyn Error>> {
+    const LEFT: i32 = 76;
+    const COLUMN_WIDTH: i32 = 320;
+    const SWATCH_SIZE: i32 = 12;
+    const NAME_INDENT: i32 = 18;
+
+    for (series, index) in entries.iter().zip(0..) {
+        let x = LEFT + COLUMN_WIDTH * (index % 2);
+        let y = LEGEND_ROW_HEIGHT as i32 * (index / 2);
+        let corners = [(x, y), (x + SWATCH_SIZE, y + SWATCH_SIZE)];
+        area.draw(&Rectangle::new(corners, series.rgb().filled()))?;
+        area.draw_text(&series.name, &FONT.into(), (x + NAME_INDENT, y + 1))?;
+    }
+    Ok(())
 }
 
 /// Groups the texts of labels that would overlap, under the pixel of the first.

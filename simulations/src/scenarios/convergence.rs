@@ -28,6 +28,7 @@ fn play(stage: &mut Stage) -> Result<(), String> {
         // The arbitrary strides give each change another pair of members.
         let accuser = nodes[7 * change];
         let subject = nodes[MEMBERS - 1 - 31 * change];
+        // The subject refutes the accusation. The watch records when that has reached all members.
         let watch = stage.world.accuse(accuser, subject);
         let watch = watch.ok_or("the accused does not list itself")?;
         stage.world.run_for(seconds(1));

@@ -8,6 +8,10 @@ use crate::net::link::Link;
 
 /// The number of events published.
 const EVENTS: usize = 10;
+/// The cluster size.
+const MEMBERS: usize = 40;
+/// The share of packets that are lost until the publisher crashes.
+const LOSS: f64 = 0.4;
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "dead-origin",
@@ -16,8 +20,8 @@ pub(super) const SCENARIO: Scenario = Scenario {
 };
 
 fn play(stage: &mut Stage) -> Result<(), String> {
-    let nodes = stage.start_cluster(40);
-    stage.world.set_usual_link(Link::LAN.losing(0.4));
+    let nodes = stage.start_cluster(MEMBERS);
+    stage.world.set_usual_link(Link::LAN.losing(LOSS));
     let last_event = publish(stage, nodes[0], EVENTS, BytesEach(400))?;
     let stored_events = |world: &World, id| world.process(id).store.events().len();
     let others = &nodes[1..];

@@ -42,6 +42,7 @@ fn line(name: &str, colour: usize, points: Vec<(f64, f64)>) -> Series {
     Series::new(name, colour, Shape::Line(points))
 }
 
+/// The x axis is the base 2 logarithm of the cluster size.
 fn x_position(nodes: usize) -> f64 {
     libm::log2(nodes as f64)
 }
@@ -60,6 +61,7 @@ fn medians(
     sizes.iter().filter_map(median).collect()
 }
 
+/// The times that the SWIM paper's formula predicts.
 fn formula(sizes: &[usize], loss: f64, measure: &Measure) -> Vec<(f64, f64)> {
     let computed = |&nodes: &usize| {
         let values = (measure.formula)(nodes, loss);

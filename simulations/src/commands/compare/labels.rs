@@ -88,7 +88,7 @@ const LABELS: &[(&str, &str)] = &[
 
 /// The label of the figure with this key.
 pub fn label(key: &'static str) -> &'static str {
-    let found = LABELS.iter().find(|(known, _)| *known == key);
+    let found = LABELS.iter().find(|(candidate, _)| *candidate == key);
     found.map_or(key, |(_, label)| label)
 }
 

@@ -1,4 +1,5 @@
-//! The result of one run of one measure.
+//! The result of one run of `compare`: the values that one measure (an experiment, such as a crash)
+//! yielded for one protocol. A measure has one value for each of its figures.
 
 use serde_json::{Map, Value, json};
 
@@ -20,7 +21,10 @@ impl Outcome {
         let figures = self.measure.figures.iter().zip(&self.values);
         let figures: Map<String, Value> = figures
             .map(|(figure, value)| {
-                let value = value.filter(|_| is_observable(self.protocol, figure));
+                let value = match is_observable(self.protocol, figure) {
+                    true => *value,
+                    false => None,
+                };
                 (figure.what.to_owned(), json!(value))
             })
             .collect();
@@ -40,7 +44,7 @@ pub fn is_observable(protocol: Protocol, figure: &Figure) -> bool {
     protocol.reports_suspicions() || !is_about_suspicions(figure.what)
 }
 
-/// The median of `values`, where `None` stands for infinity.
+/// The median of `values`, where `None` stands for infinity, in the result too.
 pub fn median_of_unbounded(values: &[Option<f64>]) -> Option<f64> {
     let finite = Sample::new(values.iter().copied().flatten().collect());
     Some(finite.quantile_of_trials(values.len(), 0.5)).filter(|median| !median.is_nan())

@@ -39,7 +39,7 @@ pub fn print(
         let foca = cell(&foca);
 
         progress.advance(1);
-        progress.aside(|| writeln!(out, "{nodes:>7} {rumord:>23} {foca:>22} {ratio:>13.2}"))?;
+        progress.suspend(|| writeln!(out, "{nodes:>7} {rumord:>23} {foca:>22} {ratio:>13.2}"))?;
         out.flush()?;
     }
     Ok(())

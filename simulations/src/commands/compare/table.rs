@@ -71,6 +71,7 @@ fn print_row(
 fn cell(unit: Unit, missing: Missing, values: &[Option<f64>]) -> String {
     let sample = Sample::new(values.iter().copied().flatten().collect());
     let figure = |value| format_value(unit, value);
+    // Counts are shown as totals over the runs.
     if unit == Unit::Count {
         return figure(sample.sorted().iter().sum());
     }
@@ -88,6 +89,7 @@ fn cell(unit: Unit, missing: Missing, values: &[Option<f64>]) -> String {
         ),
         Missing::NoRecurrence => (
             median_of_unbounded(values).map_or("infinite".to_owned(), figure),
+            // The shortest interval between mistakes is the worst.
             figure(sample.quantile(0.0)),
         ),
         Missing::NoMistake => (figure(sample.quantile(0.5)), figure(sample.quantile(1.0))),

@@ -1,4 +1,8 @@
 //! The charts of `converge`: time, rounds and hops by cluster size, and the informed fraction per round.
+//!
+//! A [`Group`] holds the results of one protocol at one loss rate, and becomes one curve. In the
+//! charts by cluster size, a point's x is the base 2 logarithm of the size, so that logarithmic
+//! growth is a straight line.
 
 use super::growth::Growth;
 use super::summary::{Group, Metric};
@@ -6,11 +10,11 @@ use crate::experiments::converge::{Change, NARROW_MAX};
 use crate::report::fit::{Line, Sample};
 use crate::report::svg::{Chart, Series, Shape, short};
 
-/// The factor by which an interval may exceed the highest median. Beyond that it is cut off, so that a few
+/// A confidence interval is cut off at this multiple of the highest median, so that a few
 /// retransmissions do not flatten the chart.
 const HEADROOM: f64 = 1.25;
 
-/// The typical values by cluster size, with a fit through the sizes that the conclusion calls logarithmic.
+/// The typical value of `metric` by cluster size.
 pub fn by_size(groups: &[Group], metric: Metric) -> Chart {
     // Hops are small integers without outliers, so their median would rise in steps.
     let statistic: fn(&Sample) -> f64 = match metric {
@@ -22,26 +26,38 @@ pub fn by_size(groups: &[Group], metric: Metric) -> Chart {
 
     let mut series = Vec::new();
     for (colour, (group, points)) in groups.iter().zip(curves).enumerate() {
+        // A trend line is drawn only if the printed summary also calls the growth logarithmic.
         let growth = Growth::if_claimed_logarithmic(group, groups);
         let mut lines = Vec::from_iter(growth.and_then(|growth| trend_line(&growth, &points)));
+        // The intervals are those of medians, so they do not apply to the mean hops.
         if metric != Metric::Hops {
             lines.extend(confidence_intervals(group, metric, HEADROOM * highest));
         }
 
-        let name = match (metric, points.is_empty()) {
-            (_, true) => format!("{}: no figure", group.label()),
-            (Metric::Rounds, false) => format!("{} ({})", group.label(), group.round_length()),
-            (Metric::Time | Metric::Hops, false) => group.label(),
-        };
+        let name = legend_name(group, metric, &points);
         series.extend(lines.into_iter().map(|line| Series::unnamed(colour, line)));
         series.push(Series::new(name, colour, Shape::Points(points)));
     }
     series.extend(fanout_step(groups, highest));
 
+    // All groups have the same sizes.
     let rows = groups.iter().take(1).flat_map(|group| &group.rows);
     let sizes = Vec::from_iter(rows.map(|row| row.nodes));
     let unit = groups.first().map_or("", |group| group.unit(metric));
-    let (title, axis) = match metric {
+    let (title, y_label) = title_and_y_label(metric, unit);
+    Chart::by_size(title, &y_label, &sizes, series)
+}
+
+fn legend_name(group: &Group, metric: Metric, points: &[(f64, f64)]) -> String {
+    match metric {
+        _ if points.is_empty() => format!("{}: no figure", group.label()),
+        Metric::Rounds => format!("{} ({})", group.label(), group.round_length()),
+        Metric::Time | Metric::Hops => group.label(),
+    }
+}
+
+fn title_and_y_label(metric: Metric, unit: &str) -> (&'static str, String) {
+    match metric {
         Metric::Time => (
             "Network time for a change to reach all members",
             format!("{unit} (median, 95 % interval)"),
@@ -54,17 +70,19 @@ pub fn by_size(groups: &[Group], metric: Metric) -> Chart {
             "Hops in the longest forwarding chain",
             format!("{unit} (mean)"),
         ),
-    };
-    Chart::by_size(title, &axis, &sizes, series)
+    }
 }
 
 /// The line through the `points` of the sizes that `growth` covers.
 fn trend_line(growth: &Growth, points: &[(f64, f64)]) -> Option<Shape> {
-    let ends = [growth.smallest, growth.largest].map(|end| libm::log2(end.nodes as f64));
+    let first_x = libm::log2(growth.smallest.nodes as f64);
+    let last_x = libm::log2(growth.largest.nodes as f64);
 
-    let fitted = points.partition_point(|&(x, _)| x <= ends[1]);
-    let line = Line::through(&points[..fitted])?;
-    Some(Shape::Line(ends.map(|x| (x, line.at(x))).into()))
+    let fitted_count = points.partition_point(|&(x, _)| x <= last_x);
+    let line = Line::through(&points[..fitted_count])?;
+    Some(Shape::Line(
+        [first_x, last_x].map(|x| (x, line.at(x))).into(),
+    ))
 }
 
 /// A vertical line for the confidence interval of each median, up to the height `limit`.
@@ -75,9 +93,10 @@ fn confidence_intervals(group: &Group, metric: Metric, limit: f64) -> impl Itera
     })
 }
 
-/// A vertical line at the size above which the fanout grows, if there are sizes on both sides.
+/// A vertical line at [`NARROW_MAX`], the cluster size above which members push a change to more
+/// peers. It is drawn only if sizes on both sides were measured.
 fn fanout_step(groups: &[Group], height: f64) -> Option<Series> {
-    // A health change takes a tree, whose fanout is constant.
+    // A health change is forwarded along a tree, whose fanout does not depend on the cluster size.
     let has_growing_fanout =
         |group: &&Group| group.has_adaptive_fanout && group.change != Change::Health;
     let rows = &groups.iter().find(has_growing_fanout)?.rows;

@@ -1,5 +1,9 @@
 //! The sentences that interpret the results of `converge`: whether they show O(log N) growth, and why
 //! some figures look unexpected.
+//!
+//! A [`Group`] holds the results of one protocol at one loss rate, with a [`Row`] per cluster size.
+//! [`Spreader::Product`] is rumord, and [`Spreader::Infection`] is SWIM-style piggybacking. A row
+//! *waits* if its time is dominated by a timer instead of gossip rounds.
 
 use super::growth::{Growth, SPAN_MIN};
 use super::summary::{Group, Metric, Row, Wait};
@@ -12,6 +16,10 @@ use crate::report::svg::short;
 const LATE_FACTOR: f64 = 5.0;
 /// The factor by which a mean must exceed its median to need an explanation.
 const SKEWED_FACTOR: f64 = 1.25;
+/// Loss causes extra probes, but those alone raise the traffic by less than this factor.
+const EXTRA_PROBES_FACTOR: f64 = 1.25;
+/// The fewest cluster sizes through which a line can be fitted.
+const SIZES_MIN: usize = 3;
 
 /// One sentence per protocol about the growth of the median rounds. rumord comes last.
 pub fn conclusions(groups: &[Group]) -> Vec<String> {
@@ -40,11 +48,11 @@ fn conclusion(groups: &[Group]) -> String {
 fn describe_growth(groups: &[Group]) -> String {
     let first = &groups[0];
     let largest = &first.rows[first.rows.len() - 1];
-    let reach = describe_median(first, largest);
-    if first.rows.len() < 3 || largest.nodes < SPAN_MIN * first.rows[0].nodes {
+    let typical_change = describe_median(first, largest);
+    if first.rows.len() < SIZES_MIN || largest.nodes < SPAN_MIN * first.rows[0].nodes {
         return format!(
-            "{reach}; to test for O(log N), give three or more sizes that span a factor of {SPAN_MIN}, \
-             such as --nodes 16..512."
+            "{typical_change}; to test for O(log N), give three or more sizes that span a \
+             factor of {SPAN_MIN}, such as --nodes 16..512."
         );
     }
 
@@ -70,12 +78,12 @@ fn describe_growth(groups: &[Group]) -> String {
             _ => "try more --runs, or sizes well above the fanout",
         };
         return format!(
-            "{reach}, but these runs do not show O(log N) growth {}; {remedy}.",
+            "{typical_change}, but these runs do not show O(log N) growth {}; {remedy}.",
             join_with_and(other_fits.collect())
         );
     }
 
-    describe_logarithmic(&logarithmic).unwrap_or_else(|| format!("{reach}."))
+    describe_logarithmic(&logarithmic).unwrap_or_else(|| format!("{typical_change}."))
 }
 
 /// States how long a typical change takes in `row`. The rounds come first, because the time leaves
@@ -171,6 +179,7 @@ pub fn notes(groups: &[Group]) -> Vec<String> {
         return Vec::new();
     };
 
+    // The larger fanout is explained once, even if it shows at several loss rates.
     let fanout_notes = groups().filter(|group| group.has_adaptive_fanout);
     let fanout_notes = fanout_notes
         .filter_map(|group| explain_larger_fanout(base, group))
@@ -188,8 +197,8 @@ fn explain_larger_fanout(base: &Group, group: &Group) -> Option<String> {
     let hops = lossy.mean(Metric::Hops);
     let low_loss_hops = low_loss.mean(Metric::Hops);
 
-    // Extra probes alone add less than a quarter to the traffic.
-    let has_larger_fanout = lossy.datagrams > 1.25 * low_loss.datagrams && hops < low_loss_hops;
+    let has_larger_fanout =
+        lossy.datagrams > EXTRA_PROBES_FACTOR * low_loss.datagrams && hops < low_loss_hops;
     (has_larger_fanout && time(lossy) < time(low_loss)).then(|| {
         format!(
             "A typical change spreads faster {} than {}, because members that miss many acks push \

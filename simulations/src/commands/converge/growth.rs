@@ -1,4 +1,8 @@
 //! Tests whether the median number of rounds grows with the logarithm of the cluster size.
+//!
+//! A [`Group`] holds the results of one protocol at one loss rate. Clusters of up to [`NARROW_MAX`]
+//! members are *narrow*. Larger ones are *wide*, because rumord ([`Spreader::Product`]) pushes a
+//! change to more peers there.
 
 use super::summary::{Group, Metric, Row};
 use crate::experiments::converge::{NARROW_MAX, Spreader};
@@ -52,15 +56,17 @@ impl Growth {
         narrow.or_else(|| Self::through(&medians))
     }
 
-    /// The growth of `group`, if the conclusion calls it logarithmic. That requires that every group
-    /// of the same protocol in `all` delivered all changes and has no fit that says otherwise.
+    /// The growth of `group`, if the printed summary calls it logarithmic. The summary does so only
+    /// if every group of the same protocol in `all` delivered all changes, and none has a fit that is
+    /// not logarithmic.
     pub fn if_claimed_logarithmic(group: &Group, all: &[Group]) -> Option<Self> {
         let agrees = |other: &Group| {
             let delivered_all = other.rows.iter().all(|row| row.lost == 0);
             delivered_all && Self::of(other).is_none_or(|growth| growth.is_logarithmic())
         };
         let mut same_protocol = all.iter().filter(|other| other.spreader == group.spreader);
-        Self::of(group).filter(|_| same_protocol.all(agrees))
+        let growth = Self::of(group)?;
+        same_protocol.all(agrees).then_some(growth)
     }
 
     /// Returns `None` if the sizes are too few or too close together.

@@ -1,4 +1,7 @@
 //! Groups the runs of `converge` by protocol, loss rate and size, and computes their statistics and fits.
+//!
+//! [`Spreader::Product`] is rumord's own gossip, and [`Spreader::Infection`] is SWIM-style
+//! piggybacking on probes. A change is *lost* if it did not reach all members in time.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -35,9 +38,9 @@ impl Metric {
 /// A timer for which most changes wait, so that their time does not measure gossip rounds.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Wait {
-    /// The first push misses a member.
+    /// The first push misses a member, which gets the change only when it is retransmitted.
     Retransmission,
-    /// Late acks make members back off.
+    /// Acks arrive after their timeout, so members back off and send changes in batches.
     Batch,
 }
 
@@ -163,6 +166,9 @@ impl Row {
             Spreader::Infection => round_ms,
         };
 
+        let hops = results().flat_map(|result| &result.hops);
+        let hops = Sample::new(hops.map(|&hops| hops.into()).collect());
+
         let predictions = || results().filter_map(|result| result.predicted.as_ref());
         let predicted = predictions().flat_map(|prediction| &prediction.milliseconds);
         let predicted = Sample::new(predicted.map(|ms| ms / unit_ms).collect());
@@ -188,16 +194,7 @@ impl Row {
             predicted_median: (!predicted.is_empty()).then(|| predicted.quantile(0.5)),
             wait: None,
             first_seed: seed,
-            samples: [
-                times(unit_ms),
-                Sample::new(
-                    results()
-                        .flat_map(|result| &result.hops)
-                        .map(|&hops| hops.into())
-                        .collect(),
-                ),
-                times(round_ms),
-            ],
+            samples: [times(unit_ms), hops, times(round_ms)],
         };
 
         if spreader == Spreader::Product && row.together == 1 {
@@ -220,7 +217,9 @@ impl Row {
             return Some(Wait::Batch);
         }
 
+        // Without a retransmission, each hop takes one push delay and one link's latency.
         let transit_ms = self.mean(Metric::Hops) * ms(config.push_delay + latency);
+        // A push can miss a member through loss, or because the user has fixed the fanout.
         let push_can_miss = loss > 0.0 || environment.spec.fanout.is_some();
         (push_can_miss && median > transit_ms + ms(config.push_gap / 4))
             .then_some(Wait::Retransmission)
@@ -325,8 +324,9 @@ impl Group {
 
     /// Labelled fits against log2 N. Every metric has a fit of its mean.
     ///
-    /// Time has up to two more: one of the sizes below the step in the fanout, and one of the median,
-    /// because under loss the few changes that need a retransmission dominate the mean.
+    /// Time has up to two more. One covers only the sizes up to [`NARROW_MAX`], above which the
+    /// fanout grows. The other fits the median, because under loss the few changes that need a
+    /// retransmission dominate the mean.
     pub fn fits(&self, metric: Metric) -> Vec<(&'static str, Line)> {
         let means = self.points(metric, Sample::mean);
         let mut fits = vec![("mean", Line::through(&means))];

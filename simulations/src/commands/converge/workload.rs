@@ -14,6 +14,7 @@ const RUNS_MAX: usize = 20;
 #[derive(Clone, Copy, Default)]
 pub struct ChangeWorkload {
     pub changes: Option<usize>,
+    /// The number of changes that start at once.
     pub together: Option<usize>,
     pub runs: Option<u64>,
 }
@@ -32,7 +33,7 @@ impl ChangeWorkload {
     }
 
     pub fn trial(self, spreader: Spreader, nodes: usize, loss: f64, seed: u64) -> Trial {
-        let together = match spreader {
+        let default_together = match spreader {
             Spreader::Product => 1,
             // Piggybacked changes share probes without delaying each other, which saves time.
             Spreader::Infection => CHANGES,
@@ -41,7 +42,7 @@ impl ChangeWorkload {
             nodes,
             loss,
             changes: self.changes(),
-            together: self.together.unwrap_or(together),
+            together: self.together.unwrap_or(default_together),
             spreader,
             seed,
         }

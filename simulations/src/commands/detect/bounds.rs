@@ -1,4 +1,8 @@
 //! Bounds that rumord's detector must meet.
+//!
+//! A [`Cell`] holds the runs of one detector at one cluster size and loss rate. Two times are
+//! bounded, both counted from the crash: the time to the first dead verdict, and the time until all
+//! members list the crashed one as dead.
 
 use std::time::Duration;
 
@@ -11,7 +15,7 @@ use crate::experiments::compare::measure::Protocol;
 const MEAN_SAMPLES_MIN: usize = 100;
 /// Minimum sample size for checking the 99.9th percentile.
 const TAIL_SAMPLES_MIN: usize = 1000;
-/// The cluster size from which the [`VERDICT_BOUNDS`] apply.
+/// The cluster size from which the [`VERDICT_BOUNDS`] apply, because they no longer depend on it.
 const BOUNDED_NODES_MIN: usize = 20;
 
 /// How far the first verdict may come after the pause tolerance, in probe periods.
@@ -49,12 +53,12 @@ pub fn violations(cell: &Cell, environment: &Environment) -> Vec<String> {
     };
 
     let mut violations = Vec::new();
-    let known = cell.times(|crash| crash.known);
-    let missed = cell.crashes() - known.len();
+    let dead_on_all = cell.dead_on_all_times();
+    let missed = cell.crashes() - dead_on_all.len();
     if missed > 0 {
         violations.push(format!("{missed} crashes were not detected by all members"));
     }
-    let deaths = cell.quality(|finding| &finding.deaths);
+    let deaths = cell.false_deaths();
     if deaths.mistakes() > 0 {
         let count = deaths.mistakes();
         violations.push(format!("{count} false deaths"));
@@ -62,12 +66,15 @@ pub fn violations(cell: &Cell, environment: &Environment) -> Vec<String> {
 
     let has_time_bounds = environment.is_preset() && cell.stalling().is_none();
     let config = cell.trial.profile.config();
-    let slowest = known.quantile(1.0);
+    let slowest = dead_on_all.quantile(1.0);
     let bound = config.pause_tolerance + periods * config.probe_period;
     if has_time_bounds && cell.trial.loss == 0.0 && slowest > bound.as_secs_f64() {
         violations.push(format!("a crash was detected only after {slowest:.3} s"));
     }
 
+    // The verdict bounds are stated for rumord's own probe order on a fast network, and for at most
+    // 30 % loss. In a WAN, each round of probes takes a large part of a period. During a burst, a
+    // link loses 90 % of its packets, whatever the mean loss rate is.
     let has_verdict_bounds = cell.trial.protocol == Protocol::Rumord
         && cell.trial.profile != Profile::Wan
         && cell.trial.burst.is_none();
@@ -86,29 +93,32 @@ pub fn violations(cell: &Cell, environment: &Environment) -> Vec<String> {
 
 /// Describes the ways in which the time to the first verdict exceeds the [`VERDICT_BOUNDS`].
 fn late_verdicts(cell: &Cell, tolerance: Duration, period: Duration) -> Vec<String> {
+    if cell.trial.nodes < BOUNDED_NODES_MIN {
+        return Vec::new();
+    }
     let bound = VERDICT_BOUNDS
         .iter()
         .find(|bound| cell.trial.loss <= bound.loss_max);
-    let Some(bound) = bound.filter(|_| cell.trial.nodes >= BOUNDED_NODES_MIN) else {
+    let Some(bound) = bound else {
         return Vec::new();
     };
 
-    let declared = cell.times(|crash| crash.declared);
+    let first_verdicts = cell.first_verdict_times();
     let check = |label: &str, samples_min: usize, measured: f64, periods: f64| {
         let limit = (tolerance + period.mul_f64(periods)).as_secs_f64();
-        let is_late = declared.len() >= samples_min && measured > limit;
+        let is_late = first_verdicts.len() >= samples_min && measured > limit;
         is_late.then(|| format!("first verdict {label} {measured:.3} s, above {limit:.3} s"))
     };
     let mean = check(
         "mean",
         MEAN_SAMPLES_MIN,
-        declared.mean(),
+        first_verdicts.mean(),
         bound.mean_periods,
     );
     let tail = check(
         "p99.9",
         TAIL_SAMPLES_MIN,
-        declared.quantile(0.999),
+        first_verdicts.quantile(0.999),
         bound.p999_periods,
     );
     mean.into_iter().chain(tail).collect()

@@ -1,4 +1,6 @@
 //! Statistics of failure detection over a cell: the runs that differ only in their seed.
+//!
+//! A *mistake* is a period in which a running member is wrongly suspected or listed as dead.
 
 use serde_json::{Value, json};
 
@@ -37,18 +39,18 @@ pub struct Traffic {
     pub bytes: f64,
 }
 
-/// Mistakes of one kind over all runs of a cell, after Chen, Toueg and Aguilera.
-pub struct Quality {
-    /// Verdicts that observers reached from their own evidence.
+/// Mistakes of one kind over all runs of a cell. The symbols are those of Chen, Toueg and Aguilera.
+pub struct MistakeStats {
+    /// Verdicts that members reached from their own evidence.
     pub accusations: u64,
     /// The duration of each mistake in seconds (T_M).
     pub durations: Sample,
-    /// The share of observer-member time spent in error: 1 - P_A.
+    /// The share of time in which one member's view of another is wrong (1 - P_A).
     pub wrong_view_share: f64,
     member_seconds: f64,
 }
 
-impl Quality {
+impl MistakeStats {
     /// The number of mistakes.
     pub fn mistakes(&self) -> usize {
         self.durations.len()
@@ -89,6 +91,7 @@ impl<'a> Cell<'a> {
             .collect()
     }
 
+    /// The result of each run.
     pub fn findings(&self) -> impl Iterator<Item = &Finding> {
         self.runs
             .iter()
@@ -112,8 +115,23 @@ impl<'a> Cell<'a> {
         self.findings().map(|finding| finding.crashes.len()).sum()
     }
 
+    /// The seconds from each crash to the first suspicion.
+    pub fn first_suspicion_times(&self) -> Sample {
+        self.times(|crash| crash.suspected)
+    }
+
+    /// The seconds from each crash to the first dead verdict.
+    pub fn first_verdict_times(&self) -> Sample {
+        self.times(|crash| crash.declared)
+    }
+
+    /// The seconds from each crash until all members listed the crashed one as dead.
+    pub fn dead_on_all_times(&self) -> Sample {
+        self.times(|crash| crash.known)
+    }
+
     /// A sample of one timing over all crashes that have it.
-    pub fn times(&self, select: impl Fn(&Crash) -> Option<f64>) -> Sample {
+    fn times(&self, select: impl Fn(&Crash) -> Option<f64>) -> Sample {
         let crashes = self.findings().flat_map(|finding| &finding.crashes);
         Sample::new(crashes.filter_map(select).collect())
     }
@@ -124,8 +142,15 @@ impl<'a> Cell<'a> {
         seconds.fold(0.0, |sum, seconds| sum + seconds)
     }
 
-    /// The statistics of the kind of mistake that `select` picks: false suspicions or false deaths.
-    pub fn quality(&self, select: impl Fn(&Finding) -> &Mistakes) -> Quality {
+    pub fn false_suspicions(&self) -> MistakeStats {
+        self.mistake_stats(|finding| &finding.suspicions)
+    }
+
+    pub fn false_deaths(&self) -> MistakeStats {
+        self.mistake_stats(|finding| &finding.deaths)
+    }
+
+    fn mistake_stats(&self, select: impl Fn(&Finding) -> &Mistakes) -> MistakeStats {
         let member_seconds = self.member_seconds();
         let mut accusations = 0;
         let mut lengths = Vec::new();
@@ -136,11 +161,11 @@ impl<'a> Cell<'a> {
             wrong_pair_seconds += mistakes.pair_seconds;
         }
 
-        let observers = self.trial.nodes.saturating_sub(1) as f64;
-        Quality {
+        let other_members = self.trial.nodes.saturating_sub(1) as f64;
+        MistakeStats {
             accusations,
             durations: Sample::new(lengths),
-            wrong_view_share: wrong_pair_seconds / (member_seconds * observers),
+            wrong_view_share: wrong_pair_seconds / (member_seconds * other_members),
             member_seconds,
         }
     }
@@ -183,12 +208,12 @@ impl<'a> Cell<'a> {
         let figures = json!({
             "runs": self.runs.len(),
             "crashes": self.crashes(),
-            "suspected_seconds": quantiles(&self.times(|crash| crash.suspected)),
-            "declared_seconds": quantiles(&self.times(|crash| crash.declared)),
-            "known_seconds": quantiles(&self.times(|crash| crash.known)),
+            "suspected_seconds": quantiles(&self.first_suspicion_times()),
+            "declared_seconds": quantiles(&self.first_verdict_times()),
+            "known_seconds": quantiles(&self.dead_on_all_times()),
             "member_seconds": self.member_seconds(),
-            "suspicions": self.quality(|finding| &finding.suspicions).record(),
-            "deaths": self.quality(|finding| &finding.deaths).record(),
+            "suspicions": self.false_suspicions().record(),
+            "deaths": self.false_deaths().record(),
             "datagrams_per_member_second": datagrams,
             "bytes_per_member_second": bytes,
         });
@@ -221,7 +246,8 @@ pub fn run_record((trial, observation): &Run) -> Value {
 }
 
 fn parameters(trial: &DetectionTrial) -> Value {
-    let (healthy, together) = match trial.course {
+    let workload = trial.course;
+    let (healthy, together) = match workload {
         Workload::Healthy(length) => (Some(length.as_secs_f64()), None),
         Workload::Crashes { together, .. } => (None, Some(together)),
     };

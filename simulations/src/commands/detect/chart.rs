@@ -1,4 +1,6 @@
 //! Charts of detection time and false positives.
+//!
+//! A [`Cell`] holds the runs of one detector at one cluster size and loss rate.
 
 use std::collections::BTreeMap;
 
@@ -12,6 +14,8 @@ const BARS: f64 = 40.0;
 const TICKS: usize = 8;
 /// Maximum series per histogram, for legibility.
 const HISTOGRAMS_MAX: usize = 5;
+/// The narrowest bar, in seconds. It applies if all times are nearly equal.
+const BAR_WIDTH_MIN: f64 = 0.001;
 
 /// The charts that the data supports, with their file names.
 pub fn charts(cells: &[Cell]) -> Vec<(&'static str, Chart)> {
@@ -35,21 +39,17 @@ pub fn charts(cells: &[Cell]) -> Vec<(&'static str, Chart)> {
     charts
 }
 
-fn first_verdict_times(cell: &Cell) -> Sample {
-    cell.times(|crash| crash.declared)
-}
-
 /// Histograms of detection time.
 fn histograms(nodes: usize, cells: &[Cell]) -> Chart {
     let cells = &cells[..cells.len().min(HISTOGRAMS_MAX)];
-    let samples: Vec<Sample> = cells.iter().map(first_verdict_times).collect();
+    let samples: Vec<Sample> = cells.iter().map(Cell::first_verdict_times).collect();
     let non_empty = || samples.iter().filter(|sample| !sample.is_empty());
     let highest = non_empty()
         .map(|sample| sample.quantile(1.0))
         .fold(0.0, f64::max);
     let lowest = non_empty().map(|sample| sample.quantile(0.0));
     let lowest = libm::floor(lowest.fold(highest, f64::min));
-    let width = ((highest - lowest) / BARS).max(0.001);
+    let width = ((highest - lowest) / BARS).max(BAR_WIDTH_MIN);
 
     let mark = |index: usize| {
         let x = lowest + (highest - lowest) * index as f64 / TICKS as f64;
@@ -89,7 +89,7 @@ fn grouped<'a>(
     let mut groups: Vec<(String, Vec<&Cell>)> = Vec::new();
     for cell in cells {
         let name = name_of(cell);
-        match groups.iter_mut().find(|(known, _)| *known == name) {
+        match groups.iter_mut().find(|(existing, _)| *existing == name) {
             Some((_, group)) => group.push(cell),
             None => groups.push((name, vec![cell])),
         }
@@ -106,7 +106,7 @@ fn by_size(sizes: &[usize], cells: &[Cell]) -> Chart {
         .iter()
         .enumerate()
         .flat_map(|(colour, (name, group))| {
-            let samples = Vec::from_iter(group.iter().map(|cell| first_verdict_times(cell)));
+            let samples = Vec::from_iter(group.iter().map(|cell| cell.first_verdict_times()));
             let sizes = group.iter().map(|cell| cell.trial.nodes);
             Series::mean_and_range(name, colour, sizes.zip(&samples))
         });
@@ -130,8 +130,8 @@ fn false_positives(losses: &[f64], cells: &[Cell]) -> Chart {
             let point = |cell: &&Cell| (cell.trial.loss * 100.0, rate(cell));
             group.iter().map(point).collect()
         };
-        let suspicions = points(|cell| cell.quality(|finding| &finding.suspicions).per_hour());
-        let deaths = points(|cell| cell.quality(|finding| &finding.deaths).per_hour());
+        let suspicions = points(|cell| cell.false_suspicions().per_hour());
+        let deaths = points(|cell| cell.false_deaths().per_hour());
 
         let mut add_curve = |kind: &str, colour: usize, points: Vec<(f64, f64)>| {
             let label = format!("false {kind}, {name}");

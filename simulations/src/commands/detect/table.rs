@@ -1,10 +1,13 @@
 //! Prints the results of `detect` for one detector, cluster size and loss rate.
+//!
+//! A [`Cell`] holds those runs. A *mistake* is a period in which a running member is wrongly
+//! suspected or listed as dead.
 
 use std::io::Write;
 
 use rumord::wire::SEALING_BYTES;
 
-use super::cell::{Cell, Quality, Traffic};
+use super::cell::{Cell, MistakeStats, Traffic};
 use crate::commands::CommandError;
 use crate::experiments::detect::{Failure, FalsePositive, Method, Victim, Workload};
 use crate::report::fit::Sample;
@@ -20,7 +23,8 @@ pub fn print(cell: &Cell, method: Method, out: &mut dyn Write) -> Result<(), Com
     let detector = cell.detector();
     let loss = cell.loss();
     write!(out, "{detector}, {nodes} members, {loss}: ")?;
-    match cell.trial.course {
+    let workload = cell.trial.course;
+    match workload {
         Workload::Healthy(_) => writeln!(out, "no failures")?,
         Workload::Crashes { together, .. } => match (method.failure, together) {
             (Failure::Host, 1) => writeln!(out, "one host fails silently")?,
@@ -35,7 +39,9 @@ pub fn print(cell: &Cell, method: Method, out: &mut dyn Write) -> Result<(), Com
         print_crashes(cell, out)?;
     }
     print_mistakes(cell, out)?;
-    if let Some(stalling) = cell.stalling().filter(|_| cell.reports_suspicions()) {
+    if cell.reports_suspicions()
+        && let Some(stalling) = cell.stalling()
+    {
         let rate = significant(stalling.per_hour());
         writeln!(out, "false suspicions per stalling member and hour: {rate}")?;
     }
@@ -72,14 +78,10 @@ fn print_crashes(cell: &Cell, out: &mut dyn Write) -> Result<(), CommandError> {
         "seconds until       failures     mean   median      p99    p99.9      max"
     )?;
     if cell.reports_suspicions() {
-        print_times("first suspicion", &cell.times(|crash| crash.suspected), out)?;
+        print_times("first suspicion", &cell.first_suspicion_times(), out)?;
     }
-    print_times(
-        "first dead verdict",
-        &cell.times(|crash| crash.declared),
-        out,
-    )?;
-    print_times("dead on all members", &cell.times(|crash| crash.known), out)
+    print_times("first dead verdict", &cell.first_verdict_times(), out)?;
+    print_times("dead on all members", &cell.dead_on_all_times(), out)
 }
 
 fn print_times(label: &str, times: &Sample, out: &mut dyn Write) -> Result<(), CommandError> {
@@ -102,35 +104,36 @@ fn print_mistakes(cell: &Cell, out: &mut dyn Write) -> Result<(), CommandError> 
          mistakes every, s  mean, s   p99, s   max, s per hour  wrong views"
     )?;
 
-    let suspicions = cell.quality(|finding| &finding.suspicions);
-    let deaths = cell.quality(|finding| &finding.deaths);
+    let suspicions = cell.false_suspicions();
+    let deaths = cell.false_deaths();
     if cell.reports_suspicions() {
-        print_quality(
+        print_mistake_row(
             "false suspicions",
             Some(suspicions.accusations),
             &suspicions,
             out,
         )?;
     }
+    // foca, which reports no suspicions, does not report who reached a verdict either.
     let verdicts = cell.reports_suspicions().then_some(deaths.accusations);
-    print_quality("false deaths", verdicts, &deaths, out)
+    print_mistake_row("false deaths", verdicts, &deaths, out)
 }
 
-fn print_quality(
+fn print_mistake_row(
     label: &str,
     verdicts: Option<u64>,
-    quality: &Quality,
+    stats: &MistakeStats,
     out: &mut dyn Write,
 ) -> Result<(), CommandError> {
     let verdicts = verdicts.map_or("-".to_owned(), |count| count.to_string());
-    let mistakes = quality.mistakes();
-    let recurrence = quality.recurrence().map_or("-".to_owned(), significant);
-    let durations = &quality.durations;
+    let mistakes = stats.mistakes();
+    let recurrence = stats.recurrence().map_or("-".to_owned(), significant);
+    let durations = &stats.durations;
     let p99 = durations.format_tail(0.99, 3);
     let mean = fixed(durations.mean_or_nan(), 3);
     let max = durations.format_quantile(1.0, 3);
-    let rate = significant(quality.per_hour());
-    let wrong_views = percent(quality.wrong_view_share);
+    let rate = significant(stats.per_hour());
+    let wrong_views = percent(stats.wrong_view_share);
 
     writeln!(
         out,
@@ -144,11 +147,8 @@ fn print_quality(
 fn print_false_positives(cell: &Cell, out: &mut dyn Write) -> Result<(), CommandError> {
     let examples = cell.runs.iter().flat_map(|(trial, observation)| {
         let seed = trial.seed;
-        observation
-            .finding
-            .told
-            .iter()
-            .map(move |mistake| (seed, mistake))
+        let false_positives = &observation.finding.told;
+        false_positives.iter().map(move |mistake| (seed, mistake))
     });
     let mut examples: Vec<_> = examples.collect();
     examples.sort_by_key(|(_, mistake)| !mistake.dead);
@@ -168,8 +168,7 @@ fn print_false_positives(cell: &Cell, out: &mut dyn Write) -> Result<(), Command
         )?;
     }
 
-    let total = cell.quality(|finding| &finding.suspicions).accusations
-        + cell.quality(|finding| &finding.deaths).accusations;
+    let total = cell.false_suspicions().accusations + cell.false_deaths().accusations;
     let omitted = total.saturating_sub(examples.len().min(EXAMPLES_MAX) as u64);
     if omitted > 0 {
         writeln!(out, "  and {omitted} more")?;

@@ -1,4 +1,7 @@
 //! Writes the HTML report. Each section has a function that adds its text, charts and tables to the page.
+//!
+//! A [`Group`] holds the convergence results of one protocol at one loss rate. A [`Cell`] holds the
+//! detection times and idle traffic at one cluster size and loss rate.
 
 use super::summary::{Cell, Summary};
 use super::thresholds;
@@ -114,6 +117,7 @@ fn convergence(page: &mut Page, conditions: &Conditions, summary: &Summary) {
     let groups = &summary.convergence;
     page.element("h2", "Convergence");
     let mut sentences = conclusion::conclusions(groups);
+    // The terminal output ends with rumord's result, but the page starts with it.
     sentences.reverse();
     sentences.extend(conclusion::conclusions(&summary.health));
     sentences.extend(conclusion::notes(groups));
@@ -129,6 +133,17 @@ fn convergence(page: &mut Page, conditions: &Conditions, summary: &Summary) {
         &format!("Rounds differ in length. {}.", rounds.join(". ")),
     );
 
+    page.charts(&convergence_charts(conditions, summary));
+
+    page.element("p", COST_TEXT);
+    for group in groups.iter().chain(&summary.health) {
+        convergence_table(page, group);
+    }
+}
+
+fn convergence_charts(conditions: &Conditions, summary: &Summary) -> Vec<Chart> {
+    let groups = &summary.convergence;
+
     // Rounds of the two protocols differ in length, so they never share an axis.
     let protocols = || groups.chunk_by(|one, other| one.spreader == other.spreader);
     let per_protocol = |draw: fn(&[Group]) -> Chart| {
@@ -140,23 +155,21 @@ fn convergence(page: &mut Page, conditions: &Conditions, summary: &Summary) {
     };
     let times = per_protocol(|groups| chart::by_size(groups, Metric::Time));
     let hops = chart::by_size(groups, Metric::Hops);
+
+    // rumord is the first protocol.
     let rumord_groups = protocols().take(1).flatten().chain(&summary.health);
-    // On a shared axis, the repairs under loss would flatten the other curves.
+    // Each loss rate has a chart of its own. Under loss, health changes wait for repairs, and their
+    // long times would flatten the other curves on a shared axis.
     let by_kind_of_change = conditions.loss.iter().map(|&loss| {
         let groups = rumord_groups.clone().filter(|group| group.loss == loss);
         chart::medians(groups, &conditions.nodes)
     });
-    page.charts(&Vec::from_iter(
-        by_kind_of_change
-            .chain([hops])
-            .chain(times)
-            .chain(per_protocol(chart::informed_per_round)),
-    ));
 
-    page.element("p", COST_TEXT);
-    for group in groups.iter().chain(&summary.health) {
-        convergence_table(page, group);
-    }
+    by_kind_of_change
+        .chain([hops])
+        .chain(times)
+        .chain(per_protocol(chart::informed_per_round))
+        .collect()
 }
 
 fn convergence_table(page: &mut Page, group: &Group) {
@@ -228,7 +241,7 @@ fn detection(page: &mut Page, conditions: &Conditions, cells: &[Cell]) {
     };
     page.charts(&[
         chart("Time until all members list the host as dead", |cell| {
-            &cell.known
+            &cell.dead_on_all
         }),
         chart("Time to the first suspicion", |cell| &cell.suspected),
     ]);

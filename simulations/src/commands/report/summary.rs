@@ -64,10 +64,13 @@ pub struct Cell {
     pub nodes: usize,
     pub loss: f64,
     pub crashes: usize,
+    /// The failures that some member never detected.
     pub missed: usize,
     pub false_deaths: usize,
     pub suspected_mean_seconds: f64,
+    /// The mean of `dead_on_all`.
     pub known_mean_seconds: f64,
+    /// The maximum of `dead_on_all`.
     pub known_max_seconds: f64,
     pub idle: Load,
     /// The seconds until the first suspicion of each failed host.
@@ -75,7 +78,7 @@ pub struct Cell {
     pub suspected: Sample,
     /// The seconds until all members listed each as dead.
     #[serde(skip)]
-    pub known: Sample,
+    pub dead_on_all: Sample,
 }
 
 impl Summary {
@@ -102,6 +105,7 @@ impl Summary {
                 (Job::Threshold(experiment, _), Outcome::Threshold(point)) => {
                     thresholds.push((*experiment, *point));
                 }
+                // `measure` gives no job an outcome of another kind.
                 _ => {}
             }
         }
@@ -127,7 +131,7 @@ impl Cell {
     fn new(nodes: usize, loss: f64, detections: &[&Finding], idle: Load) -> Self {
         let crashes = || detections.iter().flat_map(|finding| &finding.crashes);
         let suspected = Sample::new(crashes().filter_map(|crash| crash.suspected).collect());
-        let known = Sample::new(crashes().filter_map(|crash| crash.known).collect());
+        let dead_on_all = Sample::new(crashes().filter_map(|crash| crash.known).collect());
         Cell {
             nodes,
             loss,
@@ -138,11 +142,11 @@ impl Cell {
                 .map(|finding| finding.deaths.lengths.len())
                 .sum(),
             suspected_mean_seconds: suspected.mean_or_nan(),
-            known_mean_seconds: known.mean_or_nan(),
-            known_max_seconds: known.quantile_or_nan(1.0),
+            known_mean_seconds: dead_on_all.mean_or_nan(),
+            known_max_seconds: dead_on_all.quantile_or_nan(1.0),
             idle,
             suspected,
-            known,
+            dead_on_all,
         }
     }
 }

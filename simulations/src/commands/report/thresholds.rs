@@ -1,5 +1,8 @@
 //! False suspicions against the time to suspect a failed host, over several values of `phi_suspect`,
 //! as in Hayashibara, Défago, Yared and Katayama, "The φ Accrual Failure Detector", SRDS 2004.
+//!
+//! Some hosts are *stalling*, which means that they pause briefly again and again. The others are
+//! *steady*. The time to suspect is measured for each kind.
 
 use serde::{Deserialize, Serialize};
 
@@ -17,10 +20,11 @@ use crate::report::svg::{Chart, Label, Series, short};
 pub const NODES_MAX: usize = 16;
 /// The most failures per threshold and kind of host.
 pub const FAILURES_MAX: u64 = 10;
-/// False suspicions are counted for this multiple of the warm-up.
+/// The run that counts false suspicions lasts this many times as long as the warm-up.
 const HEALTHY_WARM_UPS: u32 = 5;
 /// The approximate number of ticks on the time axis.
 const TICKS: f64 = 8.0;
+const SECONDS_PER_HOUR: f64 = 3600.0;
 
 /// The runs that are repeated for each threshold.
 #[derive(Clone, Copy)]
@@ -66,6 +70,7 @@ impl Experiment {
             };
             let method = Method {
                 victim,
+                // The invariant checks would take most of the time in a small cluster.
                 unchecked: true,
                 warm_up,
                 stalls: Some(self.stalls),
@@ -88,12 +93,13 @@ impl Experiment {
             (!times.is_empty()).then(|| times.mean())
         };
 
+        let seed_offset = 0;
         let healthy = run(
             Workload::Healthy(HEALTHY_WARM_UPS * warm_up),
             Victim::Any,
-            0,
+            seed_offset,
         );
-        let member_hours = healthy.member_seconds / 3600.0;
+        let member_hours = healthy.member_seconds / SECONDS_PER_HOUR;
         Point {
             phi_suspect,
             false_suspicions_per_member_hour: healthy.suspicions.lengths.len() as f64
@@ -177,6 +183,7 @@ fn chart(points: &[Point]) -> Chart {
 
     let times = steady.iter().chain(&stalling).map(|&(time, _)| time);
     let longest = times.fold(1.0, f64::max);
+    // The distance between ticks is rounded up to a power of two.
     let step = libm::exp2(libm::ceil(libm::log2(longest / TICKS)));
     let ticks = (0..=libm::ceil(longest / step) as u32).map(|tick| f64::from(tick) * step);
 

@@ -1,4 +1,5 @@
-//! One of several equal parts of a sweep.
+//! A shard: one of the equal parts into which `sweep` divides a command's runs, so that several
+//! machines can execute them.
 
 use std::fmt;
 use std::str::FromStr;

@@ -11,10 +11,12 @@ use crate::commands::{CommandError, files};
 
 /// The program version. Other versions may generate different runs from the same seeds.
 const VERSION: &str = env!("CARGO_PKG_VERSION");
-/// The versions whose shards can be merged. Release 0.2.0 also wrote 0.1.0.
+/// The versions whose shards can be merged. The shards of release 0.2.0 are marked as 0.1.0.
 const READABLE_VERSIONS: [&str; 3] = ["0.1.0", "0.3.0", VERSION];
 /// The extension of shard files.
 const EXTENSION: &str = ".jsonl";
+/// The line number of the header, for errors.
+pub const HEADER_LINE: usize = 1;
 
 /// The first line, which identifies the sweep and the shard.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
@@ -104,7 +106,7 @@ impl ShardFile {
             let cause = without_position(&error);
             error_at(
                 path,
-                1,
+                HEADER_LINE,
                 &format!("invalid sweep header ({cause}); give files written by sweep"),
             )
         })?;
@@ -114,7 +116,7 @@ impl ShardFile {
                 "written by version {}, but this is {VERSION}; merge with the one that wrote it",
                 header.version
             );
-            return Err(error_at(path, 1, &text));
+            return Err(error_at(path, HEADER_LINE, &text));
         }
 
         Ok(ShardFile {
@@ -138,8 +140,7 @@ impl ShardFile {
 
         let mut findings = Vec::with_capacity(expected_runs.len());
         for (index, text) in self.lines.iter().enumerate() {
-            // Line numbers start at 1, which is the header.
-            let line_number = index + 2;
+            let line_number = HEADER_LINE + 1 + index;
             let line: Line<M::Finding> = serde_json::from_str(text).map_err(|error| {
                 let cause = without_position(&error);
                 error_at(
@@ -159,7 +160,7 @@ impl ShardFile {
             None => Ok(findings),
             Some(missing) => {
                 let text = format!("ends before run {missing}; {remedy}");
-                Err(error_at(&self.path, findings.len() + 1, &text))
+                Err(error_at(&self.path, HEADER_LINE + findings.len(), &text))
             }
         }
     }

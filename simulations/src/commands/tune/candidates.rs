@@ -29,6 +29,7 @@ struct Alternative {
 
 /// The alternatives, in order of preference.
 const ALTERNATIVES: [Alternative; 6] = [
+    // The profile's defaults, with the given pause tolerance.
     Alternative {
         tolerance_factor: 1,
         overrides: &[],

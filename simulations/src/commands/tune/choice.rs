@@ -1,4 +1,4 @@
-//! Scores candidates and chooses one.
+//! Scores the candidate settings that `tune` has simulated, and chooses the one to recommend.
 
 use std::time::Duration;
 
@@ -43,14 +43,16 @@ fn rate(text: &str) -> Result<f64, String> {
     rate.ok_or_else(|| format!("invalid limit {text:?}: expected a number, 0 or more"))
 }
 
-/// A candidate's results: the worst over all sizes and loss rates, with counts added up. A time is 0 if no
-/// failure has reached that stage.
+/// A candidate's results: the worst over all sizes and loss rates, with counts added up. A time is 0
+/// if no failure was ever suspected, or ever detected by all members.
 #[derive(Clone, Copy, Debug, Default, Serialize)]
 pub struct Score {
     #[serde(serialize_with = "null_if_zero")]
     pub suspected_mean_seconds: f64,
+    /// The mean time until all members list a failed host as dead.
     #[serde(serialize_with = "null_if_zero")]
     pub known_mean_seconds: f64,
+    /// The longest such time.
     #[serde(serialize_with = "null_if_zero")]
     pub known_max_seconds: f64,
     /// The failures that some member never detected.
@@ -65,19 +67,20 @@ fn null_if_zero<S: Serializer>(&seconds: &f64, serializer: S) -> Result<S::Ok, S
 }
 
 impl Score {
-    /// Includes the runs of one size and loss rate, which have either failures or none.
+    /// Includes a `cell`: runs of one size and loss rate. Runs with failures yield the times, and runs
+    /// without yield the false suspicions and the traffic.
     pub fn include(&mut self, cell: &Cell) {
         let raise = |worst: &mut f64, value: f64| *worst = worst.max(value);
-        self.false_deaths += cell.quality(|finding| &finding.deaths).mistakes();
+        self.false_deaths += cell.false_deaths().mistakes();
         if cell.crashes() > 0 {
-            let suspected = cell.times(|crash| crash.suspected);
-            let known = cell.times(|crash| crash.known);
-            self.missed += cell.crashes() - known.len();
+            let suspected = cell.first_suspicion_times();
+            let dead_on_all = cell.dead_on_all_times();
+            self.missed += cell.crashes() - dead_on_all.len();
             raise(&mut self.suspected_mean_seconds, suspected.mean());
-            raise(&mut self.known_mean_seconds, known.mean());
-            raise(&mut self.known_max_seconds, known.quantile(1.0));
+            raise(&mut self.known_mean_seconds, dead_on_all.mean());
+            raise(&mut self.known_max_seconds, dead_on_all.quantile(1.0));
         } else {
-            let suspicions = cell.quality(|finding| &finding.suspicions).per_hour();
+            let suspicions = cell.false_suspicions().per_hour();
             raise(&mut self.false_suspicions_per_member_hour, suspicions);
             raise(&mut self.bytes_per_member_second, cell.traffic().bytes);
         }

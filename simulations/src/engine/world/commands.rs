@@ -14,12 +14,12 @@ impl World {
     /// A node reports outcomes as notifications. From the first command on, the world keeps all of
     /// them for [`take_notifications`](Self::take_notifications).
     pub fn command(&mut self, id: ProcessId, command: Command<'_>) {
-        self.call(id, command);
+        self.command_with_outcome(id, command);
     }
 
     /// Runs a command and returns its immediate outcome: the notifications emitted while it ran.
     /// They also remain for [`take_notifications`](Self::take_notifications).
-    pub(crate) fn call(
+    pub(crate) fn command_with_outcome(
         &mut self,
         id: ProcessId,
         command: Command<'_>,

@@ -14,7 +14,8 @@ use crate::net::link::exponential;
 const RUN_MEAN: Duration = Duration::from_millis(50);
 /// Mean length of a stall.
 const STALL_MEAN: Duration = Duration::from_millis(400);
-/// The longest stall, as a share of the pause tolerance. Longer ones count as pauses.
+/// The longest stall, as a share of the pause tolerance. A stall suspends the process just as a pause
+/// does, but always ends within the tolerance.
 const STALL_SHARE_MAX: f64 = 0.98;
 /// The interval at which a process rereads its wall clock, as the daemon does.
 const WALL_CLOCK_PERIOD: Duration = Duration::from_secs(5);

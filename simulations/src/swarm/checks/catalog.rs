@@ -90,7 +90,7 @@ impl Catalog {
         };
 
         let result = world
-            .call(id, Command::ChangeServices(&changes))
+            .command_with_outcome(id, Command::ChangeServices(&changes))
             .iter()
             .find_map(|(_, notification)| match notification {
                 Notification::ServicesChanged(result) => Some(result),

@@ -65,14 +65,13 @@ impl Queries {
             timeout,
         };
 
-        let id =
-            world
-                .call(origin, query)
-                .iter()
-                .find_map(|(_, notification)| match notification {
-                    Notification::QueryStarted(Ok(id)) => Some(*id),
-                    _ => None,
-                });
+        let id = world
+            .command_with_outcome(origin, query)
+            .iter()
+            .find_map(|(_, notification)| match notification {
+                Notification::QueryStarted(Ok(id)) => Some(*id),
+                _ => None,
+            });
         if let Some(id) = id {
             let awaited = members.into_iter().collect();
             self.open.insert((origin, id), Query { payload, awaited });
