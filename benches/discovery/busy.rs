@@ -195,7 +195,7 @@ fn deploy(plan: &Plan, Deployment { old, new }: &Deployment) -> Duration {
     delay
 }
 
-/// What a change does to an instance in the list of healthy ones.
+/// The effect of a change on the list of healthy instances.
 #[derive(PartialEq)]
 enum Effect {
     Appears,

@@ -147,7 +147,7 @@ pub struct InFlight {
     arrival: Arrival,
 }
 
-/// What the network delivers to a node.
+/// An input that a node receives from the network.
 #[derive(Clone)]
 pub enum Arrival {
     /// A datagram and its source.

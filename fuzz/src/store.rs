@@ -14,7 +14,7 @@ use super::temp_dir::TempDir;
 const DATABASE: &str = "rumord.db";
 /// The wall clock in Unix seconds.
 const NOW: u64 = 1_800_000_000;
-/// What the store gets when it asks for a random number, so that runs are repeatable.
+/// The fixed value that replaces the store's random numbers, so that runs are repeatable.
 const RANDOM_NUMBER: u64 = 7;
 /// Maximum patches per input.
 const PATCHES_MAX: usize = 256;

@@ -23,7 +23,7 @@ pub struct Members {
     runtime: Runtime,
 }
 
-/// What the tasks of all members need to answer.
+/// The records and frames with which all scripted members answer the agent.
 struct Shared {
     records: Vec<RecordUpdate>,
     /// The frames that answer a join.

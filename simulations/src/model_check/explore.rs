@@ -179,7 +179,8 @@ impl Remaining {
 /// A search in progress.
 struct Explorer<'a> {
     search: &'a Search,
-    /// What remained on the visits to each state, by its hash. No entry covers another.
+    /// The remaining search limits at each earlier visit to a state, by the state's hash. No entry
+    /// covers another.
     visited: HashMap<u64, Vec<Remaining>>,
     /// The index of each step from the initial state to the current one. After a violation it
     /// leads to the violating state.

@@ -92,7 +92,7 @@ pub fn label(key: &'static str) -> &'static str {
     found.map_or(key, |(_, label)| label)
 }
 
-/// What it means if a run has no value for the figure with this key.
+/// The meaning of a missing value for the figure with this `key`.
 pub fn missing(key: &str) -> Missing {
     match key.split_once(", ") {
         Some(("T_MR", _)) => Missing::NoRecurrence,

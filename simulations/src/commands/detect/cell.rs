@@ -32,7 +32,7 @@ pub struct Cell<'a> {
     pub runs: &'a [Run],
 }
 
-/// What a member sends per second.
+/// The outgoing traffic per member and second.
 pub struct Traffic {
     pub datagrams: f64,
     /// Includes the IP and UDP headers.

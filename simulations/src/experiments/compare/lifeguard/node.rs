@@ -54,7 +54,7 @@ pub struct Effects {
     pub changes: Vec<Change>,
 }
 
-/// What a member lists about a peer.
+/// A peer's entry in the membership table.
 #[derive(Clone, Copy, Debug)]
 pub struct PeerStatus {
     pub view: View,
