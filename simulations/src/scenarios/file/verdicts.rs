@@ -3,10 +3,11 @@
 //!
 //! Here a *verdict* is any status change in one member's table, and that member is its *observer*.
 
+use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use rumord::member::{Generation, Incarnation, Status};
+use rumord::member::{Generation, Incarnation, NodeName, Status};
 use rumord::protocol::{Config, EventKind, MemberEvent};
 use rumord::time::Instant;
 use rumord_scenario::{Check, Timeline, has, index};
@@ -69,7 +70,11 @@ impl<'a> Verdicts<'a> {
     /// process starts or ends.
     pub fn collect(&mut self, world: &mut World, start: Instant) {
         use EventKind::{MemberDead, MemberSuspect};
-        for (at, observer, event) in world.take_member_events() {
+        let events = world.take_member_events();
+        // Every observer reports every death, so a search of the processes for each report is too slow.
+        let running = LazyCell::new(|| running_generations(world));
+
+        for (at, observer, event) in events {
             let observer = index(world.process(observer).name.as_str());
             let was_alive = event.from == Some(Status::Alive);
             let is_alive = event.to == Status::Alive;
@@ -90,8 +95,9 @@ impl<'a> Verdicts<'a> {
                 && let Some(observer) = observer
                 && let Some(member) = index(event.member.as_str())
             {
-                if event.to == Status::Dead {
-                    self.note_death(world, member, &event);
+                if event.to == Status::Dead && running.contains(&(&event.member, event.generation))
+                {
+                    self.note_death_while_running(member, &event);
                 }
                 self.log.push(Verdict {
                     at: at.since(start),
@@ -103,15 +109,8 @@ impl<'a> Verdicts<'a> {
         }
     }
 
-    /// Records the cause of a death if the process is in fact running.
-    fn note_death(&mut self, world: &World, member: usize, event: &MemberEvent) {
-        let is_running = world.up().any(|process| {
-            process.name == event.member && process.node.state().generation == event.generation
-        });
-        if !is_running {
-            return;
-        }
-
+    /// Records the cause of the death of a process that is in fact running.
+    fn note_death_while_running(&mut self, member: usize, event: &MemberEvent) {
         // A death is an eviction if any observer reports it as one.
         let death = Death {
             member,
@@ -279,4 +278,12 @@ impl<'a> Verdicts<'a> {
             verdict.at.as_secs_f64()
         )
     }
+}
+
+/// The name and generation of each running process.
+fn running_generations(world: &World) -> BTreeSet<(&NodeName, Generation)> {
+    world
+        .up()
+        .map(|process| (&process.name, process.node.state().generation))
+        .collect()
 }
