@@ -1,4 +1,26 @@
 # The steps of .ci/run. Each builds what it needs, so that it can run alone.
+#
+#   lint, docs, licences   format, Clippy, workflows, rustdoc and the dependencies
+#   api                    the Rust API against the latest release
+#   releases, build        the builds of the oldest and the latest release, and of the tests
+#   tests                  the README's tests
+#   agents                 the ignored tests: slow ones, and those with other programs, a browser or released binaries
+#   network                agents in network namespaces; needs root or user namespaces
+#   simulator              the simulator's tests, which use the idle time of the other steps
+#   contract               the agent against its OpenAPI document, and against the settings that the simulator writes
+#
+# --full adds:
+#
+#   swarm                  the swarm's default seeds
+#   features               the build with other feature sets
+#   oldest-rust, platforms the build with the oldest compiler, and for macOS and Windows
+#   packages, systemd      the packages, and their installation and upgrades in a guest; the guest needs root
+#   embedding, install     the crate's use and installation outside the checkout
+#   readme                 the README's commands in a fresh clone, as an ordinary user of a minimal system; needs root
+#
+# On two cores, agents takes 15 minutes, network and simulator 10 each, tests 5, and the builds and lints 10. An
+# empty cache adds 15. The cache holds only dependencies, so rumord's own crates are compiled for each checkout.
+# A run ends with each step's time, and with the command that repeats the failed ones.
 
 usual_steps=(lint docs licences api releases build tests agents network simulator contract)
 full_steps=(swarm features oldest-rust platforms packages systemd embedding install readme)

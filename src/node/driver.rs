@@ -14,6 +14,10 @@
 //!
 //! No part knows the [`Driver`], which only routes between them: inputs here, the handles' calls in
 //! `requests`, and the core's output in `output`.
+//!
+//! In the agent, the driver has its own thread, runtime and resolver. It must not wait for other work:
+//! it queues its output, and a lock that it shares is held only for a short update in memory. It waits
+//! for the disk in two cases: up to 250 ms for a changed keyring, and up to 5 s for a raised generation.
 
 mod core;
 pub(super) mod events;

@@ -1,4 +1,7 @@
 //! The options with which a node starts.
+//!
+//! There is one way to start: `Node::start` takes these options and a `SavedState`. The simulator
+//! therefore restarts a node as the agent does.
 
 use std::net::SocketAddr;
 use std::sync::Arc;

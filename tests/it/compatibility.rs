@@ -1,6 +1,9 @@
 //! Compatibility with the released versions: their data, interfaces and running agents.
 //!
 //! `cargo-semver-checks` covers the Rust API; see `.ci/check-api`.
+//!
+//! A plain `.ci/run` opens every data directory, but has only the oldest and the latest binary. It
+//! leaves out the tests that have another version in their name, such as `_0_2`.
 
 #[cfg(feature = "follower")]
 mod agent_client;

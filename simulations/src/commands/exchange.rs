@@ -1,4 +1,7 @@
 //! The `exchange` command: the traffic of an anti-entropy sync between two members whose tables differ.
+//!
+//! It fails if more than two versions of each differing record are sent per sync. Both members may
+//! start a sync, which doubles that bound.
 
 use std::io::Write;
 

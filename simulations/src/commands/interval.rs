@@ -4,6 +4,9 @@
 //!
 //! A *healthy* member is one that never stalls. The paper's *anomaly* is the kind of stall: either the
 //! process is suspended, or only its IO is blocked.
+//!
+//! The full grid is `--slow 1,4,8,16,32 --length 128,512,2048,8192,16384,32768
+//! --between 1,4,16,64,1024,4096,16384`.
 
 use std::io::Write;
 use std::time::Duration;

@@ -4,6 +4,10 @@
 //! A command implements [`Measurement`]. It lists its *runs*, and each run yields a *finding*. A
 //! *bound* is a limit that the findings must keep, or else the command fails. A *shard* is the part
 //! of the runs that one machine executes.
+//!
+//! Progress goes to stderr. Tables show a dash for a p99 of fewer than 100 samples, and for a p99.9 of
+//! fewer than 1,000. Exported data has the maximum there, and includes the assumptions. The built-in
+//! time bounds are checked only if the profile is unmodified.
 
 use std::io::Write;
 use std::ops::ControlFlow;

@@ -1,4 +1,8 @@
 //! The `services` command: the latency and traffic of health changes in a cluster with many services.
+//!
+//! A change is timed until every running member has it or a later change. Traffic includes probes,
+//! headers, encryption and estimated TCP overhead. The columns `fetches` (transfers of a member's whole
+//! metadata) and `syncs` (anti-entropy exchanges) are totals for the cluster.
 
 use std::time::Duration;
 

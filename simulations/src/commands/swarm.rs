@@ -43,6 +43,8 @@
 //! from a wrong clock, and joins groups that know no current address of each other. Everything else
 //! must recover by itself. Checks that compare members are off in the few runs whose network
 //! corrupts packets. The probe budget is one of the invariants.
+//!
+//! With 60 or more seeds, `swarm` also fails unless its runs cover the whole workload.
 
 use std::collections::BTreeSet;
 use std::io::Write;

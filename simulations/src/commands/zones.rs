@@ -1,4 +1,9 @@
 //! Tables of dissemination time and traffic between zones, which `converge` and `services` print.
+//!
+//! They are exported as `converge-zones` and `services-zones`. A push is a datagram, which concurrent
+//! changes can share. The bytes are the payload of all messages, without headers. They include the
+//! probes, which keep crossing zones. With zones, `converge` changes a tag, which takes more bytes
+//! than a refutation.
 
 use std::collections::BTreeMap;
 use std::io::{self, Write};

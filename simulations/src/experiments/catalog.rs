@@ -1,4 +1,7 @@
 //! The service instances whose health the experiments change.
+//!
+//! Every member starts with the whole catalog. Each service has ten instances, and each instance has a
+//! UUID, two Traefik tags, a commit hash and a check.
 
 use std::sync::Arc;
 

@@ -2,6 +2,9 @@
 //!
 //! A *mistake* is a period in which a live member is suspected or listed as dead. A [`Ledger`] counts
 //! the mistakes by comparing each status change with the crashes that really happened.
+//!
+//! Evicting a member because its link is lossy is not a false death. Only scenarios give a member such
+//! a link, so the other commands count every death of a running member as false.
 
 use std::time::Duration;
 

@@ -1,4 +1,6 @@
 //! Adds up the traffic of a simulated cluster, with estimates for headers and encryption.
+//!
+//! The traffic always includes the checksum by which members compare their keyrings.
 
 use rumord::protocol::{Direction, Stats, Transport};
 use rumord::wire::{MessageKind, SEALING_BYTES};

@@ -9,6 +9,9 @@
 //! 2. Membership: `liveness`, `verdicts`, `answers`.
 //! 3. User events: `delivery`, `claims`, `idempotency`.
 //! 4. Applications: `catalog`, `checkpoints`, `queries`, `subscribers`.
+//!
+//! A check takes an excuse from the script or the fault history, never from the state of the node
+//! under test.
 
 pub(super) mod answers;
 pub(super) mod catalog;

@@ -1,4 +1,7 @@
 //! Keeps the directory in step with the node's snapshots, and wakes the watchers of what changed.
+//!
+//! An update reads only the changed rows, unless members were added or removed or samples were
+//! refreshed. Instances are decoded on demand, and every read first brings the directory up to date.
 
 mod watcher;
 

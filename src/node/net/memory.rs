@@ -1,6 +1,8 @@
 //! The sockets of an in-memory network, which follows tokio's clock.
 //!
 //! turmoil and madsim bring their own runtimes. This network runs inside a plain `#[tokio::test]`.
+//!
+//! A `TestNetwork` replaces only these sockets, the clock and the random seeds.
 
 mod fabric;
 mod pipe;

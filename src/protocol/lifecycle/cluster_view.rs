@@ -26,6 +26,10 @@
 //!
 //! A probe for a forgotten member of this node's name starts no search, because the host may have been reused. It
 //! does start one if its sender is still trying a join address, or runs 0.7.0 or earlier, which cannot mark it.
+//!
+//! # When it is decided
+//!
+//! The view is decided after every command, and the simulator's swarm checks it throughout a run.
 
 use super::Lifecycle;
 use crate::protocol::context::{Context, Life};

@@ -4,6 +4,21 @@
 //! [`rules`] compare each [`sample`] with that truth. A difference is a *lapse*, and a lapse that
 //! lasts longer than the rules allow is a *fault*. Times come from tokio's clock, which is virtual
 //! for embedded nodes and real for agents.
+//!
+//! | A client may see | For how long |
+//! |---|---|
+//! | An answer that omits a running instance which was already known | Never |
+//! | An answer that lacks a new instance, or offers a withdrawn one | Briefly |
+//! | An answer that the agent's own leave has emptied | Never; the agent must keep offering its last instance |
+//! | Other errors | Briefly, while the member starts or exits |
+//! | A key with two owners or none | Briefly; a crashed owner keeps its keys for the pause tolerance |
+//! | A lost or repeated event, or one that is older than its receiver | Never |
+//! | The death of a running member | Never |
+//! | A problem | Not at the end, unless it concerns a host that is off |
+//!
+//! "Briefly" is 2 s of virtual time for embedded nodes. For agents it is 8 s, and their timeouts are
+//! raised to 20 s. They get another 8 s to notice a crash, because overload delays verdicts. A routine
+//! may name an exception only if the manual states it.
 
 mod exception;
 mod report;

@@ -1,6 +1,19 @@
 //! Fixtures for rumord's tests and benchmarks: agent processes, clusters, clients and networks.
 //!
 //! Functions panic instead of returning errors. Processes and files are removed on drop.
+//!
+//! The fixtures drive the binary without depending on the library.
+//!
+//! - Conditions time out after 60 s, and commands after 10 minutes. A watchdog fails the run if no test
+//!   starts or ends for 30 minutes (`RUMORD_TEST_WATCHDOG_SECONDS`).
+//! - Debug agents on loopback get long probe timeouts, unless they have `--config`, `--profile` or a
+//!   probe setting. A test of failure detection passes `--profile=lan` for the defaults.
+//! - Those agents also try no instance of a missing member, unless they have `--doubt-timeout`. A test in
+//!   which a node with that setting misses most members needs a namespace of its own, or registers only
+//!   loopback ports that it holds.
+//! - Agents log at `error` unless given `--log-level`. Failures and `--nocapture` print the logs.
+//! - 12 tests run at once (`RUST_TEST_THREADS`). Hold `cpu::heavy()` to load agents, and call
+//!   `cpu::background()` before long computations. List netns tests with client load in `loaded_cases`.
 
 mod agent;
 pub mod alerts;

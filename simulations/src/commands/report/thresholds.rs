@@ -3,6 +3,9 @@
 //!
 //! Some hosts are *stalling*, which means that they pause briefly again and again. The others are
 //! *steady*. The time to suspect is measured for each kind.
+//!
+//! The plot uses the first loss rate and the smallest size, which it reduces to 16 members unless
+//! `--stalling` is a count. Its points are exported as `report-thresholds`.
 
 use serde::{Deserialize, Serialize};
 

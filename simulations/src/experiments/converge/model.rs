@@ -10,6 +10,9 @@
 //!
 //! Ring neighbours share most of their successors, and chains overtake each other because latency
 //! varies. A formula such as `fanout^k` captures neither, so the model is evaluated by sampling.
+//!
+//! Near 8 % loss, where members change from five peers to eight, the prediction is up to a fifth too
+//! low. Concurrent changes have no prediction.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeSet, BinaryHeap};

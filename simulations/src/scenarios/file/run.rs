@@ -3,6 +3,10 @@
 //!
 //! A *condition* is a check that waits for a state of the member tables. The *final agreement* is a
 //! condition that is added to the file's own: all tables must be equal in the end.
+//!
+//! The figures `false deaths` and `unexplained deaths` count members. `alive set changes per observer`
+//! counts how often a member became alive or stopped being alive in one table, so a suspicion and its
+//! refutation are two changes.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;

@@ -1,4 +1,7 @@
 //! Runs the scripts in `simulations/tests/regressions`, which bring about rare situations.
+//!
+//! A script's `seed` decides only what its statements leave open, such as packet delays. If the
+//! expected situation does not arise, the test tries the following seeds.
 
 use std::fs;
 use std::ops::ControlFlow;
