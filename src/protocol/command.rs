@@ -227,6 +227,9 @@ pub enum Notification {
     /// list. It has moved to another cluster, or else its cluster's only seed was replaced.
     SavedMembersIgnored(Vec<Remembered>),
     /// This many payload bytes went to members of other zones. Sent at most once per probe period.
+    ///
+    /// The receivers are alive or suspect, and both sides have tags. Packet headers, encryption, exit watches
+    /// and the traffic of locks are not counted.
     SentToOtherZones(u64),
 }
 

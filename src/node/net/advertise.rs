@@ -6,6 +6,8 @@
 //! After that it changes only when the host loses it, or when peers reach the node exclusively at
 //! other addresses. The node returns to such a former address once it works again and the routes use it,
 //! so that the restart of a tunnel does not move the cluster's traffic out of the tunnel for good.
+//! If the tunnel was down on all hosts, the first one to get it back is suspect for about two seconds, and then
+//! waits for a second one.
 
 use std::collections::BTreeMap;
 use std::fmt;

@@ -7,7 +7,11 @@
 //! for a lost datagram, so its members fill the round from the ring of all members.
 //!
 //! Verdicts and their refutations also go to the peers that would get them without zones. When most of a zone
-//! has failed, its few copies would rarely reach the survivors.
+//! has failed, its few copies would rarely reach the survivors. Until the verdicts, changes of tags and services
+//! may reach them only with a probe.
+//!
+//! The acks of an event return over the same few paths. Above 10 % packet loss, its origin therefore retries more
+//! often and waits longer than without zones.
 
 use std::collections::BTreeSet;
 

@@ -1,7 +1,8 @@
 //! Groups the active members by their tags `region` and `zone`.
 //!
 //! The zones form a ring, on which those of one region are adjacent. The members of each zone form a ring
-//! of their own. Members without either tag count as one more zone.
+//! of their own. Members without either tag count as one more zone, and those with only a `region` as
+//! one zone of that region.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

@@ -1,4 +1,15 @@
 //! The signals that `rumord lock` passes on to its command.
+//!
+//! A signal is forwarded after 100 ms, to the descendants that did not get it from its sender. One that was sent to
+//! the whole process group is not forwarded to processes that started after it, or up to 100 ms before it, so that a
+//! shell's `trap` can run its cleanup commands undisturbed.
+//!
+//! If Ctrl-C kills the command, descendants that ignore SIGINT get SIGTERM, and the wrapper dies from SIGINT, which
+//! ends the calling script. A command outside the process group, such as `timeout`, keeps running while the group is
+//! suspended. Ignored signals stay ignored, except SIGCHLD and SIGPIPE.
+//!
+//! A signal during the wait for the lock ends it, normally within a second, and any grant is released. A second
+//! signal exits at once.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -4,6 +4,8 @@
 //! probably behind the same bad link, and its reports are the last to arrive. An eviction therefore waits
 //! for every relay that has been successful or silent. If tags name the member's *neighbours*, they are
 //! asked first, and nobody can outvote them.
+//!
+//! Without tags, a panel of [`RELAYS`] may miss every member of a small site in a cluster of more than 33.
 
 use rand::seq::IndexedRandom;
 
