@@ -1,5 +1,14 @@
 //! Finds the connection to the local agent. The running agent is asked first, because its settings
 //! may have been edited since it read them.
+//!
+//! It replies with its address, its certificate and its first token with full rights. This also lets `rumord restart`
+//! follow it to a new address. If no socket answers, the command reads all three from the files.
+//!
+//! The agent answers only root and its own user, on one of two Unix sockets:
+//!
+//! - `RUMORD_RELOAD_SOCKET`, if the systemd unit sets this variable, or both the agent and the command have it.
+//! - One in `/tmp/rumord-UID`, if the same user runs both with the same `--config`. If a flag or variable sets the
+//!   agent's `http`, the command needs `--http` too.
 
 use std::env;
 use std::ffi::OsString;

@@ -71,7 +71,11 @@ impl RegistrationOptions {
 ///
 /// A later registration of the same ID takes the instance over. This one then changes nothing until the ID
 /// is free again, or the later one has failed: its TTL has expired, or its [`AgentCheck`]s have been critical for
-/// as long. Detecting that needs the scope `read`.
+/// as long. Detecting that needs the scope `read`. Each restart of a later one in a crash loop takes the instance over
+/// again.
+///
+/// A drain lasts while the program restarts. If the agent has a data directory, it also outlasts the agent's crash.
+/// To retire a drained program, stop it and run `rumord service remove`.
 ///
 /// Call [`deregister`](Self::deregister) before the program exits. Dropping the last clone only ends the
 /// renewals, like a crash.
@@ -105,7 +109,10 @@ impl AgentClient {
     /// [health](ServiceInstance::with_health) or an operator has drained that ID. An agent with a data
     /// directory saves it.
     ///
-    /// The checks in the definition of a replaced instance are removed, also if an operator wrote it.
+    /// The checks in the definition of a replaced instance are removed, also if an operator wrote it, and the agent
+    /// logs a warning. To keep such a check, pass it to [`register_checked`](Self::register_checked). For a command,
+    /// headers or TLS options, the operator instead defines a separate check with a `service_id` in `--consul-config`,
+    /// which registrations keep.
     ///
     /// # Errors
     /// The agent refuses the instance or the credentials, or stays unavailable for 10 s.

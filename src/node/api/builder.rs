@@ -51,7 +51,8 @@ impl Builder {
     }
 
     /// Sets the member name: 1 to 253 bytes of `A-Z a-z 0-9 . _ -`, unique in the cluster ignoring
-    /// case. Defaults to the host name, so several nodes on one host each need a name.
+    /// case. Defaults to the host name, so several nodes on one host each need a name. A node with the
+    /// name of its host's agent would be refused, and would take over the name when the agent stops.
     ///
     /// A name over 63 bytes is [shortened](NodeName::shorten), and the original is published as
     /// [`Attribute::FullName`].

@@ -26,6 +26,9 @@ impl Node {
     /// Meanwhile members report their progress five times a second. Use `tokio::time::timeout` to limit
     /// the wait.
     ///
+    /// Dead members are not awaited, so this succeeds on each side of a partition, and on a node that is still
+    /// alone. Call [`wait_for`](Self::wait_for) first to require a number of members.
+    ///
     /// # Errors
     /// [`Stopped`] when the node has stopped, or stops.
     pub async fn wait_converged(&self) -> Result<Arc<Snapshot>, Stopped> {

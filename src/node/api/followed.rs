@@ -29,6 +29,8 @@ const NO_SERVICE: &str = "the selection names no service; use `Selection::with_s
 /// most of its cluster, a list without other instances keeps the lost ones that accept TCP connections. An
 /// isolated node that reaches none keeps them all. The list stays as it is while the agent is away.
 /// A member of a cluster of two cannot tell that it is isolated, and drops the other's instances.
+/// A sole survivor cannot tell a power failure of all other hosts from an outage of its own network, so it keeps
+/// their instances until [`Node::force_forget`] or `rumord forget --force` removes them.
 ///
 /// ```
 /// # #[tokio::main]

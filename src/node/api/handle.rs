@@ -88,7 +88,34 @@ pub enum PublishError {
 ///   snapshots do not keep it running, and stay readable.
 ///
 /// In each case the tasks have ended and the sockets are closed when [`stopped`](Node::stopped)
-/// returns.
+/// returns. That also holds if the node's task panics: its last snapshot is not ready, and
+/// [`stop_cause`](Node::stop_cause) has the message.
+///
+/// A clone in a background task keeps the node running. A task that only reads should take a subscription or a followed
+/// service instead. Give any other task a weak reference:
+///
+/// ```
+/// # #[tokio::main]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// use std::{sync::Arc, time::Duration};
+///
+/// let node = Arc::new(rumord::Node::builder().name("web-1").spawn().await?);
+/// let weak = Arc::downgrade(&node);
+/// tokio::spawn(async move {
+///     loop {
+///         tokio::time::sleep(Duration::from_secs(1)).await;
+///         let Some(node) = weak.upgrade() else { break };
+///         let _ = node.set_tag("load", "0.4").await;
+///     }
+/// });
+///
+/// // The subscription ends when the node has stopped.
+/// let mut subscription = node.subscribe();
+/// drop(node);
+/// while subscription.next().await.is_some() {}
+/// # Ok(())
+/// # }
+/// ```
 #[derive(Clone)]
 pub struct Node {
     pub(super) snapshot: Arc<ArcSwap<Snapshot>>,
@@ -137,6 +164,9 @@ impl Node {
     /// Waits until the node has joined and [lists its cluster](Snapshot::is_complete). A node whose
     /// name is taken or whose seeds are down keeps trying, so limit the wait with
     /// `tokio::time::timeout`. The snapshot's [readiness](crate::Readiness) then gives the reason.
+    ///
+    /// A node that starts a new cluster is ready at once. [`join_attempts`](Self::join_attempts) has the last
+    /// outcome of each join address, with a remedy.
     ///
     /// A restarted node also waits for a former peer. To carry on without one, wait for
     /// [`Snapshot::is_serving`] instead.

@@ -42,6 +42,13 @@ pub enum Notice {
 /// the node; one that falls behind the log (16,384 entries or 32 MiB of payloads in memory) gets a
 /// [`Notice::Gap`]. A subscription does not keep the node running.
 ///
+/// No lock is held while you handle a notice, so you can call any method of the node, and
+/// [`Node::members`](crate::node::Node::members) already reflects the change. Match on an event's `kind` to detect
+/// joins and failures, because `to` is also set for updates of metadata.
+///
+/// `member-up` waits for the member's tags and services. A member that leaves gives its last values one probe period
+/// to spread, so `member-left` follows them unless the network holds them up for longer.
+///
 /// To resume after a restart, save the [`cursor`](Subscription::cursor) in the same transaction as
 /// the effects of the events, and pass it to
 /// [`Node::subscribe_after`](crate::node::Node::subscribe_after). This needs a persistent store;

@@ -26,6 +26,25 @@ use crate::node::snapshot::{Snapshot, position};
 /// A member's tags are removed when it dies, leaves or is forgotten, and set again if it returns.
 /// They stay while it is [present](crate::node::MemberView::is_present), as it does in a ring. The
 /// stream does not keep the node running, and ends once that has stopped.
+///
+/// [`Node::member`](crate::node::Node::member) keeps the last values of a member that has died or left.
+///
+/// ```
+/// # #[tokio::main]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # let node = rumord::Node::builder().name("web-1").spawn().await?;
+/// node.set_tag("shard:7", "0.4").await?;
+/// let mut shards = node.follow_tags("shard:");
+/// # node.stop().await;
+/// while let Some(change) = shards.next().await {
+///     match change.value {
+///         Some(load) => println!("{} has {} at {load}", change.member, change.key),
+///         None => println!("{} no longer has {}", change.member, change.key),
+///     }
+/// }
+/// # Ok(())
+/// # }
+/// ```
 pub struct TagChanges {
     snapshot: Arc<ArcSwap<Snapshot>>,
     cursor: RowCursor,

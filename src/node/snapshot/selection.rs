@@ -222,6 +222,7 @@ impl MemberView {
     }
 
     /// The address of the member's first instance of the service `name` that has no critical check.
+    /// It ignores the member's status and maintenance.
     #[must_use]
     pub fn service_address(&self, name: &str) -> Option<std::net::SocketAddr> {
         self.metadata
@@ -265,7 +266,8 @@ impl Snapshot {
     /// have equal rings.
     ///
     /// The ring is empty until the node [lists its cluster](Self::is_complete), and once it has
-    /// stopped without leaving. A member enters it with its metadata.
+    /// stopped without leaving. A member enters it with its metadata. A node owns nothing while its name
+    /// is taken, or once it has left. [`view`](Self::view) tells whether the node is isolated.
     ///
     /// Suspects and members in maintenance keep their keys: suspicions are local, brief and mostly
     /// false, and a planned absence should move no data. An isolated node keeps all members in its

@@ -1,4 +1,6 @@
 //! Routes pings and their replies, over either transport.
+//!
+//! `probe/ping.rs` builds and sends the direct pings, and `probe/indirect.rs` the indirect ones.
 
 use std::net::SocketAddr;
 use std::time::Duration;
