@@ -3,6 +3,10 @@
 //! Every agent has a [`Gateway`], which forwards requests to the leader. An agent started with
 //! `--voter` also runs a [`voter`], which replicates the lock [`table`]. Gossip supplies only the
 //! voters' addresses: it never frees a lock or changes the group.
+//!
+//! In a cluster without voters, locks use no resources. Lock requests ignore `Idempotency-Key`,
+//! because replaying a stored response would not renew the lease. Tests check linearizability with
+//! Porcupine under seeded network, process and disk faults.
 
 mod error;
 mod format;

@@ -3,6 +3,9 @@
 //! If [`Metadata::services`] can represent every instance, nothing else is sent. Otherwise two
 //! attributes carry the whole set, and `services` summarises it for version 1 agents: for each
 //! name, the first instance that they can represent and that is not critical.
+//!
+//! The summary has only an instance's tags with simple keys, and omits entries for which there is
+//! no space.
 
 pub(crate) mod compression;
 pub(super) mod encoding;

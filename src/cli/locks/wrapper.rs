@@ -1,4 +1,7 @@
 //! `rumord lock`: holds a lock while a [`guard`] runs the command.
+//!
+//! If the agent hangs, the last request can exceed `--wait` by 8 s, and the release can take
+//! another 8 s.
 
 mod descendants;
 mod guard;

@@ -3,6 +3,9 @@
 //! The Web PKI's rules reject what `openssl` makes by default: a self-signed certificate is marked
 //! as a CA, may have no alternative names, and may be of version 1. A certificate that is itself in
 //! the trust store therefore needs only to be current and to name the server.
+//!
+//! Its common name counts only if it has no subject alternative names. Unless it says `CA:FALSE`,
+//! the certificates that it signs are trusted too. That includes one of version 1.
 
 use std::collections::BTreeSet;
 

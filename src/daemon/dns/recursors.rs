@@ -2,6 +2,12 @@
 //!
 //! Forwarded queries and the host names of instances have separate budgets, so neither can starve
 //! the other.
+//!
+//! A query that waits for a recursor does not delay other queries.
+//!
+//! Some recursors answer A queries, but refuse or ignore AAAA. If the AAAA lookup fails and the
+//! host name has IPv4 addresses, the response is the bare CNAME instead of SERVFAIL, and no problem
+//! is listed. An ignored query still takes the whole timeout.
 
 mod exchange;
 mod failover;

@@ -1,6 +1,10 @@
 //! Remembers the host names of instances for which no recursor has responded.
 //!
 //! Forwarded queries do not count, because any client can ask for a domain that is broken.
+//!
+//! After a failure, the response has the service's other instances if they have IP addresses or
+//! host names in the zone. For the next 10 s their outside names are preferred too, so that a
+//! client's retry succeeds.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;

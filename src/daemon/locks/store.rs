@@ -2,6 +2,10 @@
 //!
 //! They share one file so that they are lost together: a voter that has forgotten its promises has
 //! also forgotten the id under which it made them.
+//!
+//! A voter becomes a spare if the file is missing or has a damaged row, if `locks.commits` shows
+//! lost commits, or if the last writes in `locks.db-wal` are unreadable and it has not seen them
+//! fail. A running voter that finds a damaged row stops, and restarts as a spare.
 
 mod checksums;
 pub(super) mod database;

@@ -1,4 +1,9 @@
 //! Describes the effect of an edit. One that repeats the current state has none.
+//!
+//! When an ID is registered again, an invalid definition changes nothing. The agent warns if the
+//! new definition removes a check, or changes the target of one from the settings. A check that is
+//! not passing runs again promptly, but at most once a second. If its type or target has changed,
+//! its next result applies regardless of `fall` and `rise`.
 
 use std::sync::Arc;
 

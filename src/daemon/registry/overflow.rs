@@ -2,6 +2,9 @@
 //!
 //! The settings take precedence. Saved instances that do not fit are withheld from the cluster, but
 //! stay in the registry and its file.
+//!
+//! Those whose IDs sort last are withheld first. If that is not enough, the saved tags are dropped,
+//! and as a last resort everything that was saved. `services.json.oversized` keeps a copy.
 
 use std::path::Path;
 use std::{fs, io};

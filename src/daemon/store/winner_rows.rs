@@ -1,4 +1,8 @@
 //! The winning event for each idempotency key, and the received events that lost to one.
+//!
+//! Two nodes accept different events under one key if they do so concurrently, or if one of them
+//! joined after the first event. A key that is reused after it has expired creates a new event,
+//! even on nodes that still remember it because they were down.
 
 use std::time::{Duration, SystemTime};
 

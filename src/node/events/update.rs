@@ -1,4 +1,7 @@
 //! The log entry that names the changed keys of a member.
+//!
+//! The agent prints this entry only at `debug` level. A new member is logged once its tags and
+//! services have arrived. If it dies or leaves before that, only its death or departure is logged.
 
 use crate::member::{ChangedKey, ServiceIndex};
 use crate::protocol::MemberEvent;

@@ -4,6 +4,10 @@
 //! An origin knows when it published an event. A receiver knows that it existed on arrival, and
 //! learns more from the ages in fetch replies and retries. An age may be too low but never too high,
 //! so a new member that skips the events from before its first start skips no later one by mistake.
+//!
+//! Ages leave out the time in transit, and those of a busy origin's events can be up to a fifth too
+//! low. A peer that has restarted counts an event's age from when it stored the event. It counts
+//! from the restart instead if its host has rebooted, and for events beyond its newest 16,384.
 
 use std::time::Duration;
 

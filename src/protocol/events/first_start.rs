@@ -16,6 +16,14 @@
 //! - The member skips no event once it has delivered an earlier one of the same series.
 //! - The member skips no event of an origin that has answered it and restarted afterwards, if the
 //!   event follows that restart.
+//!
+//! The rules fail only if three conditions hold together: the member's clock stood still for longer
+//! than the member had run, the member has no event of the series, and the sender of the ages had
+//! not yet met the member when the event was published. The loss is then not reported.
+//!
+//! A member may receive earlier events if its host has rebooted or been reverted to a snapshot, or
+//! if its generation is lower than that of the last node with its name. Outside Linux and macOS,
+//! every restart counts as a reboot.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

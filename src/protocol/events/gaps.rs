@@ -23,6 +23,16 @@
 //! A fetch that times out is no denial, because the peers that have the events are the ones whose
 //! replies are large and slow. The search waits for such a peer only while the events have not expired
 //! and the peer *claims* them, that is, gives some sign of having them.
+//!
+//! It skips any other peer after about a minute without an answer, unless most peers are silent.
+//! Time that this node spends isolated or waiting for its disk does not count. If only a dead
+//! origin has an event, the search waits for its return, unless a later event of that origin is
+//! known.
+//!
+//! A loss goes unreported if the origin restarted without its data and with its clock set back, and
+//! published before it reached anyone who knew its earlier run. This affects only a member that
+//! joined after that run's events, and that no peer sends the new events with their ages. The
+//! manual's `event-delivery.md` lists the other unreported losses.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

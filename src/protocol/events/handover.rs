@@ -7,6 +7,10 @@
 //! A member is *owed* the events that were published after it joined. A *series* is the events that this
 //! node sent in one generation. The *awaited* members are those of an earlier run that may still be
 //! running, although the table does not list them. A *required* member is one for which the caller waits.
+//!
+//! A member that returns after the wait does not count, and fetches the events from the others.
+//! After a crash, the reported counts may be too high, because they can include the events of the
+//! last 5 s.
 
 use super::UserEvents;
 use super::series::{SEQUENCE_MAX, Series};

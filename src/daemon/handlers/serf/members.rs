@@ -1,6 +1,10 @@
 //! Queues Serf's member events.
 //!
 //! They are derived from the member table and have no log entry, so rapid changes are combined.
+//!
+//! The outbox lists them with the event id 0. An agent with a data directory reports the members
+//! that disappeared while it was down about 5 s after it finds a peer, or after 35 s if it finds
+//! none.
 
 use std::net::IpAddr;
 use std::sync::Arc;

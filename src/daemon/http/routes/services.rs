@@ -1,4 +1,7 @@
 //! `GET /v1/services`: the service instances of the cluster, with filters and blocking.
+//!
+//! A blocking request returns early if any instance of the service or the agent's own site has
+//! changed since the last response, or if the index came from another agent.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
