@@ -1,6 +1,10 @@
 //! The calls that differ between operating systems, with one module for each subject.
 //!
 //! `docs/reference/platforms.md` lists the differences that users can notice.
+//!
+//! On Windows, the features that need Unix fail with one error, which names the feature to use. SRV lookups
+//! fail there because the node knows no name server, and a killed process resets its connections as a
+//! firewall might, which is no proof of an exit.
 
 pub(crate) mod clock;
 pub(crate) mod host;

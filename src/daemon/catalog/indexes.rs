@@ -5,6 +5,10 @@
 //! date, because clocks differ and agents learn of changes at different times. Such a watcher
 //! therefore gets the result again with an index just above its own, on which it then blocks.
 //! Only that watcher sees the raised index, so no client or wrong clock can move the scale.
+//!
+//! A request blocks if this agent issued its index at or after the result's last change. Two agents can issue
+//! the same index if they see changes in the same tenth of a millisecond. Each then takes the other's for its
+//! own, so a watcher that moves between them with an outdated result keeps it until the next change.
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher, RandomState};

@@ -1,5 +1,8 @@
 //! `consul.service.consul`, where Consul's clients look for an agent. It names this agent's HTTP
 //! API, because members do not know whether or where their peers serve theirs.
+//!
+//! The address is the first of these that serves HTTP: the one that received the query, the member's, and any
+//! other in `http`.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 

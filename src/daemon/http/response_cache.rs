@@ -3,6 +3,9 @@
 //! A result is rendered again only after its data has changed, and once for all equal reads. If it
 //! comes out the same, it keeps its index, so the clients that hold that index stay blocked.
 //! Forgetting a result is safe: the read then gets the index of its data, which is no lower.
+//!
+//! About 8,000 recent results are remembered. A blocking query whose result was forgotten may return early
+//! once.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicUsize, Ordering};

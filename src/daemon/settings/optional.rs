@@ -1,6 +1,11 @@
 //! Adds the usable ones among Consul's definitions, and records the others.
 //!
 //! Earlier releases ignored the HCL files in a directory, so none of them may stop an agent.
+//!
+//! A directory's HCL files are read last. An instance is critical if all of its checks are skipped. A skipped
+//! check belongs to the instance that it names, or else to those in its file. A file that cannot be parsed is
+//! searched for `service_id`, and one that cannot be read makes no instance critical. A check of an instance
+//! that is registered over HTTP is skipped only while that instance is absent.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

@@ -1,4 +1,6 @@
 //! The modification versions of a member's parts, which Consul's routes show as `ModifyIndex`.
+//!
+//! The routes under `/v1/agent` show the member's current version instead.
 
 use crate::member::{Check, IndexedInstance, ServiceIndex, ServiceInstance};
 use crate::node::MemberView;

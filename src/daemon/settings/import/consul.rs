@@ -1,4 +1,20 @@
 //! Converts the options of a Consul agent.
+//!
+//! The node meta takes precedence over the tags that come from `locality`. A disabled port or an empty
+//! `client_addr` becomes `off`. A template that names one interface or network becomes that interface or
+//! network, which must be private for `GetPrivateInterfaces`. The following are left undecided:
+//!
+//! - A `data_dir` that the import may not read, and that may thus hold a keyring.
+//! - DNS with ACLs, unless the default policy is `allow`. If the files set none, `allow` is assumed only for
+//!   a server of the primary datacenter.
+//! - For HTTPS: `ca_path`, a minimum of TLS 1.3, cipher suites, and client certificates together with ACLs.
+//! - `allow_write_http_from` together with tokens or client certificates.
+//! - Other templates, such as `GetPrivateIP`, and a Unix socket as the only address.
+//! - `serf_lan_allowed_cidrs`, `discard_check_output`, `segment`, `partition` and unknown options.
+//! - `block_endpoints`, unless rumord has nothing like those routes.
+//! - Command checks, if script checks are turned off.
+//! - The lack of a join address that can be converted, except on a server with `bootstrap` or
+//!   `bootstrap_expect = 1`.
 
 mod credentials;
 mod hosts;
