@@ -2,6 +2,9 @@
 //!
 //! The command comes only from the settings. The node receives nothing but addresses, so no join
 //! request can start a program.
+//!
+//! A reload that changes or removes the command kills a run in progress, and drops its addresses. The command is
+//! never logged. The cause of a failure is logged once, with the end of its error output.
 
 mod command;
 mod schedule;

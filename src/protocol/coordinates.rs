@@ -6,6 +6,9 @@
 //!
 //! Coordinates are not part of the member table and influence no protocol decision.
 //! They take 14 bytes in an ack, and are not stored on disk.
+//!
+//! A coordinate has four dimensions and a height, and its relative error starts at 1.5. Coordinates beyond 10 s are
+//! ignored. Across regions, estimates tell regions apart but not racks.
 
 mod map;
 mod refresh;

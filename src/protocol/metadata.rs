@@ -8,6 +8,10 @@
 //! A status never waits for a fetch, because the announcement carries it. Until the fetch
 //! completes, the table and its fingerprint show the previous metadata, so anti-entropy repairs a
 //! failed fetch. The metadata itself and pending announcements are part of the shared member table.
+//!
+//! A peer also fetches the metadata if it has missed a version, or if the owner changes its address or begins a
+//! maintenance window. Patches have their own budget, of the same size as `push_rate`, so they cannot delay
+//! verdicts. Those that exceed it wait in a queue.
 
 mod correction;
 mod excerpts;

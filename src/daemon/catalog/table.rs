@@ -2,6 +2,11 @@
 //!
 //! The native routes, Prometheus discovery, the Consul routes and DNS all read them here, so they
 //! agree.
+//!
+//! A leaving agent still offers a withdrawn instance if no alive member has another, because its clients keep their
+//! last answer. That includes the instances of peers that leave meanwhile. Consul's catalog and `health/state` keep
+//! such an instance. `health/service` without `passing` also keeps it if all others have a warning, because some
+//! clients drop those. The member table and the ring show the leave.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;

@@ -3,6 +3,9 @@
 //! The file adds what `services.json` omits: transient registrations, the states of all checks and
 //! the maintenance window. It is used only by the next run, and only if that starts soon, because
 //! otherwise these would be out of date.
+//!
+//! The `rise` and `fall` counts of a restored check apply from its first new result. A periodic check with a new
+//! target starts critical.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

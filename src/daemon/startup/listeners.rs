@@ -1,4 +1,6 @@
 //! Binds the addresses of the HTTP and DNS servers, including those that appear after the start.
+//!
+//! The `ready` line shows only the addresses that exist at the start, with the optional ones last.
 
 use std::io;
 use std::net::SocketAddr;

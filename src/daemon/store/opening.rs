@@ -2,6 +2,8 @@
 //!
 //! On a full disk, the run begins with a [mark](super::generation) instead of a commit. The writer makes that
 //! commit once there is room.
+//!
+//! The agent exits with status 1 if the mark fails too.
 
 use std::fs::{self, File};
 use std::io::{self, Write};

@@ -2,6 +2,9 @@
 //!
 //! A write cannot be cancelled, so another thread answers for the writer. It refuses every waiting
 //! caller, and all later ones until the write returns. The writer then skips or undoes their tasks.
+//!
+//! An outbox request that was being written is not undone. A refused event survives if the agent stops before the
+//! disk answers.
 
 use std::collections::BTreeMap;
 use std::sync::mpsc::{Receiver, RecvTimeoutError};

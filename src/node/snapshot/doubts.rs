@@ -3,6 +3,8 @@
 //! To gossip, a blocked port looks the same as hosts that have died. A node that misses most of its cluster
 //! therefore holds the missing members in *doubt*, and connects to their instances. Lookups offer those
 //! that accept as a [last resort](super::tier).
+//!
+//! The last resort applies after a lookup's filters, and before it is narrowed to nearby instances.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};

@@ -5,6 +5,9 @@
 //! within the best [tier](super::tier), and before a lookup is narrowed to nearby instances.
 //!
 //! A marked node ignores all marks, because every remote instance is behind its own bad link.
+//!
+//! An unmarked instance counts if it passes its checks and has any weight above 0. A nearby lookup turns to another
+//! zone if necessary.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;

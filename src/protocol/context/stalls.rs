@@ -3,6 +3,12 @@
 //! Each member measures its own stalls from the lateness of its timers. An observer could not tell a stall
 //! from a short cut or a burst of packet loss. Those earn no allowance, because they also interrupt the
 //! member's services.
+//!
+//! A member ignores delays during its start, and those over half the pause tolerance. Timers often see only a part
+//! of a stall, so a pause that is up to a probe period longer can still count.
+//!
+//! With the default `phi_suspect`, an allowance is at most five probe periods, unless the member has stalled for
+//! longer than that twice within 30 minutes. This matters only with a longer tolerance or a shorter period.
 
 use std::time::Duration;
 

@@ -7,6 +7,9 @@
 //!
 //! A routine change skips its later rounds once as many copies have arrived as the ring should deliver.
 //! A missing copy shows new loss or failed members long before the probes do.
+//!
+//! Small metadata is pushed whole, and its owner sends about ten copies. For the other members, a change is routine
+//! while their measured loss is below about 3 %. A member that misses all copies gets it with a probe.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;

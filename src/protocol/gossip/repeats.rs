@@ -3,6 +3,8 @@
 //! Frequent changes wait, so that several share a datagram. A rare change would wait for nothing, so it is
 //! repeated as soon as the tree has had time to finish. A repeat that overtook the tree would make its
 //! receiver push the change to many members.
+//!
+//! On a LAN, a repeat follows after about 45 ms, or after up to 360 ms if another change came just before.
 
 use std::collections::VecDeque;
 use std::time::Duration;

@@ -5,6 +5,8 @@
 //! that is not yet a member therefore holds join requests until it has tried all of its own seeds. It waits
 //! `join_retry` for a seed that does not answer. If a seed has said that it is probing another process with this
 //! node's name, the node waits for the result.
+//!
+//! It also waits up to 5 s for its first DNS lookups and its join command.
 
 use std::time::Duration;
 

@@ -3,6 +3,9 @@
 //! Members ignore the events of a node that has left, so the announcement must come last. A leave also
 //! gives the last change of the metadata a probe period to spread, because nobody can fetch it from a
 //! node that has stopped.
+//!
+//! That wait is at most half of `leave_timeout`. The handover before a restart can take all of `leave_timeout` if a
+//! peer is restarting too.
 
 use std::time::Duration;
 

@@ -1,4 +1,8 @@
 //! Leaves gracefully or announces a restart: notifies every member and waits for its ack.
+//!
+//! The node waits for all alive and suspect members, except those that are down for maintenance. Such a member may
+//! only be cut off, so it is still offered the node's events, and a leave waits for it if no other member stays. A
+//! member that is restarting or has exited is awaited only until a member that stays has answered.
 
 use std::time::Duration;
 

@@ -2,6 +2,9 @@
 //!
 //! A seed is configured, or *discovered*: the address of a member, which is tried only once. A configured seed may
 //! be a load balancer, which leads to a different node each time, and possibly to this one.
+//!
+//! If every seed leads only to this node, it starts a new cluster and keeps trying them. It recognises its
+//! advertised address among the seeds, even if it cannot reach that address.
 
 use std::net::SocketAddr;
 use std::ops::Range;

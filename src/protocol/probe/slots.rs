@@ -11,6 +11,9 @@
 //!
 //! While an observer is suspect, and for a few periods afterwards, its predecessor on that ring
 //! covers its slots.
+//!
+//! Nobody covers for an observer that merely stalls, so each slot that it misses delays detection by up to a
+//! period.
 
 use std::iter;
 use std::time::Duration;

@@ -1,4 +1,6 @@
 //! Recovery from write errors and from damaged or deleted files, and the final flush.
+//!
+//! A deleted database file is restored before the next write, or within a second if the store is idle.
 
 use std::path::Path;
 use std::time::{Duration, Instant};

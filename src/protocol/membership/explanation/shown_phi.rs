@@ -3,6 +3,9 @@
 //! Only a few observers probe a given member. While one of them holds a suspicion, it shows the
 //! phi that it has accrued. All other nodes have only forwarded heartbeats, which are weak
 //! evidence, and the observers' verdict, which carries their phi or at least proves a threshold.
+//!
+//! The phi of an alive member stays below `phi_suspect` during its allowance. Missing heartbeats alone raise it to
+//! at most half of `phi_suspect`.
 
 use std::f64::consts::LOG10_E;
 

@@ -6,6 +6,12 @@
 //!
 //! Only the node itself can compare all its paths, so no other member sets or questions a mark. A link that
 //! is bad enough for an [`eviction`](super::eviction) may not even carry the mark.
+//!
+//! A test takes 2 to 40 s, and an overloaded node starts none. A node is usually marked after 15 s at 50 % loss,
+//! and after 30 s at 15 %. With `mark_faulty_link` off, it still tests its link and reports the fault.
+//!
+//! Stalls, suspends and one or two cuts cause no mark. Neither does any fault of a node that has only one peer on
+//! another host, or whose peers are all in one other tagged site.
 
 mod diagnosis;
 mod mark;

@@ -6,6 +6,11 @@
 //!
 //! The node still lists itself as alive, because its own clients reach its services. It sets
 //! [`Attribute::Unreachable`] instead, which takes it off its own ring.
+//!
+//! Its keys have no owner from the first unrefuted suspicion until the verdict, like those of a crashed host.
+//!
+//! A node withholds nothing if it was probed within the pause tolerance. It also keeps refuting while peers have
+//! yet to fetch one of its events, so that the event is not lost.
 
 use std::net::SocketAddr;
 

@@ -12,6 +12,13 @@
 //!
 //! Only the announcement waits for that. The pause tolerance, loss tests and the probes of other members
 //! start as soon as loss is ruled out.
+//!
+//! A member has the minimum allowance if it reports no stall, if an embedding program reports it as failed, or if a
+//! watcher's connection to it has closed or broken. It has none if it has exited, has begun to refuse TCP pings, or
+//! has been replaced at its address. Witnesses pass on the member's report, so a node that rarely probes the member
+//! allows it as much as its regular observers do.
+//!
+//! The first dead verdict is not delayed, but the member's own zone may accept it up to one allowance later.
 
 use std::time::Duration;
 

@@ -4,6 +4,9 @@
 //! no phi, because firewalls and proxies produce them too. If the suspicion reaches the status
 //! suspect and the member's port refuses connections, the verdict is marked as an exit. Any ack
 //! closes the suspicion, and a death needs the same evidence as always.
+//!
+//! If a proxy dies while the member is paused, the watchers wrongly report an exit. Once the member has refuted it,
+//! a closed watch on that member does not count as an exit for ten minutes.
 
 use std::time::Duration;
 
