@@ -110,6 +110,7 @@ fn measure(Script { records, changes }: Script) -> Vec<(&'static str, f64)> {
             listing_seconds,
         ),
         ("Private memory afterwards, MiB", after_listing),
+        ("Data directory, MiB", directory_mib(&dir.path("n0"))),
     ]
 }
 
@@ -162,4 +163,10 @@ fn cpu_ms(agent: &Agent, work: impl FnOnce()) -> f64 {
 
 fn private_mib(agent: &Agent) -> f64 {
     field(&format!("/proc/{}/status", agent.pid()), "RssAnon:", 0) / 1024.0
+}
+
+fn directory_mib(path: &str) -> f64 {
+    let files = fs::read_dir(path).expect("the directory exists");
+    let sizes = files.filter_map(|file| Some(file.ok()?.metadata().ok()?.len()));
+    sizes.sum::<u64>() as f64 / f64::from(1 << 20)
 }

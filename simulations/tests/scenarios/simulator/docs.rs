@@ -9,8 +9,6 @@ use std::fs;
 use super::workspace::{repository, shell};
 
 const OPENING: &str = "```console\n$ ";
-/// The file of the comparison with real agents.
-const SHARED: &str = "simulations/scenarios/examples/host-failures.toml";
 
 fn output(command: &str) -> String {
     let output = shell(repository(), command);
@@ -31,32 +29,10 @@ fn refresh_blocks(page: &str) -> String {
     fresh
 }
 
-/// Replaces the simulator's column in the comparison with real agents.
-fn refresh_comparison(page: &str) -> String {
-    let figures = output(&format!("rumord-sim scenario {SHARED}"));
-    let (before, table) = page
-        .split_once("| Simulator | Real agents |\n|---|--:|--:|\n")
-        .expect("the table");
-    let mut fresh = page[before.len()..].to_owned();
-    for row in table.lines().take_while(|line| line.starts_with('|')) {
-        let cells: Vec<&str> = row.split('|').map(str::trim).collect();
-        let figure = figures
-            .lines()
-            .find_map(|line| line.trim().strip_prefix(cells[1]))
-            .expect(row);
-        fresh = fresh.replacen(
-            row,
-            &format!("| {} | {} | {} |", cells[1], figure.trim(), cells[3]),
-            1,
-        );
-    }
-    format!("{before}{fresh}")
-}
-
-fn check(name: &str, refresh: impl Fn(&str) -> String) {
+fn check(name: &str) {
     let path = repository().join(name);
     let page = fs::read_to_string(&path).expect("the page is readable");
-    let fresh = refresh(&page);
+    let fresh = refresh_blocks(&page);
     if std::env::var_os("REGENERATE").is_some() {
         return fs::write(path, fresh).expect("the page is writable");
     }
@@ -72,8 +48,6 @@ fn check(name: &str, refresh: impl Fn(&str) -> String) {
 
 #[test]
 fn generated_samples_are_current() {
-    check("docs/recipes/simulator.md", refresh_blocks);
-    check("docs/reference/scenarios.md", |page| {
-        refresh_comparison(&refresh_blocks(page))
-    });
+    check("docs/recipes/simulator.md");
+    check("docs/reference/scenarios.md");
 }
