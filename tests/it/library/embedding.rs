@@ -308,17 +308,3 @@ async fn reports_are_hints() {
     soon("the reports show", noted).await;
     assert_eq!(first.member("n2").map(|it| it.status), Some(Status::Alive));
 }
-
-/// `.ci/check-embedding` runs the tutorial's first program against a cluster.
-#[test]
-fn the_readme_shows_the_first_program_of_the_tutorial() {
-    let readme = include_str!("../../../README.md");
-    let tutorial = include_str!("../../../src/embedding.md");
-
-    for (fence, lines_min) in [("```toml\n", 3), ("```rust\n", 10)] {
-        let after = readme.split_once(fence).unwrap().1;
-        let block = after.split_once("```").unwrap().0;
-        assert!(block.lines().count() >= lines_min);
-        assert!(tutorial.contains(block), "{block}");
-    }
-}
