@@ -1,8 +1,8 @@
 //! Finds the connection to the local agent. The running agent is asked first, because its settings
 //! may have been edited since it read them.
 //!
-//! It replies with its address, its certificate and its first token with full rights. This also lets `rumord restart`
-//! follow it to a new address. If no socket answers, the command reads all three from the files.
+//! The agent replies with its address, its certificate and its first token with full rights. This also lets
+//! `rumord restart` follow it to a new address. If it does not answer, the command reads all three from the files.
 //!
 //! The agent answers only root and its own user, on one of two Unix sockets:
 //!

@@ -71,8 +71,8 @@ impl RegistrationOptions {
 ///
 /// A later registration of the same ID takes the instance over. This one then changes nothing until the ID
 /// is free again, or the later one has failed: its TTL has expired, or its [`AgentCheck`]s have been critical for
-/// as long. Detecting that needs the scope `read`. Each restart of a later one in a crash loop takes the instance over
-/// again.
+/// as long. Detecting that needs the scope `read`. If the later program is in a crash loop, each of its restarts takes
+/// the instance over again.
 ///
 /// A drain lasts while the program restarts. If the agent has a data directory, it also outlasts the agent's crash.
 /// To retire a drained program, stop it and run `rumord service remove`.

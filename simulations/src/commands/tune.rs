@@ -3,8 +3,7 @@
 //! A *candidate* is one set of protocol settings, and the first is the user's own. Each candidate
 //! gets a [`Score`] from runs with host failures and from a *healthy* run, which has none.
 //!
-//! The healthy run lasts at least 30 s per member. With stalls, its false suspicions are still averaged
-//! over all members.
+//! False suspicions are averaged over all members, even if only some of them stall.
 
 mod candidates;
 mod choice;

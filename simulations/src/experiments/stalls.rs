@@ -3,8 +3,8 @@
 //! A stalled member's clock keeps running, and it handles the waiting packets when it resumes. If they
 //! hold a suspicion that the others have already cleared, that counts as another mistake.
 //!
-//! The length of a stall is drawn uniformly from its range. The default warm-up is 20 mean gaps, from
-//! 30 s to 30 minutes. A member that `--crashes` restarts gets no new warm-up.
+//! The length of a stall is drawn uniformly from its range. A member that `--crashes` restarts gets no
+//! new warm-up.
 
 use std::collections::BTreeSet;
 use std::fmt;

@@ -462,7 +462,7 @@ impl App {
     }
 
     /// A snapshot with current samples and counters. It costs time for every member, so only the
-    /// routes that show them ask for it. They wait for up to a second.
+    /// routes that show them ask for it. This call waits up to a second for them.
     pub(crate) async fn sampled(&self) -> Arc<Snapshot> {
         let _guard = self.node.samples().await;
         self.node.snapshot()

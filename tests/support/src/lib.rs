@@ -5,7 +5,7 @@
 //! The fixtures drive the binary without depending on the library.
 //!
 //! - Conditions time out after 60 s, and commands after 10 minutes. A watchdog fails the run if no test
-//!   starts or ends for 30 minutes (`RUMORD_TEST_WATCHDOG_SECONDS`).
+//!   that uses fixtures starts or ends for 30 minutes (`RUMORD_TEST_WATCHDOG_SECONDS`).
 //! - Debug agents on loopback get long probe timeouts, unless they have `--config`, `--profile` or a
 //!   probe setting. A test of failure detection passes `--profile=lan` for the defaults.
 //! - Those agents also try no instance of a missing member, unless they have `--doubt-timeout`. A test in
