@@ -78,6 +78,7 @@ pub(super) enum Unreadable {
 /// checkpoints, whose pages the log still has. The store must not be connected, because it would lose its locks.
 ///
 /// A log with unreadable blocks is truncated, but loses frames in use only if it `may_lose_frames`.
+/// Unreadable blocks in its unused part lose nothing, and are only logged unless the file's last block is among them.
 pub(super) fn prepare_recovery(database: &Path, may_lose_frames: bool) -> Option<Unreadable> {
     let log = log_of(database).ok().filter(|log| log.exists())?;
     let _turn = delay_recovery();

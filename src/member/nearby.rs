@@ -1,8 +1,8 @@
 //! The rule of nearby lookups, which every discovery interface shares.
 //!
-//! A step is skipped if the asking member lacks its tag. An instance is where its member is, so an address that is
-//! the `.service` name of another service still resolves to every site. All DNS record types describe the same
-//! instances.
+//! A lookup tries the asking member's zone, then its region, and skips a level whose tag that member lacks. An
+//! instance is in its member's zone, even if its address is a `.service` name that resolves to every site. All DNS
+//! record types describe the same instances.
 //!
 //! A blocking query wakes when its answer changes, also through a changed tag of this node or of an instance's
 //! member. It sleeps through changes in zones that it does not use.

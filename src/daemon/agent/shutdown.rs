@@ -1,8 +1,6 @@
 //! Graceful shutdown for a leave or a restart, and forced shutdown on a second signal.
 //!
-//! The agent answers lookups until it exits, although `/readyz` fails. If a leave wakes a blocking query, the agent
-//! answers for another second, so that a proxy can read the catalog again. `leave_timeout` or a second signal ends
-//! that wait without an error.
+//! The agent answers lookups until it exits, although `/readyz` fails.
 
 use std::sync::Arc;
 use std::time::Duration;

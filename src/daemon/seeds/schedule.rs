@@ -1,7 +1,4 @@
 //! Decides when `join_command` runs again. Its addresses matter only to a node that needs peers.
-//!
-//! Each pause is shortened at random by up to half. The schedule starts over when the node loses half of its peers.
-//! After a failure, the pause doubles up to 30 s without peers, and up to five minutes with some.
 
 use std::time::Duration;
 

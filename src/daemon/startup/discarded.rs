@@ -2,9 +2,6 @@
 //!
 //! The files themselves are the record. The problem therefore outlasts a restart, and an operator ends it by
 //! removing them.
-//!
-//! Unreadable blocks in the unused part of a WAL lose nothing. They are only logged, unless the file's last block
-//! is among them.
 
 use std::fs;
 use std::path::Path;

@@ -6,13 +6,12 @@
 //! After that it changes only when the host loses it, or when peers reach the node exclusively at
 //! other addresses. The node returns to such a former address once it works again and the routes use it,
 //! so that the restart of a tunnel does not move the cluster's traffic out of the tunnel for good.
-//! If the tunnel was down on all hosts, the first one to get it back is suspect for about two seconds, and then
-//! waits for a second one.
+//! If the tunnel was down on all hosts, the first host to get it back is suspect for about two seconds. It then
+//! stays outside the tunnel until a second host has it back.
 //!
 //! Among interface addresses, private ones come before public ones, and container bridges and loopback come last.
-//! If the host holds a join address as a floating `/32` or `/128`, the node prefers the host's own address on that
-//! network or interface. An interface or network is followed only within one address family. The node warns if the
-//! host loses a fixed address.
+//! A configured interface or network is followed only within one address family. The node warns if the host loses a
+//! fixed address.
 
 use std::collections::BTreeMap;
 use std::fmt;

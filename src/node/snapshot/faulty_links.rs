@@ -6,8 +6,7 @@
 //!
 //! A marked node ignores all marks, because every remote instance is behind its own bad link.
 //!
-//! An unmarked instance counts if it passes its checks and has any weight above 0. A nearby lookup turns to another
-//! zone if necessary.
+//! A nearby lookup turns to another zone if that is necessary to avoid a marked instance.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;

@@ -1,7 +1,6 @@
 //! Gossips reports of blocked paths and derives their likely causes.
 //!
-//! Only blocked paths are reported, so this costs no traffic while all paths work. A report also ends when its
-//! observer stops.
+//! Only blocked paths are reported, so this costs no traffic while all paths work.
 
 use super::Disseminator;
 use super::reach_reports::{Merged, ReachReports, ReportSource};

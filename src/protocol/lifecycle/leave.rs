@@ -1,8 +1,8 @@
 //! Leaves gracefully or announces a restart: notifies every member and waits for its ack.
 //!
-//! The node waits for all alive and suspect members, except those that are down for maintenance. Such a member may
-//! only be cut off, so it is still offered the node's events, and a leave waits for it if no other member stays. A
-//! member that is restarting or has exited is awaited only until a member that stays has answered.
+//! The node waits for all alive and suspect members, except those that are down for maintenance. Those may merely
+//! be cut off, so the node still offers them its events, and a leave waits for them if no other member stays. The
+//! node waits for a restarting or exited member only until a member that stays has answered.
 
 use std::time::Duration;
 

@@ -8,8 +8,8 @@
 //! running when it last knew them, it keeps searching, however long that takes. Otherwise it would tell clients that
 //! their services do not exist. If they had all left or died by then, it can give up after [`SEARCH_TIME`].
 //!
-//! When a whole cluster restarts, a node that has found one saved peer waits for the others until 1.5 probe periods
-//! pass without it finding another. Peers that start later still rejoin.
+//! When a whole cluster restarts, the wait for former peers ends once 1.5 probe periods pass in which the node finds
+//! no further one. Peers that start later still rejoin.
 //!
 //! # Terms
 //!

@@ -49,7 +49,7 @@ impl Views {
     }
 
     /// Waits while the clients that this agent's leave has woken may be reading the catalog again. Call
-    /// it once the node has stopped.
+    /// it once the node has stopped. The wait ends a second after the last wake-up, or at `leave_timeout`.
     #[cfg(feature = "daemon")]
     pub(crate) async fn await_rereads(&self, load: impl FnOnce() -> Arc<Snapshot>) {
         const REREAD_TIME: std::time::Duration = std::time::Duration::from_secs(1);

@@ -5,7 +5,7 @@
 //! for every relay that has been successful or silent. If tags name the member's *neighbours*, they are
 //! asked first, and nobody can outvote them.
 //!
-//! Without tags, a panel of [`RELAYS`] may miss every member of a small site in a cluster of more than 33.
+//! A panel has at most [`RELAYS`] members. In a larger cluster without tags, it may have none from a small site.
 
 use rand::seq::IndexedRandom;
 

@@ -12,8 +12,8 @@ pub enum Exception {
     /// do not offer its instances. See "When the agent's view is incomplete" in docs/reference/isolation.md.
     IncompleteView(&'static str),
     /// The member restarts together with its peers, and may be back later than they are. Their answers
-    /// lack its instances meanwhile, and an error replaces an empty result. See "Exceptions to the table
-    /// of views" in docs/reference/isolation.md.
+    /// lack its instances meanwhile, and an error replaces an empty result. See "Rejoining" in
+    /// docs/reference/restarts.md.
     JointRestart(&'static str),
     /// All peers of the member exit at once. It waits for half the pause tolerance plus a probe period
     /// before it suspects them. See docs/reference/isolation.md.
