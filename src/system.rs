@@ -3,8 +3,8 @@
 //! `docs/reference/platforms.md` lists the differences that users can notice.
 //!
 //! On Windows, the features that need Unix fail with one error, which names the feature to use. SRV lookups
-//! fail there because the node knows no name server, and a killed process resets its connections as a
-//! firewall might, which is no proof of an exit.
+//! fail there because the node knows no name server. A killed process resets its connections there, but a
+//! firewall can do the same, so peers do not take a reset for an exit.
 
 pub(crate) mod clock;
 pub(crate) mod host;

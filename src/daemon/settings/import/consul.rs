@@ -2,7 +2,7 @@
 //!
 //! The node meta takes precedence over the tags that come from `locality`. A disabled port or an empty
 //! `client_addr` becomes `off`. A template that names one interface or network becomes that interface or
-//! network, which must be private for `GetPrivateInterfaces`. The following are left undecided:
+//! network. With `GetPrivateInterfaces`, only a private network does. The following are left undecided:
 //!
 //! - A `data_dir` that the import may not read, and that may thus hold a keyring.
 //! - DNS with ACLs, unless the default policy is `allow`. If the files set none, `allow` is assumed only for

@@ -1,7 +1,4 @@
 //! Converts Serf's options.
-//!
-//! These are the name, addresses, tags, profile, log level, `reconnect_timeout`, `leave_on_terminate` and
-//! event handlers.
 
 use serde_json::Value;
 
