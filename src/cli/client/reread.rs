@@ -1,7 +1,7 @@
 //! Lets a long-running command survive the renewal of certificates and tokens.
 //!
-//! `lock` also follows a new address in the settings. The other commands do so only if the agent confirms it
-//! on its socket. A watch prints the reason for a failure whenever that reason changes.
+//! `rumord lock` also follows a new address in the settings. The other commands do so only if the agent
+//! confirms it on its socket.
 
 use arc_swap::ArcSwapOption;
 use ureq::Body;

@@ -4,8 +4,8 @@
 //! as a CA, may have no alternative names, and may be of version 1. A certificate that is itself in
 //! the trust store therefore needs only to be current and to name the server.
 //!
-//! Its common name counts only if it has no subject alternative names. Unless it says `CA:FALSE`,
-//! the certificates that it signs are trusted too. That includes one of version 1.
+//! Unless such a certificate says `CA:FALSE`, which one of version 1 cannot, the certificates that
+//! it signs are trusted too.
 
 use std::collections::BTreeSet;
 

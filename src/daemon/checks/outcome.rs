@@ -1,8 +1,4 @@
 //! The result of a health check.
-//!
-//! The output of an HTTP check includes the part of the body that arrives within 200 ms. Other
-//! members see less than the usual 200 bytes if the member has hundreds of checks. Problems and
-//! summaries omit an HTML document in the output.
 
 pub(crate) use crate::member::Health as Status;
 

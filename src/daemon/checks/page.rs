@@ -1,6 +1,6 @@
 //! Reads an HTTP response to its end, because a service that is still writing would get a broken pipe.
 //!
-//! The result does not wait for this, but the interval until the next run starts only afterwards.
+//! The check's result does not wait for the end.
 
 use std::time::Duration;
 

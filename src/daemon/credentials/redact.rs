@@ -1,7 +1,4 @@
 //! Removes secrets from text that is logged, stored or shown to API clients.
-//!
-//! Errors also omit a key or token that was given instead of a path, and show only the scheme and host of the
-//! target of a webhook's redirect.
 
 use std::collections::HashSet;
 

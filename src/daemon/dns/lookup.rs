@@ -1,8 +1,7 @@
 //! Resolves names in the zone against the catalog, without IO.
 //!
-//! If `TAG.web` can mean both a tag of `web` and a service of that name, it means the tag. The SRV
-//! target is a name under `addr` if the instance has its own IP address, or its member has no valid
-//! host name.
+//! An SRV target is a name under `addr` if the instance has its own IP address, or if its member's
+//! name is not a valid host name.
 
 use std::collections::HashSet;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};

@@ -3,8 +3,8 @@
 //! Forwarded queries do not count, because any client can ask for a domain that is broken.
 //!
 //! After a failure, the response has the service's other instances if they have IP addresses or
-//! host names in the zone. For the next 10 s their outside names are preferred too, so that a
-//! client's retry succeeds.
+//! host names in the zone. For the next 10 s, their host names outside the zone are also preferred
+//! to the one that failed, so that a client's retry succeeds.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;

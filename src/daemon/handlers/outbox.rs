@@ -1,7 +1,4 @@
 //! The operations of the agent's outbox beyond those of [`Calls`].
-//!
-//! The limits on a target's queued and parked deliveries apply separately to those of routine
-//! entries.
 
 use std::time::SystemTime;
 

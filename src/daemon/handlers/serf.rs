@@ -3,9 +3,8 @@
 //! User events reach the outbox from the log, as they do for every target. Member events are derived
 //! from the table by [`members`].
 //!
-//! The agent logs only a handler's program and script name, because other arguments may be secrets.
-//! It logs the last 8 KiB of the output at `debug` level, or the last 1 KiB as a warning after a
-//! failure.
+//! The agent logs the last 8 KiB of such a handler's output at `debug` level, or the last 1 KiB as a
+//! warning after a failure.
 
 mod members;
 pub(super) mod queue;

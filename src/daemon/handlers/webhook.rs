@@ -85,6 +85,7 @@ impl Request {
 /// Summarises an unsuccessful response in one line, with as much of the body as arrives in time.
 ///
 /// The path of a webhook is often its only secret, and both redirects and error pages repeat it.
+/// Only the scheme and host of a redirect's target are therefore shown.
 async fn describe(request: &request::Request, response: Response, timeout: Duration) -> String {
     let status = response.status;
     let summary = match status.canonical_reason() {

@@ -1,4 +1,6 @@
 //! Finds the group and its leader, and forwards requests to it. An idle gateway does nothing.
+//!
+//! If the leader cannot be reached directly, another voter relays the requests.
 
 pub(super) mod overview;
 mod setup;

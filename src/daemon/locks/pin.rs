@@ -1,7 +1,4 @@
 //! Remembers the first group that an agent used, so that it never switches to an unrelated one.
-//!
-//! The group is recorded in `locks.group`, or in memory without a data directory. An agent that has
-//! missed an earlier recovery may ask for that file to be deleted.
 
 use std::fs;
 use std::io;

@@ -1,9 +1,4 @@
 //! Describes the effect of an edit. One that repeats the current state has none.
-//!
-//! When an ID is registered again, an invalid definition changes nothing. The agent warns if the
-//! new definition removes a check, or changes the target of one from the settings. A check that is
-//! not passing runs again promptly, but at most once a second. If its type or target has changed,
-//! its next result applies regardless of `fall` and `rise`.
 
 use std::sync::Arc;
 
@@ -85,6 +80,7 @@ fn report_checks(old: &State, new: &State, author: &Author) {
 
 /// Logs the checks that a registration of the instance `key` has dropped, because its client may not know of
 /// them. A program replaces its own TTL check at every start, and may change its other checks.
+/// A check from the settings also counts as dropped if its target has changed.
 pub(super) fn warn_of_lost_checks(old: &State, new: &State, key: &str) {
     let Some(local) = new.instances.get(key) else {
         return;

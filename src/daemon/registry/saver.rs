@@ -1,9 +1,8 @@
 //! Writes the registry in the background, together with the additions that wait for that.
 //!
-//! A persistent registration fails with 503 if it is not saved within 10 s. The exception is one
-//! that brings a TTL check with a new ID and does not itself ask to persist, which is saved like a
-//! deregistration. Deregistrations, maintenance, TTL reports and reloads are saved before the
-//! response, but succeed anyway if that fails or takes over 3 s.
+//! A persistent registration fails with 503 if it is not saved within 10 s. Deregistrations,
+//! maintenance, TTL reports and reloads are saved before the response, but succeed anyway if that
+//! fails or takes over 3 s. So does the library's registration that replaces a saved instance.
 //!
 //! A change that depends on a waiting registration waits too, and can get the same 503: the first
 //! report for its check, a conditional request, or a reload that defines the same ID. A waiting

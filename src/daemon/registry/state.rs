@@ -249,6 +249,7 @@ impl State {
         local.origin = origin;
         if *local.definition != *check {
             if target_digest(&local.definition) != target_digest(check) {
+                // The new target's first result applies regardless of `fall` and `rise`.
                 local.damper = Damper::new(false);
             }
             local.definition = Arc::new(check.clone());

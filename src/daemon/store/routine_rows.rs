@@ -2,9 +2,6 @@
 //!
 //! The table `event_trimmed` records the runs of deleted ids, so that a reader of other kinds can be
 //! told that it has missed nothing. It is created on first use, and earlier releases ignore it.
-//!
-//! Readers get a routine entry at once, but it is saved in a batch, within ten seconds or after 512
-//! entries. One whose kind and name match a handler is saved immediately.
 
 use std::ops::Range;
 

@@ -24,7 +24,7 @@
 //! replies are large and slow. The search waits for such a peer only while the events have not expired
 //! and the peer *claims* them, that is, gives some sign of having them.
 //!
-//! It skips any other peer after about a minute without an answer, unless most peers are silent.
+//! The search skips any other peer after about a minute without an answer, unless most are silent.
 //! Time that this node spends isolated or waiting for its disk does not count. If only a dead
 //! origin has an event, the search waits for its return, unless a later event of that origin is
 //! known.

@@ -3,8 +3,6 @@
 //! A key is bound to a principal and to one request's method, target and body. The first request
 //! claims the key, runs in its own task so that a disconnect cannot cancel it, and stores its
 //! response for retries. Failures that may be temporary are not stored; see [`is_final`].
-//!
-//! The response to a published event is stored atomically with the event.
 
 use std::time::Duration;
 

@@ -1,7 +1,7 @@
 //! `GET /v1/services`: the service instances of the cluster, with filters and blocking.
 //!
-//! A blocking request returns early if any instance of the service or the agent's own site has
-//! changed since the last response, or if the index came from another agent.
+//! A blocking request returns at once if the agent's own site or any instance of the service, even
+//! one that the filters exclude, has changed since the response that gave its index.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;

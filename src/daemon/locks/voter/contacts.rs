@@ -132,7 +132,8 @@ impl Contacts {
         membership.has_majority(|id| id == self.own || self.answered(id, agrees))
     }
 
-    /// A fault of this voter that a majority of the others does not share.
+    /// A fault of this voter that a majority of the others does not share. A slow disk counts only if
+    /// that majority commits twice as fast.
     pub(super) fn impairment(
         &self,
         membership: &MembershipData,

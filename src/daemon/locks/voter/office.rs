@@ -2,10 +2,6 @@
 //!
 //! openraft 0.9 has no pre-vote and no transfer of leadership. Its election timer is therefore
 //! enabled only while a majority lacks a leader, and a leader resigns by falling silent.
-//!
-//! A leader resigns after 2.5 s if no voter can connect to it. A voter does not lead if it is
-//! distant while the others are close together, or if a majority commits twice as fast as it does.
-//! An agent that cannot reach the leader has another voter relay its requests.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

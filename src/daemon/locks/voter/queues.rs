@@ -7,8 +7,8 @@
 //! A waiter keeps its place for a second between requests. Within ten seconds it still gets the
 //! place back, but others may have been served meanwhile. All disconnected waiters together delay
 //! the next one by up to 2 s (3.5 s with `wan`), or 7 s (8.5 s) if the host or link of their agent
-//! has failed. A request without remaining wait time can take a second longer while a queued waiter
-//! claims the lock.
+//! has failed. A request that has no `wait`, or whose `wait` has run out, can take a second longer
+//! while a queued waiter claims the lock.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
