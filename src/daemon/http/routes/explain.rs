@@ -177,7 +177,7 @@ impl api::Allowance {
         let reason = match allowance.basis {
             AllowanceBasis::Steady => "it has reported no recent stall",
             AllowanceBasis::Stalls => &format!(
-                "its longest recent stall or network gap ({stall:.2} s) is multiplied by half of \
+                "its longest recent stall ({stall:.2} s) is multiplied by half of \
                  phi_suspect, up to a limit"
             ),
             AllowanceBasis::Unknown => {
