@@ -8,7 +8,18 @@
 //! ```
 //!
 //! Both programs go through the same code: they are controlled by signals and observed through
-//! their logs, member lists and `/proc`. `docs/internals/benchmarks.md` describes the method and the options.
+//! their logs, member lists and `/proc`. `docs/internals/benchmarks.md` describes the method.
+//!
+//! | Flag | Default | Meaning |
+//! |---|---|---|
+//! | `--kills`, `--host-failures`, `--changes`, `--pauses` | 5, 3, 9, 1 | Trials of each kind |
+//! | `--restarts` | 3 | Restarts, and also leaves |
+//! | `--idle` | 15 | Seconds of the idle measurement |
+//! | `--timeout` | 20 | Seconds after which a trial shows as `>20.0`; the `wan` profile needs more |
+//! | `--profile` | `lan` | The profile of both programs |
+//! | `--gap` | 20 | Milliseconds between the starts of a crowd |
+//!
+//! The benchmark needs root or unprivileged user namespaces. `--sites` needs root and nftables.
 
 mod cluster;
 mod crowd;
