@@ -1,7 +1,7 @@
 //! Finds out whether the addresses of a missing member's instances accept TCP connections.
 //!
 //! A check sends no data. One open port vouches for its whole IP address, because the member's other
-//! instances may use UDP.
+//! instances may use UDP. A failing address is tried for as long as the doubt lasts, since its service may return.
 
 use std::collections::VecDeque;
 use std::net::{IpAddr, SocketAddr};
@@ -14,7 +14,7 @@ use rand::{RngExt, SeedableRng};
 use tokio::net::TcpStream;
 use tokio::sync::{Notify, Semaphore};
 use tokio::task::{AbortHandle, JoinSet};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{sleep, timeout};
 
 use super::memory::VirtualHost;
 
@@ -32,8 +32,6 @@ const PORT_DELAY: Duration = Duration::from_millis(100);
 /// The pause after a failed attempt. It doubles with each success.
 const PAUSE_MIN: Duration = Duration::from_secs(5);
 const PAUSE_MAX: Duration = Duration::from_secs(300);
-/// The duration of failures after which an address is given up, because another host may take it.
-const FAILING_MAX: Duration = Duration::from_secs(60);
 
 /// The instances of one member at one IP address.
 pub(in crate::node) struct Target {
@@ -108,7 +106,6 @@ impl AddressChecks {
 impl Shared {
     async fn repeat(self: Arc<Self>, mut target: Target, result: &AtomicBool) {
         let mut pause = PAUSE_MIN;
-        let mut failing_since = None;
         loop {
             let accepts = self.attempt(&mut target).await;
             if result.swap(accepts, Ordering::Relaxed) != accepts {
@@ -116,14 +113,11 @@ impl Shared {
             }
 
             if accepts {
-                failing_since = None;
                 sleep(pause).await;
                 pause = PAUSE_MAX.min(2 * pause);
-            } else if failing_since.get_or_insert_with(Instant::now).elapsed() < FAILING_MAX {
+            } else {
                 pause = PAUSE_MIN;
                 sleep(pause).await;
-            } else {
-                return;
             }
         }
     }
@@ -165,10 +159,6 @@ impl Shared {
 }
 
 impl AddressCheck {
-    pub(in crate::node) fn has_given_up(&self) -> bool {
-        self.task.is_finished()
-    }
-
     /// Whether the latest attempt has succeeded.
     pub(in crate::node) fn accepts(&self) -> bool {
         self.accepts.load(Ordering::Relaxed)

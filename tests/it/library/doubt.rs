@@ -177,16 +177,62 @@ async fn hosts_that_lose_power_together_are_not_offered_after_their_verdicts() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_address_that_fails_behind_a_cut_is_given_up_after_a_minute() {
-    for (outage, offered) in [(MINUTE / 2, &[3, 4, 5][..]), (MINUTE * 3 / 2, &[3, 4])] {
+async fn an_address_that_fails_behind_a_cut_is_offered_when_it_accepts_again() {
+    for outage in [MINUTE / 2, MINUTE * 3 / 2] {
         let site = Site::start(1, 5, TIMEOUT).await;
         site.lose_backends().await;
         site.network.crash(&site.nodes[4]).await;
         await_ports(&site.service, &[3, 4]).await;
 
-        sleep(outage).await;
+        assert_stays(&site.service, &[3, 4], outage).await;
         let _successor = site.network.node("n5").name("other").spawn().await.unwrap();
         sleep(MINUTE / 6).await;
+        assert_stays(&site.service, &[3, 4, 5], MINUTE).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn joins_end_a_doubt_only_when_they_have_replaced_all_missing_members() {
+    let site = Site::start(1, 5, TIMEOUT).await;
+    site.lose_backends().await;
+
+    let mut newcomers = Vec::new();
+    for (host, offered) in [("a", &[3, 4, 5][..]), ("b", &[3, 4, 5]), ("c", &[])] {
+        site.network.partition(&[host], &site.hosts[2..]);
+        newcomers.push(site.network.node(host).join(["n1"]).spawn().await.unwrap());
+        sleep(MINUTE / 2).await;
+        assert_eq!(ports(&site.service), offered, "after {host}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn forgetting_one_missing_member_keeps_the_others_in_doubt() {
+    let site = Site::start(1, 5, TIMEOUT).await;
+    site.lose_backends().await;
+
+    let name = "n5".parse().unwrap();
+    site.nodes[0].force_forget(name).await.unwrap();
+    await_ports(&site.service, &[3, 4]).await;
+    assert_stays(&site.service, &[3, 4], MINUTE).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_reachable_host_that_fails_late_in_a_doubt_is_offered_only_after_another_mass_failure() {
+    for (side, offered) in [
+        (4, &[6, 7, 8, 9, 10, 11][..]),
+        (2, &[3, 4, 5, 6, 7, 8, 9, 10, 11]),
+    ] {
+        let site = Site::start(1, 11, TIMEOUT).await;
+        site.network.partition(&site.hosts[..5], &site.hosts[5..]);
+        sleep(MINUTE).await;
+
+        site.network
+            .partition(&site.hosts[..side], &site.hosts[side..]);
+        // The remaining backends would be better than any in doubt.
+        for node in &site.nodes[2..side] {
+            node.deregister_instance("web").await.unwrap();
+        }
+        sleep(MINUTE / 2).await;
         assert_stays(&site.service, offered, MINUTE).await;
     }
 }

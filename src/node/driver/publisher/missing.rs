@@ -5,9 +5,12 @@
 //! 3. A death in that state begins the doubt. A silence does not, because a short stall of one survivor would
 //!    revive the members that have died before it.
 //! 4. The doubt covers all missing members, so that the last to get a verdict does not get all the traffic.
-//!    The dead ones stay missing for `doubt_timeout`, as long as any of them may be running. Otherwise a real
-//!    mass failure would put every later failure in doubt, and a hung host accepts connections.
-//! 5. The doubt ends 10 s after the missing members stop outnumbering the others.
+//!    The dead ones stay missing for `doubt_timeout`.
+//! 5. A member that goes missing over 30 s after the doubt's latest death is a *separate* failure, and is not
+//!    covered, because a hung host accepts connections. Such members count as a new mass failure if they
+//!    outnumber the others by themselves.
+//! 6. The doubt ends 10 s after the missing members stop outnumbering the others, if one has returned or all
+//!    have been replaced. A join or a forgotten member alone does not show that gossip passes again.
 //!
 //! A member is never missing if it has left, is in maintenance, was already dead when this node learned of it, or
 //! has lost its gossip address to a member that responds.
@@ -28,6 +31,8 @@ use crate::time::Instant;
 
 /// The time for which a dead member is missing, unless there is a doubt.
 const RECENT: Duration = Duration::from_secs(60);
+/// The time after a death in which further missing members belong to the same failure.
+const SAME_FAILURE: Duration = Duration::from_secs(30);
 /// The time that the remaining members get, once enough others have returned.
 const HEALING: Duration = Duration::from_secs(10);
 /// The time between reviews while nothing changes.
@@ -36,8 +41,7 @@ const REVIEW_PERIOD: Duration = Duration::from_secs(1);
 pub(super) struct Missing {
     timeout: Duration,
     members: BTreeMap<NodeName, Absence>,
-    /// During a doubt, the last time at which most members were missing.
-    doubt_renewed_at: Option<Instant>,
+    episode: Option<Episode>,
     doubts: Doubts,
     checks: AddressChecks,
     services: ServiceCache,
@@ -46,10 +50,23 @@ pub(super) struct Missing {
     has_new_evidence: bool,
 }
 
+/// The course of the current doubt.
+struct Episode {
+    /// The time of the latest death that it covers.
+    latest_death: Instant,
+    /// The last time at which the cluster had not healed.
+    renewed_at: Instant,
+    /// The lowest number of members that responded, from which replacements are counted.
+    others_min: usize,
+    /// Whether a dead member that it covers has returned.
+    has_returns: bool,
+}
+
 /// One missing member.
-#[derive(Default)]
 struct Absence {
     died_at: Option<Instant>,
+    /// Whether the current doubt does not cover it.
+    is_separate: bool,
     /// Present while the node checks addresses.
     evidence: Option<Evidence>,
 }
@@ -69,7 +86,18 @@ struct Census {
     missing: usize,
     /// This node and the members that respond.
     others: usize,
+    /// The missing members that the current doubt does not cover.
+    separate: usize,
+    is_isolated: bool,
     has_new_death: bool,
+    /// Whether a dead member that the doubt covers has just returned.
+    has_return: bool,
+}
+
+impl Census {
+    fn misses_most(&self) -> bool {
+        self.missing > self.others || self.is_isolated
+    }
 }
 
 impl Missing {
@@ -77,7 +105,7 @@ impl Missing {
         Missing {
             timeout: options.doubt_timeout,
             members: BTreeMap::new(),
-            doubt_renewed_at: None,
+            episode: None,
             doubts: Doubts::default(),
             checks: AddressChecks::new(options.host.clone(), options.node_id.0),
             services,
@@ -121,39 +149,72 @@ impl Missing {
         self.has_new_evidence = false;
 
         let census = self.follow([old, new], core, now);
-        let misses_most = census.missing > census.others || is_isolated(new);
-        self.doubt_renewed_at = match self.doubt_renewed_at {
-            None => (misses_most && census.has_new_death).then_some(now),
-            Some(_) if misses_most => Some(now),
-            Some(renewed_at) => (now.since(renewed_at) < HEALING).then_some(renewed_at),
-        };
+        self.review_episode(&census, now);
 
-        if misses_most {
+        if census.misses_most() {
             self.start_checks(new);
-        } else if self.doubt_renewed_at.is_none() {
+        } else if self.episode.is_none() {
             for absence in self.members.values_mut() {
                 absence.evidence = None;
+                absence.is_separate = false;
             }
         }
         self.publish(new)
+    }
+
+    /// Begins, extends or ends the doubt.
+    fn review_episode(&mut self, census: &Census, now: Instant) {
+        let is_mass_failure = census.misses_most()
+            && (!self.is_episode_old(now) || census.is_isolated || census.separate > census.others);
+        if is_mass_failure && census.has_new_death {
+            self.episode = Some(Episode {
+                latest_death: now,
+                renewed_at: now,
+                others_min: census.others,
+                has_returns: false,
+            });
+            for absence in self.members.values_mut() {
+                absence.is_separate = false;
+            }
+        }
+
+        let Some(episode) = &mut self.episode else {
+            return;
+        };
+        episode.others_min = episode.others_min.min(census.others);
+        episode.has_returns |= census.has_return;
+
+        let are_replaced = census.others >= episode.others_min + census.missing;
+        let has_healed = !census.misses_most() && (episode.has_returns || are_replaced);
+        if !has_healed {
+            episode.renewed_at = now;
+        } else if now.since(episode.renewed_at) >= HEALING {
+            self.episode = None;
+        }
+    }
+
+    /// Whether a member that goes missing now is a separate failure.
+    fn is_episode_old(&self, now: Instant) -> bool {
+        let latest_death = self.episode.as_ref().map(|episode| episode.latest_death);
+        latest_death.is_some_and(|at| now.since(at) >= SAME_FAILURE)
     }
 
     /// Renews the list of missing members.
     fn follow(&mut self, [old, new]: [&[MemberView]; 2], core: &Node, now: Instant) -> Census {
         let was_isolated = is_isolated(old);
         let is_isolated = is_isolated(new);
-        let retention = match self.doubt_renewed_at {
-            Some(_) if is_isolated || self.members.values().any(Absence::may_outlive_verdict) => {
-                self.timeout
-            }
-            _ => self.timeout.min(RECENT),
-        };
 
         let mut earlier = std::mem::take(&mut self.members);
-        let mut census = Census::default();
+        let mut census = Census {
+            is_isolated,
+            ..Census::default()
+        };
         let mut responding = Vec::new();
         for row in new {
             let is_active = row.status.is_active();
+            let absence = earlier.remove(&row.name);
+            census.has_return |=
+                is_active && absence.as_ref().is_some_and(Absence::is_covered_death);
             if row.local || (is_active && !is_isolated && !is_unresponsive(row, core)) {
                 responding.extend(row.address);
                 census.others += 1;
@@ -163,7 +224,11 @@ impl Missing {
                 continue;
             }
 
-            let mut absence = earlier.remove(&row.name).unwrap_or_default();
+            let mut absence = absence.unwrap_or(Absence {
+                died_at: None,
+                is_separate: self.is_episode_old(now),
+                evidence: None,
+            });
             if is_active {
                 absence.died_at = None;
                 // The connections may have failed only because this node's own network was down.
@@ -173,6 +238,10 @@ impl Missing {
                 census.has_new_death = true;
             }
 
+            let retention = match self.episode {
+                Some(_) if !absence.is_separate => self.timeout,
+                _ => self.timeout.min(RECENT),
+            };
             if is_active || absence.died_at.is_some_and(|at| now.since(at) < retention) {
                 self.members.insert(row.name.clone(), absence);
             }
@@ -186,10 +255,10 @@ impl Missing {
         let is_restarting = |row: &MemberView| {
             row.status.is_active() && core.has_announced_restart(row.name.hash())
         };
-        census.missing = self
-            .rows(new)
-            .filter(|(row, _)| !is_restarting(row))
-            .count();
+        for (_, absence) in self.rows(new).filter(|(row, _)| !is_restarting(row)) {
+            census.missing += 1;
+            census.separate += usize::from(absence.is_separate);
+        }
         census
     }
 
@@ -211,7 +280,8 @@ impl Missing {
                 continue;
             };
             let source = (metadata.generation, metadata.version);
-            if absence.evidence.as_ref().map(|known| known.source) == Some(source) {
+            let is_current = absence.evidence.as_ref().map(|known| known.source) == Some(source);
+            if is_current || absence.is_separate {
                 continue;
             }
 
@@ -231,7 +301,7 @@ impl Missing {
     /// Renews the shared doubts, and returns whether they have changed.
     fn publish(&mut self, rows: &[MemberView]) -> bool {
         let mut doubts = BTreeMap::new();
-        if self.doubt_renewed_at.is_some() {
+        if self.episode.is_some() {
             let is_isolated = is_isolated(rows);
             doubts.extend(self.rows(rows).filter_map(|(row, absence)| {
                 let doubt = absence.evidence.as_ref()?.doubt(row, is_isolated)?;
@@ -265,12 +335,8 @@ impl Missing {
 }
 
 impl Absence {
-    /// Whether the member is dead, but has an instance that the checks have not given up.
-    fn may_outlive_verdict(&self) -> bool {
-        let is_open = |evidence: &Evidence| {
-            evidence.has_unchecked || !evidence.checks.values().all(AddressCheck::has_given_up)
-        };
-        self.died_at.is_some() && self.evidence.as_ref().is_some_and(is_open)
+    fn is_covered_death(&self) -> bool {
+        self.died_at.is_some() && !self.is_separate
     }
 }
 
