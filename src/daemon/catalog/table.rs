@@ -260,6 +260,10 @@ impl Contender for Instance<'_> {
         self.service().tags().collect()
     }
 
+    fn meta(&self) -> Vec<&str> {
+        self.service().meta().collect()
+    }
+
     fn ip(&self) -> Option<IpAddr> {
         self.indexed.ip(self.host.ip)
     }

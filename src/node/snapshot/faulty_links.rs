@@ -1,8 +1,9 @@
 //! The rule by which every lookup avoids the members that have marked their link as faulty.
 //!
 //! A marked instance still works, only badly. A lookup therefore avoids it only if others can take its place:
-//! at least as many unmarked instances must have the same tags and the same kind of address. The rule applies
-//! within the best [tier](super::tier), and before a lookup is narrowed to nearby instances.
+//! at least as many unmarked instances must have the same tags, meta and kind of address. Clients may choose
+//! by any of these, as between shards. The rule applies within the best [tier](super::tier), and before a
+//! lookup is narrowed to nearby instances.
 //!
 //! A marked node ignores all marks, because every remote instance is behind its own bad link.
 //!
@@ -21,6 +22,9 @@ pub(crate) trait Contender {
 
     fn tags(&self) -> BTreeSet<&str>;
 
+    /// The keys and values in turn, ordered by key.
+    fn meta(&self) -> Vec<&str>;
+
     /// `None` for a host name.
     fn ip(&self) -> Option<IpAddr>;
 }
@@ -35,14 +39,14 @@ enum AddressKind {
 }
 
 /// Equal for the instances that can replace each other.
-fn group(contender: &impl Contender) -> (BTreeSet<&str>, AddressKind) {
+fn group(contender: &impl Contender) -> (BTreeSet<&str>, Vec<&str>, AddressKind) {
     let kind = match contender.ip().map(|ip| ip.to_canonical()) {
         None => AddressKind::Name,
         Some(ip) if ip.is_loopback() => AddressKind::Loopback,
         Some(IpAddr::V4(_)) => AddressKind::Ipv4,
         Some(IpAddr::V6(_)) => AddressKind::Ipv6,
     };
-    (contender.tags(), kind)
+    (contender.tags(), contender.meta(), kind)
 }
 
 /// Removes the marked `contenders` that the others can replace, and returns them.
@@ -70,7 +74,8 @@ pub(crate) fn avoid_faulty_links<T: Contender>(contenders: &mut Vec<T>) -> Vec<T
 mod tests {
     use super::*;
 
-    /// A comma-separated list of tags, after `!` for a mark or `0` for the weight, and before any `@ADDRESS`.
+    /// A comma-separated list of tags, after `!` for a mark or `0` for the weight, and before any `@ADDRESS`
+    /// or `#META`.
     impl Contender for &str {
         fn is_marked(&self) -> bool {
             self.starts_with('!')
@@ -81,8 +86,12 @@ mod tests {
         }
 
         fn tags(&self) -> BTreeSet<&str> {
-            let tags = self.split('@').next().unwrap();
+            let tags = self.split(['@', '#']).next().unwrap();
             tags.trim_start_matches(['!', '0']).split(',').collect()
+        }
+
+        fn meta(&self) -> Vec<&str> {
+            self.split('#').skip(1).collect()
         }
 
         fn ip(&self) -> Option<IpAddr> {
@@ -102,6 +111,8 @@ mod tests {
             ("!a,b b,a", "b,a"),
             ("!a,b a", "!a,b a"),
             ("!a 0a", "!a 0a"),
+            ("!a#shard#1 a#shard#1", "a#shard#1"),
+            ("!a#shard#1 a#shard#2", "!a#shard#1 a#shard#2"),
             ("!a@10.0.0.1 a@10.0.0.2", "a@10.0.0.2"),
             ("!a@10.0.0.1 a@fd00::2", "!a@10.0.0.1 a@fd00::2"),
             ("!a@10.0.0.1 a@127.0.0.1", "!a@10.0.0.1 a@127.0.0.1"),

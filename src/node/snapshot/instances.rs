@@ -75,6 +75,13 @@ impl Contender for Candidate {
             .collect()
     }
 
+    fn meta(&self) -> Vec<&str> {
+        let entries = self.found.instance.meta.iter();
+        entries
+            .flat_map(|(key, value)| [key.as_str(), value.as_str()])
+            .collect()
+    }
+
     fn ip(&self) -> Option<IpAddr> {
         let address = self.found.instance.address.as_deref();
         ServiceInstance::ip_of(address, self.found.member_ip)
