@@ -4,7 +4,7 @@
 //! | Edit | Change |
 //! |---|---|
 //! | A key is added | It is installed, unless the keyring has removed it |
-//! | Another key is put first | It becomes primary, if the old or the new file lists it with the primary key |
+//! | Another key is put first | It becomes primary, if the file also has the primary key |
 //! | A key is deleted | It is removed, if the file has kept another key and starts with the primary key |
 //!
 //! A file whose keys are all replaced follows a rotation by commands. Those decide when the old key goes,
@@ -85,8 +85,8 @@ pub(in crate::daemon) fn changes(
         Some(previous) => !previous.starts_with(first),
         None => is_newer_than_primary(ring, first),
     };
-    let overlaps = given.key(primary).is_some()
-        || previous.is_some_and(|previous| previous.lists(first) && previous.lists(primary));
+    // A file without the primary key may be a former one that was put back.
+    let overlaps = given.key(primary).is_some();
     let is_usable = ring.key(first).is_some() || is_new(first);
     let rotates = first != primary && was_promoted && overlaps && is_usable;
     if rotates {
@@ -161,7 +161,6 @@ mod tests {
     #[test]
     fn steps_can_be_combined_or_undone() {
         check(ROTATION, Some("a"), "cb", "+c *c");
-        check("+b", Some("ab"), "b", "*b -a");
         check("+b *b", Some("ba"), "cb", "+c *c -a");
         check("+b *b", Some("ba"), "ab", "*a");
         check("+b", Some("ab"), "a", "-b");
@@ -183,11 +182,13 @@ mod tests {
         check("+b *b -a +c", Some("bc"), "ab", "");
         check("+b *b +c *c", Some("a"), "ba", "");
         check(ROTATION, None, "ab", "");
+        check("+b *b", Some("ba"), "a", "");
     }
 
     #[test]
     fn a_file_that_follows_commands_leaves_the_steps_to_them() {
         check("+b", Some("a"), "b", "");
+        check("+b", Some("ab"), "b", "");
         check("+b *b", Some("a"), "b", "");
         check("+b *b +c", Some("a"), "ba", "");
     }
