@@ -1,11 +1,12 @@
 //! `rumord service watch`.
 
-use std::net::TcpListener;
+use std::net::{SocketAddr, TcpListener};
 use std::process::Stdio;
 use std::time::{Duration, Instant};
 
 use rustix::process::Signal;
 use serde_json::{Value, json};
+use socket2::{Domain, Socket, Type};
 use support::tools::{clean, failed};
 use support::{Agent, Cluster, Dir, Lines, Process, all_alive, binary};
 
@@ -155,6 +156,34 @@ fn slow_an_isolated_agent_yields_no_empty_list() {
     assert_eq!(own.list()["complete"], false);
     peers.iter().for_each(|it| it.signal(Signal::CONT));
     assert_eq!(own.list()["complete"], true);
+}
+
+#[test]
+#[ignore = "slow"]
+fn slow_an_unchanged_list_is_repeated_after_an_isolation() {
+    let cluster = Cluster::new(&[]);
+    let n1 = cluster.launch(0, &["--doubt-timeout=1h"]);
+    let peers = [1, 2].map(|index| cluster.launch(index, &["--join", &n1.gossip]));
+    all_alive(peers.iter().chain([&n1]));
+
+    // The socket holds the port, but refuses connections.
+    let backend = Socket::new(Domain::IPV4, Type::STREAM, None).unwrap();
+    backend
+        .bind(&SocketAddr::from(([127, 0, 0, 1], 0)).into())
+        .unwrap();
+    let port = backend.local_addr().unwrap().as_socket().unwrap().port();
+    run(
+        &peers[0],
+        &format!("service add web --address 127.0.0.1 --port {port}"),
+    );
+    run(&n1, "wait --service web");
+    let mut watch = Watch::start(&n1, &[]);
+    assert_eq!(watch.ports(), [port]);
+
+    peers.iter().for_each(|it| it.signal(Signal::STOP));
+    watch.expect_message("lost contact");
+    peers.iter().for_each(|it| it.signal(Signal::CONT));
+    assert_eq!(watch.ports(), [port]);
 }
 
 #[test]

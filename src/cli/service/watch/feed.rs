@@ -67,6 +67,7 @@ fn follow(
     let mut reconnect = Reconnect::default();
     let mut sent: Option<ServiceInstances<'static>> = None;
     let mut refusal = None;
+    let mut has_lost_agent = false;
     let mut hold = Hold::default();
 
     loop {
@@ -75,6 +76,17 @@ fn follow(
             _ => READ_WAIT,
         };
         let lookup = reconnect.take(cursor.next(client, selection, wait))?;
+        match &lookup {
+            None => has_lost_agent = true,
+            Some(Lookup::Found(..)) => has_lost_agent = false,
+            // An agent that refuses without having restarted has lost its network. The next list counts as a
+            // change, because a proxy such as nginx avoids the servers that failed until it is reloaded.
+            Some(Lookup::Refused(_)) => {
+                if !has_lost_agent && let Some(sent) = &mut sent {
+                    sent.complete = false;
+                }
+            }
+        }
         if hold.applies(sent.as_ref(), lookup.as_ref(), Instant::now()) {
             continue;
         }
