@@ -301,6 +301,23 @@ async fn the_stall_of_a_survivor_does_not_revive_a_dead_minority() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_doubt_ends_when_a_member_that_stalled_across_the_verdicts_responds() {
+    let site = Site::start(1, 5, TIMEOUT).await;
+    site.nodes[2].deregister_instance("web").await.unwrap();
+    site.network.partition(&site.hosts[..3], &site.hosts[3..]);
+    sleep(Duration::from_secs(3)).await;
+
+    site.network.partition(&["n1", "n2"], &["n3"]);
+    wait_for(&site.nodes[0], Status::Dead, 2).await;
+    site.network.heal();
+    site.network.partition(&site.hosts[..3], &site.hosts[3..]);
+    await_ports(&site.service, &[4, 5]).await;
+
+    sleep(MINUTE / 3).await;
+    assert_stays(&site.service, &[], MINUTE).await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn the_doubt_ends_when_a_return_leaves_a_minority_missing() {
     for (size, offered) in [(5, &[][..]), (7, &[4, 5, 6, 7])] {
         let site = Site::start(1, size, TIMEOUT).await;

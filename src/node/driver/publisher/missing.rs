@@ -10,7 +10,7 @@
 //!    covered, because a hung host accepts connections. Such members count as a new mass failure if they
 //!    outnumber the others by themselves.
 //! 6. The doubt ends 10 s after the missing members stop outnumbering the others, if one has returned or all
-//!    have been replaced. A join or a forgotten member alone does not show that gossip passes again.
+//!    have been replaced. A join or a forgotten member does not show that gossip passes again.
 //!
 //! A member is never missing if it has left, is in maintenance, was already dead when this node learned of it, or
 //! has lost its gossip address to a member that responds.
@@ -58,15 +58,14 @@ struct Episode {
     renewed_at: Instant,
     /// The lowest number of members that responded, from which replacements are counted.
     others_min: usize,
-    /// Whether a dead member that it covers has returned.
+    /// Whether a member that was missing at that death has returned.
     has_returns: bool,
 }
 
 /// One missing member.
 struct Absence {
+    since: Instant,
     died_at: Option<Instant>,
-    /// Whether the current doubt does not cover it.
-    is_separate: bool,
     /// Present while the node checks addresses.
     evidence: Option<Evidence>,
 }
@@ -90,7 +89,7 @@ struct Census {
     separate: usize,
     is_isolated: bool,
     has_new_death: bool,
-    /// Whether a dead member that the doubt covers has just returned.
+    /// Whether a member that was missing at the doubt's latest death has just returned.
     has_return: bool,
 }
 
@@ -156,7 +155,6 @@ impl Missing {
         } else if self.episode.is_none() {
             for absence in self.members.values_mut() {
                 absence.evidence = None;
-                absence.is_separate = false;
             }
         }
         self.publish(new)
@@ -164,8 +162,9 @@ impl Missing {
 
     /// Begins, extends or ends the doubt.
     fn review_episode(&mut self, census: &Census, now: Instant) {
-        let is_mass_failure = census.misses_most()
-            && (!self.is_episode_old(now) || census.is_isolated || census.separate > census.others);
+        let is_new_failure = census.is_isolated || census.separate > census.others;
+        let is_mass_failure =
+            census.misses_most() && (is_new_failure || !is_separate(self.episode.as_ref(), now));
         if is_mass_failure && census.has_new_death {
             self.episode = Some(Episode {
                 latest_death: now,
@@ -173,9 +172,6 @@ impl Missing {
                 others_min: census.others,
                 has_returns: false,
             });
-            for absence in self.members.values_mut() {
-                absence.is_separate = false;
-            }
         }
 
         let Some(episode) = &mut self.episode else {
@@ -193,12 +189,6 @@ impl Missing {
         }
     }
 
-    /// Whether a member that goes missing now is a separate failure.
-    fn is_episode_old(&self, now: Instant) -> bool {
-        let latest_death = self.episode.as_ref().map(|episode| episode.latest_death);
-        latest_death.is_some_and(|at| now.since(at) >= SAME_FAILURE)
-    }
-
     /// Renews the list of missing members.
     fn follow(&mut self, [old, new]: [&[MemberView]; 2], core: &Node, now: Instant) -> Census {
         let was_isolated = is_isolated(old);
@@ -213,9 +203,10 @@ impl Missing {
         for row in new {
             let is_active = row.status.is_active();
             let absence = earlier.remove(&row.name);
-            census.has_return |=
-                is_active && absence.as_ref().is_some_and(Absence::is_covered_death);
             if row.local || (is_active && !is_isolated && !is_unresponsive(row, core)) {
+                census.has_return |= absence
+                    .zip(self.episode.as_ref())
+                    .is_some_and(|(absence, episode)| absence.since <= episode.latest_death);
                 responding.extend(row.address);
                 census.others += 1;
                 continue;
@@ -225,8 +216,8 @@ impl Missing {
             }
 
             let mut absence = absence.unwrap_or(Absence {
+                since: now,
                 died_at: None,
-                is_separate: self.is_episode_old(now),
                 evidence: None,
             });
             if is_active {
@@ -239,7 +230,7 @@ impl Missing {
             }
 
             let retention = match self.episode {
-                Some(_) if !absence.is_separate => self.timeout,
+                Some(_) if !is_separate(self.episode.as_ref(), absence.since) => self.timeout,
                 _ => self.timeout.min(RECENT),
             };
             if is_active || absence.died_at.is_some_and(|at| now.since(at) < retention) {
@@ -257,7 +248,7 @@ impl Missing {
         };
         for (_, absence) in self.rows(new).filter(|(row, _)| !is_restarting(row)) {
             census.missing += 1;
-            census.separate += usize::from(absence.is_separate);
+            census.separate += usize::from(is_separate(self.episode.as_ref(), absence.since));
         }
         census
     }
@@ -281,7 +272,7 @@ impl Missing {
             };
             let source = (metadata.generation, metadata.version);
             let is_current = absence.evidence.as_ref().map(|known| known.source) == Some(source);
-            if is_current || absence.is_separate {
+            if is_current || is_separate(self.episode.as_ref(), absence.since) {
                 continue;
             }
 
@@ -334,12 +325,6 @@ impl Missing {
     }
 }
 
-impl Absence {
-    fn is_covered_death(&self) -> bool {
-        self.died_at.is_some() && !self.is_separate
-    }
-}
-
 impl Evidence {
     /// The doubt about the member, or `None` if the failed connections have confirmed its death.
     fn doubt(&self, row: &MemberView, is_isolated: bool) -> Option<Doubt> {
@@ -355,6 +340,11 @@ impl Evidence {
         let is_dead = row.status == Status::Dead && !doubt.is_hidden;
         (!(is_dead && have_all_failed)).then_some(doubt)
     }
+}
+
+/// Whether a member that has been missing `since` that time is a separate failure from the `episode`.
+fn is_separate(episode: Option<&Episode>, since: Instant) -> bool {
+    episode.is_some_and(|episode| since >= episode.latest_death + SAME_FAILURE)
 }
 
 /// Groups the healthy instances of the `member` at this address by IP address. Also returns whether any
