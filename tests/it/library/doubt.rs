@@ -206,6 +206,26 @@ async fn joins_end_a_doubt_only_when_they_have_replaced_all_missing_members() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_survivor_that_returns_from_a_stall_replaces_no_missing_member() {
+    for stall in [Duration::from_secs(3), MINUTE / 4] {
+        let site = Site::start(1, 5, TIMEOUT).await;
+        site.lose_backends().await;
+        sleep(MINUTE * 3 / 4).await;
+
+        site.network.partition(&["n1"], &["n2"]);
+        sleep(stall).await;
+        site.network.heal();
+        site.network.partition(&site.hosts[..2], &site.hosts[2..]);
+        wait_for(&site.nodes[0], Status::Alive, 2).await;
+
+        site.network.partition(&["a", "b"], &site.hosts[2..]);
+        let _a = site.network.node("a").join(["n1"]).spawn().await.unwrap();
+        let _b = site.network.node("b").join(["n1"]).spawn().await.unwrap();
+        assert_stays(&site.service, &[3, 4, 5], MINUTE).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn forgetting_one_missing_member_keeps_the_others_in_doubt() {
     let site = Site::start(1, 5, TIMEOUT).await;
     site.lose_backends().await;

@@ -56,8 +56,8 @@ struct Episode {
     latest_death: Instant,
     /// The last time at which the cluster had not healed.
     renewed_at: Instant,
-    /// The lowest number of members that responded, from which replacements are counted.
-    others_min: usize,
+    /// The members that have joined since that death.
+    joins: usize,
     /// Whether a member that was missing at that death has returned.
     has_returns: bool,
 }
@@ -87,6 +87,8 @@ struct Census {
     others: usize,
     /// The missing members that the current doubt does not cover.
     separate: usize,
+    /// The members that have just joined during a doubt.
+    joins: usize,
     is_isolated: bool,
     has_new_death: bool,
     /// Whether a member that was missing at the doubt's latest death has just returned.
@@ -169,7 +171,7 @@ impl Missing {
             self.episode = Some(Episode {
                 latest_death: now,
                 renewed_at: now,
-                others_min: census.others,
+                joins: 0,
                 has_returns: false,
             });
         }
@@ -177,10 +179,10 @@ impl Missing {
         let Some(episode) = &mut self.episode else {
             return;
         };
-        episode.others_min = episode.others_min.min(census.others);
+        episode.joins += census.joins;
         episode.has_returns |= census.has_return;
 
-        let are_replaced = census.others >= episode.others_min + census.missing;
+        let are_replaced = episode.joins >= census.missing;
         let has_healed = !census.misses_most() && (episode.has_returns || are_replaced);
         if !has_healed {
             episode.renewed_at = now;
@@ -204,9 +206,12 @@ impl Missing {
             let is_active = row.status.is_active();
             let absence = earlier.remove(&row.name);
             if row.local || (is_active && !is_isolated && !is_unresponsive(row, core)) {
-                census.has_return |= absence
-                    .zip(self.episode.as_ref())
-                    .is_some_and(|(absence, episode)| absence.since <= episode.latest_death);
+                if let Some(episode) = &self.episode {
+                    match absence {
+                        Some(absence) => census.has_return |= absence.since <= episode.latest_death,
+                        None => census.joins += usize::from(!was_active(old, &row.name)),
+                    }
+                }
                 responding.extend(row.address);
                 census.others += 1;
                 continue;
