@@ -5,6 +5,7 @@
 //! A host is an agent and a web server, its *backend*. Freezing a host stops both with SIGSTOP.
 
 pub mod backend;
+#[cfg(target_os = "linux")]
 mod links;
 mod load;
 mod proxy;
@@ -21,6 +22,8 @@ use crate::cluster::Cluster;
 use crate::program::Program;
 use crate::verdicts::Verdicts;
 use backend::Backend;
+#[cfg(target_os = "linux")]
+use links::failed_calls;
 use load::Tally;
 use proxy::Proxy;
 
@@ -55,10 +58,7 @@ pub fn compare(programs: &[Program], flags: &Flags) {
     };
 
     let length = Duration::from_secs(flags.number("--link-seconds", 290).max(1));
-    for (column, rows) in columns
-        .iter_mut()
-        .zip(links::failed_calls(programs, length))
-    {
+    for (column, rows) in columns.iter_mut().zip(failed_calls(programs, length)) {
         column.extend(rows);
     }
 
@@ -72,6 +72,12 @@ pub fn compare(programs: &[Program], flags: &Flags) {
             .collect();
         println!("| {label} | {} |", cells.join(" | "));
     }
+}
+
+#[cfg(not(target_os = "linux"))]
+fn failed_calls(_programs: &[Program], _length: Duration) -> Vec<Column> {
+    eprintln!("bad links are left out: they need Linux");
+    Vec::new()
 }
 
 fn start_cluster(program: &Program, agents: usize) -> Cluster {
