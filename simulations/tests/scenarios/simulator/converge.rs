@@ -273,16 +273,18 @@ fn textbook_gossip_doubles_the_informed_members_while_they_are_few() {
 /// The larger size takes many times longer than the test waits.
 #[test]
 fn a_row_is_printed_while_larger_clusters_still_run() {
+    // The small size takes a second, and the large one far longer than the timeout. The timeout is long
+    // because CI gives this test only idle processor time.
     let space = Workspace::new("rows");
     for command in ["converge", "report"] {
         let mut child = Process::spawn(
             Command::new(env!("CARGO_BIN_EXE_rumord-sim"))
-                .args([command, "--nodes=1024,2", "--runs=200", "--threads=1"])
+                .args([command, "--nodes=2048,2", "--runs=200", "--threads=1"])
                 .current_dir(&*space.0)
                 .stdout(Stdio::piped()),
         );
         Lines::of(&mut child.stdout)
-            .with_timeout(Duration::from_secs(60))
+            .with_timeout(Duration::from_secs(600))
             .wait_for("the row of 2 members", |it| it.trim().starts_with("2 "));
     }
 }
