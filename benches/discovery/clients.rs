@@ -141,6 +141,7 @@ impl Dns {
     }
 
     /// Sends the query and returns the answer's addresses.
+    #[cfg_attr(not(target_os = "linux"), expect(dead_code))]
     pub fn addresses(&self) -> Vec<Ipv4Addr> {
         self.send_query(|message| {
             let records = message.answer().expect("an answer section").limit_to::<A>();
