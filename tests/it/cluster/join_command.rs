@@ -83,7 +83,9 @@ fn an_agent_waits_until_the_command_names_a_member() {
 fn a_joiner_founds_no_cluster_with_a_seed_whose_command_is_still_running() {
     let n1 = Agent::start("n1", &[]);
     let script = Script::new(&format!("sleep 2; echo {}", n1.gossip));
-    let n2 = script.start("n2");
+    // n2 waits `join_retry` for n1's answer. That must suffice on a busy machine, but not outlast the command.
+    let flags = ["--join-command", &script.command, "--join-retry", "1s"];
+    let n2 = Agent::start("n2", &flags);
     let n3 = Agent::start("n3", &["--join", &n2.gossip]);
     n3.wait_for_status("/readyz", 200);
     assert_eq!(n3.get("/v1/members/n1").unwrap().status, 200);

@@ -256,6 +256,7 @@ fn repeated_crashes_are_a_problem_on_both_sides() {
     for _ in 0..5 {
         agents[1].kill();
         cluster.restart(&mut agents, 1);
+        agents[1].wait_for_status("/readyz", 200);
         all_alive(&agents);
         // The store saves its notes between these commits, if not before.
         run(&agents[1], "event first");

@@ -14,7 +14,11 @@ fn launch(volume: &Volume, program: &str, flags: &[&str]) -> Agent {
     let [enter, namespace] = volume.wrapper();
     let data = volume.path("n1");
     let flags = [flags, &["--data-dir", &data, "--service=web=80"]].concat();
-    Starting::spawn_program(&[&enter, &namespace, program], "n1", &flags).ready()
+    let agent = Starting::spawn_program(&[&enter, &namespace, program], "n1", &flags).ready();
+
+    // An agent that has not joined refuses events too, with the same status as on a full disk.
+    agent.wait_for_status("/readyz", 200);
+    agent
 }
 
 /// Takes all free blocks, including those that a stopping agent has released.
@@ -168,7 +172,7 @@ fn a_first_start_on_a_full_disk_fails() {
     fill(&volume);
 
     let errors = volume.run(&format!(
-        "timeout 30 {} agent --name n1 --data-dir disk/n1 --bind {} --http off 2>&1 || echo status $?",
+        "timeout 30 '{}' agent --name n1 --data-dir disk/n1 --bind {} --http off 2>&1 || echo status $?",
         binary::path(),
         own_address(),
     ));
