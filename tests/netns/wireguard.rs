@@ -14,7 +14,9 @@ const SCRIPT: &str = r#"
     key "$1" >/run/key
     shift
     (
-        while kill -0 $$ && ! wg set wg0 listen-port 51820 private-key /run/key; do sleep 0.05; done
+        # wg would take a socket that is not listening yet for a stale one, and delete it.
+        while kill -0 $$ && ! ss -x state listening | grep -q wg0.sock; do sleep 0.05; done
+        wg set wg0 listen-port 51820 private-key /run/key
         while [ $# -gt 0 ]; do
             wg set wg0 peer "$(key "$1" | wg pubkey)" allowed-ips "100.64.0.$1/32" endpoint "$2"
             shift 2
