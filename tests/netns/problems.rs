@@ -4,9 +4,10 @@ use support::alerts::{Recording, scrape};
 use support::netns::{Host, Lab, status, v4};
 use support::problems::{await_problem, failed_checks, has_problem, history, lasting, problems};
 use support::tools::clean;
-use support::{Agent, Dir, Release, Starting, count, key_file, keygen, poll};
+use support::{Agent, Dir, Release, Starting, count, key_file, keygen, poll, poll_within};
 
 use crate::cluster::{all_alive, cluster};
+use crate::link_marks::{DIAGNOSIS_BOUND, await_mark};
 use crate::reachability::block;
 
 pub fn both_sides_of_a_partition_are_told_so() {
@@ -73,6 +74,9 @@ pub fn a_faulty_link_is_a_problem_also_without_a_mark() {
 
     let lossy = &lab.hosts[2];
     lossy.filter("iif eth0 numgen random mod 100 < 40 drop");
+    poll_within(DIAGNOSIS_BOUND, "the diagnosis", || {
+        lossy.ask(|agent| has_problem(agent, "packet-loss").then_some(()))
+    });
     lossy.ask(|agent| await_problem(agent, "packet-loss", "loses packets"));
     let explanation = lossy.get("/v1/members/n3/explain").json();
     assert!(explanation["link_fault"].is_null(), "{explanation}");
@@ -98,10 +102,7 @@ pub fn a_mark_leaves_the_ring_equal_to_that_of_the_latest_release() {
         lab.hosts[3].inside(|| Starting::spawn_program(&[&program], "n4", &flags).ready());
 
     lab.hosts[2].filter("iif eth0 numgen random mod 100 < 40 drop");
-    poll("the mark", || {
-        let explanation = lab.hosts[0].get("/v1/members/n3/explain").json();
-        explanation["link_fault"].is_string().then_some(())
-    });
+    await_mark(&lab.hosts[0], "n3");
     lab.hosts[2].clear_filter();
 
     let owners = |agent: &Agent| {

@@ -17,6 +17,7 @@ mod fault_injection;
 mod greeter;
 mod imported_host;
 mod layouts;
+pub mod link_marks;
 #[cfg(feature = "locks")]
 mod locks;
 mod losses;

@@ -10,12 +10,13 @@ use rustix::process::Signal;
 use serde_json::json;
 use support::netns::{Host, Lab, v4};
 use support::tools::{clean, run};
-use support::{Agent, Dir, Starting, count, http, poll};
+use support::{Agent, Dir, Starting, count, http};
 use tokio::runtime::{Builder, Runtime};
 use tokio::task::JoinHandle;
 
 use super::clients::number;
 use super::{SERVICES, Situation};
+use crate::link_marks::await_mark;
 
 pub const HTTP: &str = "127.0.0.1:7481";
 /// The Traefik route that has the instances of all services.
@@ -207,11 +208,7 @@ impl Site {
         self.host(number)
             .filter(&rules.join("\nth dport 7480 accept\n"));
 
-        let path = format!("/v1/members/n{number}/explain");
-        poll("the mark", || {
-            let explanation = self.host(2).get(&path).json();
-            explanation["link_fault"].is_string().then_some(())
-        });
+        await_mark(self.host(2), &format!("n{number}"));
     }
 
     /// Drops all of its traffic except DNS, which stands for a second network of the name servers.

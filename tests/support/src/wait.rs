@@ -13,7 +13,13 @@ pub const BOUND: Duration = Duration::from_secs(60);
 /// Calls `attempt` until it returns a value.
 #[track_caller]
 pub fn poll<T>(what: &str, attempt: impl FnMut() -> Option<T>) -> T {
-    poll_with_progress(what, || (), attempt)
+    poll_within(BOUND, what, attempt)
+}
+
+/// Like [`poll`], for a condition that may rightly take longer than [`BOUND`].
+#[track_caller]
+pub fn poll_within<T>(bound: Duration, what: &str, attempt: impl FnMut() -> Option<T>) -> T {
+    poll_until_stalled(bound, what, || (), attempt)
 }
 
 /// Like [`poll`], for work whose length depends on the processor's speed. It times out only if
@@ -22,11 +28,21 @@ pub fn poll<T>(what: &str, attempt: impl FnMut() -> Option<T>) -> T {
 pub fn poll_with_progress<P: PartialEq, T>(
     what: &str,
     progress: impl Fn() -> P,
+    attempt: impl FnMut() -> Option<T>,
+) -> T {
+    poll_until_stalled(BOUND, what, progress, attempt)
+}
+
+#[track_caller]
+fn poll_until_stalled<P: PartialEq, T>(
+    bound: Duration,
+    what: &str,
+    progress: impl Fn() -> P,
     mut attempt: impl FnMut() -> Option<T>,
 ) -> T {
     watchdog::watch();
     let start = Instant::now();
-    let (mut reached, mut deadline) = (progress(), start + BOUND);
+    let (mut reached, mut deadline) = (progress(), start + bound);
     loop {
         if let Some(value) = attempt() {
             return value;
@@ -34,7 +50,7 @@ pub fn poll_with_progress<P: PartialEq, T>(
         if Instant::now() >= deadline {
             let current = progress();
             assert!(current != reached, "timed out waiting for: {what}");
-            (reached, deadline) = (current, Instant::now() + BOUND);
+            (reached, deadline) = (current, Instant::now() + bound);
         }
         // Back off, so that long waits leave the processor to other tests.
         let pause = start.elapsed() / 10;
