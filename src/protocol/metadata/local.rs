@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use crate::member::tags::{is_tag_key, needs_escaping};
 use crate::member::{
-    Attribute, Capability, Compression, Metadata, MetadataError, NodeName, Record, Service,
-    ServiceChange, ServiceError, ServiceSet,
+    Attribute, Metadata, MetadataError, NodeName, Record, Service, ServiceChange, ServiceError,
+    ServiceSet,
 };
 use crate::protocol::context::Context;
 use crate::protocol::gossip::{Disseminator, Pace};
@@ -55,10 +55,6 @@ fn try_change(
     if matches!(change, MetadataChange::Tags(_)) {
         cx.with_compression(own, |compression| metadata.refit_services(compression));
     }
-    // A member can always be drained.
-    if !matches!(change, MetadataChange::BeginMaintenance(_)) {
-        check_growth(cx, &metadata)?;
-    }
 
     let lease_left = match (change, &metadata.maintenance) {
         (MetadataChange::BeginMaintenance(lease), _) => lease.length,
@@ -79,8 +75,7 @@ pub fn set_tag(cx: &mut Context, gossip: &mut Disseminator, key: &str, value: Op
         Some(mut metadata) => {
             cx.with_compression(cx.local.hash, |it| metadata.refit_services(it));
             let lease_left = cx.lease_left(cx.local.hash);
-            check_growth(cx, &metadata)
-                .and_then(|()| replace_local(cx, gossip, metadata, lease_left, Pace::Prompt))
+            replace_local(cx, gossip, metadata, lease_left, Pace::Prompt)
                 .map(|_| MetadataOutcome::Changed)
         }
         None => Ok(MetadataOutcome::Unchanged),
@@ -125,7 +120,6 @@ pub fn change_services(
     };
 
     let mut set = current.service_set();
-    let instances = set.instances().len();
     let is_new = |change: &&ServiceChange| change.id().is_some_and(|id| set.instance(id).is_none());
     let first_if_new = changes.first().filter(is_new);
     let released = cx.released.as_ref().map(|released| released.service_set());
@@ -150,14 +144,6 @@ pub fn change_services(
         && (metadata.is_larger_than(current) || check_limits(current).is_ok())
     {
         return Err(error);
-    }
-
-    // An excerpt has all services, so only a registration that would begin to hide tags is refused.
-    if set.instances().len() > instances
-        && let Err(error) = check_older_peers(cx, &metadata)
-        && check_older_peers(cx, current).is_ok()
-    {
-        return Err(error.into());
     }
 
     let changed = metadata != **current;
@@ -186,33 +172,6 @@ pub fn withdraw_services(cx: &mut Context, gossip: &mut Disseminator) {
     // Removals exceed no limit.
     let _ = change_services(cx, gossip, &Vec::from_iter(removals));
     gossip.flush_local(cx);
-}
-
-/// Refuses an addition that the running agents of older releases could not see.
-fn check_growth(cx: &Context, metadata: &Metadata) -> Result<(), MetadataError> {
-    match check_older_peers(cx, metadata) {
-        Err(error)
-            if cx
-                .own_metadata()
-                .is_some_and(|own| metadata.is_larger_than(own)) =>
-        {
-            Err(error)
-        }
-        _ => Ok(()),
-    }
-}
-
-/// Checks that the running agents of older releases can see all of `metadata`.
-fn check_older_peers(cx: &Context, metadata: &Metadata) -> Result<(), MetadataError> {
-    let is_older = |&member: &_| cx.supports(member, Capability::KeyedState) == Some(false);
-    let definitions = metadata.attribute(Attribute::Services);
-    let at_most = definitions.map_or(0, Compression::size_bound);
-    if metadata.check_record_limits_with(at_most).is_ok() || !cx.table.active().iter().any(is_older)
-    {
-        return Ok(());
-    }
-    let compressed = |text| cx.with_compression(cx.local.hash, |it| it.of(text).len());
-    metadata.check_record_limits_with(definitions.map_or(0, compressed))
 }
 
 /// Changes can wait if they concern only instances that peers have not been told about.

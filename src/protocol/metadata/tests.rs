@@ -3,10 +3,11 @@
 use super::*;
 use crate::member::Status;
 use crate::protocol::MetadataChange;
-use crate::protocol::context::restated;
 use crate::protocol::context::testing::{context, member};
+use crate::protocol::context::{Context, restated};
 use crate::protocol::gossip::Disseminator;
-use crate::wire::Update;
+use crate::protocol::outbox::StreamId;
+use crate::wire::{Message, Update};
 
 /// Returns the owner of large metadata and a peer that has received its announcement.
 fn announced() -> (Context, Context) {
