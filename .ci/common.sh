@@ -7,12 +7,10 @@ export PATH="$cache/bin:$PATH:/usr/sbin:/sbin"
 export CARGO_TERM_COLOR=never
 target=$(realpath -m "${CARGO_TARGET_DIR:-target}")
 
-# The commits that the compatibility promises refer to, by version.
-declare -A releases=(
-    [0.1]=5803108 [0.2]=c86b679 [0.3]=f80374af [0.4]=335f60c2 [0.5]=8357ec18 [0.6]=254489b1
-    [0.7]=c902e77f [0.8]=54363947
-)
-mapfile -t versions < <(printf '%s\n' "${!releases[@]}" | sort --version-sort)
+# The release that the compatibility promises refer to.
+last_version=0.9
+last_commit=ab5f985f
+
 oldest_rust=$(sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)
 oldest_bin=$cache/rust-$oldest_rust/bin
 
@@ -24,7 +22,9 @@ lint() {
     cargo fmt --all --check
     rustfmt --edition 2024 --check fuzz/fuzz_targets/*.rs
     step "clippy"
-    cargo clippy --locked --workspace --all-targets --all-features -- -D warnings
+    # The workspace's features make Cargo compile SQLite once more, and Clippy never runs it.
+    cargo clippy --locked --workspace --all-targets --all-features \
+        --config profile.dev.package.libsqlite3-sys.opt-level=0 -- -D warnings
 }
 
 # Installs system packages, which works only as root on Debian or Ubuntu.
@@ -70,14 +70,11 @@ use_cached_target() {
     echo "$PWD" >"$cache/checkout"
 }
 
-# Exports the variables by which the tests find the binaries of these versions, and builds those not given.
-use_releases() {
-    local version variable program
-    for version in "$@"; do
-        variable=RUMORD_RELEASE_${version/./_}_BIN
-        program=${!variable:-$(.ci/build-release "$version")}
-        export "$variable=$program"
-    done
+# Sets last_program to the last release's binary, which it builds unless it is given, and exports it for the tests.
+use_last_release() {
+    local variable=RUMORD_RELEASE_${last_version/./_}_BIN
+    last_program=${!variable:-$(.ci/build-release)}
+    export "$variable=$last_program"
 }
 
 # Runs a command that compiles another copy of rumord, reusing this checkout's dependency builds.
@@ -86,12 +83,12 @@ sharing_dependencies() {
     CARGO_TARGET_DIR=$target CARGO_INCREMENTAL=0 RUSTC_WORKSPACE_WRAPPER=env "$@"
 }
 
-# Extracts a commit to $cache/COMMIT/source. It gets today's profiles, so that dependency builds
+# Extracts the last release to $cache/COMMIT/source. It gets today's profiles, so that dependency builds
 # match, and new timestamps, so that Cargo never takes another copy's artifacts as up to date.
 extract_release() {
-    local source=$cache/$1/source
+    local source=$cache/$last_commit/source
     mkdir -p "$source"
-    git archive "$1" | tar -xm -C "$source"
+    git archive "$last_commit" | tar -xm -C "$source"
     sed -i '/^\[profile\./,$d' "$source/Cargo.toml"
     sed -n '/^\[profile\./,$p' Cargo.toml >>"$source/Cargo.toml"
 }

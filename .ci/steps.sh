@@ -1,10 +1,12 @@
 # The steps of .ci/run. Each builds what it needs, so that it can run alone.
 #
-#   lint, docs, licences   format, Clippy, workflows, rustdoc and the dependencies
-#   api                    the Rust API against the latest release
-#   releases, build        the builds of the oldest and the latest release, and of the tests
+#   lint, docs             format, Clippy and rustdoc
+#   build                  the builds of the tests and of the last release
+#   tools                  the installation of other programs, which begins with the run
+#   workflows, licences    the GitHub workflows and the dependencies
+#   programs               the last release's examples and tutorial, and the Rust items in its manual
 #   tests                  the README's tests
-#   agents                 the ignored tests: slow ones, and those with other programs, a browser or released binaries
+#   agents                 the ignored tests: slow ones, and those with other programs, a browser or the last release
 #   network                agents in network namespaces; needs root or user namespaces
 #   simulator              the simulator's tests, which use the idle time of the other steps
 #   contract               the agent against its OpenAPI document, and against the settings that the simulator writes
@@ -18,20 +20,16 @@
 #   embedding, install     the crate's use and installation outside the checkout
 #   readme                 the README's commands in a fresh clone, as an ordinary user of a minimal system; needs root
 #
-# On two cores, agents takes 15 minutes, network and simulator 10 each, tests 5, and the builds and lints 10. An
-# empty cache adds 15. The cache holds only dependencies, so rumord's own crates are compiled for each checkout.
+# The steps agents, network and simulator take longest. The cache holds only tools, dependencies and the last
+# release, so rumord's own crates are compiled for each checkout.
 # A run ends with each step's time, and with the command that repeats the failed ones.
 
-usual_steps=(lint docs licences api releases build tests agents network simulator contract)
+usual_steps=(lint docs build tools workflows licences programs tests agents network simulator contract)
 full_steps=(swarm features oldest-rust platforms packages systemd embedding install readme)
 
 # Prints why a run of all steps leaves this one out, if it does.
 reason_to_omit() {
     case $1 in
-    api)
-        # The checker takes ten minutes to compile, which a run with an empty cache cannot spare.
-        [[ -n $full ]] || command -v cargo-semver-checks >/dev/null || echo "run \`.ci/run api\` once"
-        ;;
     oldest-rust | platforms) command -v micromamba >/dev/null || echo "needs micromamba" ;;
     systemd | readme) ((EUID == 0)) || echo "needs root" ;;
     esac
@@ -39,7 +37,6 @@ reason_to_omit() {
 
 step_lint() {
     lint
-    actionlint
 
     crates() { cargo tree --locked --all-features --edges "$1" --prefix none --format '{p} {f}' | sed 's/ (\*)$//'; }
     local of_agent of_tests
@@ -55,26 +52,35 @@ step_docs() {
     RUSTDOCFLAGS="-D warnings" cargo doc --locked --workspace --no-deps --all-features
 }
 
+# Installing the tools mostly waits for downloads, so it runs beside the steps that only compile.
+start_tools() {
+    local needed_first=()
+    command -v cc >/dev/null || needed_first+=(gcc libc6-dev)
+    command -v jq >/dev/null || needed_first+=(jq)
+    install_packages "${needed_first[@]}"
+    start_job tools .ci/install-tools $full
+}
+
+step_tools() {
+    finish_job tools .ci/install-tools $full
+}
+
+step_workflows() {
+    actionlint
+}
+
 step_licences() {
     .ci/install-cargo-tools cargo-deny
     cargo deny --workspace --log-level error check licenses bans sources
 }
 
-step_api() {
-    .ci/install-cargo-tools cargo-semver-checks
-    .ci/check-api $full
-}
-
-step_releases() {
-    if [[ -n $full ]]; then
-        use_releases "${versions[@]}"
-    else
-        use_releases "${versions[0]}" "${versions[-1]}"
-    fi
-}
-
 step_build() {
     cargo test --locked --all-features --no-run
+    use_last_release
+}
+
+step_programs() {
+    .ci/check-programs
 }
 
 # This is the README's command, with an ordinary user's limit on open files.
@@ -92,33 +98,21 @@ step_contract() {
 }
 
 step_agents() {
-    step_releases
     tests/run-slow --agents
 }
 
 step_network() {
-    step_releases
     tests/run-slow --network
 }
 
 # The compiler often uses only one core, and many tests wait. The simulator's tests fill those gaps from
-# the idle scheduling class. Job control gives them a process group that can be stopped as a whole.
+# the idle scheduling class.
 start_simulator() {
-    simulator_dir=$(mktemp -d)
-    set -m
-    { chrt --idle 0 tests/run-slow --simulator && touch "$simulator_dir/passed"; } </dev/null &>"$simulator_dir/log" &
-    simulator=$!
-    set +m
-    trap 'kill -- "-$simulator" 2>/dev/null || true; rm -rf "$simulator_dir"' EXIT
+    start_job simulator chrt --idle 0 tests/run-slow --simulator
 }
 
 step_simulator() {
-    if [[ -z ${simulator:-} ]]; then
-        tests/run-slow --simulator
-    else
-        tail --lines=+1 --follow --pid="$simulator" "$simulator_dir/log"
-        [[ -e $simulator_dir/passed ]]
-    fi
+    finish_job simulator tests/run-slow --simulator
 }
 
 step_swarm() {

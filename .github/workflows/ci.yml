@@ -29,7 +29,7 @@ jobs:
     steps:
       - uses: actions/checkout@v4
         with:
-          # The compatibility checks build the released commits.
+          # The compatibility checks build the last release.
           fetch-depth: 0
           persist-credentials: false
       - run: git config --global --add safe.directory '*'

@@ -1,6 +1,6 @@
 //! A mock API that serves a real agent's web page.
 
-use std::io::{BufRead, BufReader, Read, Write};
+use std::io::{BufRead, BufReader, Write};
 use std::net::{TcpListener, TcpStream};
 use std::sync::{Arc, Condvar, Mutex};
 use std::thread;
@@ -303,7 +303,5 @@ fn proxy(host: &str, stream: &mut TcpStream, path: &str) -> std::io::Result<()> 
         node,
         "GET {path} HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n\r\n"
     )?;
-    let mut answer = Vec::new();
-    node.read_to_end(&mut answer)?;
-    stream.write_all(&answer)
+    stream.write_all(&support::stream::read_until_closed(node)?)
 }

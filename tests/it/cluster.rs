@@ -38,3 +38,4 @@ mod slow_disk;
 mod stalls;
 mod store;
 mod wrong_key;
+mod zones;

@@ -7,7 +7,7 @@
 //! routines:
 //!
 //! ```sh
-//! export RUMORD_RELEASE_0_8_BIN=$(.ci/build-release 0.8)
+//! export RUMORD_RELEASE_0_9_BIN=$(.ci/build-release)
 //! cargo test --all-features --test it -- --include-ignored routines::
 //! ```
 

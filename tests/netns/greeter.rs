@@ -88,9 +88,15 @@ impl Greeter {
     }
 }
 
-/// Runs `test` with the example's binary, which Cargo puts beside the agent's.
+/// Runs `test` with the example's binary, which Cargo puts beside the agent's. `RUMORD_TEST_GREETER` selects
+/// another one.
 fn with_program(test: impl FnOnce(&Path)) {
-    test(binary::built("greeter", "greeter").as_ref());
+    let named = std::env::var("RUMORD_TEST_GREETER");
+    test(
+        named
+            .unwrap_or_else(|_| binary::built("greeter", "greeter"))
+            .as_ref(),
+    );
 }
 
 fn start_agent(lab: &mut Lab, index: usize, extra: &[&str]) {

@@ -4,7 +4,7 @@ use support::alerts::{Recording, scrape};
 use support::netns::{Host, Lab, status, v4};
 use support::problems::{await_problem, failed_checks, has_problem, history, lasting, problems};
 use support::tools::clean;
-use support::{Agent, Dir, Release, Starting, count, key_file, keygen, poll, poll_within};
+use support::{Agent, Dir, count, key_file, keygen, poll, poll_within};
 
 use crate::cluster::{all_alive, cluster};
 use crate::link_marks::{DIAGNOSIS_BOUND, await_mark};
@@ -82,39 +82,25 @@ pub fn a_faulty_link_is_a_problem_also_without_a_mark() {
     assert!(explanation["link_fault"].is_null(), "{explanation}");
 }
 
-pub fn a_mark_leaves_the_ring_equal_to_that_of_the_latest_release() {
-    let mut lab = Lab::new(4);
-    let seed = v4(1).to_string();
-    for (host, name) in lab.hosts.iter_mut().zip(["n1", "n2", "n3"]) {
-        host.start(name, &["--join", &seed]);
-    }
-    let bind = format!("{}:7480", v4(4));
-    let flags = [
-        "--cluster=lab",
-        "--profile=lan",
-        "--bind",
-        &bind,
-        "--join",
-        &seed,
-    ];
-    let program = Release::LATEST.program();
-    let released =
-        lab.hosts[3].inside(|| Starting::spawn_program(&[&program], "n4", &flags).ready());
+pub fn a_mark_leaves_the_ring_as_it_is() {
+    let lab = cluster(3);
+    let owners = |agent: &Agent| {
+        let owner = |key| agent.json(&format!("/v1/ring/key-{key}"))["owners"][0]["name"].take();
+        Vec::from_iter((0..40).map(owner))
+    };
+    let before = poll("a ring of all members", || {
+        let owners = lab.hosts[0].ask(owners);
+        let owns_keys = |name: &&str| owners.contains(&(*name).into());
+        ["n1", "n2", "n3"].iter().all(owns_keys).then_some(owners)
+    });
 
     lab.hosts[2].filter("iif eth0 numgen random mod 100 < 40 drop");
     await_mark(&lab.hosts[0], "n3");
     lab.hosts[2].clear_filter();
 
-    let owners = |agent: &Agent| {
-        let owner = |key| agent.json(&format!("/v1/ring/key-{key}"))["owners"][0]["name"].take();
-        Vec::from_iter((0..40).map(owner))
-    };
-    poll("equal rings", || {
-        let expected = lab.hosts[3].inside(|| owners(&released));
-        let are_equal = lab.hosts[..3]
-            .iter()
-            .all(|host| host.ask(owners) == expected);
-        (are_equal && expected.contains(&"n3".into())).then_some(())
+    poll("the same ring", || {
+        let is_same = |host: &Host| host.ask(owners) == before;
+        lab.hosts.iter().all(is_same).then_some(())
     });
 }
 

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use rustix::process::Signal;
 use serde_json::Value;
 use support::netns::{Host, Lab, status, v4};
-use support::{Cluster, Release, poll};
+use support::poll;
 
 use crate::cluster::{all_alive, cluster, nobody_dies};
 
@@ -192,25 +192,4 @@ pub fn a_failure_is_detected_where_only_tcp_passes() {
         pass_only_tcp(&lab, blocked);
         assert_last_dies(&lab, signal);
     }
-}
-
-pub fn an_agent_of_0_6_is_not_asked_to_relay_over_tcp() {
-    let released = Release::V0_6.program();
-    let mut lab = Lab::new(6);
-    let seed = v4(1).to_string();
-    let older = Cluster::new(&["--profile=lan"]).program(&released);
-    let current = Cluster::new(&["--profile=lan"]);
-    for (index, host) in lab.hosts.iter_mut().enumerate() {
-        let version = if index == 0 { &older } else { &current };
-        let bind = v4(index + 1).to_string();
-        host.launch(version, index, &["--bind", &bind, "--join", &seed]);
-    }
-    all_alive(&lab);
-
-    pass_only_tcp(&lab, 6);
-    assert_last_dies(&lab, Signal::KILL);
-    let labels = ["\"received\"", "\"ping-req\"", "\"stream\""];
-    let requests = |host: &Host| host.ask(|agent| agent.metric("rumord_messages_total", &labels));
-    assert_eq!(requests(&lab.hosts[0]), 0.0);
-    assert!(lab.hosts[1..5].iter().any(|host| requests(host) > 0.0));
 }

@@ -8,12 +8,11 @@ use support::cpu::Slots;
 use support::watchdog::Watched;
 use support::{Dir, netns};
 
-/// Default number of concurrent tests. They mostly wait, so the CPU count is irrelevant.
-const THREADS: usize = 16;
 /// Concurrent tests with client load. Each takes about a third of a core and has tight deadlines.
 static LOADED: Slots = Slots::new(2);
-/// Concurrent tests beside those.
-static IDLE: Slots = Slots::new(4);
+/// Concurrent tests beside those. They mostly wait, so the CPU count is irrelevant.
+static IDLE: Slots = Slots::new(IDLE_SLOTS);
+const IDLE_SLOTS: usize = 4;
 
 /// A named test.
 pub struct Case {
@@ -26,7 +25,10 @@ pub struct Case {
 /// Runs the tests that the command line selects. They are all ignored by default.
 pub fn run(quick: Vec<Case>, slow: Vec<Case>, loaded: Vec<Case>) -> ExitCode {
     let mut arguments = Arguments::from_args();
-    arguments.test_threads.get_or_insert(THREADS);
+    // The loaded tests come first, and each holds a thread while it waits for its slot.
+    arguments
+        .test_threads
+        .get_or_insert(loaded.len() + IDLE_SLOTS);
     let runs_ignored = arguments.ignored || arguments.include_ignored;
     let prepared = runs_ignored.then(netns::prepare);
     let captures = !arguments.nocapture;

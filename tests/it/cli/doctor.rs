@@ -100,14 +100,14 @@ fn another_key_is_named_on_both_sides() {
     assert!(said.starts_with("join: "), "{said}");
 }
 
-/// Restarts the third of three agents of `program` with a wrong key, and then with the right one.
-pub(crate) fn correct_a_wrong_key(program: &str) {
+#[test]
+fn a_wrong_key_takes_one_line_whose_remedy_works() {
     let dir = Dir::new();
     let right = keygen();
     let start = |name: &str, key: &str, flags: &[&str]| {
         let keys = key_file(&dir, &format!("{name}.keys"), &[key]);
         let own = ["--key-file", &keys, "--data-dir", &dir.path(name)];
-        Starting::spawn_program(&[program], name, &[&own, flags].concat()).ready()
+        Agent::start(name, &[&own, flags].concat())
     };
     let n1 = start("n1", &right, &[]);
     let n2 = start("n2", &right, &["--join", &n1.gossip]);
@@ -151,11 +151,6 @@ pub(crate) fn correct_a_wrong_key(program: &str) {
 
     let n3 = restart(n3, &right);
     all_alive([&n1, &n2, &n3]);
-}
-
-#[test]
-fn a_wrong_key_takes_one_line_whose_remedy_works() {
-    correct_a_wrong_key(support::binary::path());
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! Aborted connections, floods and changes to a name's case.
 
-use std::io::{Read, Write};
+use std::io::Write;
 use std::net::{Shutdown, TcpStream};
 use std::time::Duration;
 
@@ -21,8 +21,7 @@ fn converse(agent: &Agent, bytes: &[u8]) -> std::io::Result<Vec<u8>> {
     stream.set_read_timeout(Some(BEFORE_PATIENCE_ENDS))?;
     stream.write_all(bytes)?;
     stream.shutdown(Shutdown::Write)?;
-    let mut answer = Vec::new();
-    stream.read_to_end(&mut answer).map(|_| answer)
+    support::stream::read_until_closed(stream)
 }
 
 /// A TCP health check of the port must not hold a stream slot.

@@ -2,7 +2,7 @@
 
 use rustix::process::Signal;
 use support::problems::lasting;
-use support::{Agent, Cluster, NOBODY, Release, all_alive, count, poll};
+use support::{Agent, Cluster, all_alive, count};
 
 use super::store::await_saved_peers;
 
@@ -74,33 +74,5 @@ fn agents_that_stopped_at_once_meet_without_their_seed() {
             cluster.launch(index, &["--bind", &agents[index].gossip, "--join", seed])
         };
         all_alive(&[restart(1), restart(2)]);
-    }
-}
-
-#[test]
-#[ignore = "needs released binaries"]
-fn a_released_agent_at_the_address_of_a_peer_that_left_stays_apart() {
-    let released = Release::LATEST.program();
-    let cluster = Cluster::new(&[]).persistent();
-    let agents = poll("a stop in which n2 sees n3 leave", || {
-        let mut agents = running(&cluster);
-        stop_at_once(&mut agents);
-
-        let database = rusqlite::Connection::open(cluster.dir.path("n2/rumord.db")).unwrap();
-        let query = "select count(*) from last_run_peer where peer like 'n3 %'";
-        let saved: i64 = database.query_row(query, [], |row| row.get(0)).unwrap();
-        (saved == 1).then_some(agents)
-    });
-
-    // The host has been rolled back and moved, and its new seed is not running yet.
-    let flags = ["--bind", &agents[2].gossip, "--join", NOBODY];
-    let moved = cluster.launch_program(&released, 2, &flags);
-    let returned = cluster.launch(1, &["--join", &agents[0].gossip]);
-
-    poll("two announcements", || {
-        (moved.metric("rumord_", &["reason=\"unknown-type\""]) >= 2.0).then_some(())
-    });
-    for agent in [&moved, &returned] {
-        assert_eq!(count(&agent.json("/v1/members"), "alive"), 1);
     }
 }

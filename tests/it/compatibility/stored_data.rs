@@ -1,5 +1,7 @@
 //! Opens the data directories that released agents left behind after a crash.
 
+mod special;
+
 use std::collections::BTreeSet;
 use std::fs;
 use std::time::{Duration, UNIX_EPOCH};
@@ -11,9 +13,10 @@ use serde_json::{Value, json};
 use support::event_log::user_events;
 use support::http::JSON;
 use support::problems::{await_absence, await_problem};
+use support::release::Release;
 use support::{Agent, Dir, Starting, member, poll, tools};
 
-use super::{Release, get_json};
+use super::get_json;
 
 /// A response that the released agent gave before it was killed.
 fn recorded(release: Release, file: &str) -> Value {
@@ -50,7 +53,11 @@ fn start_as(name: &str, dir: &Dir, wrapper: &[&str], flags: &[&str]) -> Agent {
 
 /// The clock setting for shortly after the recording, for records that expire.
 fn clock_after_recording(release: Release) -> String {
-    let recorded_at = recorded(release, "recorded-at").as_i64().unwrap();
+    clock_after(&recorded(release, "recorded-at"))
+}
+
+fn clock_after(unix_seconds: &Value) -> String {
+    let recorded_at = unix_seconds.as_i64().unwrap();
     let now = UNIX_EPOCH.elapsed().unwrap().as_secs();
     format!("FAKETIME={:+}", recorded_at + 5 - now.cast_signed())
 }
@@ -78,6 +85,18 @@ fn assert_contains(now: &Value, before: &Value, path: &str) {
     }
 }
 
+fn key_ids(keyring: &Value) -> Vec<Value> {
+    let keys = keyring["keys"].as_array().unwrap();
+    keys.iter().map(|key| key["id"].clone()).collect()
+}
+
+/// The store of the member `name` in a copy of the fixture.
+fn open_store(dir: &Dir, name: &str) -> SqliteStore {
+    let data = dir.path(&format!("copy/data-{name}"));
+    let now = UNIX_EPOCH.elapsed().unwrap();
+    SqliteStore::open(data.as_ref(), "default", now.as_secs(), || 1).unwrap()
+}
+
 #[test]
 fn identity_and_keyring_are_kept() {
     for release in Release::ALL {
@@ -87,13 +106,9 @@ fn identity_and_keyring_are_kept() {
         assert_eq!(now["node_id"], before["node_id"]);
         assert!(now["generation"].as_u64() > before["generation"].as_u64());
         assert_contains(&now["sealing"], &before["sealing"], "sealing");
-        let ids = |keyring: Value| -> Vec<Value> {
-            let keys = keyring["keys"].as_array().unwrap();
-            keys.iter().map(|key| key["id"].clone()).collect()
-        };
         assert_eq!(
-            ids(get_json(&agent, "/v1/keys")),
-            ids(recorded(release, "keys.json"))
+            key_ids(&get_json(&agent, "/v1/keys")),
+            key_ids(&recorded(release, "keys.json"))
         );
     }
 }
@@ -262,9 +277,7 @@ fn events_and_keys_keep_their_age_on_the_expiry_clock() {
 fn the_last_run_is_kept() {
     for release in Release::V0_5.and_later() {
         let dir = copy(release);
-        let (data, now) = (dir.path("copy/data-n5"), UNIX_EPOCH.elapsed().unwrap());
-        let store = SqliteStore::open(data.as_ref(), "default", now.as_secs(), || 1).unwrap();
-        let run = store.load_last_run();
+        let run = open_store(&dir, "n5").load_last_run();
         assert!(run.has_left);
         assert_eq!(run.join, ["127.0.9.6:7480", "127.0.9.7:7480"]);
         let view = run.view.unwrap();
@@ -282,10 +295,7 @@ fn the_last_run_is_kept() {
 fn the_time_limits_of_saved_peers_are_kept() {
     for release in Release::V0_6.and_later() {
         let dir = copy(release);
-        let data = dir.path("copy/data-n8");
-        let now = UNIX_EPOCH.elapsed().unwrap();
-        let store = SqliteStore::open(data.as_ref(), "default", now.as_secs(), || 1).unwrap();
-        let view = store.load_last_run().view.unwrap();
+        let view = open_store(&dir, "n8").load_last_run().view.unwrap();
 
         let hour = Duration::from_secs(3600);
         assert_eq!(view.ephemeral, [("n9".parse().unwrap(), hour)]);
@@ -301,10 +311,7 @@ fn the_time_limits_of_saved_peers_are_kept() {
 fn the_maintenance_window_of_a_saved_peer_is_kept() {
     for release in Release::V0_7.and_later() {
         let dir = copy(release);
-        let data = dir.path("copy/data-n11");
-        let now = UNIX_EPOCH.elapsed().unwrap();
-        let store = SqliteStore::open(data.as_ref(), "default", now.as_secs(), || 1).unwrap();
-        let view = store.load_last_run().view.unwrap();
+        let view = open_store(&dir, "n11").load_last_run().view.unwrap();
 
         let [(member, remaining)] = &view.in_maintenance[..] else {
             panic!("{view:?}");
@@ -314,6 +321,62 @@ fn the_maintenance_window_of_a_saved_peer_is_kept() {
             (3500..=3600).contains(&remaining.as_secs()),
             "{remaining:?}"
         );
+    }
+}
+
+#[test]
+fn peers_that_left_together_or_were_renamed_are_kept() {
+    for release in Release::V0_9.and_later() {
+        let dir = copy(release);
+        let view = |name| open_store(&dir, name).load_last_run().view.unwrap();
+
+        let peers = view("n16").left_together;
+        let peers = peers
+            .iter()
+            .map(|peer| format!("{} {}", peer.name, peer.address));
+        assert_eq!(Vec::from_iter(peers), ["n17 127.0.9.17:7480"]);
+        assert_eq!(view("n18").renamed, ["n19".parse().unwrap()]);
+    }
+}
+
+/// The last run of `n14` began on a full disk. The clock is set to before that run, so only its mark can make
+/// the next generation a higher one.
+#[test]
+#[ignore = "needs faketime"]
+fn a_marked_generation_and_its_event_ids_are_not_reused() {
+    for release in Release::V0_9.and_later() {
+        let dir = copy(release);
+        let marked = recorded(release, "n14-self.json")["generation"]
+            .as_u64()
+            .unwrap();
+        let clock = clock_after(&json!(marked - 600));
+        let agent = start_as("n14", &dir, &tools::with_fake_clock(&clock), &[]);
+
+        assert_eq!(get_json(&agent, "/v1/self")["generation"], marked + 1);
+        assert_eq!(user_events(&agent)[0]["payload"], "before");
+        let next = agent
+            .post("/v1/events", r#"{"name": "deploy"}"#)
+            .unwrap()
+            .json();
+        let last_id = recorded(release, "n14-events.json")["head"].as_u64();
+        assert!(next["id"].as_u64() > last_id, "{next}");
+    }
+}
+
+/// The key file of `n21` had a second key. Only `key-file.ids` tells it from the key that a command installed.
+#[test]
+fn a_key_that_is_deleted_from_the_file_is_removed() {
+    for release in Release::V0_9.and_later() {
+        let dir = copy(release);
+        let agent = start_as("n21", &dir, &[], &[]);
+
+        let in_file = recorded(release, "n21-file-keys.json");
+        let mut expected = key_ids(&recorded(release, "n21-keys.json"));
+        expected.retain(|id| *id == in_file["primary"] || !key_ids(&in_file).contains(id));
+        assert_eq!(expected.len(), 2);
+        poll("the removal", || {
+            (key_ids(&get_json(&agent, "/v1/keys")) == expected).then_some(())
+        });
     }
 }
 
@@ -424,18 +487,34 @@ fn voters_and_a_held_lock_are_kept() {
     Release::V0_2.and_later().for_each(assert_lock_kept);
 }
 
+/// The disk of `n15` filled up while it voted, and the group's majority now needs it.
+#[cfg(feature = "locks")]
+#[test]
+fn a_voter_with_a_sealed_count_of_commits_votes_again() {
+    for release in Release::V0_9.and_later() {
+        let dir = copy(release);
+        let sealed = start_as("n15", &dir, &[], &["--voter"]);
+        let _other = start_as("n22", &dir, &[], &["--voter", "--join", &sealed.gossip]);
+        assert_held(&sealed, &recorded(release, "n15-lock.json"));
+    }
+}
+
 /// Two of the three recorded voters form a majority only if both keep their ids and logs. From
 /// 0.3.0, that includes verifying the checksum of every row.
 #[cfg(feature = "locks")]
 fn assert_lock_kept(release: Release) {
-    use support::locks::Api;
-
     let dir = copy(release);
     let first = start(&dir, &[], &["--voter"]);
     let _second = start_as("n2", &dir, &[], &["--voter", "--join", &first.gossip]);
-    let (api, path) = (Api::new(&first.http), "/v1/locks/backup");
-    let held = recorded(release, "lock.json");
-    assert_contains(&api.get(path), &held, "lock");
+    assert_held(&first, &recorded(release, "lock.json"));
+}
+
+/// Asserts that the recorded holder still has the lock `held`, and that the group grants others.
+#[cfg(feature = "locks")]
+fn assert_held(agent: &Agent, held: &Value) {
+    let api = support::locks::Api::new(&agent.http);
+    let path = "/v1/locks/backup";
+    assert_contains(&api.get(path), held, "lock");
 
     let rival = json!({"holder": "another-holder-0002", "ttl": "5m"});
     assert_eq!(api.send("POST", path, &rival).0, 409);

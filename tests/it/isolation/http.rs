@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use support::http::Client;
+use support::stream::text_until_closed;
 use support::{Agent, BOUND, Cluster, Process, binary, cpu, poll};
 
 /// The memory limit of the Kubernetes manifests.
@@ -55,8 +56,7 @@ impl Request {
         if head[9..].starts_with("200") {
             return Some(Head(head));
         }
-        let mut body = String::new();
-        self.0.read_to_string(&mut body).unwrap();
+        let body = text_until_closed(&mut self.0);
         let is_refusal = head[9..].starts_with("503") && head.contains("retry-after: ");
         assert!(is_refusal && body.contains("retry later"), "{head}{body}");
         None
@@ -370,8 +370,7 @@ fn unfinished_uploads_share_a_budget_and_leave_room_for_small_ones() {
         assert!(small.status < 300, "{small:?}");
         let finish = |upload: &mut Request| {
             upload.0.get_mut().write_all(b"}").unwrap();
-            let mut text = String::new();
-            upload.0.read_to_string(&mut text).unwrap();
+            let text = text_until_closed(&mut upload.0);
             text.contains(" 503 ") && text.contains("memory for requests")
         };
         let refused = uploads.iter_mut().rev().map(finish).filter(|&it| it);

@@ -77,15 +77,15 @@ async fn a_suspect_stays_only_if_the_selection_keeps_it() {
     await_ports(&keeping, &[1, 2, 3]).await;
 }
 
-/// Freezes the peers of an agent of `cluster`. The service must then have the ports `offered`.
-pub async fn check_isolation(cluster: &Cluster, offered: &[u16]) {
+/// Freezes the peers of an agent of `cluster`.
+pub async fn check_isolation(cluster: &Cluster) {
     let (agents, service) = start(cluster).await;
     for peer in &agents[1..] {
         peer.signal(Signal::STOP);
     }
     agents[0].wait_for("the isolation", |table| count(table, "dead") == 2);
     await_state(&service, "a stale list", |service| !service.is_current()).await;
-    await_ports(&service, offered).await;
+    await_ports(&service, &[1]).await;
 
     run(&agents[0], "service disable web");
     await_ports(&service, &[2, 3]).await;
@@ -100,7 +100,7 @@ pub async fn check_isolation(cluster: &Cluster, offered: &[u16]) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn an_isolated_agent_changes_only_its_own_instances() {
-    check_isolation(&Cluster::new(&[]), &[1]).await;
+    check_isolation(&Cluster::new(&[])).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]

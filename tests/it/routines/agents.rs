@@ -7,7 +7,7 @@ mod recipes;
 mod sampler;
 mod sites;
 
-use support::{Lines, Release, binary};
+use support::{Lines, binary, release};
 
 use super::observer::Exception::{
     EventsOfMovedHost, IncompleteView, JointRestart, OffInMaintenance,
@@ -217,21 +217,19 @@ fn slow_restart_while_a_silent_peer_is_owed_an_event() {
 }
 
 #[test]
-#[ignore = "slow, and needs released binaries"]
-fn slow_upgrade_and_rollback() {
-    let previous = Release::LATEST.program();
+#[ignore = "slow, and needs the last release"]
+fn slow_upgrade() {
+    let previous = release::last_program();
     routine(|fleet| {
         for host in HOSTS {
             fleet.set_program(host, &previous);
         }
         form(fleet, &HOSTS);
-        for program in [binary::path(), &previous] {
-            roll(fleet, |fleet, host| {
-                fleet.set_program(host, program);
-                fleet.restart(&[host]);
-                fleet.command(host, "wait --converged --timeout 60s");
-            });
-        }
+        roll(fleet, |fleet, host| {
+            fleet.set_program(host, binary::path());
+            fleet.restart(&[host]);
+            fleet.command(host, "wait --converged --timeout 60s");
+        });
     });
 }
 

@@ -77,7 +77,7 @@ impl Starting {
 
         let mut command = wrapped(program);
         if cfg!(debug_assertions) {
-            // Older releases ignore the variable, but would refuse the flag.
+            // A test's own flag takes precedence over the variable.
             command.env("RUMORD_DOUBT_TIMEOUT", "0s");
         }
         Self::launch(command, name, &arguments, &["--http", "--bind"])

@@ -1,8 +1,15 @@
-//! The released versions, with their binaries and recorded data.
+//! The recorded data of every release, and the binary of the last one.
 
 use std::env;
 
 use crate::tools;
+
+/// The path of the last release's binary. Mark the test with `#[ignore = "needs the last release"]`.
+pub fn last_program() -> String {
+    let last = Release::ALL[Release::ALL.len() - 1];
+    let variable = format!("RUMORD_RELEASE_0_{}_BIN", last as u8);
+    env::var(&variable).unwrap_or_else(|_| panic!("set {variable}=$(.ci/build-release)"))
+}
 
 /// A released version.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -16,11 +23,12 @@ pub enum Release {
     V0_6,
     V0_7,
     V0_8,
+    V0_9,
 }
 
 impl Release {
     /// All releases, oldest first.
-    pub const ALL: [Release; 8] = [
+    pub const ALL: [Release; 9] = [
         Release::V0_1,
         Release::V0_2,
         Release::V0_3,
@@ -29,39 +37,21 @@ impl Release {
         Release::V0_6,
         Release::V0_7,
         Release::V0_8,
+        Release::V0_9,
     ];
 
     /// The predecessor of this version.
     pub const LATEST: Release = Release::ALL[Release::ALL.len() - 1];
 
+    /// The path of the last release's binary.
+    pub fn program(self) -> String {
+        assert_eq!(self, Release::LATEST);
+        last_program()
+    }
+
     /// This release and all later ones.
     pub fn and_later(self) -> impl Iterator<Item = Release> {
         Release::ALL.into_iter().filter(move |&it| it >= self)
-    }
-
-    /// This release and all earlier ones.
-    pub fn and_earlier(self) -> impl Iterator<Item = Release> {
-        Release::ALL.into_iter().filter(move |&it| it <= self)
-    }
-
-    /// The path of its binary. Only a full run has those between the oldest and the latest, so a
-    /// test that needs one must have the version in its name, such as `_0_2`.
-    pub fn program(self) -> String {
-        let variable = self.variable();
-        env::var(&variable)
-            .unwrap_or_else(|_| panic!("set {variable}=$(.ci/build-release 0.{})", self as u8))
-    }
-
-    /// The path of its binary, if this run includes it. Every run includes the oldest and the latest.
-    pub fn selected(self) -> Option<String> {
-        match self {
-            Release::V0_1 | Release::LATEST => Some(self.program()),
-            _ => env::var(self.variable()).ok(),
-        }
-    }
-
-    fn variable(self) -> String {
-        format!("RUMORD_RELEASE_0_{}_BIN", self as u8)
     }
 
     /// The path of a file that was recorded with this release.
@@ -75,6 +65,7 @@ impl Release {
             Release::V0_6 => "254489b1",
             Release::V0_7 => "c902e77f",
             Release::V0_8 => "54363947",
+            Release::V0_9 => "ab5f985f",
         };
         tools::repository(&format!("tests/fixtures/{commit}/{file}"))
     }

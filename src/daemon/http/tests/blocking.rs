@@ -100,10 +100,10 @@ async fn a_stopping_server_ends_the_wait_and_delivers_the_answer() {
         .expect("sent");
     blocked(&api, 1).await;
     api.stop().await;
-    let mut text = String::new();
-    tokio::io::AsyncReadExt::read_to_string(&mut stream, &mut text)
-        .await
-        .expect("answered");
+    let mut bytes = Vec::new();
+    let outcome = tokio::io::AsyncReadExt::read_to_end(&mut stream, &mut bytes).await;
+    support::stream::closed(outcome).expect("answered");
+    let text = String::from_utf8_lossy(&bytes);
     assert!(text.starts_with("HTTP/1.1 200 OK"), "{text}");
     drop(node);
 }

@@ -158,8 +158,9 @@ async fn revoking_a_token_ends_its_stream_before_the_next_event() {
     let event = r#"{"name": "confidential"}"#;
     let sent = api.send("POST", "/v1/events", &headers, event).await;
     assert_eq!(sent.status, 201);
-    let mut rest = String::new();
-    let read = tokio::time::timeout(SOON, stream.read_to_string(&mut rest));
-    read.await.expect("the stream ends").unwrap();
+    let mut rest = Vec::new();
+    let read = tokio::time::timeout(SOON, stream.read_to_end(&mut rest));
+    support::stream::closed(read.await.expect("the stream ends")).unwrap();
+    let rest = String::from_utf8_lossy(&rest);
     assert!(!rest.contains("confidential"), "{rest}");
 }

@@ -123,11 +123,10 @@ fn an_agent_restarts_on_a_full_xfs_after_a_crash() {
 }
 
 #[test]
-#[ignore = "needs root, loop devices and released binaries"]
-fn the_latest_release_is_upgraded_on_a_full_disk_and_rolled_back() {
+#[ignore = "needs root, loop devices and the last release"]
+fn the_last_release_is_upgraded_on_a_full_disk() {
     let volume = Volume::new(Filesystem::Ext4);
-    let released = support::Release::LATEST.program();
-    let mut agent = launch(&volume, &released, &[]);
+    let mut agent = launch(&volume, &support::release::last_program(), &[]);
     assert_eq!(post(&agent, "before"), 201);
     clean(&agent.command_line("leave"));
     agent.wait_for_end();
@@ -135,10 +134,9 @@ fn the_latest_release_is_upgraded_on_a_full_disk_and_rolled_back() {
     fill(&volume);
     agent = launch(&volume, binary::path(), &[]);
     await_problem(&agent, "store-failing", "");
-    agent.kill();
 
     volume.run("rm disk/filler");
-    agent = launch(&volume, &released, &[]);
+    await_absence(std::slice::from_ref(&agent), "store-failing");
     assert_eq!(user_events(&agent)[0]["name"], "before");
 }
 

@@ -65,6 +65,8 @@ fn a_generated_client_has_every_operation() {
 #[test]
 #[ignore = "needs python3"]
 fn the_example_registers_heartbeats_and_follows() {
+    let example = std::env::var("RUMORD_TEST_DISCOVERY_PY");
+    let example = example.unwrap_or_else(|_| repository("examples/discovery.py"));
     let python = require("python3");
     let first = Agent::start("n1", &[]);
     let second = Agent::start("n2", &["--join", &first.gossip]);
@@ -73,7 +75,7 @@ fn the_example_registers_heartbeats_and_follows() {
     let start = |agent: &Agent, port: &str| {
         let mut command = Command::new(&python);
         command
-            .args([&repository("examples/discovery.py"), "web", port])
+            .args([&example, "web", port])
             .env("RUMORD_HTTP", &agent.http)
             .stdin(Stdio::null())
             .stdout(fs::File::create(dir.path(port)).unwrap());

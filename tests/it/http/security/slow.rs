@@ -1,11 +1,12 @@
 //! Slow and idle clients must not delay others.
 
-use std::io::{Read, Write};
+use std::io::Write;
 use std::net::TcpStream;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use support::stream::text_until_closed;
 use support::{Agent, BOUND, SetOnDrop, Starting};
 
 /// Incomplete headers.
@@ -27,8 +28,7 @@ fn live(agent: &Agent) -> Duration {
     stream
         .write_all(b"GET /livez HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n")
         .unwrap();
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).unwrap();
+    let answer = text_until_closed(stream);
     assert!(answer.starts_with("HTTP/1.1 200 "), "{answer:?}");
     begun.elapsed()
 }
@@ -128,8 +128,7 @@ fn a_blocking_query_survives_a_connection_flood() {
     let change = agent.put("/v1/self/tags", r#"{"zone": "a"}"#);
     assert_eq!(change.unwrap().status, 200);
     reader.set_read_timeout(Some(BOUND)).unwrap();
-    let mut answer = String::new();
-    reader.read_to_string(&mut answer).unwrap();
+    let answer = text_until_closed(reader);
     assert!(answer.contains("\"zone\":\"a\""), "{answer:?}");
     drop(crowd);
 }

@@ -1,22 +1,22 @@
 //! The assumptions of clients about `X-Consul-Index`, checked against Consul and rumord.
 
-use std::io::{Read, Write};
+use std::io::Write;
 use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
 use serde_json::json;
 use support::http::Client;
+use support::stream::text_until_closed;
 use support::tools::require;
 use support::{BOUND, Dir};
 
 use super::comparison::{Pair, Server};
 
 fn response(server: &Server, path: &str) -> String {
-    let (mut stream, mut text) = (TcpStream::connect(&server.http).unwrap(), String::new());
+    let mut stream = TcpStream::connect(&server.http).unwrap();
     stream.set_read_timeout(Some(BOUND)).unwrap();
     write!(stream, "GET /v1/{path} HTTP/1.0\r\n\r\n").unwrap();
-    stream.read_to_string(&mut text).unwrap();
-    text
+    text_until_closed(stream)
 }
 
 fn index(server: &Server, path: &str) -> u64 {

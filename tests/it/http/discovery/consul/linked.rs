@@ -5,7 +5,7 @@ use std::fs;
 use serde_json::{Value, json};
 use support::problems::{await_absence, await_problem, has_problem, problems};
 use support::tools::{clean, failed, require};
-use support::{Agent, Dir, Release, Starting, binary, poll, unstartable};
+use support::{Agent, Dir, binary, poll, unstartable};
 
 use super::clients::run_at;
 use super::comparison::{Pair, compare};
@@ -210,21 +210,6 @@ fn a_new_restriction_is_a_problem_until_it_is_decided() {
         assert!(notes.contains("until you decide"), "{notes}");
         assert!(!has_problem(&agent, "import-outdated"));
     }
-}
-
-#[test]
-#[ignore = "needs released binaries"]
-fn a_rollback_does_not_outdate_an_import() {
-    let host = Host::new();
-    host.consul
-        .write("agent.hcl", r#"serf_lan_allowed_cidrs = ["10.0.0.0/8"]"#);
-    drop(host.start(&["--link"]));
-
-    let flags = ["--config", &host.own.path("rumord.toml"), "--dns", "off"];
-    let agent = Starting::spawn_program(&[&Release::LATEST.program()], "n1", &flags).ready();
-    assert!(!has_problem(&agent, "import-outdated"));
-    host.consul.write("edit.hcl", r#"datacenter = "east""#);
-    await_problem(&agent, "import-outdated", "import");
 }
 
 #[test]

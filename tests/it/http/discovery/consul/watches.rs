@@ -31,10 +31,9 @@ impl Query {
     }
 
     /// Waits for a response with `instances` entries and returns its index.
-    fn returns(mut self, instances: usize) -> u64 {
-        let mut text = String::new();
+    fn returns(self, instances: usize) -> u64 {
         self.0.set_read_timeout(Some(BOUND)).unwrap();
-        self.0.read_to_string(&mut text).unwrap();
+        let text = support::stream::text_until_closed(self.0);
         let (head, body) = text.split_once("\r\n\r\n").expect(&text);
         let entries: Vec<Value> = serde_json::from_str(body).expect(&text);
         assert_eq!(entries.len(), instances, "{text}");

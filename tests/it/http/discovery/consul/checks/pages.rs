@@ -7,6 +7,7 @@ use std::thread;
 use std::time::Duration;
 
 use serde_json::json;
+use support::stream::text_until_closed;
 use support::{Agent, BOUND, own_address};
 
 use super::{Api, with_both};
@@ -85,8 +86,8 @@ fn a_stalled_page_delays_the_next_run_but_not_its_result() {
     }
     assert!(streams.try_recv().is_err(), "the runs overlap");
     drop(first);
-    let mut second = streams.recv_timeout(BOUND).unwrap();
+    let second = streams.recv_timeout(BOUND).unwrap();
     api.put("service/deregister/web", &json!(null));
     second.set_read_timeout(Some(BOUND)).unwrap();
-    assert_eq!(second.read(&mut [0]).unwrap(), 0, "closed with its check");
+    assert_eq!(text_until_closed(second), "", "closed with its check");
 }
