@@ -76,20 +76,13 @@ pub use self::embedded::{EmbeddedAgent, OpenError};
 #[cfg(feature = "locks")]
 pub use self::locks::check_lock_messages;
 #[cfg(feature = "daemon")]
-pub use self::{
-    agent::run,
-    handlers as outbox,
-    process::ready,
-    process::reload::Reread,
-    process::signals::{Hangups, StdinRole},
-    startup::RunError,
-};
-#[cfg(feature = "daemon")]
 pub(crate) use self::{
-    agent::{Ending, run_configured},
-    process::signals::Restarts,
+    agent::{Ending, run},
+    process::ready,
+    process::signals::{Hangups, Restarts, StdinRole},
     process::socket,
     process::supervisor::is_supervised,
+    startup::RunError,
     startup::check::problems as start_problems,
     subprocess::reap_orphans,
     telemetry::logging::stderr_is_journal,

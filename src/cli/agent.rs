@@ -63,14 +63,14 @@ fn serve(arguments: &Arguments) -> Result<(), Failure> {
     let signals = {
         let _inside = runtime.enter();
         let hangups = Hangups::listen().map_err(RunError::System)?;
-        (hangups, Some(Restarts::listen().map_err(RunError::System)?))
+        (hangups, Restarts::listen().map_err(RunError::System)?)
     };
     let flags = arguments.flags.clone();
     let load = move |phase| AgentConfig::load(phase, &flags, |name| std::env::var_os(name));
     let config = load(Phase::Startup).map_err(|error| failure(error.is_unavailable(), error))?;
     let reload = Arc::new(move || load(Phase::Reload));
     runtime.spawn(daemon::reap_orphans());
-    let outcome = runtime.block_on(daemon::run_configured(config, stdin, signals, reload));
+    let outcome = runtime.block_on(daemon::run(config, stdin, signals, reload));
     runtime.shutdown_timeout(SHUTDOWN_TIMEOUT);
     match outcome.map_err(|error| failure(error.is_unavailable(), error))? {
         Ending::Exit => Ok(()),

@@ -19,17 +19,17 @@ use super::catalog::{Views, retirement};
 use super::credentials::Credentials;
 use super::descriptors;
 use super::dns;
-use super::handlers::{Callers, Recipient};
+use super::handlers::Callers;
 use super::history::History;
 use super::http::{self, Membership, State};
 use super::process::ready::{self, Ready};
-use super::process::reload::{Inbox, Reloader, Reread};
+use super::process::reload::{Inbox, Reloader};
 use super::process::signals::{Hangups, Requests, Restarts, StdinRole};
 use super::process::socket;
 use super::process::supervisor::{self, Supervisor};
 use super::registry::{Registry, Restored};
 use super::seeds;
-use super::settings::{AgentConfig, Loader, Settings};
+use super::settings::{AgentConfig, Loader};
 use super::startup::check::Running;
 use super::startup::next::NextStart;
 use super::startup::{self, Addresses, Listeners, RunError};
@@ -39,27 +39,12 @@ use crate::api::Finding;
 use crate::member::{Attribute, Keyring, Lease, Metadata};
 use crate::node::{Node, NodeConfig, StartError, Store};
 
-/// Runs an agent until it leaves the cluster because of a signal, an HTTP request or the end of
-/// stdin. When `hangups` reports SIGHUP, the settings are reloaded with `reread`.
-///
-/// # Errors
-/// See [`RunError`].
-pub async fn run(
-    settings: Settings,
-    stdin: StdinRole,
-    (hangups, reread): (Hangups, Reread),
-) -> Result<(), RunError> {
-    let reread = Arc::new(move || reread().map(AgentConfig::from));
-    run_configured(settings.into(), stdin, (hangups, None), reread).await?;
-    Ok(())
-}
-
-/// Like [`run`], including the settings that [`Settings`] has no field for. An agent with
-/// [`Restarts`] can also end for an announced restart.
-pub(crate) async fn run_configured(
+/// Runs an agent until a signal, an HTTP request or the end of stdin makes it leave or restart. When
+/// `hangups` reports SIGHUP, the settings are reloaded with `reread`.
+pub(crate) async fn run(
     settings: AgentConfig,
     stdin: StdinRole,
-    (hangups, restarts): (Hangups, Option<Restarts>),
+    (hangups, restarts): (Hangups, Restarts),
     reread: Loader,
 ) -> Result<Ending, RunError> {
     let mut requests = Requests::listen(stdin, hangups, restarts).map_err(RunError::System)?;
@@ -98,7 +83,7 @@ pub(crate) async fn run_configured(
     let running = Running::new(reread, &settings, node.snapshot().node.bound, &bound);
     let (restarter, restarts) = Restarter::new(running.clone(), registry.clone()).await;
     let (inbox, reloads) = Inbox::new(requests.reloads(), &settings);
-    let mut reloading = serve_sockets(&requests, &settings, &bound, (&reloads, &credentials));
+    let mut reloading = serve_sockets(&settings, &bound, (&reloads, &credentials));
 
     let (history, _background) = start_background(&node, &views, &state);
     let (names, unresolved) = serve_dns(listeners.dns, &bound, &state, views.clone(), &settings);
@@ -109,7 +94,7 @@ pub(crate) async fn run_configured(
         registry: registry.clone(),
         views: Arc::clone(&views),
         locks: locks.gateway(),
-        restarts: requests.allows_restarts().then_some(restarts),
+        restarts: Some(restarts),
         reloads: Some(reloads),
         key_file: settings.key_file.clone(),
         connections: settings.http_connections,
@@ -185,16 +170,12 @@ impl http::ProblemSource for dns::Unresolved {
     }
 }
 
-/// Serves local commands until the set is dropped, if the process is nothing but an agent.
+/// Serves local commands until the set is dropped.
 fn serve_sockets(
-    requests: &Requests,
     settings: &AgentConfig,
     bound: &Addresses,
     (reloads, credentials): (&http::Reloads, &Arc<Credentials>),
 ) -> JoinSet<()> {
-    if !requests.allows_restarts() {
-        return JoinSet::new();
-    }
     let server = socket::Server {
         reloads: reloads.clone(),
         credentials: Arc::clone(credentials),
@@ -357,7 +338,7 @@ async fn start_node(
         host: None,
     };
 
-    store.tell(Recipient::targets(&settings.recipients));
+    store.tell(settings.targets());
     config.start().await
 }
 

@@ -9,7 +9,6 @@ mod addresses;
 mod bulk;
 mod choices;
 mod clients;
-mod compat;
 mod consul;
 mod diff;
 mod environment;
@@ -47,7 +46,7 @@ use crate::protocol::Config;
 use crate::system::host::host_name;
 
 use super::dns::{Policy, Zone};
-use super::handlers::Recipient;
+use super::handlers::{Recipient, Target};
 use super::registry::Definitions;
 
 pub(crate) use crate::member::tags::split_tag;
@@ -55,7 +54,6 @@ pub(crate) use addresses::{
     DEFAULT_HTTP_PORT, client_address, http_listen_address, join_addresses,
 };
 pub use choices::{HttpWrites, LogFormat, Profile, Sealing, TlsClientAuth};
-pub use compat::{Settings, check_file, check_text, check_text_as};
 pub use error::SettingsError;
 pub(crate) use error::without_value;
 pub use flags::Flags;
@@ -77,13 +75,15 @@ use sources::RawSettings;
 /// The variable with the data directory to use if no source sets one.
 const DEFAULT_DATA_DIR: &str = "RUMORD_DEFAULT_DATA_DIR";
 
-/// All settings of an agent. [`Settings`] documents the released ones.
+/// Validated settings of an agent.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct AgentConfig {
-    config: Option<PathBuf>,
-    pub(crate) name: NodeName,
-    pub(crate) cluster: String,
-    pub(crate) join: Vec<String>,
+pub struct AgentConfig {
+    /// The member's name.
+    pub name: NodeName,
+    /// The cluster's name. It follows the rules for member names.
+    pub cluster: String,
+    /// Addresses to join: each is `host[:port]` or an SRV name starting with `_`.
+    pub join: Vec<String>,
     pub(crate) http: ListenAddresses,
     pub(crate) dns: ListenAddresses,
     pub(crate) dns_zone: Zone,
@@ -96,17 +96,26 @@ pub(crate) struct AgentConfig {
     pub(crate) http_write_from: WriteNetworks,
     /// Further host names that those networks may use for the agent, in lower case.
     pub(crate) http_hosts: Vec<String>,
-    pub(crate) http_security: HttpSecurity,
+    /// TLS and authentication for the HTTP API.
+    pub http_security: HttpSecurity,
+    /// Without one, all state is kept in memory.
     pub(crate) data_dir: Option<PathBuf>,
-    pub(crate) key_file: Option<PathBuf>,
+    /// File of gossip encryption keys.
+    pub key_file: Option<PathBuf>,
+    /// It has no effect without keys.
     pub(crate) sealing: Sealing,
-    pub(crate) profile: Profile,
-    pub(crate) tags: Tags,
+    /// The preset that `protocol` started from.
+    pub profile: Profile,
+    /// Tags of this member.
+    pub tags: Tags,
+    /// Sorted by name.
     pub(crate) services: Vec<Service>,
     pub(crate) log_format: LogFormat,
-    pub(crate) log_level: String,
+    /// Directives of the log filter, such as `info` or `info,rumord::node=debug`.
+    pub log_level: String,
     pub(crate) leave_timeout: Duration,
-    pub(crate) protocol: Config,
+    /// Parameters of the protocol core.
+    pub protocol: Config,
     pub(crate) recipients: Vec<Recipient>,
     /// `bind` and `advertise` as written. The node resolves them when it starts.
     pub(crate) gossip: GossipAddresses,
@@ -166,7 +175,6 @@ impl AgentConfig {
     /// The defaults under `profile`; the name is a placeholder.
     fn preset(profile: Profile) -> Self {
         AgentConfig {
-            config: None,
             name: NodeName::from_bytes(b"unnamed").expect("a constant that is a valid name"),
             cluster: "default".into(),
             gossip: GossipAddresses {
@@ -226,7 +234,9 @@ impl AgentConfig {
         Ok(())
     }
 
-    /// See [`Settings::load`].
+    /// Loads and validates settings from `flags`, the environment (looked up through `env`) and
+    /// the configuration files that either of them names. A reload also refuses a file that is empty
+    /// or not a regular file.
     pub(crate) fn load(
         phase: Phase,
         flags: &Flags,
@@ -281,6 +291,12 @@ impl AgentConfig {
         Ok(config)
     }
 
+    /// The event handlers and webhooks.
+    #[must_use]
+    pub fn targets(&self) -> Vec<Target> {
+        Recipient::targets(&self.recipients)
+    }
+
     /// The files with keys, tokens and certificates.
     pub(crate) fn secrets(&self) -> impl Iterator<Item = &PathBuf> {
         let http = &self.http_security;
@@ -315,6 +331,42 @@ impl AgentConfig {
         self.skipped.clone_from(&raw.skipped);
         Ok(self)
     }
+}
+
+/// Reads and validates one configuration file or directory, ignoring the environment. The result is
+/// the same on every host: a missing member name becomes a placeholder, and interface and host
+/// names are not resolved.
+///
+/// # Errors
+/// The first invalid line, or the first conflict between values.
+pub fn check_file(path: impl AsRef<Path>) -> Result<AgentConfig, SettingsError> {
+    assemble(&read_files(
+        [path],
+        Phase::Startup,
+        &RawSettings::default(),
+    )?)
+}
+
+/// Like [`check_file`], for the contents of a file. Used for fuzzing.
+///
+/// # Errors
+/// As for [`check_file`].
+#[doc(hidden)]
+pub fn check_text(text: &str) -> Result<AgentConfig, SettingsError> {
+    check_text_as(Path::new("rumord.toml"), text)
+}
+
+/// Like [`check_text`], in the format that `path` selects.
+///
+/// # Errors
+/// As for [`check_file`].
+#[doc(hidden)]
+pub fn check_text_as(path: &Path, text: &str) -> Result<AgentConfig, SettingsError> {
+    assemble(&file::parse(path, text)?)
+}
+
+fn assemble(raw: &RawSettings) -> Result<AgentConfig, SettingsError> {
+    raw.apply()?.validated(raw)
 }
 
 /// Reads the files in `paths`, and those of Consul that they or the `overrides` refer to.

@@ -21,14 +21,11 @@ use crate::daemon::json::timestamp;
 use crate::daemon::keyring::FileKeys;
 use crate::daemon::registry::Registry;
 use crate::daemon::seeds;
-use crate::daemon::settings::{AgentConfig, Settings, SettingsError, without_value};
+use crate::daemon::settings::{AgentConfig, without_value};
 use crate::daemon::startup::check::Running;
 use crate::daemon::store::SqliteStore;
 use crate::daemon::telemetry::{LogLevel, Metrics};
 use crate::node::Node;
-
-/// A function that loads the settings again from their original sources.
-pub type Reread = Arc<dyn Fn() -> Result<Settings, SettingsError> + Send + Sync>;
 
 /// Settings that can change at run time, in addition to handlers and webhooks.
 const RELOADABLE: [&str; 7] = [

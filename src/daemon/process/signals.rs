@@ -9,7 +9,7 @@ use tokio::sync::{Notify, oneshot};
 
 /// Whether the agent shuts down when its stdin closes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum StdinRole {
+pub(crate) enum StdinRole {
     /// Stdin is not read.
     Ignored,
     /// The agent leaves when stdin closes, so that it does not outlive its parent.
@@ -31,19 +31,19 @@ pub(in crate::daemon) enum Request {
 
 /// A SIGHUP listener. Create it first: until then SIGHUP terminates the process. A signal received
 /// during startup causes a reload once the agent is running.
-pub struct Hangups(Signal);
+pub(crate) struct Hangups(Signal);
 
 impl Hangups {
     /// Installs the signal handler. Must be called inside a Tokio runtime.
     ///
     /// # Errors
     /// Fails if the handler cannot be installed.
-    pub fn listen() -> io::Result<Self> {
+    pub(crate) fn listen() -> io::Result<Self> {
         signal(SignalKind::hangup()).map(Hangups)
     }
 }
 
-/// A SIGUSR2 listener. Only a process that is nothing but an agent has one and can be restarted.
+/// A SIGUSR2 listener.
 pub(crate) struct Restarts(Signal);
 
 impl Restarts {
@@ -58,7 +58,7 @@ pub(in crate::daemon) struct Requests {
     interrupt: Signal,
     terminate: Signal,
     hangup: Signal,
-    restarts: Option<Restarts>,
+    restart: Signal,
     /// Whether a shutdown has been requested.
     asked: bool,
     /// SIGXFSZ is handled so that a file size limit fails the write instead of killing the process.
@@ -97,7 +97,7 @@ impl Requests {
     pub(in crate::daemon) fn listen(
         stdin: StdinRole,
         Hangups(hangup): Hangups,
-        restarts: Option<Restarts>,
+        Restarts(restart): Restarts,
     ) -> io::Result<Self> {
         let stdin_closed = match stdin {
             StdinRole::Ignored => None,
@@ -107,7 +107,7 @@ impl Requests {
             interrupt: signal(SignalKind::interrupt())?,
             terminate: signal(SignalKind::terminate())?,
             hangup,
-            restarts,
+            restart,
             asked: false,
             _file_size: signal(SignalKind::from_raw(rustix::process::Signal::XFSZ.as_raw()))?,
             stdin_closed,
@@ -125,11 +125,6 @@ impl Requests {
         let request = self.receive().await;
         self.asked = true;
         request
-    }
-
-    /// Whether the process is nothing but an agent.
-    pub(in crate::daemon) fn allows_restarts(&self) -> bool {
-        self.restarts.is_some()
     }
 
     /// Whether a shutdown has been requested.
@@ -155,7 +150,7 @@ impl Requests {
             tokio::select! {
                 Some(()) = self.interrupt.recv() => return Request::Interrupt,
                 Some(()) = self.terminate.recv() => return Request::Terminate,
-                Some(()) = async { self.restarts.as_mut()?.0.recv().await } => return Request::Restart,
+                Some(()) = self.restart.recv() => return Request::Restart,
                 () = ended(&mut self.stdin_closed) => return Request::StdinEnded,
                 Some(()) = self.hangup.recv() => self.reloads.notify_one(),
             }

@@ -162,14 +162,15 @@ pub(super) fn resolve_listeners(
 
 impl AgentConfig {
     /// The gossip listen address. Until it is resolved, a name or network counts as the wildcard.
-    pub(super) fn bind(&self) -> SocketAddr {
+    #[must_use]
+    pub fn bind(&self) -> SocketAddr {
         let port = self.gossip.bind.port().unwrap_or(DEFAULT_GOSSIP_PORT);
         literal(&self.gossip.bind).unwrap_or((Ipv4Addr::UNSPECIFIED, port).into())
     }
 }
 
 /// A gossip address that is the same on every host.
-pub(super) fn literal(spec: &AddressSpec) -> Option<SocketAddr> {
+fn literal(spec: &AddressSpec) -> Option<SocketAddr> {
     Some((spec.ip()?, spec.port().unwrap_or(DEFAULT_GOSSIP_PORT)).into())
 }
 

@@ -19,7 +19,6 @@ impl AgentConfig {
 fn is_same(key: &Key, one: &AgentConfig, other: &AgentConfig) -> bool {
     let (security, others) = (&one.http_security, &other.http_security);
     match key.name {
-        "config" => true,
         "name" => one.name == other.name,
         "data_dir" => one.data_dir == other.data_dir,
         "event_retention_size" => one.event_retention_size == other.event_retention_size,

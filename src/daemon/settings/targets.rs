@@ -463,10 +463,10 @@ fn check_not_set(headers: &BTreeMap<String, String>, reserved: &[&str]) -> Resul
 mod tests {
     use std::path::Path;
 
-    use super::super::{Settings, check_text_as};
+    use super::super::{AgentConfig, check_text_as};
     use super::*;
 
-    fn parsed(text: &str) -> Result<Settings, SettingsError> {
+    fn parsed(text: &str) -> Result<AgentConfig, SettingsError> {
         check_text_as(Path::new("x.toml"), text)
     }
 
@@ -476,7 +476,7 @@ mod tests {
         let bare: String = lines
             .map(|line| format!("{}\n", line.trim_start_matches('#').trim_start()))
             .collect();
-        let targets = parsed(&bare).expect("valid").targets;
+        let targets = parsed(&bare).expect("valid").targets();
         assert_eq!(targets.len(), 2);
         assert_eq!(targets[0].filter.kinds, ["member-suspect", "member-dead"]);
         assert_eq!(targets[0].filter.tags["role"], "db");

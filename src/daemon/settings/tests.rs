@@ -14,8 +14,8 @@ fn flags(args: &[&str]) -> Flags {
     Flags::from_arg_matches(&matches).expect("the flags were accepted")
 }
 
-fn load(args: &[&str], variables: &[(&str, &str)]) -> Result<Settings, SettingsError> {
-    Settings::load(&flags(args), |name| {
+fn load(args: &[&str], variables: &[(&str, &str)]) -> Result<AgentConfig, SettingsError> {
+    AgentConfig::load(Phase::Startup, &flags(args), |name| {
         variables
             .iter()
             .find(|(key, _)| *key == name)
@@ -23,11 +23,11 @@ fn load(args: &[&str], variables: &[(&str, &str)]) -> Result<Settings, SettingsE
     })
 }
 
-fn loaded(args: &[&str], variables: &[(&str, &str)]) -> Settings {
+fn loaded(args: &[&str], variables: &[(&str, &str)]) -> AgentConfig {
     load(args, variables).expect("these settings are right")
 }
 
-fn parsed(text: &str) -> Result<Settings, SettingsError> {
+fn parsed(text: &str) -> Result<AgentConfig, SettingsError> {
     check_text_as(Path::new("x.toml"), text)
 }
 
@@ -38,7 +38,7 @@ fn file_problem(text: &str) -> String {
 #[test]
 fn the_default_file_holds_the_defaults() {
     let settings = parsed(&default_file()).expect("the default file is right");
-    assert_eq!(settings, Settings::of(AgentConfig::preset(Profile::Lan)));
+    assert_eq!(settings, AgentConfig::preset(Profile::Lan));
 }
 
 /// The default is read from the settings and stored through the key, so both agree on the form.
@@ -93,17 +93,8 @@ fn a_flag_replaces_a_whole_list() {
 #[test]
 fn an_empty_variable_counts_as_absent() {
     let settings = loaded(&[], &[("RUMORD_BIND", ""), ("RUMORD_TAG", "")]);
-    assert_eq!(
-        settings.bind,
-        Settings::of(AgentConfig::preset(Profile::Lan)).bind
-    );
+    assert_eq!(settings.gossip, AgentConfig::preset(Profile::Lan).gossip);
     assert!(settings.tags.is_empty());
-}
-
-#[test]
-fn settings_that_the_public_type_cannot_hold_are_refused() {
-    let error = load(&[], &[("RUMORD_KEEP_SUSPECTS", "true")]).expect_err("it has no field");
-    assert!(error.to_string().contains("keep_suspects needs"), "{error}");
 }
 
 #[test]
@@ -286,7 +277,7 @@ fn tls_settings_require_each_other() {
 
 #[test]
 fn the_http_variable_accepts_a_url() {
-    let expected = Some(([127, 0, 0, 1], 9000).into());
+    let expected = ListenAddresses::of([([127, 0, 0, 1], 9000).into()]);
     for url in [
         "http://127.0.0.1:9000/",
         "http://localhost:9000",
@@ -359,12 +350,7 @@ fn conditions_on_fields_are_refused_and_not_compiled() {
 }
 
 fn warnings_for(text: &str) -> Vec<String> {
-    let raw = file::parse(Path::new("x.toml"), text).expect(text);
-    raw.apply()
-        .expect(text)
-        .validated(&raw)
-        .expect(text)
-        .warnings
+    parsed(text).expect(text).warnings
 }
 
 #[test]
@@ -459,10 +445,7 @@ fn ambiguous_and_invalid_values_are_rejected() {
 #[test]
 fn the_default_file_lets_the_profile_take_effect() {
     let text = default_file().replace("# profile = \"lan\"", "profile = \"wan\"");
-    assert_eq!(
-        parsed(&text),
-        Ok(Settings::of(AgentConfig::preset(Profile::Wan)))
-    );
+    assert_eq!(parsed(&text), Ok(AgentConfig::preset(Profile::Wan)));
     assert!(warnings_for(&text).is_empty());
 }
 

@@ -336,7 +336,7 @@ fn files_and_directories_are_merged_in_order() {
     let settings = check_file(dir.path("")).unwrap();
     assert_eq!(settings.protocol.relays, 5);
     assert_eq!(settings.join, ["a", "b", "c"]);
-    assert_eq!(settings.targets.len(), 2);
+    assert_eq!(settings.targets().len(), 2);
 
     let last = TestFile::new("tags.x = 2\nlog_level = 'error'");
     let flags = [

@@ -28,13 +28,13 @@ fn files_are_merged_into_a_valid_configuration() {
     ]);
     let settings = check_text(&clean(&output)).unwrap();
     assert_eq!(settings.name.as_str(), "n1");
-    assert_eq!(settings.bind.to_string(), "192.0.2.1:7480");
+    assert_eq!(settings.bind().to_string(), "192.0.2.1:7480");
     assert_eq!(settings.join, ["seed:7480", "[2001:db8::2]:5000"]);
     assert_eq!(
         Vec::from_iter(settings.tags.values()),
         ["a \"b\"", "7", "web"]
     );
-    assert_eq!(settings.targets.len(), 2);
+    assert_eq!(settings.targets().len(), 2);
     assert_eq!(
         (settings.profile, settings.log_level.as_str()),
         (Profile::Wan, "error")
@@ -95,10 +95,9 @@ fn a_consul_directory_is_converted_and_every_omission_is_listed() {
         ["eu1", "n1", "7"]
     );
     assert_eq!(settings.join, ["seed:7480", "192.0.2.2"]);
-    assert_eq!(
-        [settings.http, settings.dns].map(|it| it.unwrap().port()),
-        [8500, 53]
-    );
+    for listener in [r#"http = "127.0.0.1:8500""#, r#"dns = "127.0.0.1:53""#] {
+        assert!(text.contains(listener), "{text}");
+    }
     assert!(settings.key_file.is_some() && settings.http_security.tokens.is_some());
     assert!(text.contains(r#"bind = "eth1""#), "{text}");
     assert_eq!(text.matches("[[service]]").count(), 2, "{text}");

@@ -35,7 +35,8 @@ pub(super) static KEYS: &[Key] = &[
         kind: Kind::OutsideFiles,
         example: "/etc/rumord/rumord.toml",
         default: |_| None,
-        set: |settings, text| put(&mut settings.config, text),
+        // The files are read before any key is applied, so only the value is checked here.
+        set: |_, text| put(&mut std::path::PathBuf::new(), text),
     },
     Key {
         name: "name",
