@@ -41,7 +41,6 @@ use std::path::PathBuf;
 
 use clap::{Parser, Subcommand};
 
-pub use crate::compat::commands::*;
 pub use arguments::Span;
 use measurement::run_and_report;
 

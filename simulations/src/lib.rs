@@ -4,6 +4,9 @@
 //! operating system around it: clocks, a network, and processes that crash, pause and restart.
 //! All randomness comes from one seed, so every run can be repeated byte for byte.
 //!
+//! This library serves the `rumord-sim` program and its tests. It is no stable API, and any release may
+//! change it.
+//!
 //! Each module imports only those listed above it.
 //!
 //! | Module | Purpose |
@@ -32,7 +35,6 @@
 //! ```
 
 pub mod commands;
-mod compat;
 pub mod engine;
 mod environment;
 pub mod experiments;
@@ -44,16 +46,7 @@ pub mod rng;
 pub mod scenarios;
 pub mod swarm;
 
-pub use compat::root::*;
 pub use engine::process::{Condition, Lateness, ProcessId};
 pub use engine::world::{Options, Restart, Start, World};
 pub use net::link::{Bursts, Latency, Link, Loss};
 pub use net::rules::{Effect, Hosts, Rule, RuleId, TransportFilter};
-
-// Module paths of version 0.1.0.
-pub use engine::{deadlines, invariants as checker, process, queue, store, streams, trace, world};
-pub use experiments::{compare, converge, detect, events, interval, scale, sync_cost as pair};
-pub use model_check as check;
-pub use net::{link, network, rules};
-pub use report::{fit, svg};
-pub use rng as forks;

@@ -30,7 +30,6 @@ pub mod steps;
 mod transitions;
 mod violation;
 
-pub use crate::compat::model_check::*;
 pub use explore::{Search, SearchStats, search};
 pub use initial_states::{INITIAL_STATES, InitialState};
 pub use invariants::{INVARIANTS, Violation};

@@ -19,9 +19,6 @@ mod execution;
 mod plan;
 mod shrink;
 
-use std::collections::BTreeSet;
-
-pub use crate::compat::swarm::*;
 pub use checks::failure::Failure;
 pub use coverage::Coverage;
 pub use execution::phases::{Outcome, attempt, attempt_without_commands, digest};
@@ -33,31 +30,3 @@ pub use shrink::shrink;
 
 /// A swarm with this many seeds must cover every kind of fault and event.
 pub const COVERING_SEEDS: usize = 60;
-
-/// The result for one seed.
-#[derive(Clone, Debug)]
-pub struct Report {
-    /// The fault schedule.
-    pub plan: Plan,
-    /// The result of the run.
-    pub outcome: Outcome,
-    /// The indices in [`Plan::faults`] of a minimal set that reproduces the failure; `None` if the
-    /// run passed.
-    pub enough: Option<BTreeSet<usize>>,
-}
-
-/// Draws and runs the plan of `seed`, and shrinks it if it fails.
-#[must_use]
-pub fn try_seed(seed: u64, options: RunOptions) -> Report {
-    let plan = Plan::draw(seed);
-    let outcome = attempt(&plan, options);
-    let enough = outcome
-        .failure
-        .as_ref()
-        .map(|failure| shrink(&plan, options, &failure.invariant));
-    Report {
-        plan,
-        outcome,
-        enough,
-    }
-}

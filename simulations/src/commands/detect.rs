@@ -60,7 +60,7 @@ pub(crate) struct DetectArguments {
     healthy: Option<f64>,
     /// Comma-separated detectors: rumord (or slots), round-robin (rumord with SWIM's probe order),
     /// lifeguard, swim, or foca (reports no suspicions)
-    #[arg(long, visible_alias = "schedule", value_parser = detector, value_delimiter = ',')]
+    #[arg(long, value_parser = detector, value_delimiter = ',')]
     #[arg(default_value = "rumord")]
     detector: Vec<String>,
     #[command(flatten)]

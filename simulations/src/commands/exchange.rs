@@ -27,7 +27,7 @@ const SENDS_PER_RECORD_MAX: usize = 2;
 #[derive(Debug, Args)]
 pub struct ExchangeArguments {
     /// Records in each table, such as 10,50,100, or 16..4096 to double from 16
-    #[arg(long, visible_alias = "members", value_parser = clusters, value_delimiter = ',')]
+    #[arg(long, value_parser = clusters, value_delimiter = ',')]
     #[arg(default_value = "1000")]
     nodes: Vec<Span>,
     /// Records that differ

@@ -90,7 +90,7 @@ pub trait Measurement: Serialize + DeserializeOwned + Sync {
         1
     }
 
-    /// All runs. Shards refer to a run by its index, so the order must not change between releases.
+    /// All runs. Shards refer to a run by its index, so the order must not change.
     ///
     /// # Errors
     /// The arguments are invalid.

@@ -49,7 +49,6 @@ pub use queries::ObservedEvent;
 pub use restart::{AddressChoice, GenerationChoice, NodeIdChoice, Restart};
 pub use spread::WatchId;
 
-pub use crate::compat::world::*;
 use crate::engine::deadlines::Deadlines;
 use crate::engine::digest::Digest;
 use crate::engine::invariants::{Checker, Violation};

@@ -27,4 +27,3 @@ pub mod swim;
 pub use self::foca::FocaWorld;
 pub use self::lifeguard::LifeguardWorld;
 pub use self::rumord::RumordWorld;
-pub use crate::compat::compare::*;

@@ -16,7 +16,6 @@ use serde::{Deserialize, Serialize};
 
 use self::mistakes::Ledger;
 pub use self::mistakes::{FalsePositive, Mistakes};
-pub use crate::compat::detect::*;
 use crate::environment::Environment;
 use crate::experiments::compare::implementation::{
     Change, Implementation, Member, Profile, Sent, Setting, View,

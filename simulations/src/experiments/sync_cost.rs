@@ -7,7 +7,6 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-pub use crate::compat::sync_cost::*;
 use rumord::member::{
     Generation, Incarnation, Metadata, NodeId, NodeName, Record, Standing, Status, Tags, Version,
     WireRange,

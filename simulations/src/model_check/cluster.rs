@@ -23,7 +23,6 @@ pub use super::snapshot::CLUSTER;
 use super::snapshot::{NodeSnapshot, OwnerVersions};
 use super::transitions;
 use super::violation::Violation;
-pub use crate::compat::cluster::*;
 use crate::engine::world::InjectedBug;
 
 /// The port of every node.

@@ -11,7 +11,6 @@ use super::cluster::Cluster;
 use super::initial_states::InitialState;
 use super::steps::{Budget, Step};
 use super::violation::Violation;
-pub use crate::compat::explore::*;
 use crate::engine::world::InjectedBug;
 
 /// Search parameters.

@@ -4,7 +4,6 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::net::SocketAddr;
 use std::rc::Rc;
 
-pub use crate::compat::in_flight::*;
 use rumord::protocol::{ExchangeId, StreamId};
 use rumord::time::Instant;
 

@@ -8,7 +8,6 @@ use rumord::protocol::Input;
 use super::cluster::{Cluster, RestartKind};
 use super::in_flight::InFlightMessage;
 use super::violation::Violation;
-pub use crate::compat::initial_states::*;
 use crate::engine::world::InjectedBug;
 
 /// The time limit for each phase of building an initial state.

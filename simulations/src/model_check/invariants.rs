@@ -5,7 +5,6 @@ pub use super::cluster::check_step as check;
 pub use super::snapshot::{NodeSnapshot, Own, OwnerVersions, rank};
 pub use super::transitions::check_sent;
 pub use super::violation::Violation;
-pub use crate::compat::invariants::*;
 
 /// The names and descriptions of all invariants.
 pub const INVARIANTS: [(&str, &str); 14] = [

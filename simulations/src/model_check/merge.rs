@@ -12,7 +12,6 @@ use rumord::member::{
 };
 
 use super::snapshot::rank;
-pub use crate::compat::merge::*;
 
 /// Statistics of a merge check.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]

@@ -1,6 +1,5 @@
 //! Network fault rules: cuts, partitions, lossy hosts and held packets.
 
-pub use crate::compat::rules::*;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 

@@ -351,6 +351,7 @@ impl Group {
         self.rows.iter().map(|row| {
             let mut record = json!({
                 "protocol": self.protocol(),
+                "change": self.change.name(),
                 "nodes": row.nodes,
                 "loss": self.loss,
                 "seed": row.first_seed,
@@ -371,11 +372,6 @@ impl Group {
             }
             record[format!("predicted_p50_{}", self.unit(Metric::Time))] =
                 row.predicted_median.into();
-
-            // Only health changes get this column, so that other exports keep their released layout.
-            if self.change == Change::Health {
-                record["change"] = self.change.name().into();
-            }
             record
         })
     }

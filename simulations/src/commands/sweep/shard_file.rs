@@ -11,8 +11,8 @@ use crate::commands::{CommandError, files};
 
 /// The program version. Other versions may generate different runs from the same seeds.
 const VERSION: &str = env!("CARGO_PKG_VERSION");
-/// The versions whose shards can be merged. The shards of release 0.2.0 are marked as 0.1.0.
-const READABLE_VERSIONS: [&str; 3] = ["0.1.0", "0.3.0", VERSION];
+/// The version in the oldest shards. Those written by 0.2.0 have it too.
+const FIRST_VERSION: &str = "0.1.0";
 /// The extension of shard files.
 const EXTENSION: &str = ".jsonl";
 /// The line number of the header, for errors.
@@ -111,7 +111,7 @@ impl ShardFile {
             )
         })?;
 
-        if !READABLE_VERSIONS.contains(&header.version.as_str()) {
+        if !is_readable(&header.version) {
             let text = format!(
                 "written by version {}, but this is {VERSION}; merge with the one that wrote it",
                 header.version
@@ -166,6 +166,15 @@ impl ShardFile {
     }
 }
 
+/// Whether `version` is this one, or a release before it.
+fn is_readable(version: &str) -> bool {
+    let numbers = |version: &str| -> Option<Vec<u32>> {
+        let release = version.split('-').next()?;
+        release.split('.').map(|part| part.parse().ok()).collect()
+    };
+    (numbers(FIRST_VERSION)..=numbers(VERSION)).contains(&numbers(version))
+}
+
 /// An error at a line of a file.
 pub fn error_at(path: &Path, line: usize, cause: &str) -> CommandError {
     CommandError::Usage(format!("{}:{line}: {cause}", path.display()))
@@ -181,6 +190,16 @@ fn without_position(error: &serde_json::Error) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn shards_of_every_release_up_to_this_one_are_readable() {
+        for version in ["0.1.0", "0.4.0", "0.9.0", VERSION] {
+            assert!(is_readable(version), "{version}");
+        }
+        for version in ["0.0.0", "99.0.0", "x", ""] {
+            assert!(!is_readable(version), "{version}");
+        }
+    }
 
     #[test]
     fn a_shard_file_is_recognised_by_its_name() {

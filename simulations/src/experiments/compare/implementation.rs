@@ -6,7 +6,6 @@ use std::time::Duration;
 use rumord::protocol::Config;
 use rumord::time::Instant;
 
-pub use crate::compat::implementation::*;
 use crate::environment::Environment;
 use crate::net::link::Link;
 

@@ -10,7 +10,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use rumord::time::Instant;
 use serde::{Deserialize, Serialize};
 
-pub use crate::compat::mistakes::*;
 use crate::experiments::compare::implementation::{Change, Member, View};
 
 /// Maximum false positives recorded individually per run.

@@ -172,7 +172,7 @@ fn record_deaths(
         "false deaths",
         false_deaths,
     );
-    // Released versions export the unexplained deaths under this key.
+    // The manual documents this key for the unexplained deaths in exported files.
     stage.record_as("false deaths", "unexplained deaths", unexplained.len());
     unexplained
         .first()

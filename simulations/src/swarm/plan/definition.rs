@@ -79,12 +79,6 @@ impl Plan {
             ..self.clone()
         }
     }
-
-    /// Whether the link corrupts packets, in which case convergence is not required.
-    #[must_use]
-    pub fn is_damaging(&self) -> bool {
-        self.link.corrupted > 0.0
-    }
 }
 
 impl fmt::Display for Plan {

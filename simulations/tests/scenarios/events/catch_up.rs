@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use rumord::member::{Delivery, EventRef};
 use rumord::protocol::Config;
-use rumord_sim::world::{AddressChoice, GenerationChoice, NodeIdChoice};
+use rumord_sim::engine::world::{AddressChoice, GenerationChoice, NodeIdChoice};
 use rumord_sim::{Link, Options, ProcessId, Restart, Start, TransportFilter, World};
 
 use crate::support::{cluster, seconds};

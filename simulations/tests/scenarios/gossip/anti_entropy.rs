@@ -296,7 +296,7 @@ fn islands_merge_when_a_join_address_comes_up() {
 fn sync_cost_is_proportional_to_the_difference() {
     let (told, trouble) = printed(&["exchange", "--differing", "0,1,10,100"]);
     assert_eq!(trouble, None, "{told}");
-    let (told, trouble) = printed(&["exchange", "--members", "150", "--differing", "1,30,148"]);
+    let (told, trouble) = printed(&["exchange", "--nodes", "150", "--differing", "1,30,148"]);
     assert_eq!(trouble, None, "{told}");
 }
 

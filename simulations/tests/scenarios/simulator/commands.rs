@@ -109,7 +109,7 @@ fn converge_writes_the_same_bytes_on_any_number_of_threads() {
 fn detect_finds_every_crash_without_false_positives() {
     let path = directory("detect");
     let out = path.to_str().unwrap().to_owned();
-    for schedule in ["slots", "round-robin"] {
+    for detector in ["slots", "round-robin"] {
         let arguments = [
             "detect",
             "--nodes",
@@ -118,8 +118,8 @@ fn detect_finds_every_crash_without_false_positives() {
             "10",
             "--loss",
             "0,0.1",
-            "--schedule",
-            schedule,
+            "--detector",
+            detector,
             "--out",
             &out,
         ];

@@ -202,7 +202,7 @@ fn a_health_change_is_named_and_costs_fewer_datagrams_than_a_refutation() {
         );
 
         let row = &space.records("converge.jsonl")[0];
-        assert_eq!(row["change"].as_str().unwrap_or("refutation"), change);
+        assert_eq!(row["change"], change);
         row["datagrams_per_member_and_change"].as_f64().unwrap()
     };
     assert!(cost("--health", "health change") < 0.75 * cost("", "refutation"));

@@ -289,7 +289,7 @@ fn a_short_command_shows_no_progress_in_pipes() {
 
 #[test]
 fn shards_of_an_earlier_release_merge_only_with_each_other() {
-    for version in ["0.1.0", "0.3.0"] {
+    for version in ["0.1.0", "0.3.0", "0.9.0"] {
         let path = two_shards("released");
         let backdate = |name: &str| {
             let whole = fs::read_to_string(path.join(name)).unwrap();
