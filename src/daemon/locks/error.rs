@@ -37,8 +37,7 @@ pub(crate) enum LockError {
     Storage(String),
     #[error("voter {0} does not answer; check that it is running and repeat the command")]
     Unreachable(String),
-    /// Descriptors or queue places are exhausted. Release 0.2.0 cannot decode this, so voters send
-    /// it only for relayed and queued requests.
+    /// Descriptors or queue places are exhausted.
     #[error("too many lock requests are in progress; retry, or raise the limit on open files")]
     Busy,
     /// Voters never send this.

@@ -73,7 +73,7 @@ impl Gateway {
         let last_attempt = deadline.max(Instant::now() + LEADER_TIMEOUT);
         loop {
             let began = Instant::now();
-            let result = self.contend(&claim, seen, deadline - began).await;
+            let result = self.contend(&claim, deadline - began).await;
             let is_late = Instant::now() >= deadline;
             match result {
                 Ok(Some(Outcome::Held(lock))) if !is_late => {
@@ -95,27 +95,17 @@ impl Gateway {
         }
     }
 
-    /// Waits once for the turn of `claim`, and sends it if that comes. `seen` is the token of the
-    /// last known holder. Returns `None` if the lock is passing to an earlier waiter.
-    async fn contend(
-        &self,
-        claim: &Claim,
-        seen: Option<u64>,
-        wait: Duration,
-    ) -> Result<Option<Outcome>, LockError> {
+    /// Waits once for the turn of `claim`, and sends it if that comes.
+    /// Returns `None` if the lock is passing to an earlier waiter.
+    async fn contend(&self, claim: &Claim, wait: Duration) -> Result<Option<Outcome>, LockError> {
         let request = Request::Read {
             name: claim.name.clone(),
-            token: seen.unwrap_or(u64::MAX),
+            token: 0,
             wait: wait.min(WAIT_MAX),
             waiter: Some(claim.holder.clone()),
         };
         match self.forward(request, Duration::ZERO).await? {
             Response::Queued(lock) => Ok(lock.map(Outcome::Held)),
-            // A leader of release 0.2.0 has no queue. The first claim finds out whether the lock
-            // already belongs to this holder.
-            Response::Locks(mut locks) if seen.is_some() && !locks.is_empty() => {
-                Ok(locks.pop().map(Outcome::Held))
-            }
             _ => self.write(Command::Acquire(claim.clone())).await.map(Some),
         }
     }

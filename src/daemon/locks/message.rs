@@ -1,6 +1,6 @@
 //! Requests to a voter and its responses. They travel as JSON.
 //!
-//! Release 0.2.0 ignores unknown fields, but closes the channel on an unknown variant.
+//! A voter ignores unknown fields, but closes the channel on an unknown variant.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -28,9 +28,9 @@ pub(super) struct Envelope {
     /// A voter that passes the request on, because the sender cannot reach the recipient.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) via: Option<VoterId>,
-    /// Whether a status request is another voter's probe. Release 0.2.0 does not say.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) is_probe: Option<bool>,
+    /// Whether a status request is another voter's probe.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_probe: bool,
     pub(super) request: Request,
 }
 
@@ -56,7 +56,7 @@ pub(super) enum Request {
         name: String,
         token: u64,
         wait: Duration,
-        /// Queues this holder and waits for its turn instead. Release 0.2.0 still uses `token`.
+        /// Queues this holder and waits for its turn instead, whatever `token` is.
         #[serde(skip_serializing_if = "Option::is_none")]
         waiter: Option<String>,
     },
@@ -155,12 +155,11 @@ pub(super) struct Status {
     pub(super) is_open: bool,
     pub(super) applied: Option<u64>,
     pub(super) locks: usize,
-    /// Release 0.2.0 omits this and the following fields.
-    pub(super) term: Option<u64>,
+    pub(super) term: u64,
     /// The leader from which this voter has recently heard.
     pub(super) follows: Option<VoterId>,
     pub(super) latency: Option<Latency>,
-    pub(super) disk: Option<DiskSpeed>,
+    pub(super) disk: DiskSpeed,
 }
 
 /// The round-trip time in which a voter reaches a majority.

@@ -72,7 +72,7 @@ pub(super) async fn call(
         group,
         to,
         via,
-        is_probe: matches!(request, Request::Status).then_some(false),
+        is_probe: false,
         request,
     };
     deliver(transport, envelope).await
@@ -88,7 +88,7 @@ pub(super) async fn send_probe(
         group,
         to,
         via: None,
-        is_probe: Some(true),
+        is_probe: true,
         request: Request::Status,
     };
     deliver(transport, envelope).await

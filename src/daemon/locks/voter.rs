@@ -101,8 +101,10 @@ impl Voter {
 
     /// Handles a request from another agent.
     pub(super) async fn handle_remote(&self, envelope: Envelope) -> Reply {
-        if let (Request::Status, Some(replica)) = (&envelope.request, self.replica.get()) {
-            replica.contacts().record_request(envelope.is_probe);
+        if envelope.is_probe
+            && let Some(replica) = self.replica.get()
+        {
+            replica.contacts().record_probe();
         }
         self.handle(envelope).await
     }

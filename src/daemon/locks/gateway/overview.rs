@@ -176,11 +176,11 @@ fn problem(reply: &Reply) -> Option<String> {
     }
 
     let status = status_of(reply)?;
-    if let Some(disk) = status.disk.filter(|disk| disk.is_slow) {
+    if status.disk.is_slow {
         return Some(format!(
             "the disk is slow and takes {} ms per commit; reduce its load, or move the data \
              directory to a faster disk",
-            disk.commit.as_millis()
+            status.disk.commit.as_millis()
         ));
     }
 

@@ -10,7 +10,7 @@ use super::survey::Survey;
 use super::{Gateway, RETRY_PAUSE};
 use crate::daemon::locks::error::LockError;
 use crate::daemon::locks::group::{GroupId, GroupSpec, VoterId};
-use crate::daemon::locks::message::{Request, Response, Status, status_of};
+use crate::daemon::locks::message::{Request, Response, status_of};
 use crate::daemon::locks::pin::already_exists;
 use crate::daemon::locks::transport::{call, duplicate_problem};
 
@@ -71,11 +71,7 @@ impl Gateway {
     /// Makes exactly the named members the voters.
     pub(crate) async fn set_voters(&self, names: &[String]) -> Result<(), LockError> {
         let voters = self.candidates(names)?;
-        let Status { spec, term, .. } = self.leader_status().await?;
-        if term.is_none() {
-            let reason = "the leader runs release 0.2.0; upgrade the voters first";
-            return Err(LockError::Refused(reason.into()));
-        }
+        let spec = self.leader_status().await?.spec;
         for (&voter, name) in &voters {
             self.instruct(spec.id(), voter, name, Request::Bind(spec.clone()))
                 .await?;

@@ -99,28 +99,21 @@ impl Survey {
         replies.filter_map(|(route, reply)| Some((*route, status_of(reply)?)))
     }
 
-    /// The term of a leader. For one of release 0.2.0, only its followers report it.
-    fn term(&self, leader: VoterId) -> Option<u64> {
-        self.statuses()
-            .filter(|(route, status)| route.to == leader || status.follows == Some(leader))
-            .filter_map(|(_, status)| status.term)
-            .max()
-    }
-
     /// Of the voters that claim to lead, the one with the highest term.
     fn leader(&self) -> Option<(Route, &Status)> {
         self.statuses()
             .filter(|(_, status)| status.leads)
-            .max_by_key(|(route, status)| (self.term(route.to), status.applied))
+            .max_by_key(|(_, status)| (status.term, status.applied))
     }
 
     fn is_conclusive(&self) -> bool {
-        self.leader().is_some_and(|(route, leader)| {
-            let term = self.term(route.to);
+        self.leader().is_some_and(|(_, leader)| {
             leader
                 .membership
                 .has_majority(|id| self.status(id).is_some())
-                && self.statuses().all(|(_, status)| status.term <= term)
+                && self
+                    .statuses()
+                    .all(|(_, status)| status.term <= leader.term)
         })
     }
 }

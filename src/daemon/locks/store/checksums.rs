@@ -1,7 +1,6 @@
 //! A checksum for every row, because SQLite verifies only the structure of its file.
 //!
-//! The checksums have their own table, so that release 0.2.0 can still use the file. Triggers
-//! remove the checksum of a row that it writes, and the next start computes the missing ones.
+//! The checksums have their own table. Triggers remove the checksum of a row that is replaced or deleted.
 
 use rusqlite::types::{ToSqlOutput, ValueRef};
 use rusqlite::{Connection, Row, ToSql};
@@ -52,7 +51,7 @@ fn verified<'a>(row: &'a Row<'_>) -> Result<&'a [u8], DatabaseError> {
     is_intact.then_some(json).ok_or(DatabaseError::Damaged)
 }
 
-/// Verifies all rows, and adds checksums to those that release 0.2.0 has written.
+/// Verifies all rows, and adds the missing checksums. Rows written by 0.2.0 have none.
 pub(super) fn verify_all(db: &Connection) -> Result<(), DatabaseError> {
     db.execute_batch(SCHEMA)?;
     let mut count = 0_i64;

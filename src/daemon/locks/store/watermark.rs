@@ -4,7 +4,7 @@
 //! and never synced, so it can lag behind an intact database, but it is never ahead of one.
 //!
 //! A voter commits nothing after an error, so it then *seals* the count by writing it twice. A sealed count
-//! does not lag. Releases before 0.9.0 ignore the copy.
+//! does not lag.
 
 use std::fs::File;
 use std::io;

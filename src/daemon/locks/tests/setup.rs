@@ -42,7 +42,7 @@ async fn two_groups_block_requests_and_agents_stay_with_their_own() {
             group: group.unwrap(),
             to,
             via: None,
-            is_probe: None,
+            is_probe: false,
             request: Request::Status,
         };
         assert_eq!(

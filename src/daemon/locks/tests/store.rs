@@ -150,7 +150,7 @@ async fn id_after(change: &str) -> u64 {
 }
 
 #[tokio::test]
-async fn a_changed_or_lost_row_gives_a_new_id_but_a_rollback_does_not() {
+async fn a_changed_or_lost_row_gives_a_new_id_but_a_missing_checksum_does_not() {
     for damage in [
         r#"UPDATE state SET json = '"jnb"' WHERE key = 'table'"#,
         "UPDATE state SET key = 'tabld' WHERE key = 'table'",
@@ -162,9 +162,9 @@ async fn a_changed_or_lost_row_gives_a_new_id_but_a_rollback_does_not() {
     ] {
         assert_eq!(id_after(damage).await, 2, "{damage}");
     }
-    let rollback = "REPLACE INTO state VALUES ('table', '7'); REPLACE INTO log VALUES (3, 'd');
+    let unchecked = "REPLACE INTO state VALUES ('table', '7'); REPLACE INTO log VALUES (3, 'd');
                     DELETE FROM log WHERE position <= 1";
-    assert_eq!(id_after(rollback).await, 1);
+    assert_eq!(id_after(unchecked).await, 1);
 }
 
 #[tokio::test]

@@ -13,8 +13,7 @@ use crate::daemon::locks::group::VoterId;
 use crate::daemon::locks::message::{DiskSpeed, Latency, Status};
 use crate::daemon::locks::timing::Timing;
 
-/// A voter that nobody has probed for this long is unreachable. Release 0.2.0 probes the leader
-/// once per second.
+/// A voter that nobody has probed for this long is unreachable.
 const PROBE_SILENCE: Duration = Duration::from_millis(2500);
 
 /// The reason why a voter should not lead.
@@ -38,8 +37,6 @@ struct Answer {
     /// Since when it has answered and known both itself and this voter as voters. Until then it
     /// neither probes this voter nor could succeed it.
     peer_since: Option<Instant>,
-    /// Whether it runs release 0.2.0.
-    is_legacy: bool,
     commit: Duration,
     /// The latest two, because one may include a handshake or a pause.
     round_trips: [Duration; 2],
@@ -75,11 +72,9 @@ impl Contacts {
         }
     }
 
-    /// Records a status request. An unmarked one may be a probe if a voter runs release 0.2.0.
-    pub(super) fn record_request(&mut self, is_probe: Option<bool>) {
-        if is_probe.unwrap_or_else(|| self.answers.values().any(|answer| answer.is_legacy)) {
-            self.probed = Instant::now();
-        }
+    /// Records that another voter has probed this one.
+    pub(super) fn record_probe(&mut self) {
+        self.probed = Instant::now();
     }
 
     /// Records the result of a probe of `voter`.
@@ -95,8 +90,7 @@ impl Contacts {
             has_leader: status.leads || status.follows.is_some(),
             is_near_majority: status.latency.is_some_and(|it| !it.is_excessive()),
             peer_since: is_peer.then(|| peer_since.unwrap_or_else(Instant::now)),
-            is_legacy: status.term.is_none(),
-            commit: status.disk.unwrap_or_default().commit,
+            commit: status.disk.commit,
             round_trips: [sent.elapsed(), earlier],
         };
         self.answers.insert(voter, answer);
@@ -188,8 +182,8 @@ mod tests {
     use super::*;
     use crate::daemon::locks::group::GroupSpec;
 
-    /// The verdict of voter 0 after status requests with `is_probe`, while the others have `term`.
-    async fn verdict(is_probe: Option<bool>, term: Option<u64>) -> Option<Impairment> {
+    /// The verdict of voter 0 after five seconds in which the others have answered it.
+    async fn verdict(is_probed: bool) -> Option<Impairment> {
         let status = Status {
             spec: GroupSpec {
                 founders: BTreeMap::new(),
@@ -205,14 +199,16 @@ mod tests {
             is_open: true,
             applied: None,
             locks: 0,
-            term,
+            term: 1,
             follows: None,
             latency: None,
-            disk: None,
+            disk: DiskSpeed::default(),
         };
         let mut contacts = Contacts::new(0, Timing::LAN);
         for _ in 0..5 {
-            contacts.record_request(is_probe);
+            if is_probed {
+                contacts.record_probe();
+            }
             advance(Duration::from_secs(1)).await;
             for voter in [1, 2] {
                 contacts.record(voter, Instant::now(), Some(&status));
@@ -222,12 +218,9 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn unmarked_requests_count_as_probes_only_among_legacy_voters() {
-        let unreachable = Some(Impairment::Unreachable);
-        assert_eq!(verdict(Some(true), Some(1)).await, None);
-        assert_eq!(verdict(Some(false), Some(1)).await, unreachable);
-        assert_eq!(verdict(None, Some(1)).await, unreachable);
-        assert_eq!(verdict(None, None).await, None);
+    async fn a_voter_that_nobody_probes_is_unreachable() {
+        assert_eq!(verdict(true).await, None);
+        assert_eq!(verdict(false).await, Some(Impairment::Unreachable));
     }
 
     #[test]

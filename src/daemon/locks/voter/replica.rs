@@ -193,10 +193,10 @@ impl Replica {
             is_open: state.table.is_open(),
             applied: state.applied.index(),
             locks: state.table.locks().len(),
-            term: Some(term),
+            term,
             follows,
             latency,
-            disk: Some(self.database.speed()),
+            disk: self.database.speed(),
         }
     }
 
