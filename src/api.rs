@@ -3,9 +3,9 @@
 //!
 //! Doc comments of the types and fields become descriptions in the OpenAPI document.
 //!
-//! Readers must accept the responses of older and newer agents. A new field therefore needs to be
-//! an `Option` or have a default, and an enumerated value is a string, whose known values are
-//! listed by its schema. Types on hot paths borrow from the snapshot through `Cow`.
+//! During an upgrade, a reader and its agent can be one release apart in either direction. A new field
+//! therefore needs a default for one release, and an enumerated value is a string, whose known values
+//! are listed by its schema. Types on hot paths borrow from the snapshot through `Cow`.
 
 #[cfg(feature = "status")]
 mod agreement;

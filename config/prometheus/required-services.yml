@@ -4,7 +4,7 @@
 #   params:
 #     service: [web]
 #
-# The agents then always report them, with 0 for an absent one. `absent` covers older agents.
+# The agents then always report them, with 0 for an absent one. `absent` covers a job that lacks the name.
 groups:
   - name: required-services
     rules:

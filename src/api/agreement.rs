@@ -24,7 +24,6 @@ pub(crate) struct Agreement {
     pub(crate) fingerprint: String,
     pub(crate) laggard_ages: Vec<Laggard>,
     /// The index of this node's table, for the parameter `checkpoint`.
-    #[serde(default)]
     pub(crate) index: u64,
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]

@@ -74,7 +74,7 @@ pub(crate) struct MemberEvent {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub(crate) more_keys: Option<usize>,
-    /// The meaning of each `instance:ID` in `keys`. Agents before 0.5.0 omit it.
+    /// The meaning of each `instance:ID` in `keys`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) instances: Vec<InstanceChange>,
 }

@@ -68,9 +68,6 @@ shared_with_followers! {
         /// The newest wire protocol version that the member supports.
         #[schema(required)]
         pub(crate) wire_version: Option<u8>,
-        /// Present if agents before 0.4.0 can see only a part of the member's tags and services.
-        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-        pub(crate) oversized: bool,
         /// Present if the member is shown as dead only because this node is isolated.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         #[schema(value_type = super::schema::AlwaysTrue)]

@@ -20,21 +20,16 @@ pub(crate) struct Paths {
     /// The largest UDP payload that this node sends.
     pub(crate) datagram_bytes: usize,
     /// The longest round-trip time that this node does not take for congestion.
-    #[serde(default)]
     pub(crate) rtt_max_ms: Option<f64>,
     /// The members tested, sorted by name.
     pub(crate) paths: Vec<Path>,
     /// The tested members with which small TCP messages pass, but full segments do not.
-    #[serde(default)]
     pub(crate) segments_lost: Vec<String>,
     /// The alive members that have stopped acknowledging this node's events.
-    #[serde(default)]
     pub(crate) stalled_deliveries: Vec<String>,
     /// The origins whose events this node keeps failing to fetch.
-    #[serde(default)]
     pub(crate) stalled_fetches: Vec<String>,
     /// This node's values of the settings that should be equal on all members.
-    #[serde(default)]
     pub(crate) settings: BTreeMap<String, String>,
 }
 
@@ -55,7 +50,7 @@ pub(crate) struct Path {
     pub(crate) stream_ms: Option<f64>,
     /// Whether the member reached this node's advertised address over UDP.
     pub(crate) back: bool,
-    /// Whether it did so over TCP. Null if the member's version cannot test this.
+    /// Whether it did so over TCP. Null if unknown.
     #[schema(required)]
     pub(crate) back_by_stream: Option<bool>,
     /// Whether any UDP packet arrived from the member during the test.
@@ -63,8 +58,7 @@ pub(crate) struct Path {
     /// Seconds by which the member's clock is ahead of this node's. Null if unknown.
     #[schema(required)]
     pub(crate) clock_ahead_s: Option<i32>,
-    /// The member's values of those settings. Absent if its version is older than 0.4, or if TCP
-    /// failed.
+    /// The member's values of those settings. Absent if TCP failed.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) settings: BTreeMap<String, String>,
 }

@@ -65,11 +65,9 @@ shared_with_followers! {
         pub(crate) avoided: bool,
         /// Whether an operator has disabled the instance, or put its member into maintenance. Its health is
         /// then critical.
-        #[serde(default)]
         pub(crate) drained: bool,
         /// Higher for instances that need more attention: passing, drained, warning, failing. Only the order
         /// is stable.
-        #[serde(default)]
         pub(crate) rank: u8,
         /// The instance's checks, then its member's node checks.
         pub(crate) checks: Vec<CheckState<'a>>,

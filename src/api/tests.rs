@@ -1,4 +1,4 @@
-//! The shared types read the documented responses of this, older and newer agents.
+//! The shared types read the documented responses of the agent, and tolerate additions to them.
 
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -6,9 +6,7 @@ use serde_json::{Value, json};
 use super::*;
 
 /// The examples of the OpenAPI document, by operation id.
-const CURRENT: &str = include_str!("../daemon/http/openapi/examples.json");
-/// Those of release 0.1.0, for the routes that the command line reads.
-const OLDEST: &str = include_str!("tests/0.1.0.json");
+const EXAMPLES: &str = include_str!("../daemon/http/openapi/examples.json");
 
 /// Reads the example at `pointer`, such as `/getSelf`, with `changes` merged into its objects.
 pub(crate) fn example<T: DeserializeOwned>(pointer: &str, changes: Value) -> T {
@@ -20,7 +18,7 @@ pub(crate) fn example<T: DeserializeOwned>(pointer: &str, changes: Value) -> T {
             value => *target = value,
         }
     }
-    let mut examples: Value = serde_json::from_str(CURRENT).expect("JSON");
+    let mut examples: Value = serde_json::from_str(EXAMPLES).expect("JSON");
     let body = examples.pointer_mut(pointer).expect(pointer);
     merge(body, changes);
     serde_json::from_value(body.take()).expect(pointer)
@@ -71,7 +69,12 @@ fn add_unknowns(value: &mut Value) {
         Value::Array(items) => items.iter_mut().for_each(add_unknowns),
         Value::Object(fields) => {
             // These hold maps, whose values must keep their type.
-            let is_map = |name: &str| matches!(name, "tags" | "meta" | "attributes" | "counters");
+            let is_map = |name: &str| {
+                matches!(
+                    name,
+                    "tags" | "meta" | "attributes" | "counters" | "settings"
+                )
+            };
             for (_, field) in fields.iter_mut().filter(|(name, _)| !is_map(name)) {
                 add_unknowns(field);
             }
@@ -82,13 +85,8 @@ fn add_unknowns(value: &mut Value) {
 }
 
 #[test]
-fn responses_of_the_oldest_release_are_read() {
-    assert_eq!(read_all(&serde_json::from_str(OLDEST).expect("JSON")), 17);
-}
-
-#[test]
 fn unknown_fields_and_values_are_accepted() {
-    let mut examples = serde_json::from_str(CURRENT).expect("JSON");
+    let mut examples = serde_json::from_str(EXAMPLES).expect("JSON");
     assert_eq!(read_all(&examples), 20);
     add_unknowns(&mut examples);
     assert_eq!(read_all(&examples), 20);

@@ -9,7 +9,7 @@ use super::client::Client;
 use super::{EXIT_FAILED, Failure};
 use crate::api::{self, Agreement, Counts};
 use crate::daemon::problems::reason;
-use crate::member::{Attribute, Health};
+use crate::member::Health;
 
 // Responses that were read own their text.
 pub(super) type AgentInfo = api::AgentInfo<'static>;
@@ -18,10 +18,9 @@ pub(super) type Member = api::Member<'static>;
 pub(super) type Table = api::Table<'static>;
 
 impl Member {
-    /// The unshortened name. Older agents report it only as a reserved tag.
+    /// The unshortened name.
     pub(super) fn display_name(&self) -> &str {
-        let tag = || self.tags.get(Attribute::FullName.key()).map(String::as_str);
-        self.full_name.as_deref().or_else(tag).unwrap_or(&self.name)
+        self.full_name.as_deref().unwrap_or(&self.name)
     }
 }
 
@@ -105,11 +104,6 @@ impl Client {
 }
 
 impl Agreement {
-    /// The checkpoint for the present table, unless the agent is too old to have any.
-    pub(super) fn as_checkpoint(&self) -> Option<u64> {
-        Some(self.index).filter(|&index| index > 0)
-    }
-
     /// Whether the wait has succeeded.
     pub(super) fn is_reached(&self) -> bool {
         self.converged || self.checkpoint.as_ref().is_some_and(|it| it.reached)

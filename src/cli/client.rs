@@ -412,17 +412,6 @@ impl Client {
         serde_json::from_value(answer.body).map_err(|error| self.unexpected(&error.to_string()))
     }
 
-    /// Reads `path`, which answers with text, whatever the status.
-    ///
-    /// # Errors
-    /// The agent is unreachable.
-    pub(super) fn get_text(&self, path: &str) -> Result<String, Failure> {
-        let mut response = self.call(&Request::get(path, RESPONSE_TIMEOUT))?;
-        let body = response.body_mut().with_config().limit(RESPONSE_BYTES_MAX);
-        body.read_to_string()
-            .map_err(|error| self.unreachable(&error))
-    }
-
     /// Sends a POST, and passes each line of JSON to `on_line` as it arrives. The agent may take
     /// `wait` to finish.
     ///

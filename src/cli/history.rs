@@ -113,13 +113,11 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let mut end = u64::MAX;
     let mut count = 0;
     while after <= end {
-        let mut page: Page = client
-            .get_blocking(
-                "/v1/history",
-                &arguments.query(&period, after),
-                Duration::ZERO,
-            )
-            .map_err(explain)?;
+        let mut page: Page = client.get_blocking(
+            "/v1/history",
+            &arguments.query(&period, after),
+            Duration::ZERO,
+        )?;
         after = page.next;
         end = end.min(page.head);
         count += page.events.len();
@@ -146,14 +144,6 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
         )));
     }
     Ok(())
-}
-
-fn explain(mut failure: Failure) -> Failure {
-    if failure.message.contains("no route matches") {
-        failure.message =
-            "agents before 0.4.0 have no history; use `rumord watch --after 0`".into();
-    }
-    failure
 }
 
 /// `2026-12-28T09:20:04.512Z api-change       n3 by deploy: drained db for maintenance`

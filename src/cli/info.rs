@@ -5,6 +5,7 @@ use std::time::Duration;
 use clap::Args;
 use serde_json::{Map, Value, json};
 
+use super::api::{AgentInfo, read};
 use super::client::{Client, Target};
 use super::output::{Format, escape};
 use super::service::groups::Group;
@@ -43,20 +44,18 @@ pub(super) struct Arguments {
 pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let client = arguments.target.client()?;
     let mut body: Value = client.get("/v1/self")?;
-    if let Some(groups) = own_services(&client, &body) {
-        add_services(&mut body, &groups, arguments.format);
-    }
+    let name = read::<AgentInfo>(&body)?.name;
+    add_services(&mut body, &own_services(&client, name)?, arguments.format);
     match arguments.format {
         Format::Json => print(&format!("{body:#}\n")),
         Format::Text => print(&text(&body)),
     }
 }
 
-/// `None` if the agent cannot list instances, like those of version 0.1.0.
-fn own_services(client: &Client, body: &Value) -> Option<Vec<Group>> {
-    let query = [("name", body["name"].as_str()?.to_owned())];
-    let list = client.get_blocking::<ServiceInstances<'_>>(list::PATH, &query, Duration::ZERO);
-    Some(Group::all(list.ok()?.instances))
+fn own_services(client: &Client, name: String) -> Result<Vec<Group>, Failure> {
+    let list: ServiceInstances<'_> =
+        client.get_blocking(list::PATH, &[("name", name)], Duration::ZERO)?;
+    Ok(Group::all(list.instances))
 }
 
 /// Adds `service_health`. The API's `services` omits critical instances, so the text, but not the

@@ -68,7 +68,7 @@ pub(super) fn run(command: &Command) -> Result<(), Failure> {
             let progress = Progress::start("waiting for members to confirm");
             let known = client
                 .agreement(Duration::ZERO, None)
-                .and_then(|now| client.agreement(CONVERGENCE_WAIT, now.as_checkpoint()))
+                .and_then(|now| client.agreement(CONVERGENCE_WAIT, Some(now.index)))
                 .map_err(unconfirmed)?;
             drop(progress);
             let window: Option<Maintenance<'_>> = read(&answer.body)?;

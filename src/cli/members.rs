@@ -120,7 +120,7 @@ impl Arguments {
             locations.sort(members)?;
             locations.annotate(members);
         } else if self.format == ListFormat::Json && !self.watch {
-            // Older agents do not have the route.
+            // The status server of an embedded node has no coordinates.
             if let Ok(locations) = Locations::fetch(client, None) {
                 locations.annotate(members);
             }

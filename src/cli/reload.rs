@@ -73,10 +73,6 @@ fn over_http(target: &Target) -> Result<Value, Failure> {
     let answer = target
         .client()?
         .send(Request::post("/v1/reload", &json!({}), RESULT_WAIT))?;
-    if answer.status == 404 {
-        let message = "this agent is too old for this command; send it SIGHUP and check its log";
-        return Err(Failure::new(EXIT_FAILED, message));
-    }
     if matches!(answer.status, 401 | 403) {
         let message = format!(
             "{}. To reload without HTTP, pass --socket with the agent's {}, or send the agent SIGHUP",

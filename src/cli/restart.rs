@@ -44,10 +44,6 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let before: AgentInfo<'_> = client.get("/v1/self")?;
     let progress = Progress::start("waiting for the members to acknowledge");
     let answer = client.send(Request::post("/v1/restart", &json!({}), ANNOUNCEMENT_WAIT))?;
-    if answer.status == 404 {
-        let message = "this agent is too old to announce a restart; stop it and start it again";
-        return Err(Failure::new(EXIT_FAILED, message));
-    }
     let answer = answer.done()?;
     let result: LeaveResult = read(&answer.body)?;
     let (acknowledged, expected) = (result.acknowledged, result.expected);

@@ -68,7 +68,7 @@ struct State {
     counts: Option<Counts>,
     service: service::Tally,
     agreement: Option<Agreement>,
-    /// The index at which the wait for convergence began, unless the agent is too old to state it.
+    /// The index at which the wait for convergence began.
     checkpoint: Option<u64>,
 }
 
@@ -153,7 +153,7 @@ impl State {
         let agreement = self
             .agreement
             .insert(client.agreement(Duration::ZERO, None)?);
-        self.checkpoint = agreement.as_checkpoint();
+        self.checkpoint = Some(agreement.index);
         Ok(())
     }
 
@@ -263,11 +263,7 @@ fn lagging(agreement: &Agreement) -> String {
     let names = super::names::list(agreement.awaited(), LAGGARDS_NAMED);
     let waiting = format!("{agree} of {alive} members agree; waiting for {names}");
     match agreement.stable_for_ms < SETTLED_MS {
-        true => {
-            format!(
-                "{waiting}, but the table is still changing; with agents before 0.4.0, use --alive"
-            )
-        }
+        true => format!("{waiting}, but the table is still changing"),
         false => waiting,
     }
 }

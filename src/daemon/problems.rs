@@ -1,7 +1,6 @@
 //! The rules that decide what is wrong, for `doctor`, `top`, the page and the metrics.
 //!
 //! A [`planned`] absence is no problem.
-//! Rules read the API's types where they can, so that commands can apply them to an older agent.
 
 #[cfg(feature = "daemon")]
 pub(super) mod address;

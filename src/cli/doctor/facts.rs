@@ -11,8 +11,6 @@ use super::super::problems;
 use super::super::progress::Progress;
 use super::causes::Subject;
 use crate::api::{Finding, JoinAttempt, Keys, Path, Paths, Reachability, UnreachablePair};
-use crate::daemon::problems::events;
-use crate::protocol::EventStall;
 
 /// Timeout of one `/v1/paths` request.
 const EXAMINATION_WAIT: Duration = Duration::from_secs(10);
@@ -49,10 +47,7 @@ impl Facts {
         let mut paths = examine(client, progress)?;
         let table = client.table(0, Duration::ZERO)?;
         drop_stopped(&mut paths, &earlier, &table);
-        let mut problems = problems::fetch(client)?;
-        problems.extend(Vec::from_iter(
-            stalls(&paths).filter(|it| !problems.contains(it)),
-        ));
+        let problems = problems::fetch(client)?;
         let own: AgentInfo = client.get("/v1/self")?;
         let keys = match own.sealing.mode.as_str() {
             "off" => None,
@@ -143,21 +138,6 @@ fn drop_stopped(paths: &mut Paths, before: &Table, after: &Table) {
         .extract_if(.., |path| !steady.contains(&*path.member))
         .count();
     paths.others = paths.others.saturating_sub(dropped);
-}
-
-/// An agent before 0.4.0 names its stalled transfers only here.
-fn stalls(paths: &Paths) -> impl Iterator<Item = Finding> {
-    let deliveries = paths
-        .stalled_deliveries
-        .iter()
-        .flat_map(|it| it.parse().map(EventStall::Delivery));
-    let fetches = paths
-        .stalled_fetches
-        .iter()
-        .flat_map(|it| it.parse().map(EventStall::Fetch));
-    deliveries
-        .chain(fetches)
-        .map(|stall| events::stalled(&stall))
 }
 
 /// The increase of each rejection counter.

@@ -4,7 +4,7 @@ use super::causes::{Fault, Role, Subject};
 use super::facts::{Facts, is_out_of_sight};
 use super::problems::identify;
 use super::report::Check;
-use crate::api::{FindingKind, JoinAttempt, Keys, Path, RejectedSource};
+use crate::api::{JoinAttempt, Keys, Path, RejectedSource};
 use crate::daemon::problems::named;
 use crate::daemon::problems::node::{CLOCK_OFF_FROM, CLOCK_REMEDY, key_mismatch, rejection};
 
@@ -19,7 +19,6 @@ pub(super) fn checks(facts: &Facts) -> Vec<Check> {
     all.extend(keys(facts));
     let strangers = facts.own.sealing.strangers.iter();
     all.extend(strangers.map(|stranger| rejected_peer(stranger, facts)));
-    all.extend(key_file(facts));
     all
 }
 
@@ -130,24 +129,6 @@ fn reload(facts: &Facts) -> Option<Check> {
     })
 }
 
-/// Warns about a key file that is unusable or out of date. Since 0.5.0, agents list that as a problem.
-fn key_file(facts: &Facts) -> Option<Check> {
-    let mut problems = facts.problems.iter();
-    if problems.any(|problem| {
-        matches!(
-            problem.kind(),
-            Some(FindingKind::StartBlocked | FindingKind::KeyFileStale)
-        )
-    }) {
-        return None;
-    }
-
-    let keys = facts.keys.as_ref()?.as_ref().ok()?;
-    let problem = keys.key_file_problem.as_deref()?;
-    let (detail, remedy) = problem.rsplit_once("; ").unwrap_or((problem, ""));
-    Some(Check::note("key", detail, remedy))
-}
-
 /// Compares clocks, and blames those that differ from the majority.
 fn clocks(facts: &Facts) -> Vec<Check> {
     let known: Vec<(&Path, i32)> = facts
@@ -208,50 +189,24 @@ fn counted(members: usize) -> String {
     }
 }
 
-/// Reports the members of whose state older agents see only a part.
-fn oversized(facts: &Facts) -> Vec<Check> {
-    let alive = || {
-        facts
-            .table
-            .members
-            .iter()
-            .filter(|member| member.status == "alive")
-    };
-    let is_older = |version| version < crate::member::Capability::KeyedState.since();
-    let older = alive().filter(|member| member.wire_version.is_some_and(is_older));
-    let older: Vec<_> = older.map(|member| &*member.name).collect();
-
-    let detail = format!(
-        "has more than 256 tags and attributes, or 64 KiB with its services, and only a part of \
-         them is visible on {}",
-        named(&older)
-    );
-    let remedy = "upgrade those agents, or remove tags from this member";
-    alive()
-        .filter(|member| member.oversized && !older.is_empty())
-        .map(|member| Check::fail("version", "version", detail.clone(), remedy).about(&member.name))
-        .collect()
-}
-
-/// Reports older members, and traffic from other versions or clusters.
+/// Reports members that lack the newest wire version, and traffic from other versions or clusters.
 fn versions(facts: &Facts) -> Vec<Check> {
     let mut all = Vec::new();
     let members = || facts.table.members.iter();
     let newest = members().filter_map(|member| member.wire_version).max();
-    let older = members().filter(|member| {
+    let behind = members().filter(|member| {
         member.status == "alive"
             && member
                 .wire_version
                 .is_some_and(|version| Some(version) < newest)
     });
-    for member in older {
+    for member in behind {
         let has = member.wire_version.unwrap_or(0);
         let newest = newest.unwrap_or(0);
         let detail = format!("supports wire version {has}, while others support version {newest}");
-        let remedy = "finish the upgrade; until then peers use the older format with this member";
+        let remedy = "finish the upgrade";
         all.push(Check::note("version", detail, remedy).about(&member.name));
     }
-    all.extend(oversized(facts));
 
     for (reason, what, remedy) in [
         (
@@ -344,8 +299,8 @@ fn missing_keys(ring: &Keys) -> Vec<Check> {
     all
 }
 
-/// Reports a peer with another key. The agent's own problem is not used, because up to 0.8.0 its remedy
-/// could spread the wrong key.
+/// Reports a peer with another key. The agent's own problem is not used, because it may lack the address,
+/// which relates it to the other checks.
 fn rejected_peer(stranger: &RejectedSource, facts: &Facts) -> Check {
     let address = stranger.address;
     let is_seed = !facts

@@ -102,12 +102,8 @@ fn faulty_link(path: &Path, facts: &Facts) -> Option<Check> {
 fn healthy_path(path: &Path, facts: &Facts) -> Check {
     let (datagram, stream) = (path.datagram_ms, path.stream_ms);
     let bytes = facts.paths.datagram_bytes;
-    let there = match path.back_by_stream {
-        Some(_) => "both ways",
-        None => "both ways (its older version cannot test inbound TCP)",
-    };
     let detail = format!(
-        "{}: UDP {:.1} ms, TCP {:.1} ms, {there}, {bytes} bytes pass",
+        "{}: UDP {:.1} ms, TCP {:.1} ms, both ways, {bytes} bytes pass",
         path.address,
         datagram.unwrap_or_default(),
         stream.unwrap_or_default(),

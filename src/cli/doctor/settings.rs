@@ -9,10 +9,6 @@ use crate::api::Path;
 /// Reports each member's differences from this node, and the members that could not be compared.
 pub(super) fn checks(facts: &Facts) -> Vec<Check> {
     let own = &facts.paths.settings;
-    // An older agent collects no settings.
-    if own.is_empty() {
-        return Vec::new();
-    }
     let paths = facts.paths.paths.iter();
     let (unknown, known): (Vec<&Path>, Vec<&Path>) =
         paths.partition(|path| path.settings.is_empty());
@@ -32,7 +28,7 @@ pub(super) fn checks(facts: &Facts) -> Vec<Check> {
     }
     if !unknown.is_empty() {
         let members = count(unknown.len(), "member");
-        let detail = format!("unknown for {members}: older than 0.4, or not reached over TCP");
+        let detail = format!("unknown for {members}: not reached over TCP");
         let silent = unknown.iter().map(|path| Subject::member(&path.member));
         all.push(
             Check::note("settings", detail, "").with_role(Role::new(Fault::Silence).on(silent)),

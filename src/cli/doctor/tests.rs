@@ -17,7 +17,7 @@ fn path(changes: Value) -> Path {
     let mut path = json!({
         "member": "n2", "address": "10.0.0.2:7480", "datagram_ms": 0.31, "largest_bytes": 1359,
         "largest_answered": true, "stream_ms": 0.5, "back": true, "back_by_stream": true,
-        "heard": true, "clock_ahead_s": 0,
+        "heard": true, "clock_ahead_s": 0, "settings": {"pause_tolerance": "5s"},
     });
     let changes = changes.as_object().expect("fields").clone();
     path.as_object_mut().expect("fields").extend(changes);
@@ -46,7 +46,8 @@ fn healthy() -> Facts {
     });
     let paths = json!({
         "others": 1, "advertised": "10.0.0.1:7480", "advertised_here": true,
-        "datagram_bytes": 1359, "paths": [],
+        "datagram_bytes": 1359, "paths": [], "segments_lost": [], "stalled_deliveries": [],
+        "stalled_fetches": [], "settings": {"pause_tolerance": "5s"},
     });
     let mut facts = Facts {
         url: "http://127.0.0.1:7481".into(),
@@ -150,7 +151,7 @@ fn a_healthy_node_passes_every_check() {
     let (failed, text) = failures(&healthy());
     assert_eq!(failed, []);
     assert!(text.lines().all(|line| line.starts_with("ok ")), "{text}");
-    let path = "ok  path     n2  10.0.0.2:7480: UDP 0.3 ms, TCP 0.5 ms, both ways, \
+    let path = "ok  path      n2  10.0.0.2:7480: UDP 0.3 ms, TCP 0.5 ms, both ways, \
                 1359 bytes pass";
     assert!(text.contains(path), "{text}");
 }
@@ -323,19 +324,17 @@ fn keys_versions_and_members_that_do_not_fit_are_named() {
         ("key", "n2", "key"),
         &["does not have key 0123456789abcdef"],
     );
-    let mut older = healthy();
-    older.table.members = vec![
-        member(json!({"wire_version": 2})),
-        member(json!({"name": "n4", "wire_version": 1})),
+    let mut mixed = healthy();
+    mixed.table.members = vec![
+        member(json!({"wire_version": 6})),
+        member(json!({"name": "n4", "wire_version": 5})),
     ];
-    let (failed, text) = failures(&older);
+    let (failed, text) = failures(&mixed);
     assert_eq!(failed, []);
     assert!(
-        text.contains("note  version  n4") && text.contains("others support version 2"),
+        text.contains("note  version   n4") && text.contains("others support version 6"),
         "{text}"
     );
-    older.table.members[0] = member(json!({"wire_version": 3, "oversized": true}));
-    only_failure(&older, ("version", "n3", "version"), &["visible on n4"]);
     let mut foreign = healthy();
     foreign.own.counters.rejected.insert("version".into(), 9);
     assert_eq!(failures(&foreign).0, [], "long ago");
@@ -378,14 +377,8 @@ fn a_member_in_maintenance_need_not_respond() {
 #[test]
 fn conditions_of_the_node_fail_with_their_remedy() {
     let mut facts = healthy();
-    let readiness = "[-]join no join address has admitted this node yet; check them\n\
-                        [-]agreement 1 of 2 hold this table; see /v1/agreement\n\
-                        [-]reachability 2 pairs\nreadyz check failed\n";
-    facts.problems = [
-        crate::cli::problems::of_readiness(readiness),
-        rules::node::find(&facts.own),
-    ]
-    .concat();
+    let message = "no join address has admitted this node yet; check them";
+    facts.problems = Vec::from_iter(rules::conditions::Condition::Join.finding(message));
     let words = ["join: no join address has admitted this node yet; check them"];
     only_failure(&facts, ("state", "-", "state"), &words);
 }
@@ -491,7 +484,7 @@ fn members_with_the_same_differing_setting_share_a_line() {
     for words in [
         "3 members (n2, n4, n6): pause_tolerance is 5s there but 30s on this node",
         "n5  pause_tolerance is 10s there",
-        "unknown for 1 member: older than 0.4",
+        "unknown for 1 member: not reached over TCP",
     ] {
         assert!(text.contains(words), "{words} in {text}");
     }

@@ -128,31 +128,25 @@ fn with_flag_name(failure: Failure) -> Failure {
 }
 
 impl Arguments {
-    /// Omits unused fields and sends simple tags as an object, which older agents require.
     fn body(&self) -> Result<Value, Failure> {
+        // Simple tags are pairs, which are sorted and have unique keys. Any others stay as written.
         let mut keys = self.tag.iter().map(|tag| split_tag(tag).0);
         let tags = match keys.all(|key| key.is_empty() || is_wire_key(key)) {
             true => json!(input::tags(&self.tag)?),
             false => json!(self.tag),
         };
-        let fields = [
-            ("port", json!(self.port)),
-            ("tags", tags),
-            ("name", json!(self.id.as_ref().map(|_| self.name.as_str()))),
-            ("address", json!(self.address)),
-            ("weight", json!(self.weight)),
-            (
-                "meta",
-                json!(Some(input::tags(&self.meta)?).filter(|meta| !meta.is_empty())),
-            ),
-            (
-                "checks",
-                json!((self.check != CheckArguments::default()).then_some([&self.check])),
-            ),
-        ];
-        Ok(fields
-            .into_iter()
-            .filter(|(_, value)| !value.is_null())
-            .collect())
+
+        // Without `meta`, the agent derives it from the tags.
+        let meta = Some(input::tags(&self.meta)?).filter(|meta| !meta.is_empty());
+        let check = (self.check != CheckArguments::default()).then_some(&self.check);
+        Ok(json!({
+            "name": self.name.as_str(),
+            "port": self.port,
+            "address": self.address,
+            "weight": self.weight,
+            "tags": tags,
+            "meta": meta,
+            "checks": check.as_slice(),
+        }))
     }
 }

@@ -5,12 +5,11 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use super::NOT_FOUND;
-use super::list::{PATH, advise_upgrade};
+use super::list::PATH;
 use crate::api::ServiceInstances;
+use crate::cli::Failure;
 use crate::cli::api::{blocking, read};
-use crate::cli::client::{Answer, Client};
-use crate::cli::{EXIT_FAILED, Failure};
+use crate::cli::client::Client;
 use crate::member::NodeName;
 
 /// The pause after a refusal, which the agent sends without blocking.
@@ -61,7 +60,7 @@ impl Cursor {
         let reason = if answer.is_temporary_failure() {
             answer.problem()
         } else {
-            let body = accept(answer)?.body;
+            let body = answer.done()?.body;
             let list: ServiceInstances<'_> = read(&body)?;
             if list.complete || !list.instances.is_empty() {
                 self.index = list.index;
@@ -72,15 +71,4 @@ impl Cursor {
         thread::sleep(REFUSAL_PAUSE.min(wait));
         Ok(Lookup::Refused(reason))
     }
-}
-
-/// Like [`Answer::done`], with advice if the agent is too old for the lookup.
-fn accept(answer: Answer) -> Result<Answer, Failure> {
-    // Only an agent repeats the status in the body.
-    let lacks_route = answer.body["status"] == NOT_FOUND;
-    if lacks_route || answer.problem().contains(r#""passing": unknown parameter"#) {
-        let message = "the agent is older than 0.3.0 and cannot follow a service; upgrade it";
-        return Err(Failure::new(EXIT_FAILED, message));
-    }
-    answer.done().map_err(advise_upgrade)
 }

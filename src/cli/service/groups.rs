@@ -71,9 +71,7 @@ impl Group {
         let is_last_resort = |one: &Instance| healthy == 0 && one.is_last_resort();
         let last_resort = instances.iter().filter(|one| is_last_resort(one)).count();
 
-        // Agents before 0.6.0 rank nothing.
-        instances
-            .sort_by_cached_key(|one| Reverse((is_last_resort(one), one.rank, one.severity())));
+        instances.sort_by_cached_key(|one| Reverse((is_last_resort(one), one.rank)));
         let worst = instances.first()?;
         let status = match (healthy, worst.severity()) {
             (0, _) => Status::Down,
@@ -131,10 +129,12 @@ pub(in crate::cli) mod tests {
         health: &str,
         reason: &str,
     ) -> Instance {
+        let ranks = ["passing", "drained", "warning", "critical"];
         let instance = json!({
             "service": service, "id": id, "member": "n1", "address": "::1", "port": 80,
             "weight": 1, "tags": [], "meta": {}, "health": health, "reason": reason,
-            "routable": health != "critical", "checks": [],
+            "routable": health != "critical", "checks": [], "drained": false,
+            "rank": ranks.iter().position(|rank| *rank == health),
         });
         serde_json::from_value(instance).expect("an instance")
     }

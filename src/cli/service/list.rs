@@ -59,7 +59,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     query.extend(arguments.name.clone().map(|name| ("service", name)));
     query.extend(arguments.member.clone().map(|name| ("name", name)));
     query.extend(arguments.nearby.parameter());
-    let (body, list) = fetch(&arguments.target.client()?, &query).map_err(advise_upgrade)?;
+    let (body, list) = fetch(&arguments.target.client()?, &query)?;
     show(arguments.format, &body, |_| table(&list.instances))?;
     // A filter may hide the healthy instances of a service.
     if arguments.format == Format::Text && arguments.member.is_none() && !arguments.failing {
@@ -94,16 +94,6 @@ fn warn_of_down_services(arguments: &Arguments, groups: &[Group]) {
             names::list(&served, NAMES_MAX)
         ));
     }
-}
-
-/// Explains an older agent's refusal of `nearby`.
-pub(super) fn advise_upgrade(failure: Failure) -> Failure {
-    if !failure.message.contains(r#""nearby": unknown parameter"#) {
-        return failure;
-    }
-    let message =
-        "the agent is older than 0.6.0 and has no nearby lookups; upgrade it, or omit --nearby";
-    Failure::new(failure.code, message)
 }
 
 /// Reads the instances as JSON and as values, and warns if some may be missing.

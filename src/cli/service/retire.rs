@@ -33,10 +33,6 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
         .target
         .client()?
         .send(Request::delete(&path, WAIT))?;
-    if answer.status == super::NOT_FOUND {
-        let message = "this agent is too old to retire a service; use an agent of 0.5.0 or later";
-        return Err(Failure::new(EXIT_FAILED, message));
-    }
     let body = answer.done()?.body;
     let (result, name): (Retirement, _) = (read(&body)?, escape(&arguments.name));
     show(arguments.format, &body, |_| match result.retired_by {

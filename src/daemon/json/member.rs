@@ -16,7 +16,6 @@ impl<'a> api::Member<'a> {
     pub(crate) fn cached(member: &'a MemberView, cache: Option<&ServiceCache>) -> Self {
         let metadata = member.metadata.as_deref();
         let definitions = compressed_definitions(member, cache);
-        let definition_bytes = definitions.as_ref().map_or(0, |text| text.len());
 
         api::Member {
             name: member.name.as_str().into(),
@@ -53,9 +52,6 @@ impl<'a> api::Member<'a> {
             })
             .chain(definitions.map(|text| (Attribute::Services.key().into(), text)))
             .collect(),
-            oversized: metadata.is_some_and(|metadata| {
-                metadata.check_record_limits_with(definition_bytes).is_err()
-            }),
             maintenance: api::Maintenance::new(member),
             ephemeral_s: metadata
                 .and_then(Metadata::ephemeral_retention)

@@ -26,7 +26,7 @@ const EVEN_SPLIT_REMEDY: &str = "the cluster may be split in half, so check the 
                                  halves";
 
 /// The problems of a whole table of `members`.
-#[cfg(feature = "daemon")]
+#[cfg(all(test, feature = "daemon"))]
 pub(crate) fn find(members: &[Member<'_>]) -> Vec<Finding> {
     find_among(members, &[], |site| has_alive_member(members, site))
 }

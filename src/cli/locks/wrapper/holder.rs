@@ -71,16 +71,6 @@ impl Holder {
         self.send(Request::post(&path, &body, wait + REQUEST_TIMEOUT))
     }
 
-    /// The lock's token, or 0 if it is free. Waits up to `wait` while that is `known`.
-    pub(super) fn read_token(&self, known: u64, wait: Duration) -> Result<u64, Failure> {
-        let query = [
-            ("token", known.to_string()),
-            ("wait", format!("{}ms", wait.as_millis() + 1)),
-        ];
-        let lock: Option<Lock> = self.client.get_blocking(&self.path(), &query, wait)?;
-        Ok(lock.map_or(0, |lock| lock.token))
-    }
-
     pub(super) fn renew(&self, token: u64) -> Renewal {
         let body = json!({"holder": self.identity.id, "token": token});
         let (path, sent) = (self.path(), now());

@@ -38,8 +38,6 @@ pub(super) struct Waiter<'a> {
     signal: &'a Latest,
     /// Whether the agent has accepted the credentials before.
     was_admitted: bool,
-    /// Agents before 0.3.0 have no queue.
-    has_queue: bool,
     /// The token of a grant that could not be used, but may still be in force.
     unused: Option<u64>,
 }
@@ -59,7 +57,6 @@ impl<'a> Waiter<'a> {
             deadline: wait.map(|wait| now().saturating_add(wait)),
             signal,
             was_admitted: false,
-            has_queue: true,
             unused: None,
         }
     }
@@ -94,11 +91,8 @@ impl<'a> Waiter<'a> {
                 print_stderr(&format!("waiting: {}", refusal.reason()));
             }
 
-            let is_held = matches!(refusal, Refusal::Held(_));
-            if !is_held || self.has_queue || !self.await_change() {
-                sleep((began + RETRY_PAUSE.min(round)).saturating_sub(now()));
-            }
-            if is_held && self.signal.get().is_some() {
+            sleep((began + RETRY_PAUSE.min(round)).saturating_sub(now()));
+            if matches!(refusal, Refusal::Held(_)) && self.signal.get().is_some() {
                 return Err(refusal);
             }
 
@@ -116,7 +110,6 @@ impl<'a> Waiter<'a> {
     }
 
     fn attempt(&mut self, wait: Duration) -> Result<Grant, Refusal> {
-        let wait = if self.has_queue { wait } else { Duration::ZERO };
         let sent = now();
         let answer = match self.holder.request(self.ttl, self.value, wait) {
             Ok(answer) => answer,
@@ -128,13 +121,8 @@ impl<'a> Waiter<'a> {
         };
 
         let refusal = match answer.status {
-            400 if !wait.is_zero() => {
-                self.has_queue = false;
-                return self.attempt(Duration::ZERO);
-            }
             409 => {
                 self.unused = None;
-                self.has_queue = answer.body["lock"].is_object();
                 Refusal::Held(answer.problem())
             }
             // The token is probably being rotated.
@@ -166,22 +154,5 @@ impl<'a> Waiter<'a> {
             }
         }
         Ok(grant)
-    }
-
-    /// Reads the lock until its holder changes. Returns false if a read fails.
-    fn await_change(&self) -> bool {
-        let Ok(held) = self.holder.read_token(0, Duration::ZERO) else {
-            return false;
-        };
-        while held != 0 && !self.remaining().is_zero() {
-            match self
-                .holder
-                .read_token(held, WAIT_ROUND.min(self.remaining()))
-            {
-                Ok(token) if token == held => {}
-                result => return result.is_ok(),
-            }
-        }
-        true
     }
 }
