@@ -1,4 +1,4 @@
-//! Checks the program that a restart would execute, which an upgrade or rollback may have replaced.
+//! Checks the program that a restart would execute, which an upgrade may have replaced.
 
 use std::path::Path;
 use std::process::Stdio;
@@ -13,7 +13,7 @@ use crate::daemon::subprocess::{self, Child};
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 const OUTPUT_BYTES_MAX: u64 = 1 << 20;
-/// Every release opens its data directory after it has accepted its settings and credentials, and
+/// The agent opens its data directory after it has accepted its settings and credentials, and
 /// before it changes anything. This one cannot exist, so a start with it is a dry run.
 const NO_DIRECTORY: &str = "/dev/null/dry-run";
 

@@ -162,7 +162,7 @@ impl CheckSpec {
 
     /// Validates a definition from a settings file, which may have any size.
     pub(crate) fn validate_allowing_commands(mut self) -> Result<Check, InvalidField> {
-        // The escaped form is the one to save, because earlier releases read only that.
+        // The URL is requested and saved in its escaped form.
         if let Some(url) = &mut self.http
             && (!url.is_ascii() || Url::parse(url).is_none())
             && !url.contains(char::is_control)
@@ -266,7 +266,7 @@ impl fmt::Debug for Check {
     }
 }
 
-/// Reads a saved check. Earlier releases saved checks that exceed the limits on size.
+/// Reads a saved check. It may exceed the limits on size.
 impl TryFrom<CheckSpec> for Check {
     type Error = InvalidField;
 

@@ -59,7 +59,7 @@ impl From<&EventRange> for api::Gap {
 }
 
 impl api::Gap {
-    /// A rejection has the fields of a gap, so that earlier releases can read it and deliver nothing.
+    /// A rejection is stored and shown as a gap with the further field `rejected`.
     fn rejecting(event: &RejectedEvent) -> Self {
         api::Gap {
             rejected: Some(api::Rejected {

@@ -233,7 +233,7 @@ impl Registry {
         self.updates.ask(Some(bytes), request).await
     }
 
-    /// Writes the whole state to `services.json`, where earlier releases also find it.
+    /// Saves the changes whose write is still delayed.
     pub(crate) async fn flush(&self) {
         if let Ok(mut saving) = self.updates.ask(None, Request::Flush).await
             && tokio::time::timeout(FLUSH_TIMEOUT, saving.changed())

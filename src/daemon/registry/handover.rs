@@ -37,7 +37,7 @@ pub(crate) struct Handover(PathBuf);
 #[derive(Serialize, Deserialize)]
 struct Contents {
     written: SystemTime,
-    /// The generation of the last run that wrote or read the file. Release 0.3.0 omits it.
+    /// The generation of the last run that wrote or read the file. Files written by 0.3.0 lack it.
     generation: Option<u64>,
     instances: Vec<HandedInstance>,
     checks: BTreeMap<String, HandedCheck>,
@@ -116,7 +116,7 @@ impl Handover {
         // The clock may have been set back.
         let age = contents.written.elapsed();
         let age = age.unwrap_or_else(|ahead| ahead.duration());
-        // A release that does not know the file leaves it in place.
+        // A run that did not read the file may have left it in place.
         let last = contents.generation.replace(dir.generation.0);
         let is_superseded = last.is_some_and(|last| Some(Generation(last)) < dir.previous);
         if age > AGE_MAX || is_superseded {

@@ -202,7 +202,7 @@ impl State {
         ids.any(|id| id.starts_with(CheckState::PROGRAM_PREFIX) && !before.checks.contains_key(id))
     }
 
-    /// Refuses growth beyond the budget. Files of earlier releases may exceed it already.
+    /// Refuses growth beyond the budget. The saved state may exceed it already.
     pub(super) fn check_budget(&self, before: &State) -> Result<(), ServiceError> {
         let count = self.definitions_bytes();
         if count <= DEFINITIONS_BYTES_MAX || count <= before.definitions_bytes() {

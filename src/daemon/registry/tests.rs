@@ -131,12 +131,12 @@ async fn a_report_publishes_one_instance_and_is_durable_without_a_rewrite() {
     assert_eq!(host.saved_health("s8"), Health::Passing);
 
     registry.flush().await;
-    assert_eq!(fs::read_dir(&host.dir).unwrap().count(), 1);
+    assert_eq!(host.file(), before);
     assert_eq!(host.saved_health("s7"), Health::Critical);
 }
 
 #[tokio::test]
-async fn a_rewrite_by_another_release_supersedes_the_reports_file() {
+async fn a_rewrite_supersedes_the_reports_file() {
     let host = Host::new();
     let registry = host.start_filled().await;
     registry.report("service:s7", failure()).await.unwrap();

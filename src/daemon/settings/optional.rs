@@ -1,6 +1,6 @@
 //! Adds the usable ones among Consul's definitions, and records the others.
 //!
-//! Earlier releases ignored the HCL files in a directory, so none of them may stop an agent.
+//! A directory may be shared with Consul, so none of its HCL files may stop an agent.
 //!
 //! A directory's HCL files are read last. An instance is critical if all of its checks are skipped. A skipped
 //! check belongs to the instance that it names, or else to those in its file. A file that cannot be parsed is

@@ -31,8 +31,7 @@ pub(super) const TABLE: &str = "
     create unique index call_event on call (event_id, target);
 ";
 
-/// Finds the oldest delivery without sorting the queue. Earlier releases maintain this index
-/// without knowing it, so it needs no new schema version.
+/// Finds the oldest delivery without sorting the queue. A stored database may lack this index.
 const ORDER_INDEX: &str =
     "create index if not exists call_order on call (target, parked, id, due_ms)";
 

@@ -1,9 +1,9 @@
 //! The clock by which stored events and keys expire.
 //!
 //! It advances with the host's uptime while the store is open, and the next run continues from its saved
-//! reading. Rows keep their wall-clock times, which readers and earlier releases need. Their `lag_ms`
-//! says how far this clock was behind that time. Earlier releases leave it at 0, so the clock starts at
-//! the time of their last write.
+//! reading. Rows keep their wall-clock times, which readers need. Their `lag_ms` says how far this clock
+//! was behind that time. In a database that has no saved reading it is 0, so the clock starts at the time
+//! of the last write.
 
 use std::time::{Duration, SystemTime};
 
@@ -92,7 +92,8 @@ pub(super) fn add_columns(transaction: &Transaction) -> rusqlite::Result<()> {
     )
 }
 
-/// Returns to the rows' wall-clock times if an earlier release has run since the clock was saved.
+/// Returns to the rows' wall-clock times if the saved clock is not that of the last run. Such a run
+/// was one of a release that did not have this clock.
 pub(super) fn reset_after_rollback(transaction: &Transaction) -> rusqlite::Result<()> {
     let reset = "update node set clock_ms = null where clock_generation != generation";
     if transaction.execute(reset, [])? > 0 {

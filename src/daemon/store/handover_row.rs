@@ -1,6 +1,6 @@
 //! The last local event that other members are known to have.
 //!
-//! The table is created on first use, and releases before 0.4.0 ignore it.
+//! The table is created on first use.
 
 use rusqlite::{Connection, OptionalExtension, Transaction, params};
 

@@ -1,7 +1,7 @@
 //! The node's place in its cluster at the end of the last run.
 //!
-//! The tables are created on first use. Releases before 0.5.0 ignore all of them. That release ignores
-//! `last_run_limit`, and those before 0.9.0 `last_run_peer`. Triggers empty both when the run is replaced.
+//! The tables are created on first use. Triggers empty `last_run_limit` and `last_run_peer` when the run
+//! is replaced.
 
 use std::time::Duration;
 
@@ -136,7 +136,7 @@ fn read_limits(connection: &Connection, kind: &str) -> rusqlite::Result<Vec<(Nod
     rows.filter_map(Result::transpose).collect()
 }
 
-/// The member rows take precedence. They are saved sooner, and are all that earlier releases wrote.
+/// The member rows take precedence. They are saved sooner, and are all that a database from before 0.5.0 has.
 pub(super) fn read(connection: &Connection) -> rusqlite::Result<LastRun> {
     let mut run = match has_table(connection, "last_run")? {
         true => read_row(connection).optional()?.unwrap_or_default(),

@@ -1,6 +1,6 @@
 //! The notes of the history. All are held in memory, so they outlast a full disk.
 //!
-//! The table is created on first use, and releases before 0.4.0 ignore it.
+//! The table is created on first use.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex};

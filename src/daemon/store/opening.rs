@@ -60,8 +60,6 @@ pub(super) fn open(
     let mut opened = resume(found, dir, cluster, now)?;
     generation::mark(dir, opened.identity.generation).map_err(|_| error)?;
 
-    // An older release knows no marks, and would continue from the stored id once more.
-    opened.restored.next_event_id = None;
     opened.shutdown_mark = None;
     opened.disk_full = Some(disk_full);
     Ok(opened)

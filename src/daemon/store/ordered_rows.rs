@@ -8,8 +8,7 @@ use super::call_rows::{self, CALL_COLUMNS};
 use super::rows::{has_table, millis, time};
 use crate::daemon::handlers::{MemberCalls, NextCall};
 
-/// The members that Serf handlers know to be running. Earlier releases ignore this table, so it
-/// needs no new schema version.
+/// The members that Serf handlers know to be running. The table is created on first use.
 const RUNNING_TABLE: &str = "create table if not exists serf_member (
     name text primary key,
     body text not null

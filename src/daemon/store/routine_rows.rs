@@ -1,7 +1,7 @@
 //! Deletes [routine](crate::node::Logged::is_routine) entries from among the others.
 //!
 //! The table `event_trimmed` records the runs of deleted ids, so that a reader of other kinds can be
-//! told that it has missed nothing. It is created on first use, and earlier releases ignore it.
+//! told that it has missed nothing. It is created on first use.
 
 use std::ops::Range;
 

@@ -179,7 +179,7 @@ pub(super) fn has_table(connection: &Connection, name: &str) -> rusqlite::Result
         .exists([name])
 }
 
-/// Whether `table` has a column that earlier releases lack.
+/// Whether `table` has the column `name`.
 pub(super) fn has_column(
     connection: &Connection,
     table: &str,

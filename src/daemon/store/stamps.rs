@@ -1,8 +1,8 @@
 //! Measures ages across restarts without the wall clock.
 //!
 //! A stamp is the host's uptime plus an offset derived from its boot id. It therefore yields an age
-//! only within the same boot. Releases before 0.4.0 ignore the columns and leave them null, so their
-//! rows have only the local wall-clock time.
+//! only within the same boot. Rows written before 0.4.0 have no stamp,
+//! and thus only the local wall-clock time.
 
 use std::sync::LazyLock;
 use std::time::{Duration, SystemTime};

@@ -3,8 +3,8 @@
 //! The hashes cover the converted settings, so ignored options, secrets and other spellings of a value make no
 //! difference. Imported files store them, so their form must not change.
 //!
-//! The options that an import leaves to the operator's decision have hashes too. Those have no setting name, so
-//! that release 0.8.0 ignores them after a rollback.
+//! The options that an import leaves to the operator's decision have hashes too. Those are stored without
+//! a setting name.
 
 use std::collections::{BTreeMap, BTreeSet};
 
