@@ -4,7 +4,6 @@
 //! member wins (the order of [`Standing`]) and how two records combine ([`Record::merge`]).
 
 mod attribute;
-mod capability;
 mod changed_key;
 mod coordinate;
 mod event_range;
@@ -27,7 +26,6 @@ pub(crate) mod tags;
 mod user_event;
 
 pub use attribute::Attribute;
-pub use capability::Capability;
 pub use changed_key::ChangedKey;
 pub use coordinate::Coordinate;
 pub use event_range::EventRange;
@@ -48,7 +46,6 @@ pub(crate) use nearby::Nearby;
 pub use query::{QUERY_BYTES_MAX, QUERY_TIMEOUT_MAX, QueryError, QueryOutcome, QueryReply};
 pub use record::{HeartbeatState, Record};
 pub use remembered::Remembered;
-pub(crate) use services::SummaryBudget;
 pub(crate) use services::compression::Compression;
 #[cfg(any(feature = "serde", test))]
 pub(crate) use services::compression::compress as compress_definitions;
@@ -61,6 +58,8 @@ pub(crate) use services::entries::{Entries, Entry};
 pub(crate) use services::index::{IndexedInstance, ServiceIndex};
 #[cfg(any(feature = "runtime", test))]
 pub(crate) use services::initial_metadata;
+#[cfg(any(feature = "runtime", test))]
+pub(crate) use services::summary::serves;
 pub use services::{ServiceChange, ServiceSet};
 pub(crate) use site::{Distance, Site};
 pub use standing::{Generation, Incarnation, NodeId, Standing, Status, Version};

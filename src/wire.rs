@@ -34,7 +34,6 @@ mod keyring;
 mod large;
 mod list;
 mod message;
-mod message_v2;
 pub(crate) mod packing;
 mod patch;
 mod query;
@@ -71,7 +70,6 @@ pub use message::{
     Ack, Busy, Gossip, Join, Message, MessageKind, Nack, News, Ping, PingReq, RecordUpdate,
     Refused, RelayedAck, Sender, StatusUpdate, Superseded, Table, Target, Update, WrongTarget,
 };
-pub(crate) use message_v2::MessageV2;
 pub(crate) use patch::{Attachment, Attachments, Patch, Span};
 pub(crate) use query::{QueryBody, QueryHeader, QueryRequest, QueryState, QueryStatus};
 pub use reach::{ReachReport, Unreached, Ways};
@@ -91,8 +89,8 @@ pub(crate) use watch::WatchHandshake;
 
 /// The first bytes of every frame.
 pub const MAGIC: [u8; 2] = *b"rM";
-/// The version byte of a frame without a checksum, which every release reads. The wire versions that this
-/// build speaks are [`WireRange::CURRENT`](crate::member::WireRange::CURRENT).
+/// The version byte of a frame without a checksum. It is unrelated to the
+/// [wire versions](crate::member::WireRange) that members advertise.
 pub const VERSION: u8 = 1;
 /// The length of the frame header.
 pub const HEADER_BYTES: usize = 9;
@@ -125,7 +123,7 @@ impl ClusterTag {
 pub enum DecodeError {
     /// Too short, or of another protocol.
     NotOurs,
-    /// A wire version this build does not speak.
+    /// The version byte is unknown.
     Version,
     /// The frame belongs to another cluster.
     Cluster,
@@ -173,7 +171,7 @@ fn put_head(cluster: ClusterTag, kind: u8, bytes: &mut Vec<u8>) {
     bytes.extend_from_slice(&head);
 }
 
-/// Decodes a frame with a message type of wire version 1.
+/// Decodes an unencrypted frame, and verifies its checksum if it has one.
 ///
 /// # Errors
 /// See [`DecodeError`].
@@ -183,17 +181,6 @@ pub fn decode(cluster: ClusterTag, bytes: &[u8], carrier: Carrier) -> Result<Mes
     match fast_path::read(kind, body) {
         Some(message) => Ok(message),
         None => Message::decode_body(kind, body, carrier),
-    }
-}
-
-/// Checks that a frame holds a well-formed message of any supported wire version.
-///
-/// # Errors
-/// See [`DecodeError`].
-pub fn validate(cluster: ClusterTag, bytes: &[u8], carrier: Carrier) -> Result<(), DecodeError> {
-    match decode(cluster, bytes, carrier) {
-        Err(DecodeError::UnknownType) => MessageV2::decode(cluster, bytes, carrier).map(drop),
-        decoded => decoded.map(drop),
     }
 }
 

@@ -129,7 +129,7 @@ fn record(row: &Value) -> Option<Record> {
         address: row["address"].as_str()?.parse().ok()?,
         tags: Tags::from([("zone".into(), "a".into())]),
         services: Vec::new(),
-        wire: WireRange { min: 1, max: 1 },
+        wire: WireRange::CURRENT,
         maintenance: None,
     };
     Some(Record {

@@ -3,7 +3,7 @@
 use std::sync::LazyLock;
 
 use rumord::wire::{
-    self, Carrier, DecodeError, HEADER_BYTES, Message, NONCE_BYTES, Sealer, SealingMode,
+    self, Carrier, HEADER_BYTES, Message, MessageKind, NONCE_BYTES, Sealer, SealingMode,
 };
 
 use super::cluster::{ring, tag};
@@ -11,11 +11,9 @@ use super::cluster::{ring, tag};
 /// The position of a frame's type byte, which gives the message kind and ends the header.
 pub const KIND_OFFSET: usize = HEADER_BYTES - 1;
 
-/// The type bytes of all wire versions. They come from the decoder, so new types are included.
+/// The type bytes of all messages, in ascending order.
 pub static KINDS: LazyLock<Vec<u8>> = LazyLock::new(|| {
-    let is_known = |&kind: &u8| {
-        wire::validate(tag(), &framed(kind, &[]), Carrier::Stream) != Err(DecodeError::UnknownType)
-    };
+    let is_known = |&byte: &u8| MessageKind::from_wire(byte).is_some();
     (0..=u8::MAX).filter(is_known).collect()
 });
 
@@ -38,11 +36,9 @@ pub fn body(bytes: &[u8]) {
     let kind = kind(choice);
     for carrier in [Carrier::Datagram, Carrier::Stream] {
         let frame = framed(kind, body);
-        if wire::validate(tag(), &frame, carrier).is_ok() {
-            let truncated = wire::validate(tag(), &frame[..frame.len() - 1], carrier);
-            assert!(truncated.is_err(), "a truncated message must not decode");
-        }
         if let Ok(message) = wire::decode(tag(), &frame, carrier) {
+            let truncated = wire::decode(tag(), &frame[..frame.len() - 1], carrier);
+            assert!(truncated.is_err(), "a truncated message must not decode");
             assert_eq!(message.kind() as u8, kind);
             check_round_trip(&message, carrier);
         }
@@ -75,7 +71,7 @@ pub fn framed(kind: u8, body: &[u8]) -> Vec<u8> {
 fn check_encryption(sealer: &mut Sealer, carrier: Carrier, bytes: &[u8]) {
     let mut forged = bytes.to_vec();
     assert!(sealer.open(carrier, None, &mut forged).is_err());
-    if wire::validate(tag(), bytes, carrier).is_err() {
+    if wire::decode(tag(), bytes, carrier).is_err() {
         return;
     }
 

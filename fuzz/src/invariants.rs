@@ -165,7 +165,7 @@ impl Checker {
             WatchAction::Accept { frame, .. } => frame,
             _ => return,
         };
-        assert_eq!(wire::validate(tag(), frame, Carrier::Stream), Ok(()));
+        assert_eq!(wire::decode(tag(), frame, Carrier::Stream).err(), None);
     }
 
     /// Checks that non-members are never contacted unprompted or sent more bytes than they sent.
@@ -229,8 +229,7 @@ impl Before {
         };
         let message =
             received.and_then(|(frame, carrier)| wire::decode(tag(), frame, carrier).ok());
-        let is_malformed =
-            received.is_some_and(|(frame, carrier)| wire::validate(tag(), frame, carrier).is_err());
+        let is_malformed = received.is_some() && message.is_none();
 
         Before {
             input,
@@ -330,7 +329,7 @@ fn check_outgoing(outbox: &Outbox, members: usize) {
                     "{} bytes",
                     payload.len()
                 );
-                let decoded = wire::validate(tag(), payload, Carrier::Datagram);
+                let decoded = wire::decode(tag(), payload, Carrier::Datagram);
                 assert!(
                     decoded.is_ok(),
                     "sent an invalid datagram: {decoded:?} {payload:02x?}"
@@ -345,7 +344,7 @@ fn check_outgoing(outbox: &Outbox, members: usize) {
                 "{} bytes",
                 frame.len()
             );
-            let decoded = wire::validate(tag(), frame, Carrier::Stream);
+            let decoded = wire::decode(tag(), frame, Carrier::Stream);
             assert!(
                 decoded.is_ok(),
                 "sent an invalid frame: {:?}",

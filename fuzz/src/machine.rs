@@ -352,11 +352,7 @@ fn record_update(number: u16) -> RecordUpdate {
         address: address(number),
         tags: Tags::new(),
         services: Vec::new(),
-        // Members with odd numbers speak only the first wire version.
-        wire: match number % 2 {
-            0 => WireRange::CURRENT,
-            _ => WireRange { min: 1, max: 1 },
-        },
+        wire: WireRange::CURRENT,
         maintenance: None,
     };
     let record = Record {

@@ -12,7 +12,7 @@ pub(crate) struct QueryReplies {
 #[derive(Serialize, Deserialize, Debug, ToSchema)]
 pub(crate) struct QueryReply {
     pub(crate) member: String,
-    /// One of responded, failed, no-handler, unsupported, timed-out and unreachable.
+    /// One of responded, failed, no-handler, timed-out and unreachable.
     pub(crate) status: String,
     /// The time since the query started.
     pub(crate) elapsed_ms: f64,

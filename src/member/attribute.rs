@@ -1,8 +1,7 @@
-//! Member data added after wire version 1.
+//! Member data that travels as tags with reserved keys.
 //!
-//! A member record has no room for new fields, and version 1 agents strip unknown extensions when
-//! they forward it. They do store and forward tags unchanged, so each attribute travels as a tag
-//! with a reserved key.
+//! A member record has no room for new fields, and extensions are not forwarded. Every member stores
+//! and forwards tags unchanged, even those that it does not know.
 
 use std::time::Duration;
 
@@ -60,11 +59,11 @@ impl Attribute {
         key.starts_with('_') && Self::ALL.iter().any(|attribute| attribute.key() == key)
     }
 
-    /// Whether `key` is exempt from the limits on tags. Agents of 0.8.0 count later attributes as tags, and
-    /// would reject a member that exceeds a limit with them.
+    /// Whether `key` is exempt from the limits on tags. The list is part of the wire format, because
+    /// receivers reject a member that exceeds a limit. Any further attribute therefore counts as a tag.
     pub(super) fn is_exempt_from_tag_limits(key: &str) -> bool {
-        let later = [Attribute::Unreachable.key(), Attribute::LinkFault.key()];
-        Self::is_reserved(key) && !later.contains(&key)
+        let counted = [Attribute::Unreachable.key(), Attribute::LinkFault.key()];
+        Self::is_reserved(key) && !counted.contains(&key)
     }
 }
 

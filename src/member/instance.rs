@@ -225,14 +225,7 @@ impl ServiceInstance {
 
     /// The name, port and tags, as far as a [`Service`] can represent them.
     pub(crate) fn to_service(&self) -> Option<Service> {
-        let tags = self.tag_pairs().filter(|(key, _)| is_wire_key(key));
-        Some(Service {
-            name: self.name.parse().ok()?,
-            port: Some(self.port).filter(|&port| port != 0)?,
-            tags: tags
-                .map(|(key, value)| (key.into(), value.into()))
-                .collect(),
-        })
+        to_service(&self.name, self.port, self.tag_pairs())
     }
 
     /// The equivalent [`Service`], if the conversion loses nothing.
@@ -240,6 +233,22 @@ impl ServiceInstance {
         self.to_service()
             .filter(|service| Self::from(service) == *self)
     }
+}
+
+/// Like [`ServiceInstance::to_service`], for an instance that is not decoded.
+pub(super) fn to_service<'a>(
+    name: &str,
+    port: u16,
+    tags: impl Iterator<Item = (&'a str, &'a str)>,
+) -> Option<Service> {
+    Some(Service {
+        name: name.parse().ok()?,
+        port: Some(port).filter(|&port| port != 0)?,
+        tags: tags
+            .filter(|(key, _)| is_wire_key(key))
+            .map(|(key, value)| (key.into(), value.into()))
+            .collect(),
+    })
 }
 
 /// The service's name becomes the ID, and its key-value tags become both tags and metadata.

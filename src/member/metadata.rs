@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use thiserror::Error;
 
-use super::{Attribute, Capability, Generation, NodeId, NodeName};
+use super::{Attribute, Generation, NodeId, NodeName};
 
 /// Maximum number of tags per member.
 pub const TAGS_MAX: usize = 4096;
@@ -15,7 +15,7 @@ pub const TAG_BYTES_MAX: usize = 512 * 1024;
 /// Maximum size of a member's attributes, in which the service definitions are not compressed.
 const ATTRIBUTE_BYTES_MAX: usize = 1536 * 1024;
 /// Maximum size of the metadata in one record, counting keys, values and names. It limits a member's
-/// services, and its tags too while it has peers without [`Capability::KeyedState`].
+/// services. Tags beyond it are fetched separately.
 pub const METADATA_BYTES_MAX: usize = 64 * 1024;
 /// Maximum size of metadata sent inline over UDP. Larger metadata is announced and fetched over
 /// TCP.
@@ -42,6 +42,17 @@ pub struct WireRange {
     pub min: u8,
     /// Newest version understood.
     pub max: u8,
+}
+
+impl WireRange {
+    /// The versions that this build understands and advertises.
+    pub const CURRENT: WireRange = WireRange { min: 5, max: 5 };
+
+    /// Whether the range has a version in common with this build.
+    #[must_use]
+    pub const fn is_compatible(self) -> bool {
+        self.min <= Self::CURRENT.max && Self::CURRENT.min <= self.max
+    }
 }
 
 /// A service that a member offers.
@@ -83,8 +94,8 @@ pub struct Metadata {
     pub address: SocketAddr,
     /// The member's tags in their wire form; see [`user_tags`](Self::user_tags).
     pub tags: Tags,
-    /// At most one instance per service, sorted by name, and none with a critical check.
-    /// [`service_set`](Self::service_set) has all instances.
+    /// The plain services, sorted by name. They are ignored if [`Attribute::Services`] is set, so
+    /// read [`service_set`](Self::service_set) instead.
     pub services: Vec<Service>,
     /// Wire versions it understands.
     pub wire: WireRange,
@@ -99,10 +110,10 @@ pub enum MetadataError {
     #[error("tag key {0:?} must be 1-512 bytes without spaces, control characters or =; rename it")]
     TagKey(String),
     /// More tags than [`TAGS_MAX`], or more tags or services than one record holds.
-    #[error("{0} tags or services exceed the limit of {limit}", limit = count_limit(*.0))]
+    #[error("{0} tags or services exceed the limit of {limit}; remove some", limit = count_limit(*.0))]
     TooMany(usize),
     /// More bytes than [`TAG_BYTES_MAX`], or than one record holds.
-    #[error("tags and services take {0} bytes, at most {limit}", limit = size_limit(*.0))]
+    #[error("tags and services take {0} bytes, at most {limit} fit; shorten them", limit = size_limit(*.0))]
     TooLarge(usize),
     /// Two services share a name, ignoring case.
     #[error("service {0} is given twice; keep one")]
@@ -129,23 +140,17 @@ pub enum MetadataError {
     },
 }
 
-fn count_limit(count: usize) -> String {
+fn count_limit(count: usize) -> usize {
     match count > TAGS_MAX {
-        true => format!("{TAGS_MAX}; remove some"),
-        false => format!(
-            "{METADATA_ENTRIES_MAX} of each, counting attributes; remove some (a member can have \
-             {TAGS_MAX} tags once `rumord doctor` lists no agents before 0.4.0)"
-        ),
+        true => TAGS_MAX,
+        false => METADATA_ENTRIES_MAX,
     }
 }
 
-fn size_limit(bytes: usize) -> String {
+fn size_limit(bytes: usize) -> usize {
     match bytes > TAG_BYTES_MAX {
-        true => format!("{TAG_BYTES_MAX} fit; shorten them"),
-        false => format!(
-            "{METADATA_BYTES_MAX} fit; shorten them (a member's tags have {TAG_BYTES_MAX} of their \
-             own if all agents run 0.4.0 or later)"
-        ),
+        true => TAG_BYTES_MAX,
+        false => METADATA_BYTES_MAX,
     }
 }
 
@@ -176,10 +181,7 @@ impl Metadata {
         if let Some(lease) = &self.maintenance {
             lease.check()?;
         }
-        match self.is_keyed() {
-            true => self.check_keyed_limits()?,
-            false => self.check_record_limits()?,
-        }
+        self.check_limits()?;
 
         if !is_advertisable(self.address) {
             return Err(MetadataError::Address(self.address));
@@ -191,34 +193,17 @@ impl Metadata {
         Ok(())
     }
 
-    /// Whether the owner changes the metadata entry by entry.
-    pub(crate) fn is_keyed(&self) -> bool {
-        self.wire.supports(Capability::KeyedState)
-    }
-
     /// Checks that the metadata fits into one record as it is.
     pub(crate) fn check_record_limits(&self) -> Result<(), MetadataError> {
-        self.check_record_limits_with(self.definition_bytes())
-    }
-
-    fn definition_bytes(&self) -> usize {
-        self.attribute(Attribute::Services).map_or(0, str::len)
-    }
-
-    /// Checks that the metadata fits into one record if its service definitions compress to `bytes`.
-    pub(crate) fn check_record_limits_with(&self, bytes: usize) -> Result<(), MetadataError> {
         check_count(self.tags.len(), METADATA_ENTRIES_MAX)?;
         check_count(
             self.tags.len() + self.service_entries(),
             METADATA_ENTRIES_TOTAL_MAX,
         )?;
-        check_size(
-            self.content_bytes() - self.definition_bytes() + bytes,
-            METADATA_BYTES_MAX,
-        )
+        check_size(self.content_bytes(), METADATA_BYTES_MAX)
     }
 
-    fn check_keyed_limits(&self) -> Result<(), MetadataError> {
+    fn check_limits(&self) -> Result<(), MetadataError> {
         let mut tags = 0;
         let mut bytes = 0;
         let mut attributes = 0;
@@ -248,18 +233,17 @@ impl Metadata {
     /// Whether the owner has added to `other`. The health of instances does not count.
     pub(crate) fn is_larger_than(&self, other: &Metadata) -> bool {
         let size = |it: &Metadata| {
-            let health = it.attribute(Attribute::Health);
-            it.content_bytes() - health.map_or(0, |states| states.len() + it.service_bytes())
+            it.content_bytes() - it.attribute(Attribute::Health).map_or(0, str::len)
         };
         self.tags.len() > other.tags.len() || size(self) > size(other)
     }
 
     /// The number of [`services`](Self::services) and their tags.
-    pub(crate) fn service_entries(&self) -> usize {
+    fn service_entries(&self) -> usize {
         self.services.iter().map(|it| 1 + it.tags.len()).sum()
     }
 
-    pub(super) fn service_bytes(&self) -> usize {
+    fn service_bytes(&self) -> usize {
         self.services.iter().map(Service::content_bytes).sum()
     }
 
@@ -318,7 +302,7 @@ fn check_keys(tags: &Tags) -> Result<(), MetadataError> {
     }
 }
 
-/// Whether wire version 1 allows `key` in a tag.
+/// Whether `key` can be a tag's key on the wire. Other keys are escaped.
 pub(crate) fn is_wire_key(key: &str) -> bool {
     // Comparisons would be mispredicted throughout the hashes of escaped keys.
     static ALLOWED: [bool; 256] = {
@@ -360,7 +344,7 @@ mod tests {
             address: "127.0.0.1:7480".parse().expect("valid"),
             tags: Tags::new(),
             services: Vec::new(),
-            wire: WireRange { min: 1, max: 1 },
+            wire: WireRange::CURRENT,
             maintenance: None,
         }
     }
@@ -399,17 +383,18 @@ mod tests {
     #[test]
     fn too_large_metadata_is_refused_with_the_limit() {
         let mut large = metadata();
-        large
-            .tags
-            .insert("k".into(), "v".repeat(METADATA_BYTES_MAX - 1));
+        large.tags.insert("k".into(), "v".repeat(TAG_BYTES_MAX - 1));
         assert_eq!(large.check(), Ok(()));
         large.tags.insert("l".into(), String::new());
         let message = large.check().expect_err("too large").to_string();
-        assert!(message.contains("65537 bytes, at most 65536"), "{message}");
+        assert!(
+            message.contains("524289 bytes, at most 524288"),
+            "{message}"
+        );
     }
 
     #[test]
-    fn too_many_entries_are_refused_one_by_one_and_together() {
+    fn a_record_limits_entries_one_by_one_and_together() {
         let tags = |count: usize| (0..count).map(|n| (n.to_string(), String::new())).collect();
         let mut many = metadata();
         many.tags = tags(METADATA_ENTRIES_MAX);
@@ -419,28 +404,26 @@ mod tests {
                 ..service(&format!("s{n}"), n)
             })
             .collect();
-        assert_eq!(many.check(), Ok(()), "4096 together");
+        assert_eq!(many.check_record_limits(), Ok(()), "4096 together");
         many.services[0].tags = tags(METADATA_ENTRIES_MAX - 16);
-        assert_eq!(many.check(), Err(MetadataError::TooMany(4097)));
+        assert_eq!(
+            many.check_record_limits(),
+            Err(MetadataError::TooMany(4097))
+        );
         many.services.clear();
         many.tags = tags(METADATA_ENTRIES_MAX + 1);
-        assert_eq!(many.check(), Err(MetadataError::TooMany(257)));
+        assert_eq!(many.check_record_limits(), Err(MetadataError::TooMany(257)));
     }
 
     #[test]
-    fn keyed_state_has_its_own_limits_on_the_tags_as_they_were_set() {
+    fn the_limits_apply_to_the_tags_as_they_were_set() {
         let with = |count: usize, bytes: usize| {
             let tags = (0..count).map(|n| (format!("k:{n:04}"), "v".repeat(bytes - 6)));
             let mut tags = crate::member::tags::escape(&tags.collect());
             tags.insert(Attribute::Voter.key().into(), "1".into());
-            let wire = WireRange::CURRENT;
-            Metadata {
-                tags,
-                wire,
-                ..metadata()
-            }
-            .check()
-            .map_err(|it| it.to_string())
+            Metadata { tags, ..metadata() }
+                .check()
+                .map_err(|it| it.to_string())
         };
         assert_eq!(with(4096, 128), Ok(()));
         assert!(with(4097, 6).unwrap_err().contains("limit of 4096"));
@@ -485,6 +468,13 @@ mod tests {
             with(vec![service("a", 0)]),
             Err(MetadataError::ServicePort(_))
         ));
+    }
+
+    #[test]
+    fn a_range_is_compatible_if_it_includes_the_current_version() {
+        let is_compatible = |(min, max)| WireRange { min, max }.is_compatible();
+        assert_eq!([(1, 5), (5, 5), (5, 9)].map(is_compatible), [true; 3]);
+        assert_eq!([(1, 1), (1, 4), (6, 9)].map(is_compatible), [false; 3]);
     }
 
     #[test]

@@ -21,8 +21,6 @@ pub enum QueryOutcome {
     Failed(String),
     /// The member has no handler for the query.
     NoHandler,
-    /// The member runs a version without queries, so it was not asked.
-    Unsupported,
     /// The member acknowledged the query, but its response did not arrive in time.
     TimedOut,
     /// The member never acknowledged the query, or it died, left or restarted before responding.
@@ -38,7 +36,6 @@ impl QueryOutcome {
             QueryOutcome::Response(_) => "responded",
             QueryOutcome::Failed(_) => "failed",
             QueryOutcome::NoHandler => "no-handler",
-            QueryOutcome::Unsupported => "unsupported",
             QueryOutcome::TimedOut => "timed-out",
             QueryOutcome::Unreachable => "unreachable",
         }

@@ -127,7 +127,7 @@ mod tests {
                 address: ([127, 0, 0, 1], port).into(),
                 tags: Tags::new(),
                 services: Vec::new(),
-                wire: WireRange { min: 1, max: 1 },
+                wire: WireRange::CURRENT,
         maintenance: None,
             })
         }
@@ -186,7 +186,7 @@ mod tests {
             tags: Tags::new(),
             services: Vec::new(),
             maintenance: None,
-            wire: WireRange { min: 1, max: 1 },
+            wire: WireRange::CURRENT,
         };
         let claim = |standing, metadata: Option<Metadata>| Record {
             name: "n1".parse().expect("valid"),
@@ -238,7 +238,7 @@ mod tests {
             address: "127.0.0.1:1".parse().expect("valid"),
             tags: Tags::from([("b".into(), "1".into())]),
             services: Vec::new(),
-            wire: WireRange { min: 1, max: 1 },
+            wire: WireRange::CURRENT,
             maintenance: None,
         });
         let mut record = Record {

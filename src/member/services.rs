@@ -1,22 +1,19 @@
 //! A member's service instances and checks, and their place in its metadata.
 //!
 //! If [`Metadata::services`] can represent every instance, nothing else is sent. Otherwise two
-//! attributes carry the whole set, and `services` summarises it for version 1 agents: for each
-//! name, the first instance that they can represent and that is not critical.
-//!
-//! The summary has only an instance's tags with simple keys, and omits entries for which there is
-//! no space.
+//! attributes carry the whole set, and `services` is empty.
 
 pub(crate) mod compression;
 pub(super) mod encoding;
 pub(super) mod entries;
 #[cfg(feature = "runtime")]
 pub(super) mod index;
+#[cfg(any(feature = "runtime", test))]
+pub(super) mod summary;
 #[cfg(test)]
 mod tests;
 
 use std::cmp::Ordering;
-use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 
 use self::compression::{Compression, DEFINITION_BYTES_MAX};
@@ -24,8 +21,8 @@ use super::instance::{APPLICATION_CHECK, within};
 use super::metadata::{check_size, tags_bytes};
 use super::{
     Attribute, CHECKS_MAX, Check, Health, INSTANCES_MAX, LEASE_REASON_BYTES_MAX,
-    METADATA_BYTES_MAX, METADATA_ENTRIES_MAX, METADATA_ENTRIES_TOTAL_MAX, Metadata, Service,
-    ServiceError, ServiceInstance, Tags,
+    METADATA_BYTES_MAX, METADATA_ENTRIES_MAX, Metadata, Service, ServiceError, ServiceInstance,
+    Tags,
 };
 
 /// The service instances and node checks of one member.
@@ -212,14 +209,6 @@ fn compare_folded(a: &str, b: &str) -> Ordering {
     a.cmp(b)
 }
 
-/// The space for a summary.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, bincode::Encode, bincode::Decode)]
-pub(crate) struct SummaryBudget {
-    bytes: usize,
-    /// Services and their tags.
-    entries: usize,
-}
-
 impl Metadata {
     /// Decodes the member's service instances and checks. Keep the result if you need it often.
     #[must_use]
@@ -229,8 +218,8 @@ impl Metadata {
 
     /// Stores `set`, without checking its size.
     ///
-    /// The check outputs, and then the summary, use only the space that is left in a record, so that
-    /// older agents see every change of health.
+    /// The check outputs use only the space that is left in a record, so that a change of health never
+    /// turns the record into an excerpt.
     pub(crate) fn set_services(
         &mut self,
         set: &ServiceSet,
@@ -245,24 +234,20 @@ impl Metadata {
             self.services.sort();
             return Ok(());
         }
+
+        self.services.clear();
         self.tags
             .insert(definitions.into(), encoding::definitions(set));
         self.tags.insert(states.into(), encoding::states(set, 0));
-        // A summary is shorter than the definitions.
-        let wanted =
-            set.checks().count().max(1) * encoding::OUTPUT_BYTES_MAX + self.tags[definitions].len();
+
+        let wanted = set.checks().count().max(1) * encoding::OUTPUT_BYTES_MAX;
         let spare = self.spare_bytes(compression, wanted);
-        let with_outputs = encoding::states(set, spare);
-        let budget = SummaryBudget {
-            bytes: (spare + self.tags[states].len()).saturating_sub(with_outputs.len()),
-            entries: METADATA_ENTRIES_TOTAL_MAX - self.tags.len().min(METADATA_ENTRIES_MAX),
-        };
-        self.tags.insert(states.into(), with_outputs);
-        self.summarise(set, budget);
+        self.tags
+            .insert(states.into(), encoding::states(set, spare));
         Ok(())
     }
 
-    /// Encodes the services again after the tags or the address have changed.
+    /// Encodes the services again after the tags have changed.
     pub(crate) fn refit_services(&mut self, compression: &mut Compression) {
         if let Some(set) = ServiceSet::from_attributes(&self.tags) {
             // A decoded set is valid.
@@ -315,51 +300,6 @@ impl Metadata {
             room.checked_sub(part).unwrap_or(room)
         });
         room.saturating_sub(LEASE_REASON_BYTES_MAX)
-    }
-
-    /// The space that the summary takes. [`derive_summary`](Self::derive_summary) fills it with the
-    /// same services as the owner's larger budget did.
-    pub(crate) fn summary_budget(&self) -> SummaryBudget {
-        SummaryBudget {
-            bytes: self.service_bytes(),
-            entries: self.service_entries(),
-        }
-    }
-
-    /// Derives [`services`](Self::services) from the attributes. `None` if they are malformed.
-    pub(crate) fn derive_summary(&mut self, budget: SummaryBudget) -> Option<()> {
-        self.summarise(&ServiceSet::from_attributes(&self.tags)?, budget);
-        Some(())
-    }
-
-    /// Stores the summary. The receivers of a patch may repeat this, so another result would make
-    /// them fetch.
-    fn summarise(&mut self, set: &ServiceSet, budget: SummaryBudget) {
-        self.services.clear();
-        let ip = self.address.ip();
-        let usable = set.instances.iter().filter(|instance| {
-            instance
-                .socket_address(ip)
-                .is_some_and(|address| address.ip() == ip)
-                && set.health(instance) != Health::Critical
-        });
-        let SummaryBudget {
-            mut bytes,
-            mut entries,
-        } = budget;
-        let mut names = BTreeSet::new();
-        for service in usable.filter_map(ServiceInstance::to_service) {
-            if service.content_bytes() <= bytes
-                && service.tags.len() < entries
-                && names.len() < METADATA_ENTRIES_MAX
-                && names.insert(service.name.hash())
-            {
-                bytes -= service.content_bytes();
-                entries -= 1 + service.tags.len();
-                self.services.push(service);
-            }
-        }
-        self.services.sort();
     }
 }
 

@@ -1,7 +1,7 @@
-//! Member tags with keys that wire version 1 does not allow.
+//! Member tags whose keys the wire format does not allow.
 //!
-//! Version 1 agents reject a member with such a key. The tag therefore travels under a key made
-//! from its hash, with `KEY=VALUE` as the value.
+//! Receivers reject a record with such a key. The tag therefore travels under a key made from its
+//! hash, with `KEY=VALUE` as the value.
 
 pub(crate) use super::metadata::is_wire_key;
 use super::{Attribute, Metadata, Tags, keyed_hash};

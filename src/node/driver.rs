@@ -246,11 +246,8 @@ impl Driver {
         }
 
         if now >= self.core.node().next_deadline() {
-            let earlier_transmits = self.core.transmits().len();
             let notifications = self.core.call(now, Input::Deadline);
             self.route(notifications);
-            self.transport
-                .note_probes(&self.core.transmits()[earlier_transmits..], now);
             self.publish_coordinates();
         }
     }

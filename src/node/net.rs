@@ -5,7 +5,6 @@ pub(super) mod address;
 pub(super) mod address_checks;
 pub(super) mod advertise;
 pub(super) mod channels;
-pub(super) mod checksums;
 mod connection;
 pub(super) mod inbound;
 pub(super) mod interfaces;

@@ -231,6 +231,16 @@ pub enum Notification {
     /// The receivers are alive or suspect, and both sides have tags. Packet headers, encryption, exit watches
     /// and the traffic of locks are not counted.
     SentToOtherZones(u64),
+    /// A running member was refused, because it has no wire version in common with this node. Sent at most once
+    /// a minute.
+    IncompatibleMember {
+        /// Its name.
+        name: NodeName,
+        /// Its gossip address.
+        address: SocketAddr,
+        /// The versions that it speaks.
+        wire: crate::member::WireRange,
+    },
 }
 
 /// New identities for the last at-least-once events of a local generation.

@@ -27,6 +27,7 @@ mod stalls;
 pub mod testing;
 mod timers;
 mod transport;
+mod versions;
 mod wall_clock;
 
 use std::num::NonZeroU8;
@@ -109,6 +110,8 @@ pub struct Context {
     next_exchange: u64,
     /// Counted since the last report.
     bytes_to_other_zones: u64,
+    /// When an incompatible member was last reported.
+    incompatible_reported_at: Option<Instant>,
     /// The latest join whose table came in several parts.
     download: Option<ExchangeId>,
     /// The caller's buffer while a command runs, and empty otherwise.
@@ -167,6 +170,7 @@ impl Context {
             exchanges: SortedMap::new(),
             bytes_to_other_zones: 0,
             next_exchange: 0,
+            incompatible_reported_at: None,
             download: None,
             effects: Effects::new(),
             config,

@@ -23,12 +23,10 @@ use std::time::Duration;
 use super::command::Notification;
 use super::context::Context;
 use super::stats::Rejection;
-use crate::member::{Capability, Coordinate, NameHash};
+use crate::member::{Coordinate, NameHash};
 use crate::sorted::SortedMap;
 use crate::time::Instant;
-use crate::wire::{
-    self, Ack, CoordinateExchange, Extension, List, Message, MessageV2, PackedCoordinate,
-};
+use crate::wire::{self, Ack, CoordinateExchange, Extension, List, Message, PackedCoordinate};
 use refresh::Refresh;
 use vivaldi::MedianFilter;
 
@@ -85,10 +83,7 @@ impl Locator {
     }
 
     /// Adds the local coordinate to a finished ack, so that it never displaces gossip.
-    pub fn attach(&self, cx: &Context, peer: NameHash, reply: &mut Message, budget: usize) {
-        if cx.supports(peer, Capability::Coordinates) != Some(true) {
-            return;
-        }
+    pub fn attach(&self, cx: &Context, reply: &mut Message, budget: usize) {
         let extension = Extension::coordinate(PackedCoordinate::new(&self.local(cx)));
         if wire::encode(cx.cluster, reply).len() + extension.encoded_bytes() <= budget
             && let Message::Ack(ack) = reply
@@ -143,12 +138,12 @@ impl Locator {
     }
 
     fn send(&self, cx: &mut Context, to: SocketAddr, is_request: bool) {
-        let message = MessageV2::Coordinate(CoordinateExchange {
+        let message = Message::Coordinate(CoordinateExchange {
             sender: cx.local.hash,
             coordinate: PackedCoordinate::new(&self.local(cx)),
             is_request,
         });
-        cx.send_frame(to, message.encode(cx.cluster));
+        cx.send(to, &message);
     }
 
     /// Validates and caches the coordinate of another member.

@@ -12,7 +12,6 @@ mod streams;
 #[cfg(test)]
 mod tests;
 mod timers;
-mod version_2;
 mod watches;
 
 use std::time::Duration;

@@ -33,9 +33,6 @@
 //! - Heads never expire. Only their number is limited.
 //! - A node acknowledges an event only when it is durable, and a gap only when the origin has
 //!   confirmed the gap report. An acknowledgement therefore also covers all earlier series.
-//!
-//! Version 1 peers drop links when they forward. While the table lists such a peer, an event that
-//! arrives after a later series has started is delivered late rather than reported as lost.
 
 mod acks;
 mod ages;
@@ -68,7 +65,7 @@ use super::config::Config;
 use super::context::{Context, Timer};
 use super::outbox::StreamId;
 use super::stats::EventCount;
-use crate::member::{Capability, EventRef, NameHash, NodeName};
+use crate::member::{EventRef, NameHash, NodeName};
 use crate::sorted::SortedMap;
 use crate::time::{Instant, TokenBucket};
 use crate::wire::{EventPull, HEADER_BYTES};
@@ -85,7 +82,7 @@ use pending_acks::PendingAcks;
 use receive::Route;
 use retry::{AckRequest, Revisions};
 use revert::Reverts;
-use sequencer::{Horizon, Sequencer};
+use sequencer::Sequencer;
 use series::Series;
 use stalls::Stalls;
 use write_window::WriteWindow;
@@ -185,8 +182,6 @@ pub struct UserEvents {
     repair: SyncTrigger,
     head_exchange: Option<HeadExchange>,
     cached_checksums: Option<CachedChecksums>,
-    /// The horizon, and the table revision for which it was computed.
-    cached_horizon: Option<(u64, Horizon)>,
     /// Whether the ping being answered carried a checksum, so that the ack must carry one too.
     owes_checksum: bool,
     join_heads: Option<JoinHeads>,
@@ -195,15 +190,6 @@ pub struct UserEvents {
 /// The bytes available for events in one datagram.
 fn datagram_room(cx: &Context) -> usize {
     cx.datagram_budget().saturating_sub(EVENTS_FIXED_BYTES)
-}
-
-/// Whether `member` is known to lack links, gap reports and flow control.
-fn is_v1(cx: &Context, member: NameHash) -> bool {
-    let metadata = cx
-        .table
-        .get(member)
-        .and_then(|entry| entry.record.metadata.as_ref());
-    metadata.is_some_and(|metadata| !metadata.wire.supports(Capability::EventGaps))
 }
 
 /// Whether the origin of `series` has moved on to a later generation.
@@ -259,28 +245,9 @@ impl UserEvents {
             repair: SyncTrigger::new(config.mismatch_timeout),
             head_exchange: None,
             cached_checksums: None,
-            cached_horizon: None,
             owes_checksum: false,
             join_heads: None,
         }
-    }
-
-    /// How far back anti-entropy compares series: as far as every listed member supports.
-    fn horizon(&mut self, cx: &Context) -> Horizon {
-        let revision = cx.table.revision();
-        if let Some((cached_revision, horizon)) = self.cached_horizon
-            && cached_revision == revision
-        {
-            return horizon;
-        }
-
-        let lists_v1 = cx
-            .table
-            .iter()
-            .any(|(member, entry)| entry.listed && is_v1(cx, member));
-        let horizon = if lists_v1 { Horizon::V1 } else { Horizon::Full };
-        self.cached_horizon = Some((revision, horizon));
-        horizon
     }
 
     /// Whether no timer is needed. This fast path runs after every input.

@@ -134,8 +134,10 @@ labels! {
         NameConflict = "name-conflict",
         /// The generation is more than a day ahead of the peer's clock.
         FutureGeneration = "future-generation",
-        /// The record is invalid, or there is no common wire version.
+        /// The peer does not accept this node's record or its wire version.
         Record = "record",
+        /// This node does not speak the peer's wire version.
+        Version = "version",
         /// The member was removed from the cluster, and needs a new generation to come back.
         Forgotten = "forgotten",
         /// The peer is leaving, is overloaded, or has yet to learn this node's new address.

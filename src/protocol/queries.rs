@@ -16,7 +16,7 @@ use std::time::Duration;
 use super::command::{Notification, QueryAnswer, QueryToken};
 use super::context::{Context, RequestSource};
 use crate::member::{EventName, NodeName, QUERY_BYTES_MAX, QUERY_TIMEOUT_MAX, QueryError};
-use crate::wire::{MessageV2, QueryBody, QueryRequest, QueryState, QueryStatus};
+use crate::wire::{Message, QueryBody, QueryRequest, QueryState, QueryStatus};
 use origin::Origin;
 use responder::Responder;
 
@@ -67,8 +67,7 @@ impl Queries {
         let status = self.responder.on_request(cx, request);
         match (source, status) {
             (RequestSource::Stream(stream), status) => {
-                let frame = status.map(|status| MessageV2::QueryStatus(status).encode(cx.cluster));
-                cx.answer_frames(stream, frame.into_iter().collect());
+                cx.answer(stream, status.map(Message::QueryStatus).as_slice());
             }
             (RequestSource::Datagram { .. }, Some(status)) => self.send_status(cx, status),
             (RequestSource::Datagram { .. }, None) => {}
@@ -91,12 +90,12 @@ impl Queries {
         let Some(address) = cx.address_of(header.origin.member) else {
             return;
         };
-        let mut frame = MessageV2::QueryStatus(status).encode(cx.cluster);
-        if frame.len() > cx.datagram_budget() || !self.responder.admit_udp(header) {
+        let mut message = Message::QueryStatus(status);
+        if !cx.fits_datagram(&message) || !self.responder.admit_udp(header) {
             let state = QueryState::Truncated;
-            frame = MessageV2::QueryStatus(QueryStatus { header, state }).encode(cx.cluster);
+            message = Message::QueryStatus(QueryStatus { header, state });
         }
-        cx.send_frame(address, frame);
+        cx.send(address, &message);
     }
 
     /// Ends the local queries. The responder keeps its state, so that no handler runs twice.

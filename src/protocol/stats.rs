@@ -142,7 +142,7 @@ labels! {
     Rejection {
         /// Shorter than a frame, or not of this protocol.
         NotOurs = "not-ours",
-        /// A wire version this node does not speak.
+        /// A frame or a member of a wire version that this node does not speak.
         Version = "version",
         /// A frame of another cluster.
         Cluster = "cluster",

@@ -438,7 +438,7 @@ impl Node {
     }
 
     /// The decision behind the suspect or dead status of `name`. `None` for other members, and if
-    /// the status arrived without it: on joining, through anti-entropy or from a version 1 node.
+    /// the status arrived without it: on joining or through anti-entropy.
     #[must_use]
     pub fn decision(&self, name: &NodeName) -> Option<super::Decision> {
         super::membership::decision(&self.cx, name)

@@ -9,17 +9,16 @@
 //!
 //! The CRC is the big-endian CRC-32 (IEEE 802.3) of bytes 0 to 3 followed by bytes 8 to the end.
 //! Folding it into the cluster tag keeps the frame's length, so size limits and the
-//! anti-amplification rule are unaffected. Corruption cannot switch the check off: versions 1 and 2
-//! differ in two bits, and a frame misread as version 1 has the wrong cluster tag.
+//! anti-amplification rule are unaffected. Corruption cannot switch the check off: the version bytes
+//! 1 and 2 differ in two bits, and a frame misread as having no checksum has the wrong cluster tag.
 
 use super::{ClusterTag, HEADER_BYTES, MAGIC, VERSION};
 
 /// The version byte of a frame with a checksum.
 pub(super) const CHECKSUM_VERSION: u8 = 2;
 
-/// Adds the checksum to an unencrypted version 1 frame. Leaves any other frame unchanged.
+/// Adds the checksum to an unencrypted frame that has none. Leaves any other frame unchanged.
 ///
-/// Send the result only to peers that have [`Checksum`](crate::member::Capability::Checksum).
 /// [`decode`](super::decode) accepts both forms and verifies the checksum.
 pub fn add_checksum(frame: &mut [u8]) {
     if let [_, _, version @ VERSION, 0, c0, c1, c2, c3, _, ..] = frame {

@@ -56,7 +56,7 @@ impl PackedCoordinate {
 }
 
 impl Extension {
-    /// The sender's network coordinate. Sent on acks over UDP. Since wire version 2.
+    /// The sender's network coordinate. Sent on acks over UDP.
     pub const COORDINATE: u16 = 18;
 
     pub(crate) fn coordinate(coordinate: PackedCoordinate) -> Self {

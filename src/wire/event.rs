@@ -182,15 +182,15 @@ pub struct EventValues {
     /// empty range has `first > last`.
     ///
     /// In an earlier frame, each span ends at the last event that an origin sent before a requested
-    /// generation. Version 1 peers ignore these.
+    /// generation.
     pub kept: List<EventSpan, EVENT_SPANS_MAX>,
     /// Whether this is the last frame.
     pub last: bool,
 }
 
-/// Lower bounds on ages, in milliseconds, for the events that follow. Since wire version 3.
+/// Lower bounds on ages, in milliseconds, for the events that follow.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
-pub(crate) struct EventAges {
+pub struct EventAges {
     /// The intended recipient, and the time for which the sender has known it.
     pub recipient: Option<(NodeId, u64)>,
     pub series: List<SeriesAges, EVENT_SPANS_MAX>,
@@ -202,11 +202,11 @@ pub(crate) struct EventAges {
 
 /// Events with a hash of their content, which reveals a reused sequence number. A message has at
 /// most three, and one more per event that it carries.
-pub(crate) type EventSamples = List<(EventRef, u64), { EVENTS_PER_MESSAGE_MAX + 3 }>;
+pub type EventSamples = List<(EventRef, u64), { EVENTS_PER_MESSAGE_MAX + 3 }>;
 
 /// The ages within one at-least-once sequence.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
-pub(crate) struct SeriesAges {
+pub struct SeriesAges {
     pub origin: NodeName,
     pub generation: Generation,
     /// Sequence numbers, each with the age of the events up to it.

@@ -135,6 +135,6 @@ pub struct Delta {
     pub records: List<RecordUpdate, 4096>,
     /// Whether it is the last part.
     pub last: bool,
-    /// Left empty by this version.
+    /// Optional fields. Receivers skip unknown tags.
     pub extensions: List<Extension, 16>,
 }

@@ -63,10 +63,10 @@ impl Extension {
     pub const FILLING: u16 = 8;
 
     /// On a push between a member and an origin: events that the member has lost. The origin echoes
-    /// the list as confirmation. Since wire version 2.
+    /// the list as confirmation.
     pub const EVENT_GAPS: u16 = 9;
 
-    /// On a ping: the sender is about to restart. Since wire version 2.
+    /// On a ping: the sender is about to restart.
     pub const RESTART: u16 = 20;
 
     /// A checksum of the sender's heads of origins that its table no longer lists. Sent with
@@ -95,7 +95,7 @@ impl Extension {
     pub const AWAITED: u16 = 33;
 
     /// On a push: the sender knows a later state of the recipient than the one that it has just
-    /// heard of. Since wire version 3.
+    /// heard of.
     pub const AHEAD: u16 = 26;
 
     /// The longest recent stall of an ack's sender, or of a nack's target. Omitted for a steady member.

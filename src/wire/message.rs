@@ -41,6 +41,9 @@
 //!
 //!  keys       A --KeyringTold-> B      in encrypted clusters; see `keyring`
 //!             A <--KeyringHeld- B
+//!
+//!  query      A --QueryRequest-> B     repeated until B has an answer; see `query`
+//!             A <--QueryStatus-- B
 //! ```
 //!
 //! Ping, PingReq, Ack and News carry [`Gossip`]: the sender's table fingerprint, updates, and the
@@ -52,8 +55,12 @@ use std::time::Duration;
 
 use bincode::{Decode, Encode};
 
+use super::checkpoint::Checkpoint;
 use super::codec;
-use super::event::{EventAcks, EventHeads, EventPull, EventValues, Events};
+use super::coordinate::CoordinateExchange;
+use super::event::{
+    EventAcks, EventAges, EventHeads, EventPull, EventSamples, EventValues, Events,
+};
 use super::exchange::{Delta, Difference, Digest};
 use super::extension::Extension;
 use super::heartbeats::Heartbeats;
@@ -61,12 +68,14 @@ use super::holders::Holders;
 use super::keyring::{KeyringHeld, KeyringTold};
 use super::large::{Announcement, Pull, Values};
 use super::list::List;
+use super::packing::PART_BYTES_MAX;
+use super::query::{QueryRequest, QueryStatus};
 use super::values::{
     Age, Centiseconds, Fingerprint, Flags, MissRate, NodeIdLow, PeriodPhase, ProbeSeq, RefusalCode,
 };
 use super::{Carrier, DecodeError};
 use crate::member::{
-    Generation, HeartbeatState, Incarnation, NameHash, Record, Standing, Status, Version,
+    Generation, HeartbeatState, Incarnation, NameHash, NodeId, Record, Standing, Status, Version,
 };
 
 /// The sending instance and its latest heartbeat.
@@ -177,7 +186,7 @@ pub struct Nack {
     pub miss_rate: MissRate,
     /// Time since the target last answered the sender.
     pub answered: Centiseconds,
-    /// Left empty by this version.
+    /// Optional fields. Receivers skip unknown tags.
     pub extensions: List<Extension, 16>,
 }
 
@@ -188,7 +197,7 @@ pub struct RelayedAck {
     pub sender: Sender,
     /// The sequence number of the ping-req.
     pub seq: ProbeSeq,
-    /// Left empty by this version.
+    /// Optional fields. Receivers skip unknown tags.
     pub extensions: List<Extension, 16>,
 }
 
@@ -217,7 +226,7 @@ pub struct News {
 pub struct Join {
     /// The joiner's own record.
     pub record: RecordUpdate,
-    /// Left empty by this version.
+    /// Optional fields. Receivers skip unknown tags.
     pub extensions: List<Extension, 16>,
 }
 
@@ -237,7 +246,7 @@ pub struct Table {
 pub struct Busy {
     /// Addresses of random alive members to try instead.
     pub others: List<SocketAddr, 8>,
-    /// Left empty by this version.
+    /// Optional fields. Receivers skip unknown tags.
     pub extensions: List<Extension, 16>,
 }
 
@@ -335,6 +344,18 @@ impl StatusUpdate {
     }
 }
 
+impl MessageKind {
+    /// The kind under which metrics count this one. Ages and samples only add to a message of another kind.
+    #[must_use]
+    pub const fn counted_as(self) -> Self {
+        match self {
+            MessageKind::AgedEvents => MessageKind::Events,
+            MessageKind::SampledAcks => MessageKind::EventAcks,
+            other => other,
+        }
+    }
+}
+
 /// Declares the message enum with its type bytes, names and dispatch.
 macro_rules! messages {
     ($($(#[$doc:meta])* $kind:ident($body:ty) = $byte:literal, $word:literal;)+) => {
@@ -358,7 +379,7 @@ macro_rules! messages {
                 match byte { $($byte => Some(MessageKind::$kind),)+ _ => None }
             }
 
-            /// The name used in metrics and traces.
+            /// The name used in traces and metrics.
             #[must_use]
             pub const fn as_str(self) -> &'static str {
                 match self { $(MessageKind::$kind => $word,)+ }
@@ -390,6 +411,7 @@ macro_rules! messages {
 }
 
 messages! {
+    // Probes.
     /// See [`Ping`].
     Ping(Ping) = 1, "ping";
     /// See [`Ack`].
@@ -402,6 +424,8 @@ messages! {
     RelayedAck(RelayedAck) = 5, "relayed-ack";
     /// See [`WrongTarget`].
     WrongTarget(WrongTarget) = 6, "wrong-target";
+
+    // Gossip and anti-entropy.
     /// See [`News`].
     News(News) = 7, "news";
     /// See [`Digest`].
@@ -410,6 +434,12 @@ messages! {
     Difference(Difference) = 9, "difference";
     /// See [`Delta`].
     Delta(Delta) = 10, "delta";
+    /// See [`Checkpoint`].
+    Checkpoint(Checkpoint) = 54, "checkpoint";
+    /// The reply of this process, which has reached the checkpoint. Others do not reply.
+    CheckpointReached(Target) = 55, "checkpoint-reached";
+
+    // Joining.
     /// See [`Join`].
     Join(Join) = 16, "join";
     /// See [`Table`].
@@ -420,22 +450,48 @@ messages! {
     Refused(Refused) = 19, "refused";
     /// See [`Superseded`].
     Superseded(Superseded) = 20, "superseded";
+    /// The id and address of a node that has started again, for the peers that left together with it.
+    Returned((NodeId, SocketAddr)) = 53, "returned";
+
+    // Large metadata.
     /// See [`Pull`].
     Pull(Pull) = 32, "pull";
+    /// A part of the whole content, before [`Values`] that hold an excerpt.
+    MetadataPart(List<u8, PART_BYTES_MAX>) = 62, "metadata-part";
     /// See [`Values`].
     Values(Values) = 33, "values";
+
+    // User events.
     /// See [`Events`].
     Events(Events) = 40, "events";
+    /// An origin's broadcast or retry.
+    AgedEvents((EventAges, Events)) = 60, "aged-events";
     /// See [`EventAcks`].
     EventAcks(EventAcks) = 41, "event-acks";
+    /// Acks for their origin, with a sample of the last event that they cover.
+    SampledAcks((EventSamples, EventAcks)) = 61, "sampled-acks";
     /// See [`EventHeads`].
     EventHeads(EventHeads) = 42, "event-heads";
     /// See [`EventPull`].
     EventPull(EventPull) = 43, "event-pull";
+    /// The first frame of the reply to an [`EventPull`].
+    EventAges(EventAges) = 59, "event-ages";
     /// See [`EventValues`].
     EventValues(EventValues) = 44, "event-values";
+
+    // Keys.
     /// See [`KeyringTold`].
     KeyringTold(KeyringTold) = 48, "keyring-told";
     /// See [`KeyringHeld`].
     KeyringHeld(KeyringHeld) = 49, "keyring-held";
+
+    // Queries.
+    /// See [`QueryRequest`].
+    QueryRequest(QueryRequest) = 56, "query-request";
+    /// See [`QueryStatus`].
+    QueryStatus(QueryStatus) = 57, "query-status";
+
+    // Network coordinates.
+    /// See [`CoordinateExchange`].
+    Coordinate(CoordinateExchange) = 58, "coordinate";
 }

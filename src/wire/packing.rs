@@ -1,7 +1,7 @@
-//! Converts keyed metadata to and from the form that whole records carry, which all releases read.
+//! Converts metadata to and from the form that whole records carry.
 //!
 //! The service definitions are compressed. If the result exceeds the limits of a record, the record
-//! holds an excerpt, and the whole content is fetched in parts. Older agents keep the excerpt.
+//! holds an excerpt, and the whole content is fetched in parts.
 
 use std::sync::Arc;
 
@@ -42,10 +42,7 @@ fn with_definitions(
 ) -> Arc<Metadata> {
     let definitions = metadata.attribute(Attribute::Services);
     let mut result = Arc::clone(metadata);
-    if let Some(converted) = definitions
-        .filter(|_| metadata.is_keyed())
-        .and_then(convert)
-    {
+    if let Some(converted) = definitions.and_then(convert) {
         Arc::make_mut(&mut result)
             .tags
             .insert(Attribute::Services.key().into(), converted);
@@ -65,7 +62,7 @@ pub fn pack(metadata: &Arc<Metadata>, compression: &mut Compression) -> (Arc<Met
 
 /// Whether received metadata is an excerpt.
 pub fn is_excerpt(metadata: &Metadata) -> bool {
-    metadata.is_keyed() && metadata.tags.contains_key(EXCERPT_KEY)
+    metadata.tags.contains_key(EXCERPT_KEY)
 }
 
 /// The compressed metadata of which `excerpt` was made, if `content` belongs to it.
@@ -155,10 +152,7 @@ mod tests {
             let metadata = Arc::new(initial_metadata(&tags, &set).unwrap());
             let (mut record, content) = pack(&metadata, &mut Compression::default());
             assert_eq!(record.check_record_limits(), Ok(()));
-            assert_eq!(
-                (record.service_set(), record.services.len()),
-                (set.clone(), 1)
-            );
+            assert_eq!(record.service_set(), set);
             assert_eq!((is_excerpt(&record), content.is_empty()), (!fits, fits));
             if !fits {
                 assert_eq!(complete(&record, &content[1..]), None);

@@ -108,9 +108,9 @@ pub(crate) enum Span {
     None,
     /// This many of its successors on the ring of all members.
     Ring(u32),
-    /// This many of its successors in its zone. Since wire version 4.
+    /// This many of its successors in its zone.
     Neighbours(u32),
-    /// Its whole zone, and this many of the zones that follow. Since wire version 4.
+    /// Its whole zone, and this many of the zones that follow.
     Zones(u32),
 }
 
@@ -139,8 +139,6 @@ impl Attachment {
 impl Extension {
     /// The patches and tree positions of the announcements in the same message.
     pub const KEYED_PATCHES: u16 = 27;
-    /// The byte patches of release 0.3.0, which are ignored.
-    pub const PATCHES: u16 = 19;
 
     pub(crate) fn patches(attachments: &Attachments) -> Self {
         let mut bytes = Vec::new();

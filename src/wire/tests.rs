@@ -8,8 +8,8 @@ use zeroize::Zeroizing;
 
 use crate::member::{
     Delivery, EVENT_PAYLOAD_BYTES_MAX, EventKey, EventName, Generation, Incarnation, KEY_BYTES,
-    Key, Keyring, KeyringChange, Lease, METADATA_BYTES_MAX, METADATA_ENTRIES_MAX, Metadata, NodeId,
-    Record, Service, Standing, Status, Tags, Version, WireRange,
+    Key, Keyring, KeyringChange, Lease, METADATA_BYTES_MAX, METADATA_ENTRIES_MAX, Metadata,
+    NameHash, NodeId, Record, Service, Standing, Status, Tags, Version, WireRange,
 };
 
 const SENDER_GENERATION: Generation = Generation(1_764_516_000);
@@ -486,8 +486,8 @@ fn golden_bytes_of_events() {
     encodes_as(&messages_of_events(), &expected);
 }
 
-/// The frames of wire version 3, with their names.
-fn frames_of_version_3() -> [(&'static str, Vec<u8>); 4] {
+/// The messages with the ages and samples of events.
+fn messages_of_ages() -> [Message; 3] {
     let [Message::Events(events), ..] = messages_of_events() else {
         panic!("the first message holds events");
     };
@@ -507,38 +507,31 @@ fn frames_of_version_3() -> [(&'static str, Vec<u8>); 4] {
         own: events.asked.to_vec().into(),
         sets: List::default(),
     };
+    [
+        Message::EventAges(ages.clone()),
+        Message::SampledAcks((ages.samples.clone(), acks)),
+        Message::AgedEvents((ages, events)),
+    ]
+}
+
+fn message_of_a_revert() -> Message {
     let ahead = Ahead {
         generation: SENDER_GENERATION,
         version: Version(346),
         reused: Some(7),
     };
     assert_eq!(Extension::ahead(&ahead).as_ahead(), Some(ahead));
-    let news = Message::News(News {
+    Message::News(News {
         sender: sender(),
         gossip: Gossip {
             extensions: vec![Extension::ahead(&ahead)].into(),
             ..Gossip::default()
         },
-    });
-    [
-        (
-            "event-ages",
-            MessageV2::EventAges(ages.clone()).encode(cluster()),
-        ),
-        (
-            "sampled-acks",
-            MessageV2::SampledAcks((ages.samples.clone(), acks)).encode(cluster()),
-        ),
-        (
-            "aged-events",
-            MessageV2::AgedEvents((ages, events)).encode(cluster()),
-        ),
-        ("ahead", encode(cluster(), &news)),
-    ]
+    })
 }
 
-/// The messages for metadata beyond one record, and for checkpoints.
-fn frames_of_keyed_state() -> [(&'static str, Vec<u8>); 3] {
+/// The messages for metadata beyond one record, for checkpoints and for a return.
+fn messages_of_tables() -> [Message; 4] {
     let Sender {
         member, generation, ..
     } = sender();
@@ -550,39 +543,56 @@ fn frames_of_keyed_state() -> [(&'static str, Vec<u8>); 3] {
         changed: vec![(member, Some(progress))].into(),
         others: Fingerprint(9),
     };
+    let node_id = record().record.standing.node_id;
     [
-        (
-            "metadata-part",
-            MessageV2::MetadataPart(vec![1, 2, 3].into()),
-        ),
-        ("checkpoint", MessageV2::Checkpoint(checkpoint)),
-        (
-            "checkpoint-reached",
-            MessageV2::CheckpointReached(Target { member, generation }),
-        ),
+        Message::MetadataPart(vec![1, 2, 3].into()),
+        Message::Checkpoint(checkpoint),
+        Message::CheckpointReached(Target { member, generation }),
+        Message::Returned((node_id, ([10, 0, 0, 1], 7480).into())),
     ]
-    .map(|(name, message)| (name, message.encode(cluster())))
 }
 
-fn frame_of_a_return() -> (&'static str, Vec<u8>) {
-    let node_id = record().record.standing.node_id;
-    let message = MessageV2::Returned((node_id, ([10, 0, 0, 1], 7480).into()));
-    ("returned", message.encode(cluster()))
+/// One message of each kind.
+fn all_messages() -> Vec<Message> {
+    let request = QueryRequest {
+        header: QUERY_HEADER,
+        remaining_ms: 6,
+        may_push: true,
+        body: None,
+    };
+    let status = QueryStatus {
+        header: QUERY_HEADER,
+        state: QueryState::Running,
+    };
+    let exchange = CoordinateExchange {
+        sender: TARGET.member,
+        coordinate: PackedCoordinate([7; 12]),
+        is_request: false,
+    };
+
+    let mut all = Vec::from_iter(messages());
+    all.extend(messages_of_ages());
+    all.extend(messages_of_tables());
+    all.extend([
+        Message::QueryRequest(request),
+        Message::QueryStatus(status),
+        Message::Coordinate(exchange),
+    ]);
+    all
 }
 
 /// The fuzzer reads its seeds from `golden.txt`, which must match these messages.
 #[test]
 fn the_golden_file_is_up_to_date() {
-    let line = |message: &Message| {
-        let bytes = hex(&encode(cluster(), message));
-        format!("{} {bytes}\n", message.kind().as_str())
-    };
-    let later = frames_of_version_3()
+    let line = |name: &str, message| format!("{name} {}\n", hex(&encode(cluster(), &message)));
+    let by_kind = |message: Message| line(message.kind().as_str(), message);
+    let expected: String = (messages()
         .into_iter()
-        .chain(frames_of_keyed_state())
-        .chain([frame_of_a_return()]);
-    let later = later.map(|(name, frame)| format!("{name} {}\n", hex(&frame)));
-    let expected: String = messages().iter().map(line).chain(later).collect();
+        .chain(messages_of_ages())
+        .map(by_kind))
+    .chain([line("ahead", message_of_a_revert())])
+    .chain(messages_of_tables().map(by_kind))
+    .collect();
     let file = include_str!("golden.txt");
     assert!(
         file == expected,
@@ -617,8 +627,12 @@ fn the_cluster_tag_is_pinned() {
 
 #[test]
 fn every_message_round_trips() {
-    assert_eq!(messages().len(), MessageKind::ALL.len(), "one of each kind");
-    for message in messages() {
+    assert_eq!(
+        all_messages().len(),
+        MessageKind::ALL.len(),
+        "one of each kind"
+    );
+    for message in all_messages() {
         let bytes = encode(cluster(), &message);
         assert_eq!(decode(cluster(), &bytes, Carrier::Datagram), Ok(message));
     }
@@ -633,7 +647,7 @@ fn golden_bytes_of_the_checksum() {
 
 #[test]
 fn the_checksum_rejects_every_flipped_bit() {
-    for message in messages() {
+    for message in all_messages() {
         let mut frame = encode(cluster(), &message);
         add_checksum(&mut frame);
         let decoded = |frame: &[u8]| decode(cluster(), frame, Carrier::Stream);
@@ -654,7 +668,7 @@ fn the_checksum_rejects_every_flipped_bit() {
 /// crashed the process.
 #[test]
 fn truncation_at_every_length_and_trailing_bytes_are_refused() {
-    for message in messages() {
+    for message in all_messages() {
         let bytes = encode(cluster(), &message);
         for len in 0..bytes.len() {
             let expected = if len < HEADER_BYTES {
@@ -748,7 +762,11 @@ fn the_largest_metadata_fits_a_frame() {
     let bytes = bytes + metadata.tags.keys().map(String::len).sum::<usize>();
     let rest = "v".repeat(METADATA_BYTES_MAX - bytes);
     metadata.tags.insert("0".into(), rest);
-    assert_eq!(metadata.check(), Ok(()), "as much as is allowed");
+    assert_eq!(
+        metadata.check_record_limits(),
+        Ok(()),
+        "as much as a record holds"
+    );
     record.metadata = Some(metadata.into());
     let told = RecordUpdate {
         record: record.into(),
@@ -868,4 +886,77 @@ proptest::proptest! {
         bytes[place] = byte;
         let _ = decode(cluster(), &bytes, Carrier::Datagram);
     }
+}
+
+const TARGET: Target = Target {
+    member: NameHash::from_wire([1; 8]),
+    generation: Generation(2),
+};
+const QUERY_HEADER: QueryHeader = QueryHeader {
+    origin: TARGET,
+    id: 3,
+    recipient: Target {
+        member: NameHash::from_wire([4; 8]),
+        generation: Generation(5),
+    },
+};
+const QUERY_HEADER_BYTES: &[u8] = &[1, 1, 1, 1, 1, 1, 1, 1, 2, 3, 4, 4, 4, 4, 4, 4, 4, 4, 5];
+
+fn assert_layout(message: Message, parts: &[&[u8]]) {
+    let (cluster, carrier) = (ClusterTag::of("test"), Carrier::Datagram);
+    let frame = encode(cluster, &message);
+    assert_eq!(frame[HEADER_BYTES - 1..], parts.concat());
+    assert_eq!(decode(cluster, &frame, carrier), Ok(message));
+    for end in 0..=frame.len() {
+        let is_valid = decode(cluster, &frame[..end], carrier).is_ok();
+        assert_eq!(is_valid, end == frame.len());
+    }
+}
+
+#[test]
+fn query_messages_have_a_fixed_layout() {
+    let body = QueryBody {
+        name: EventName::new("q").unwrap(),
+        payload: vec![7].into(),
+    };
+    let request = QueryRequest {
+        header: QUERY_HEADER,
+        remaining_ms: 6,
+        may_push: false,
+        body: Some(body),
+    };
+    assert_layout(
+        Message::QueryRequest(request),
+        &[&[56], QUERY_HEADER_BYTES, &[6, 0, 1, 1, b'q', 1, 7]],
+    );
+    for (state, bytes) in [
+        (QueryState::Running, &[0][..]),
+        (QueryState::Truncated, &[1]),
+        (QueryState::NoHandler, &[2]),
+        (QueryState::failed("x"), &[3, 1, b'x']),
+        (QueryState::Response(vec![9].into()), &[4, 1, 9]),
+        (QueryState::Evicted, &[5]),
+    ] {
+        let status = QueryStatus {
+            header: QUERY_HEADER,
+            state,
+        };
+        assert_layout(
+            Message::QueryStatus(status),
+            &[&[57], QUERY_HEADER_BYTES, bytes],
+        );
+    }
+}
+
+#[test]
+fn a_coordinate_exchange_has_a_fixed_layout() {
+    let exchange = CoordinateExchange {
+        sender: TARGET.member,
+        coordinate: PackedCoordinate([7; 12]),
+        is_request: true,
+    };
+    assert_layout(
+        Message::Coordinate(exchange),
+        &[&[58], &[1; 8], &[7; 12], &[1]],
+    );
 }

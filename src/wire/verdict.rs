@@ -67,8 +67,7 @@ impl VerdictOrigin {
 }
 
 impl Extension {
-    /// The deciding node and evidence of the suspect and dead updates in the same message. Since
-    /// wire version 2.
+    /// The deciding node and evidence of the suspect and dead updates in the same message.
     pub const VERDICTS: u16 = 12;
 
     pub(crate) fn verdicts(origins: &VerdictOrigins) -> Self {

@@ -19,7 +19,7 @@ pub(crate) struct WatchHandshake {
 }
 
 impl Extension {
-    /// A step of the handshake for exit detection. Sent on TCP only. Since wire version 2.
+    /// A step of the handshake for exit detection. Sent on TCP only.
     pub const WATCH: u16 = 13;
 }
 

@@ -70,7 +70,7 @@ pub fn record(text: &str, generation: Generation, port: u16) -> Record {
                 address: address(port),
                 tags: Tags::new(),
                 services: Vec::new(),
-                wire: WireRange { min: 1, max: 1 },
+                wire: WireRange::CURRENT,
                 maintenance: None,
             }
             .into(),

@@ -409,10 +409,6 @@ impl Checker {
         let decoded = wire::decode(tag(process), payload, Carrier::Datagram);
         let fits = payload.len() + SEALING_BYTES <= bytes_max;
         match decoded {
-            // `decode` knows only wire version 1. Later messages are checked by `validate`.
-            Err(_) if fits && wire::validate(tag(process), payload, Carrier::Datagram).is_ok() => {
-                Ok(())
-            }
             Ok(message) if fits => {
                 self.note_sent_fingerprint(process, &message);
                 Ok(())
@@ -435,7 +431,7 @@ impl Checker {
         process: &Process,
         frame: &[u8],
     ) -> Result<(), Violation> {
-        let decoded = wire::validate(tag(process), frame, Carrier::Stream);
+        let decoded = wire::decode(tag(process), frame, Carrier::Stream);
         if frame.len() > STREAM_FRAME_BYTES_MAX || decoded.is_err() {
             let detail = format!("{} bytes, {:?}", frame.len(), decoded.err());
             return violation("frame-fits-and-decodes", now, process, detail);

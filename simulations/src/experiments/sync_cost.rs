@@ -399,7 +399,7 @@ fn departed_record(number: usize, incarnation: Incarnation) -> RecordUpdate {
         address: ([10, 1, high, low], 7480).into(),
         tags: Tags::new(),
         services: Vec::new(),
-        wire: WireRange { min: 1, max: 1 },
+        wire: WireRange::CURRENT,
         maintenance: None,
     };
     let record = Record {

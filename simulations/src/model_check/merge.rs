@@ -99,7 +99,7 @@ fn metadata(standing: Standing, port: u16) -> Arc<Metadata> {
         address: ([10, 0, 0, 1], port).into(),
         tags: Tags::new(),
         services: Vec::new(),
-        wire: WireRange { min: 1, max: 1 },
+        wire: WireRange::CURRENT,
         maintenance: None,
     })
 }

@@ -1,12 +1,10 @@
 //! Queries under packet loss, blocked paths and failing members.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 use std::time::Duration;
 
-use rumord::member::{NodeName, QUERY_BYTES_MAX, QueryOutcome, QueryReply, Version, WireRange};
+use rumord::member::{NodeName, QUERY_BYTES_MAX, QueryOutcome, QueryReply};
 use rumord::protocol::{Command, Notification, QueryAnswer, QueryToken};
-use rumord::wire::{self, Age, ClusterTag, Gossip, Message, News, RecordUpdate, Sender, Update};
 use rumord_sim::net::network::Dropped;
 use rumord_sim::{Link, ProcessId, Restart, TransportFilter, World};
 
@@ -98,43 +96,6 @@ impl Run {
     }
 }
 
-/// Tells `node` about a member `old` that speaks only wire version 1.
-fn announce_version_1_member(world: &mut World, node: ProcessId) {
-    let process = world.process(node);
-    let mut record = Arc::clone(
-        process
-            .node
-            .record_of(&process.name)
-            .expect("its own record"),
-    );
-    let address = ([192, 0, 2, 1], 7480).into();
-    let edited = Arc::make_mut(&mut record);
-    edited.name = "old".parse().expect("a valid name");
-    let metadata = Arc::make_mut(edited.metadata.as_mut().expect("its own metadata"));
-    (metadata.address, metadata.wire) = (address, WireRange { min: 1, max: 1 });
-    let version = Version(1);
-    let sender = Sender {
-        member: record.name.hash(),
-        generation: record.standing.generation,
-        version,
-    };
-    let update = RecordUpdate {
-        record,
-        version,
-        age: Age(0),
-        lease_left: Duration::ZERO,
-    };
-    let gossip = Gossip {
-        updates: vec![Update::Record(update)].into(),
-        ..Gossip::default()
-    };
-    let frame = wire::encode(
-        ClusterTag::of(&process.cluster),
-        &Message::News(News { sender, gossip }),
-    );
-    world.inject(address, node, &frame);
-}
-
 #[test]
 fn a_thousand_members_respond_once_each_at_ten_percent_loss() {
     for (seed, bytes, bound) in [(1, 100, 10.0), (2, 1000, 10.0), (3, 2000, 60.0)] {
@@ -145,12 +106,11 @@ fn a_thousand_members_respond_once_each_at_ten_percent_loss() {
             reordered_by: seconds(0.5),
             ..Link::LAN.losing(0.1)
         });
-        announce_version_1_member(&mut world, nodes[0]);
         let mut run = Run::start(&mut world, &nodes, bytes);
         let took = run.finish(&mut world);
         println!("1,000 responses of {bytes} bytes at 10 % loss: {took:?}");
-        assert_eq!(run.exceptions(), [("old", "unsupported")]);
-        assert_eq!((run.handled.len(), run.replies.len()), (1000, 1001));
+        assert_eq!(run.exceptions(), []);
+        assert_eq!((run.handled.len(), run.replies.len()), (1000, 1000));
         assert!(took < seconds(bound));
         assert_eq!(world.tally().dropped.get(&Dropped::SocketFull), None);
     }

@@ -212,7 +212,7 @@ fn versions(facts: &Facts) -> Vec<Check> {
         (
             "version",
             "messages with an unsupported wire version",
-            "look for a node running another release that has this one in its join list",
+            "upgrade or stop the node that runs another release; the agent's log names a refused member",
         ),
         (
             "cluster",

@@ -105,7 +105,7 @@ fn view(
         address,
         tags,
         services: vec![service],
-        wire: WireRange { min: 1, max: 1 },
+        wire: WireRange::CURRENT,
         maintenance: None,
     };
 

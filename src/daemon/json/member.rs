@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use super::format::{thousandths, timestamp};
 use crate::api;
-use crate::member::{Attribute, Metadata, NodeName, Service, compress_definitions};
+use crate::member::{Attribute, Metadata, NodeName, compress_definitions};
 use crate::node::{MemberView, ServiceCache};
 
 impl<'a> api::Member<'a> {
@@ -32,9 +32,7 @@ impl<'a> api::Member<'a> {
                 .map(|rtt| thousandths(rtt.as_secs_f64() * 1000.0)),
             since: timestamp(member.since),
             tags: api::UserTags::of(metadata),
-            services: metadata
-                .map(|metadata| metadata.services.iter().map(api::Service::new).collect())
-                .unwrap_or_default(),
+            services: api::Service::summary(metadata),
             attributes: [
                 Attribute::Health,
                 Attribute::Voter,
@@ -63,7 +61,7 @@ impl<'a> api::Member<'a> {
     }
 }
 
-/// The service definitions in the form that followers of all releases read.
+/// The service definitions in the form that followers read.
 fn compressed_definitions<'a>(
     member: &'a MemberView,
     cache: Option<&ServiceCache>,
@@ -100,11 +98,19 @@ impl<'a> api::Maintenance<'a> {
 }
 
 impl<'a> api::Service<'a> {
-    pub(crate) fn new(service: &'a Service) -> Self {
-        api::Service {
-            name: service.name.as_str().into(),
-            port: service.port,
-            tags: Cow::Borrowed(&service.tags),
+    /// One usable instance of each of a member's services.
+    pub(crate) fn summary(metadata: Option<&'a Metadata>) -> Vec<Self> {
+        match metadata.map(Metadata::service_summary).unwrap_or_default() {
+            Cow::Borrowed(services) => Vec::from_iter(services.iter().map(|service| Self {
+                name: service.name.as_str().into(),
+                port: service.port,
+                tags: Cow::Borrowed(&service.tags),
+            })),
+            Cow::Owned(services) => Vec::from_iter(services.into_iter().map(|service| Self {
+                name: service.name.to_string().into(),
+                port: service.port,
+                tags: Cow::Owned(service.tags),
+            })),
         }
     }
 }

@@ -365,8 +365,12 @@ fn export_exchanges(stats: &Stats) {
 fn export_traffic(stats: &Stats) {
     for &direction in Direction::ALL {
         for &transport in Transport::ALL {
+            let mut counts = std::collections::BTreeMap::<_, u64>::new();
             for &kind in MessageKind::ALL {
-                let count = stats.messages.get((direction, kind, transport));
+                *counts.entry(kind.counted_as()).or_default() +=
+                    stats.messages.get((direction, kind, transport));
+            }
+            for (kind, count) in counts {
                 counter!(
                     MESSAGES,
                     "direction" => direction.as_str(),

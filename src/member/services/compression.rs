@@ -131,7 +131,7 @@ impl Compression {
     }
 
     /// An upper bound for the length of [`of`](Self::of), which needs no compression.
-    pub(crate) fn size_bound(attribute: &str) -> usize {
+    pub(super) fn size_bound(attribute: &str) -> usize {
         // Deflate takes at most nine bits for a byte, and base64 adds a third.
         to_binary(attribute).map_or(attribute.len(), |binary| binary.len() * 3 / 2 + 64)
     }

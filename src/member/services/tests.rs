@@ -61,7 +61,7 @@ fn the_layout_is_fixed() {
 
 /// Digests cover these bytes. If a new version of the compressor changes them, it cannot be used.
 #[test]
-fn definitions_compress_to_the_released_bytes() {
+fn definitions_compress_to_fixed_bytes() {
     let instance = |n: u16| {
         let name = ["web", "checkout-api", "postgres"][usize::from(n % 3)];
         ServiceInstance::new(name, 20_000 + n)
@@ -78,13 +78,13 @@ fn definitions_compress_to_the_released_bytes() {
         let compressed = compression::compress(&metadata.tags["_rumord.services"]).unwrap();
         (compressed.len(), crc32fast::hash(compressed.as_bytes()))
     });
-    let released = [
+    let expected = [
         (232, 3_495_662_262),
         (1146, 1_107_837_344),
         (5467, 3_151_106_508),
         (22_110, 944_220_206),
     ];
-    assert_eq!(found, released);
+    assert_eq!(found, expected);
 }
 
 #[test]
@@ -101,7 +101,52 @@ fn the_summary_has_the_first_usable_instance_on_the_members_address() {
         port: 3,
         tags: Tags::from([("v".into(), "2".into())]),
     };
-    assert_eq!(encode(instances).unwrap().services, [expected]);
+    let metadata = encode(instances).unwrap();
+    assert_eq!(*metadata.service_summary(), [expected]);
+    assert_eq!(metadata.services, []);
+}
+
+#[test]
+fn a_second_instance_replaces_the_plain_services() {
+    let mut metadata = encode([ServiceInstance::new("web", 80)]).unwrap();
+    let plain = metadata.services.clone();
+    assert_eq!(metadata.service_summary(), plain);
+
+    let set = ServiceSet::new(vec![web(80), web(81)], Vec::new());
+    metadata
+        .set_services(&set, &mut Compression::default())
+        .unwrap();
+    assert_eq!(metadata.services, []);
+    assert_eq!(metadata.service_summary(), plain);
+}
+
+proptest! {
+    #[test]
+    fn reading_in_place_agrees_with_the_decoded_set(
+        instances in prop::collection::vec(("[abA]", 0..3u16, 0..3usize, any::<bool>()), 0..8),
+        node_health in prop::option::of(0..3usize),
+    ) {
+        let instances = instances.into_iter().zip(0..).map(|((name, port, health, is_remote), id)| {
+            ServiceInstance::new(name, port)
+                .with_id(format!("i{id}"))
+                .with_address(if is_remote { "192.0.2.1" } else { "127.0.0.1" })
+                .with_health(Health::ALL[health], "")
+        });
+        let node_checks = node_health.map(|health| web(1).with_health(Health::ALL[health], "").checks);
+        let set = ServiceSet::new(instances.collect(), node_checks.unwrap_or_default());
+        let metadata = initial_metadata(&Tags::new(), &set).unwrap();
+
+        let summary = metadata.service_summary();
+        for name in ["a", "B", "c"] {
+            let serves = crate::member::serves(&metadata.tags, &metadata.services, name);
+            prop_assert_eq!(serves, set.serving(name).next().is_some());
+
+            let is_local = |one: &&ServiceInstance| one.address.as_deref() == Some("127.0.0.1");
+            let first = set.serving(name).filter(is_local).map(|one| one.port).find(|&port| port != 0);
+            let listed = summary.iter().filter(|one| one.name.as_str().eq_ignore_ascii_case(name));
+            prop_assert_eq!(Vec::from_iter(listed.map(|one| one.port)), Vec::from_iter(first));
+        }
+    }
 }
 
 #[test]
@@ -134,7 +179,6 @@ fn the_output_of_a_check_does_not_depend_on_the_health_of_others() {
                 true => Health::Critical,
                 false => Health::Passing,
             };
-            // These tags make the summary fill all the space that it may.
             ServiceInstance::new(format!("shop{port}"), port)
                 .with_id(format!("{port:03}-{}", noise(port, 2)))
                 .with_tag(format!("rule={}", "x".repeat(300)))
@@ -186,11 +230,13 @@ proptest! {
     }
 
     #[test]
-    fn malformed_definitions_fall_back_to_the_summary(tail: Vec<u8>) {
+    fn malformed_definitions_fall_back_to_the_plain_services(tail: Vec<u8>) {
         let mut metadata = encode([web(1), web(2)]).unwrap();
+        metadata.services = encode([ServiceInstance::new("web", 1)]).unwrap().services;
         let bytes = miniz_oxide::deflate::compress_to_vec(&[vec![0xff], tail].concat(), 1);
         metadata.tags.insert(Attribute::Services.key().into(), BASE64.encode(bytes));
         prop_assert_eq!(metadata.service_set().instances, [ServiceInstance::new("web", 1)]);
+        prop_assert_eq!(&*metadata.service_summary(), &metadata.services);
     }
 }
 

@@ -5,6 +5,7 @@ use std::io::ErrorKind;
 use std::net::SocketAddr;
 
 use super::resolve::ResolveError;
+use crate::member::{NodeName, WireRange};
 use crate::node::net::address::DEFAULT_GOSSIP_PORT;
 use crate::node::net::stream::ExchangeFault;
 use crate::protocol::{JoinOutcome, RefusalReason};
@@ -74,6 +75,19 @@ pub(super) fn log(address: SocketAddr, outcome: &JoinOutcome, fault: Option<Exch
     }
 }
 
+/// Logs that this node has refused a member for its wire version.
+pub(in crate::node) fn log_incompatible(member: &NodeName, address: SocketAddr, wire: WireRange) {
+    tracing::warn!(
+        target: JOURNAL,
+        %member,
+        %address,
+        wire_version = wire.max,
+        own_wire_version = WireRange::CURRENT.max,
+        "member refused: it has no wire version in common with this node; upgrade the one with the \
+         lower version, or stop it"
+    );
+}
+
 fn unreachable(fault: Option<ExchangeFault>) -> String {
     match fault {
         None => "no response; check the address, and that the firewalls pass TCP and UDP to it".into(),
@@ -106,7 +120,11 @@ pub(crate) const fn refusal(reason: RefusalReason) -> &'static str {
              clock on both hosts"
         }
         RefusalReason::Record => {
-            "the peer rejected this node's record as invalid; upgrade the older node"
+            "the peer rejected this node's record or its wire version; look for the reason in the \
+             peer's log, and run the same release on both"
+        }
+        RefusalReason::Version => {
+            "the peer has no wire version in common with this node; run the same release on both"
         }
         RefusalReason::Forgotten => {
             "this node was removed from the cluster; restart it, or run rumord join ADDRESS"

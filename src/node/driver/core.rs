@@ -1,6 +1,6 @@
 //! The protocol core with its buffered output.
 
-use crate::protocol::{Command, Effects, Event, Node, Notification, Outbox, Transmit};
+use crate::protocol::{Command, Effects, Event, Node, Notification, Outbox};
 use crate::time::Instant;
 
 /// Collects the events and transmissions of all calls between two flushes.
@@ -35,11 +35,6 @@ impl Core {
     /// Finds the result of a command among the latest events.
     pub(super) fn latest<T>(&self, pick: impl Fn(&Event) -> Option<T>) -> Option<T> {
         self.effects.outbox.events.iter().rev().find_map(pick)
-    }
-
-    /// The transmissions since the last flush.
-    pub(super) fn transmits(&self) -> &[Transmit] {
-        &self.effects.outbox.transmits
     }
 
     pub(super) fn take_output(&mut self) -> Outbox {

@@ -43,6 +43,13 @@ impl Driver {
                          snapshot; taking a new generation and resending unacknowledged events"
                     );
                 }
+                Notification::IncompatibleMember {
+                    name,
+                    address,
+                    wire,
+                } => {
+                    crate::node::discovery::attempt::log_incompatible(&name, address, wire);
+                }
                 Notification::CheckpointReached(mark) => self.waiters.on_checkpoint_reached(mark),
                 Notification::Watch(action) => self.transport.defer(action),
                 Notification::CoordinatesRefreshed => {

@@ -11,7 +11,6 @@ use crate::member::Keyring;
 use crate::node::crypto::encryption::Encryption;
 use crate::node::net::advertise::Advertised;
 use crate::node::net::channels::Channels;
-use crate::node::net::checksums::Checksums;
 use crate::node::net::outbound;
 use crate::node::net::rate_limit::RateLimiter;
 use crate::node::net::send_failures::SendFailures;
@@ -21,7 +20,7 @@ use crate::node::net::udp::{Received, Udp};
 use crate::node::snapshot::{MemberView, Snapshot};
 use crate::protocol::{Command, Input, StreamId, Transmit, WatchAction};
 use crate::time::Instant;
-use crate::wire::{self, ClusterTag, SealingMode};
+use crate::wire::{self, Carrier, ClusterTag, Message, MessageKind, RefusalCode, SealingMode};
 
 /// Largest datagram that can arrive.
 const RECEIVE_BYTES: usize = 65_536;
@@ -35,7 +34,6 @@ pub(in crate::node) struct Transport {
     /// Channels encrypt on their own tasks, with a copy of the keys.
     channels: Arc<Channels>,
     rate_limiter: RateLimiter,
-    checksums: Checksums,
     encryption: Encryption,
     conflicts: AddressConflicts,
     /// The actions that await the next flush.
@@ -58,7 +56,6 @@ impl Transport {
             streams: Streams::new(sockets.tcp),
             channels,
             rate_limiter: RateLimiter::default(),
-            checksums: Checksums::new(cluster),
             encryption,
             conflicts: AddressConflicts::default(),
             watch_actions: Vec::new(),
@@ -99,18 +96,11 @@ impl Transport {
         self.rate_limiter.follow(revision, now, addresses);
     }
 
-    /// Learns which members are now at the `changed` addresses.
+    /// Warns if several members now advertise one of the `changed` addresses.
     pub(super) fn update_peers(&mut self, snapshot: &Snapshot, changed: &BTreeSet<SocketAddr>) {
         let is_affected =
             |member: &&MemberView| member.address.is_some_and(|at| changed.contains(&at));
-        let mut members: Vec<_> = snapshot.members.iter().filter(is_affected).collect();
-        // A recycled address belongs to its active, or else its latest, member.
-        members.sort_by_key(|member| (member.status.is_active(), member.generation));
-
-        let known = members
-            .iter()
-            .filter_map(|member| Some((member.name.hash(), member.metadata.as_deref()?)));
-        self.checksums.update_members(changed, known);
+        let members = snapshot.members.iter().filter(is_affected).collect();
         self.conflicts.update(changed, members);
     }
 
@@ -146,7 +136,7 @@ impl Transport {
         let Received { bytes, from, to } = self.udp.try_receive(&mut self.buffer, now)?;
         let payload = &mut self.buffer[..bytes];
         // The rate limit comes first, because examining a stranger's bytes takes time from members.
-        if !self.rate_limiter.admit(from, now) || !self.checksums.admit(from, payload, now) {
+        if !self.rate_limiter.admit(from, now) {
             return Ok(None);
         }
 
@@ -220,7 +210,6 @@ impl Transport {
     /// Decrypts a request frame for the core, unless it opens a channel. If decryption fails, the
     /// reply reveals the mismatch to the peer.
     fn open_request<'a>(&mut self, stream: StreamId, frame: &'a mut [u8]) -> Option<&'a [u8]> {
-        self.checksums.note_request(stream, frame);
         let Some(frame) = self.encryption.decrypt_request(stream, frame) else {
             self.streams.reply(stream, vec![self.encryption.mark()]);
             return None;
@@ -254,12 +243,6 @@ impl Transport {
     fn forget_stream(&mut self, stream: StreamId) {
         self.streams.remove(stream);
         self.encryption.forget_stream(stream);
-        self.checksums.forget_stream(stream);
-    }
-
-    /// Notes the pings among the `transmits` that a timer produced.
-    pub(super) fn note_probes(&mut self, transmits: &[Transmit], now: Instant) {
-        self.checksums.note_probes(transmits, now);
     }
 
     /// Keeps `action` for the next flush.
@@ -270,21 +253,21 @@ impl Transport {
     /// Executes the deferred actions and sends `transmits`.
     pub(super) fn flush(&mut self, transmits: impl Iterator<Item = Transmit>, now: Instant) {
         for action in std::mem::take(&mut self.watch_actions) {
-            self.apply(action, now);
+            self.apply(action);
         }
         for transmit in transmits {
             self.send(transmit, now);
         }
     }
 
-    fn apply(&mut self, action: WatchAction, now: Instant) {
+    fn apply(&mut self, action: WatchAction) {
         match action {
             WatchAction::Connect {
                 exchange,
                 to,
                 frame,
             } => {
-                let frames = self.seal_request(to, vec![frame], now);
+                let frames = self.seal_request(to, vec![frame]);
                 self.streams.connect_watch(exchange, to);
                 self.streams.send_on_watch(exchange, frames);
             }
@@ -293,7 +276,7 @@ impl Transport {
                 to,
                 frame,
             } => {
-                let frames = self.seal_request(to, vec![frame], now);
+                let frames = self.seal_request(to, vec![frame]);
                 self.streams.send_on_watch(exchange, frames);
                 tracing::debug!(%to, "watch established");
             }
@@ -312,11 +295,8 @@ impl Transport {
                     return;
                 };
 
-                let copy = self.checksums.protect_datagram(to, &mut payload, now);
+                protect(self.cluster, &mut payload);
                 self.udp.send(&payload, to, now);
-                if let Some(copy) = copy {
-                    self.udp.send(&copy, to, now);
-                }
             }
             Transmit::Open {
                 exchange,
@@ -324,7 +304,7 @@ impl Transport {
                 frames,
                 timeout,
             } => {
-                let frames = self.seal_request(to, frames, now);
+                let frames = self.seal_request(to, frames);
                 self.streams.open(outbound::Request {
                     exchange,
                     to,
@@ -339,20 +319,70 @@ impl Transport {
         }
     }
 
-    fn seal_request(&mut self, to: SocketAddr, frames: Vec<Vec<u8>>, now: Instant) -> Vec<Vec<u8>> {
+    fn seal_request(&mut self, to: SocketAddr, frames: Vec<Vec<u8>>) -> Vec<Vec<u8>> {
         let mut frames = self.encryption.encrypt_request(to, frames);
-        self.checksums.protect_request(to, &mut frames, now);
+        for frame in &mut frames {
+            protect(self.cluster, frame);
+        }
         frames
     }
 
     fn seal_reply(&mut self, stream: StreamId, frames: Vec<Vec<u8>>) -> Vec<Vec<u8>> {
         let mut frames = self.encryption.encrypt_reply(stream, frames);
-        self.checksums.protect_reply(stream, &mut frames);
+        for frame in &mut frames {
+            protect(self.cluster, frame);
+        }
         frames
     }
 
     /// Closes all connections and waits for their tasks.
     pub(super) async fn end(&mut self) {
         self.streams.end().await;
+    }
+}
+
+/// Adds a checksum to an unencrypted frame, unless a node of another cluster should recognize it.
+///
+/// The checksum hides the cluster tag, so that node would take the frame for a corrupt one. A join
+/// request and its refusal must show it that the join address is wrong.
+fn protect(cluster: ClusterTag, frame: &mut [u8]) {
+    let may_cross_clusters = match wire::peek_kind(cluster, frame) {
+        Some(MessageKind::Join) => true,
+        Some(MessageKind::Refused) => matches!(
+            wire::decode(cluster, frame, Carrier::Stream),
+            Ok(Message::Refused(refused)) if refused.reason == RefusalCode::CLUSTER
+        ),
+        _ => false,
+    };
+    if !may_cross_clusters {
+        wire::add_checksum(frame);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::wire::{HEADER_BYTES, List, Refused};
+
+    fn is_protected(mut frame: Vec<u8>) -> bool {
+        protect(ClusterTag::of("test"), &mut frame);
+        wire::has_valid_checksum(ClusterTag::of("test"), &frame)
+    }
+
+    #[test]
+    fn only_a_join_and_the_refusal_of_another_cluster_lack_a_checksum() {
+        let cluster = ClusterTag::of("test");
+        for &kind in MessageKind::ALL {
+            let mut frame = wire::head(cluster);
+            frame[HEADER_BYTES - 1] = kind as u8;
+            assert_eq!(is_protected(frame), kind != MessageKind::Join, "{kind:?}");
+        }
+
+        let refusal = |reason| {
+            let holder = List::default();
+            wire::encode(cluster, &Message::Refused(Refused { reason, holder }))
+        };
+        assert!(is_protected(refusal(RefusalCode::NAME_CONFLICT)));
+        assert!(!is_protected(refusal(RefusalCode::CLUSTER)));
     }
 }

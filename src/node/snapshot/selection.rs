@@ -7,7 +7,7 @@ use super::{MemberView, Readiness, Snapshot};
 use crate::member::Site;
 use crate::member::ring::{Ring, RingMember, WEIGHT_TAG, ZONE_TAG, weight_of};
 use crate::member::{
-    Attribute, Nearby, NodeName, Service, ServiceInstance, ServiceSet, Status, Tags, tags,
+    Attribute, Nearby, NodeName, Service, ServiceInstance, ServiceSet, Status, Tags, serves, tags,
 };
 
 /// A member filter. All its conditions must hold; an empty filter matches every member.
@@ -182,22 +182,6 @@ impl Selection {
     }
 }
 
-/// Whether a member has an instance of `name` without a critical check.
-fn serves(tags: &Tags, services: &[Service], name: &str) -> bool {
-    named(services, name).is_some()
-        || (tags.contains_key(Attribute::Services.key())
-            && ServiceSet::decode(tags, services)
-                .serving(name)
-                .next()
-                .is_some())
-}
-
-/// Finds a service by name, ignoring case.
-fn named<'a>(services: &'a [Service], name: &str) -> Option<&'a Service> {
-    let called = |service: &&Service| service.name.as_str().eq_ignore_ascii_case(name);
-    services.iter().find(called)
-}
-
 impl MemberView {
     /// The value of its tag `key`.
     #[must_use]
@@ -213,12 +197,13 @@ impl MemberView {
             .unwrap_or_default()
     }
 
-    /// The service that it offers under `name`, ignoring case; see [`Metadata::services`].
-    ///
-    /// [`Metadata::services`]: crate::member::Metadata::services
+    /// The member's first instance of the service `name`, ignoring case, that has a port on the
+    /// member's address and no critical check.
     #[must_use]
-    pub fn service(&self, name: &str) -> Option<&Service> {
-        named(&self.metadata.as_deref()?.services, name)
+    pub fn service(&self, name: &str) -> Option<Service> {
+        let summary = self.metadata.as_deref()?.service_summary();
+        let is_named = |service: &&Service| service.name.as_str().eq_ignore_ascii_case(name);
+        summary.iter().find(is_named).cloned()
     }
 
     /// The address of the member's first instance of the service `name` that has no critical check.
@@ -360,5 +345,18 @@ mod tests {
         assert_eq!(weight(&in_a.with_service("mail")), None);
         let found = snapshot.members[0].service_address("web");
         assert_eq!(found, Some(([127, 0, 0, 1], 80).into()));
+    }
+
+    #[test]
+    fn a_members_service_is_derived_from_its_instances() {
+        let web = |port| ServiceInstance::new("web", port).with_id(format!("web-{port}"));
+        let set = ServiceSet::new(vec![web(80), web(81)], Vec::new());
+        let metadata = crate::member::initial_metadata(&Tags::new(), &set).unwrap();
+        let member = MemberView {
+            metadata: Some(metadata.into()),
+            ..member("n1", Status::Alive)
+        };
+        assert_eq!(member.service("WEB").map(|web| web.port), Some(80));
+        assert_eq!(member.service("db"), None);
     }
 }

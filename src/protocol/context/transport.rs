@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use super::Context;
-use crate::member::{Capability, NameHash};
+use crate::member::NameHash;
 use crate::protocol::command::Notification;
 use crate::protocol::config::Spreading;
 use crate::protocol::outbox::{ExchangeId, StreamId, Transmit};
@@ -74,12 +74,6 @@ impl Context {
         }
     }
 
-    /// Whether `member` has `capability`. `None` until its metadata has arrived.
-    pub fn supports(&self, member: NameHash, capability: Capability) -> Option<bool> {
-        let metadata = self.table.get(member)?.record.current_metadata()?;
-        Some(metadata.wire.supports(capability))
-    }
-
     /// The maximum datagram payload before encryption.
     pub fn datagram_budget(&self) -> usize {
         self.config.datagram_bytes_max - SEALING_BYTES
@@ -108,23 +102,23 @@ impl Context {
     pub fn send_measured(&mut self, to: SocketAddr, message: &Message) -> usize {
         let payload = self.encode(message, Transport::Datagram);
         let bytes = payload.len();
-        self.send_frame(to, payload);
-        bytes
-    }
-
-    /// Sends an encoded message as a datagram.
-    pub fn send_frame(&mut self, to: SocketAddr, payload: Vec<u8>) {
         debug_assert!(
-            payload.len() <= self.datagram_budget(),
-            "a {:?} of {} bytes",
-            wire::peek_kind(self.cluster, &payload),
-            payload.len()
+            bytes <= self.datagram_budget(),
+            "a {:?} of {bytes} bytes",
+            message.kind()
         );
-        self.count_sent(Transport::Datagram, Some(to), payload.len());
+
+        self.count_sent(Transport::Datagram, Some(to), bytes);
         self.effects
             .outbox
             .transmits
             .push(Transmit::Datagram { to, payload });
+        bytes
+    }
+
+    /// Whether `message` fits into a datagram.
+    pub fn fits_datagram(&self, message: &Message) -> bool {
+        wire::encode(self.cluster, message).len() <= self.datagram_budget()
     }
 
     /// Allocates the id for an outgoing stream.
@@ -143,18 +137,6 @@ impl Context {
         timeout: Duration,
     ) {
         let frames = self.encode_stream(messages);
-        self.open_frames(exchange, purpose, to, frames, timeout);
-    }
-
-    /// Like [`Self::open_exchange`], for encoded messages.
-    pub fn open_frames(
-        &mut self,
-        exchange: ExchangeId,
-        purpose: Exchange,
-        to: SocketAddr,
-        frames: Vec<Vec<u8>>,
-        timeout: Duration,
-    ) {
         self.exchanges.insert(exchange, purpose);
         self.count_sent(
             Transport::Stream,
@@ -255,7 +237,7 @@ impl Context {
     }
 
     /// Counts a message, but not its bytes.
-    pub fn count_message(&mut self, direction: Direction, kind: MessageKind, by: Transport) {
+    fn count_message(&mut self, direction: Direction, kind: MessageKind, by: Transport) {
         self.stats.messages.add((direction, kind, by), 1);
     }
 

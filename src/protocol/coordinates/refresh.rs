@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::Locator;
-use crate::member::{Capability, NameHash};
+use crate::member::NameHash;
 use crate::protocol::command::Notification;
 use crate::protocol::context::{Context, Life, Timer};
 use crate::sorted::SortedSet;
@@ -40,7 +40,6 @@ impl Locator {
             self.peers
                 .get(member)
                 .is_none_or(|peer| cx.now.since(peer.checked_at) >= ttl)
-                && cx.supports(*member, Capability::Coordinates) == Some(true)
         };
         let missing = active.iter().copied().filter(is_due).collect();
         self.refresh = Some(Refresh {

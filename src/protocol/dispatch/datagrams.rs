@@ -29,7 +29,6 @@ impl Subsystems {
     /// Decodes and handles a datagram.
     pub(super) fn on_datagram(&mut self, cx: &mut Context, from: SocketAddr, payload: &[u8]) {
         match &wire::decode(cx.cluster, payload, Carrier::Datagram) {
-            Err(DecodeError::UnknownType) => self.on_v2_datagram(cx, from, payload),
             Err(error) => cx.reject((*error).into()),
             Ok(message) => {
                 cx.count_received(message, Transport::Datagram, payload.len());
@@ -49,8 +48,7 @@ impl Subsystems {
             Message::Ping(ping) => {
                 let budget = cx.reply_budget(&ping.sender, from, bytes);
                 let mut answer = self.answer_ping(cx, ping, budget);
-                self.locator
-                    .attach(cx, ping.sender.member, &mut answer, budget);
+                self.locator.attach(cx, &mut answer, budget);
                 cx.send(from, &answer);
                 self.lifecycle.join_through(cx, from, ping);
             }
@@ -66,19 +64,35 @@ impl Subsystems {
             Message::Difference(answer) => {
                 self.on_difference(cx, ReplySource::Datagram(from), answer);
             }
+            Message::Returned((node_id, address)) => {
+                self.lifecycle.on_peer_returned(cx, *node_id, *address);
+            }
             Message::Events(events) => self.piggyback.events.on_events(cx, events, None),
+            Message::AgedEvents((ages, events)) => {
+                self.piggyback.events.on_events(cx, events, Some(ages));
+            }
             Message::EventAcks(acks) => self.piggyback.events.on_event_acks(cx, acks, &[]),
+            Message::SampledAcks((samples, acks)) => {
+                self.piggyback.events.on_event_acks(cx, acks, samples);
+            }
             Message::EventHeads(heads) => self.piggyback.events.on_event_heads(cx, source, heads),
             Message::KeyringTold(told) => self.piggyback.keys.on_keyring(cx, told),
             Message::KeyringHeld(held) => self.piggyback.keys.on_key_ids(cx, held),
-            Message::Join(_)
+            Message::QueryRequest(request) => self.queries.on_request(cx, source, request.clone()),
+            Message::QueryStatus(status) => self.queries.origin.on_status(cx, status.clone()),
+            Message::Coordinate(exchange) => self.locator.on_exchange(cx, from, exchange),
+            Message::Checkpoint(_)
+            | Message::CheckpointReached(_)
+            | Message::Join(_)
             | Message::Table(_)
             | Message::Busy(_)
             | Message::Refused(_)
             | Message::Superseded(_)
             | Message::Pull(_)
+            | Message::MetadataPart(_)
             | Message::Values(_)
             | Message::EventPull(_)
+            | Message::EventAges(_)
             | Message::EventValues(_) => cx.reject(Rejection::WrongTransport),
         }
     }

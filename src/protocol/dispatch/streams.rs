@@ -18,7 +18,6 @@ impl Subsystems {
     pub(super) fn on_request(&mut self, cx: &mut Context, stream: StreamId, frame: &[u8]) {
         let message = match wire::decode(cx.cluster, frame, Carrier::Stream) {
             Ok(message) => message,
-            Err(DecodeError::UnknownType) => return self.on_v2_request(cx, stream, frame),
             Err(error) => {
                 cx.reject(error.into());
                 if error == DecodeError::Cluster {
@@ -49,6 +48,8 @@ impl Subsystems {
                 probe::complete_stream_ack(cx, &ping, &mut answer);
                 cx.answer(stream, &[answer]);
             }
+            Message::Checkpoint(checkpoint) => sync::answer_checkpoint(cx, stream, &checkpoint),
+            Message::QueryRequest(request) => self.queries.on_request(cx, source, request),
             message if cx.is_silent() && !self.lifecycle.serves_while_silent(cx, &message) => {
                 cx.refuse(stream, RefusalCode::UNAVAILABLE, None);
             }
@@ -81,7 +82,6 @@ impl Subsystems {
 
         let message = match wire::decode(cx.cluster, frame, Carrier::Stream) {
             Ok(message) => message,
-            Err(DecodeError::UnknownType) => return self.on_v2_reply(cx, exchange, frame),
             Err(error) => {
                 cx.reject(error.into());
                 if let (Exchange::Join { address, .. }, DecodeError::Cluster) = (purpose, error) {
@@ -114,6 +114,12 @@ impl Subsystems {
             (Exchange::Tables, Message::Busy(_)) => {
                 self.sync.on_busy(cx, &mut self.prober, exchange)
             }
+            (Exchange::Checkpoint { began }, Message::CheckpointReached(member)) => {
+                self.checkpoints.on_reached(cx, began, member);
+            }
+            (Exchange::Pull { .. }, Message::MetadataPart(part)) => {
+                self.parts.add(cx, exchange, &part);
+            }
             (Exchange::Pull { member }, Message::Values(values)) => {
                 self.on_values(cx, exchange, member, &values);
             }
@@ -121,12 +127,20 @@ impl Subsystems {
                 self.note_reply_from(cx, heads.sender.member);
                 self.piggyback.events.on_heads_reply(cx, exchange, &heads);
             }
+            (Exchange::EventPull { member }, Message::EventAges(ages)) => {
+                self.piggyback
+                    .events
+                    .on_event_ages(cx, exchange, member, &ages);
+            }
             (Exchange::EventPull { member }, Message::EventValues(values)) => {
                 cx.observe_sender(&values.sender);
                 self.note_reply_from(cx, values.sender.member);
                 self.piggyback
                     .events
                     .on_event_values(cx, exchange, member, &values);
+            }
+            (Exchange::Query { .. }, Message::QueryStatus(status)) => {
+                self.queries.origin.on_status(cx, status);
             }
             _ => cx.reject(Rejection::Unsolicited),
         }
@@ -324,6 +338,17 @@ impl Subsystems {
         table: &Table,
     ) {
         let seed = table.sender.member;
+        let of_seed = table
+            .records
+            .iter()
+            .find(|update| update.record.name.hash() == seed);
+        if of_seed.is_some_and(|update| cx.reject_if_incompatible(&update.record)) {
+            cx.close_exchange(exchange);
+            return self
+                .lifecycle
+                .on_join_refused(cx, address, RefusalReason::Version);
+        }
+
         cx.current_sender = Some(seed);
         self.merge_records(cx, &table.records, Source::JoinTable);
         for update in table.records.iter() {

@@ -1,6 +1,8 @@
 //! Behaviour that spans subsystems, on a few nodes joined by a lossless network.
 
+mod patches;
 mod saved_peers;
+mod versions;
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;
@@ -26,6 +28,7 @@ struct Host {
     /// The host receives at all of these and sends from the first. Empty while it is offline.
     addresses: Vec<SocketAddr>,
     events: Vec<Event>,
+    notifications: Vec<Notification>,
 }
 
 struct Cluster {
@@ -56,6 +59,7 @@ impl Cluster {
                 node: node.unwrap(),
                 addresses: vec![address(index)],
                 events: Vec::new(),
+                notifications: Vec::new(),
             }
         };
         Cluster {
@@ -83,6 +87,7 @@ impl Cluster {
         host.node
             .handle_command(self.now, command.into(), &mut effects);
         host.events.extend(effects.outbox.events);
+        host.notifications.extend_from_slice(&effects.notifications);
         let transmits = effects.outbox.transmits.into_iter();
         self.in_flight.extend(transmits.map(|it| (index, it)));
         effects.notifications

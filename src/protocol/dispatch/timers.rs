@@ -153,8 +153,7 @@ impl Subsystems {
         lifecycle.retry_lost_seeds(cx);
         lifecycle.watch_rival(cx, prober);
         lifecycle.join_through_any(cx);
-        self.checkpoints
-            .on_period(cx, piggyback, prober, is_connected);
+        self.checkpoints.on_period(cx, is_connected);
 
         // Probing before admission would spread this node's record without the name check.
         if cx.life == Life::Ready {

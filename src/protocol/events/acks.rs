@@ -15,7 +15,7 @@ use super::receive::accept_sender;
 use super::revert::Sample;
 use super::series::Series;
 use super::{UserEvents, datagram_room};
-use crate::member::{Capability, Delivery, EventRef, Generation, NameHash};
+use crate::member::{Delivery, EventRef, Generation, NameHash};
 use crate::protocol::common::{HolderSet, Implausible};
 use crate::protocol::context::{Context, Life};
 use crate::protocol::stats::{EventCount, Queue, Rejection};
@@ -24,7 +24,6 @@ use crate::sorted::SortedMap;
 use crate::time::Instant;
 use crate::wire::{
     self, AckHolders, AckSet, EventAcks, EventHead, Fingerprint, GenerationLow, List, Message,
-    MessageKind, MessageV2,
 };
 
 /// Parents per collection. With only one, a lost datagram would lose a whole subtree.
@@ -329,18 +328,11 @@ impl UserEvents {
             own: own.into(),
             sets: sets.into(),
         };
-        // An origin of unknown version gets the samples only if they name a run. An older release
-        // drops such a message and asks again, whereas a plain ack could make a restarted origin
-        // count a missed event as delivered.
-        let supports_samples = cx
-            .supports(member, Capability::Reverts)
-            .unwrap_or(run.is_some());
-        if supports_samples && !samples.is_empty() {
-            let frame = MessageV2::SampledAcks((samples.into(), acks)).encode(cx.cluster);
-            self.send_frame(cx, to, MessageKind::EventAcks, frame);
-        } else {
-            self.send_datagram(cx, to, &Message::EventAcks(acks));
-        }
+        let message = match samples.is_empty() {
+            true => Message::EventAcks(acks),
+            false => Message::SampledAcks((samples.into(), acks)),
+        };
+        self.send_datagram(cx, to, &message);
     }
 
     /// Sends `sets` in as few datagrams as they fit.

@@ -104,9 +104,8 @@ impl UserEvents {
             return cached.checksums;
         }
 
-        let horizon = self.horizon(cx);
         let sum = |selects: &dyn Fn(NameHash) -> bool| {
-            let heads = self.heads_of(horizon, selects);
+            let heads = self.heads_of(selects);
             heads.iter().map(head_hash).reduce(u64::wrapping_add)
         };
         let checksums = Checksums {
@@ -209,25 +208,24 @@ impl UserEvents {
     }
 
     /// The heads to compare.
-    fn offered_heads(&mut self, cx: &Context) -> Vec<EventHead> {
-        let horizon = self.horizon(cx);
-        self.heads_of(horizon, &|origin| self.is_offered(cx, origin))
+    fn offered_heads(&self, cx: &Context) -> Vec<EventHead> {
+        self.heads_of(&|origin| self.is_offered(cx, origin))
     }
 
     /// The heads of the origins that `selects` accepts. If they do not fit into one message, the
     /// horizon is narrowed.
-    fn heads_of(&self, horizon: Horizon, selects: &dyn Fn(NameHash) -> bool) -> Vec<EventHead> {
+    fn heads_of(&self, selects: &dyn Fn(NameHash) -> bool) -> Vec<EventHead> {
         let within = |horizon| -> Vec<EventHead> {
             self.sequencer
                 .heads(horizon, selects)
                 .take(EVENT_HEADS_MAX)
                 .collect()
         };
-        let heads = within(horizon);
+        let heads = within(Horizon::Full);
         if heads.len() < EVENT_HEADS_MAX {
             heads
         } else {
-            within(Horizon::V1)
+            within(Horizon::Narrow)
         }
     }
 

@@ -13,14 +13,14 @@ use std::sync::Arc;
 use super::broadcast_queue::{Broadcast, SINGLE_ROUND};
 use super::series::Series;
 use super::{HOP_FIRST, HOP_LAST, UserEvents, datagram_room};
-use crate::member::{Capability, Delivery, NameHash, UserEvent};
+use crate::member::{Delivery, NameHash, UserEvent};
 use crate::protocol::context::{Context, Life};
-use crate::protocol::stats::{Direction, EventCount, Queue, Transport};
+use crate::protocol::stats::{EventCount, Queue};
 use crate::situation;
 use crate::time::Instant;
 use crate::wire::{
-    self, EventSpan, Events, Extension, Fingerprint, Gossip, List, Message, MessageKind, MessageV2,
-    News, ToldEvent, ToldWhat,
+    self, EventSpan, Events, Extension, Fingerprint, Gossip, List, Message, News, ToldEvent,
+    ToldWhat,
 };
 
 /// Maximum batches per push.
@@ -110,8 +110,7 @@ impl UserEvents {
         Broadcast::new(item, source, rounds, cx.now + cx.config.push_delay).with_link(link)
     }
 
-    /// The link that must precede `event` in a datagram. It is an ordinary announcement, so
-    /// version 1 peers accept it.
+    /// The link that must precede `event` in a datagram. It is an ordinary announcement.
     pub(super) fn link_before(&self, event: &UserEvent) -> Option<ToldEvent> {
         if !starts_series(event) {
             return None;
@@ -218,8 +217,8 @@ impl UserEvents {
         self.broadcasts.requeue(batch, cx.now, pause);
     }
 
-    /// Sends this origin's `events` with the ages of `spans` and with [samples](super::revert::Sample),
-    /// if `member` understands those. An event that leaves no room for the samples is only announced.
+    /// Sends this origin's `events` with the ages of `spans` and with [samples](super::revert::Sample).
+    /// An event that leaves no room for the samples is only announced.
     pub(super) fn send_own_events(
         &mut self,
         cx: &mut Context,
@@ -228,10 +227,6 @@ impl UserEvents {
         mut events: Events,
         spans: &[EventSpan],
     ) {
-        if cx.supports(member, Capability::EventAges) != Some(true) {
-            return self.send_datagram(cx, to, &Message::Events(events));
-        }
-
         let items = events.told.iter().map(|item| item.what.event_ref());
         let asked = events
             .asked
@@ -245,8 +240,8 @@ impl UserEvents {
 
         let mut ages = self.ages_for(cx, member, spans);
         ages.samples = self.samples_for(cx, mentioned.clone(), with_payload);
-        let mut frame = MessageV2::AgedEvents((ages.clone(), events.clone())).encode(cx.cluster);
-        if frame.len() > cx.datagram_budget() {
+        let mut message = Message::AgedEvents((ages.clone(), events.clone()));
+        if !cx.fits_datagram(&message) {
             // A single sample can be left out: the first unacknowledged event serves as its own
             // sample, because a receiver compares whole events with its cached ones.
             if ages.samples.len() <= 1 {
@@ -259,23 +254,10 @@ impl UserEvents {
                 ..*item
             };
             events.told = Vec::from_iter(events.told.iter().map(announce)).into();
-            frame = MessageV2::AgedEvents((ages, events)).encode(cx.cluster);
+            message = Message::AgedEvents((ages, events));
         }
 
-        self.send_frame(cx, to, MessageKind::Events, frame);
-    }
-
-    /// Like [`Self::send_datagram`], for an encoded message that counts as `kind`.
-    pub(super) fn send_frame(
-        &mut self,
-        cx: &mut Context,
-        to: SocketAddr,
-        kind: MessageKind,
-        frame: Vec<u8>,
-    ) {
-        cx.count_message(Direction::Sent, kind, Transport::Datagram);
-        self.budget.take(cx.now, frame.len());
-        cx.send_frame(to, frame);
+        self.send_datagram(cx, to, &message);
     }
 
     /// Sends a datagram and charges it to the event budget.

@@ -83,8 +83,6 @@ struct Wanted {
     running: Option<ExchangeId>,
     /// Whether a later event proves that these exist.
     certain: bool,
-    /// Whether the origin has failed to supply them.
-    tried_origin: bool,
     /// The peers that lack the next event, each with the first later one that it retains.
     denials: BTreeMap<NameHash, Option<u64>>,
     /// The peers whose fetches fail while others deny.
@@ -160,7 +158,6 @@ impl FetchQueue {
             asked: Vec::new(),
             running: None,
             certain: false,
-            tried_origin: false,
             denials: BTreeMap::new(),
             failing: BTreeMap::new(),
         });
@@ -290,13 +287,6 @@ impl FetchQueue {
         }
     }
 
-    /// Whether a fetch from the origin has failed or was denied.
-    pub fn has_tried_origin(&self, key: &FetchKey) -> bool {
-        self.wanted
-            .get(key)
-            .is_some_and(|wanted| wanted.tried_origin)
-    }
-
     /// Records that the wanted events certainly exist.
     pub fn mark_certain(&mut self, key: &FetchKey) {
         if let Some(wanted) = self.wanted.get_mut(key) {
@@ -383,7 +373,6 @@ impl FetchQueue {
             }
         }
 
-        wanted.tried_origin |= source == key.series.origin;
         Some(Denials {
             members: wanted.denials.len(),
             first: wanted.denials.values().copied().flatten().min(),

@@ -290,7 +290,6 @@ impl UserEvents {
 mod tests {
     use super::super::tests::{event, receiver, series};
     use super::*;
-    use crate::member::WireRange;
     use crate::protocol::context::testing::member;
     use crate::protocol::{Event, EventMark};
 
@@ -315,7 +314,7 @@ mod tests {
 
     /// A member whose first start was a minute ago.
     fn newcomer(peers: &[NodeName]) -> (UserEvents, Context) {
-        let (mut state, cx) = receiver(WireRange::CURRENT);
+        let (mut state, cx) = receiver();
         state.set_first_start(&cx, Duration::from_secs(60), peers);
         (state, cx)
     }
@@ -379,7 +378,7 @@ mod tests {
             let delivered = is_delivered(&mut state, &mut cx, Stated { age, known_for });
             assert_eq!(delivered, expected, "{age} s");
         }
-        let (mut state, mut cx) = receiver(WireRange::CURRENT);
+        let (mut state, mut cx) = receiver();
         assert!(
             is_delivered(&mut state, &mut cx, OLD_EVENT),
             "no first start"

@@ -40,9 +40,8 @@ use std::time::Duration;
 use super::ages::Moment;
 use super::fetch_queue::{ASKED_MAX, Denials, FetchKey};
 use super::receive::{accept_sender, may_exist};
-use super::sequencer::Horizon;
 use super::series::Series;
-use super::{UserEvents, has_ended, is_v1};
+use super::{UserEvents, has_ended};
 use crate::member::{Delivery, EventRange, EventRef, Generation, NameHash, NodeName};
 use crate::protocol::context::Context;
 use crate::protocol::outbox::Event;
@@ -111,11 +110,8 @@ impl Gaps {
 
     /// The local gaps that the current generation of `origin` has yet to confirm.
     fn unconfirmed(&self, cx: &Context, origin: NameHash) -> impl Iterator<Item = EventSpan> {
-        // A version 1 origin has no gap reports, so it is not expected to confirm any.
         self.local_of(origin)
-            .filter(move |&(_, by)| {
-                by != cx.target(origin).map(|target| target.generation) && !is_v1(cx, origin)
-            })
+            .filter(move |&(_, by)| by != cx.target(origin).map(|target| target.generation))
             .map(|(gap, _)| gap)
     }
 
@@ -271,7 +267,7 @@ impl UserEvents {
     /// This happens when an origin restarts without its store and links to too early an event.
     /// This node's own series are never overtaken. It has logged its later events first in any case, so
     /// it delivers the earlier ones late.
-    pub(super) fn is_overtaken(&mut self, cx: &Context, series: Series) -> bool {
+    pub(super) fn is_overtaken(&self, cx: &Context, series: Series) -> bool {
         if series.origin == cx.local.hash {
             return false;
         }
@@ -280,8 +276,8 @@ impl UserEvents {
         };
 
         // A generation above the origin's current one predates a clock correction, so it is not really
-        // later. Version 1 peers drop links, so while one is listed, events are delivered late instead.
-        may_exist(cx, Series::new(series.origin, later)) && self.horizon(cx) == Horizon::Full
+        // later.
+        may_exist(cx, Series::new(series.origin, later))
     }
 
     /// Gives up on the known events of `series`, at least `upto`, if it is overtaken and no earlier one

@@ -9,10 +9,9 @@ use std::sync::Arc;
 
 use super::broadcast::fits_datagram;
 use super::broadcast_queue::{Broadcast, SINGLE_ROUND};
-use super::fetch_queue::FetchKey;
 use super::series::{Offered, SEQUENCE_MAX, Series};
 use super::write_window::WriteWindow;
-use super::{HOP_LAST, UserEvents, has_ended, is_absent, is_superseded, is_v1};
+use super::{HOP_LAST, UserEvents, has_ended, is_absent, is_superseded};
 use crate::member::{Delivery, EventRef, NameHash, UserEvent};
 use crate::protocol::context::{Context, Life};
 use crate::protocol::outbox::Event;
@@ -83,8 +82,8 @@ impl UserEvents {
             self.apply_ages(cx, ages);
         }
 
-        // Handle the acknowledgement requests before the events. A version 1 origin sends no links,
-        // so only its requests tell this node that an earlier series must be delivered first.
+        // Handle the acknowledgement requests before the events. They may reveal an earlier series
+        // that must be delivered first.
         self.on_ack_requests(cx, events);
         for item in events.told.iter() {
             let event = item.what.event_ref();
@@ -238,12 +237,6 @@ impl UserEvents {
         self.has_joined = true;
         let reference = event.event_ref();
         let is_at_least_once = event.delivery == Delivery::AtLeastOnce;
-        if is_at_least_once && self.needs_link(cx, &reference, sender) {
-            let delay = cx.config.event_link;
-            self.want(cx, &reference, reference.origin, delay);
-            self.fetches.mark_certain(&FetchKey::of(&reference));
-            return false;
-        }
 
         let offered = self.offer(cx, event, &reference);
         // The counter for an event that is not delivered at once.
@@ -285,17 +278,6 @@ impl UserEvents {
         true
     }
 
-    /// Whether `event` starts a series but came from a version 1 peer, which drops links. The origin
-    /// is then asked first; the peer's copy is accepted only if that fails.
-    fn needs_link(&self, cx: &Context, event: &EventRef, sender: NameHash) -> bool {
-        event.sequence == 1
-            && is_v1(cx, sender)
-            && !is_v1(cx, event.origin)
-            && cx.table.is_active(event.origin)
-            && !self.sequencer.has(event)
-            && !self.fetches.has_tried_origin(&FetchKey::of(event))
-    }
-
     fn offer(&mut self, cx: &Context, event: &Arc<UserEvent>, reference: &EventRef) -> Offered {
         let series = Series::of(reference);
         if event.sequence > SEQUENCE_MAX {
@@ -319,12 +301,8 @@ impl UserEvents {
     }
 
     /// Whether `series` has ended and is too old to be tracked.
-    pub(super) fn is_obsolete(&mut self, cx: &Context, series: Series) -> bool {
-        if !has_ended(cx, series) {
-            return false;
-        }
-        let horizon = self.horizon(cx);
-        self.sequencer.is_obsolete(series, horizon)
+    pub(super) fn is_obsolete(&self, cx: &Context, series: Series) -> bool {
+        has_ended(cx, series) && self.sequencer.is_obsolete(series)
     }
 
     /// Emits events to the caller and caches them for peers.

@@ -17,7 +17,7 @@ use super::broadcast_queue::{Broadcast, SINGLE_ROUND};
 use super::pending_acks::{Collecting, Peer, Unacked};
 use super::series::Series;
 use super::{DeliveryState, HOP_FIRST, HOP_LAST, UserEvents, datagram_room};
-use crate::member::{Capability, Delivery, EventRef, Generation, NameHash, NodeName, Status};
+use crate::member::{Delivery, EventRef, Generation, NameHash, NodeName, Status};
 use crate::protocol::context::{Context, Life};
 use crate::protocol::stats::{EventCount, Queue, Rejection};
 use crate::sorted::SortedMap;
@@ -235,17 +235,9 @@ impl UserEvents {
             asked.push(head);
         }
 
-        // Events travel with or without their ages, and neither form is safe before the member's
-        // version is known. An older release would drop a message with ages. Without ages, a member
-        // that has just joined could deliver events from before its first start.
-        let is_version_known = cx.supports(member, Capability::EventAges).is_some();
-        let attachable = if is_version_known { owed } else { &[] };
         let mut attached = Vec::new();
         let mut spans = Vec::new();
-        for span in attachable
-            .iter()
-            .filter_map(|unacked| attached_span(cx, unacked))
-        {
+        for span in owed.iter().filter_map(|unacked| attached_span(cx, unacked)) {
             let events = self.attached_events(&span);
             let ages_bytes = wire::event_ages_bytes(&self.ages_for(cx, member, &[span]));
             let bytes = ages_bytes + events.iter().map(wire::told_event_bytes).sum::<usize>();

@@ -29,9 +29,7 @@ use std::time::Duration;
 use super::UserEvents;
 use super::receive::is_local;
 use super::series::{SEQUENCE_MAX, Series};
-use crate::member::{
-    Capability, Delivery, EventRef, Generation, NameHash, UserEvent, Version, keyed_hash,
-};
+use crate::member::{Delivery, EventRef, Generation, NameHash, UserEvent, Version, keyed_hash};
 use crate::protocol::command::{Notification, Renumbering};
 use crate::protocol::context::{Context, Life};
 use crate::situation;
@@ -211,7 +209,7 @@ impl UserEvents {
     }
 
     /// Sends `member` the latest heartbeat that this node knows of it, and the event whose number it
-    /// has reused. Returns whether the message was sent, which needs a member that understands it.
+    /// has reused. Returns whether the message was sent, which needs the member's address.
     fn send_ahead(
         &mut self,
         cx: &mut Context,
@@ -221,10 +219,9 @@ impl UserEvents {
         let Some(known) = cx.table.get(member).map(|entry| entry.heartbeat()) else {
             return false;
         };
-        let is_understood = cx.supports(member, Capability::Reverts) == Some(true);
         // The message names one generation, so it cannot report a number that was reused in another.
         let is_same_generation = reused.is_none_or(|event| event.generation == known.generation);
-        if member == cx.local.hash || !is_understood || !is_same_generation {
+        if member == cx.local.hash || cx.address_of(member).is_none() || !is_same_generation {
             return false;
         }
 

@@ -29,8 +29,8 @@ const WINDOW: u64 = 4096;
 /// Maximum buffered events, over all origins, and their payload bytes.
 const BUFFERED_MAX: usize = 8192;
 const BUFFERED_BYTES_MAX: usize = 16 << 20;
-/// Series per origin that wire version 1 tracks.
-const V1_SERIES: usize = 4;
+/// The series per origin that are compared whatever their age.
+const NEWEST_SERIES: usize = 4;
 /// How far an origin's history is compared, in generations: a week of seconds.
 const HISTORY_GENERATIONS: u64 = 7 * 24 * 3600;
 
@@ -38,8 +38,8 @@ const HISTORY_GENERATIONS: u64 = 7 * 24 * 3600;
 /// with the same events select the same series. Catch-up follows links and is not limited by it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Horizon {
-    /// Each origin's newest four series, as version 1 peers expect.
-    V1,
+    /// Each origin's newest four series.
+    Narrow,
     /// Those, and all that ended within a week before the newest began.
     Full,
 }
@@ -53,8 +53,8 @@ impl Horizon {
         };
 
         // `next` and `newest` have been taken from the iterator, so they are added to its count.
-        let later_count = later.take(V1_SERIES).count() + 2;
-        later_count < V1_SERIES
+        let later_count = later.take(NEWEST_SERIES).count() + 2;
+        later_count < NEWEST_SERIES
             || (self == Horizon::Full && newest.0 - next.0 <= HISTORY_GENERATIONS)
     }
 }
@@ -433,7 +433,7 @@ impl Sequencer {
     }
 
     /// Whether `series` is untracked and so old that it must count as complete.
-    pub fn is_obsolete(&self, series: Series, horizon: Horizon) -> bool {
+    pub fn is_obsolete(&self, series: Series) -> bool {
         if self.series.contains_key(&series) {
             return false;
         }
@@ -444,7 +444,7 @@ impl Sequencer {
             .evicted
             .is_some_and(|newest| series.generation <= newest)
             && self.started_after(series).next().is_some();
-        may_be_evicted || !horizon.includes(self.started_after(series))
+        may_be_evicted || !Horizon::Full.includes(self.started_after(series))
     }
 
     /// The heads of the started series within `horizon`, of the origins that `selects` accepts.

@@ -10,17 +10,15 @@
 
 use std::sync::Arc;
 
+use super::UserEvents;
 use super::receive::accept_sender;
 use super::series::Series;
-use super::{UserEvents, is_v1};
-use crate::member::{Capability, Delivery, EventRange, EventRef, UserEvent};
+use crate::member::{Delivery, EventRange, EventRef, UserEvent};
 use crate::protocol::command::Notification;
 use crate::protocol::context::Context;
 use crate::protocol::outbox::StreamId;
 use crate::protocol::stats::Queue;
-use crate::wire::{
-    self, EVENTS_PER_MESSAGE_MAX, EventPull, EventSpan, EventValues, Message, MessageV2,
-};
+use crate::wire::{self, EVENTS_PER_MESSAGE_MAX, EventPull, EventSpan, EventValues, Message};
 
 /// Maximum events and bytes per reply.
 const REPLY_EVENTS_MAX: usize = 4096;
@@ -37,9 +35,7 @@ impl UserEvents {
             return cx.answer(stream, &[]);
         }
 
-        // A version 1 peer has no flow control. More than a cache's worth would overrun its store.
-        let use_store = self.write_window.is_some() && !is_v1(cx, request.sender.member);
-        let ranges: Vec<_> = if use_store {
+        let ranges: Vec<_> = if self.write_window.is_some() {
             let spans = request.wanted.iter();
             spans.filter_map(|span| self.uncached(cx, span)).collect()
         } else {
@@ -131,18 +127,17 @@ impl UserEvents {
         }
 
         self.serve_budget.take(cx.now, bytes);
-        let mut encoded = Vec::from_iter(self.ages_frame(cx, request));
-        encoded.extend(cx.encode_stream(&reply_frames(cx, links, events, retained)));
-        cx.answer_frames(stream, encoded);
+        let mut messages = Vec::from_iter(self.ages_message(cx, request));
+        messages.extend(reply_frames(cx, links, events, retained));
+        cx.answer(stream, &messages);
     }
 
-    /// The ages of the requested events, unless the peer is known not to understand them.
-    fn ages_frame(&self, cx: &Context, request: &EventPull) -> Option<Vec<u8>> {
+    /// The ages of the requested at-least-once events, if there are any.
+    fn ages_message(&self, cx: &Context, request: &EventPull) -> Option<Message> {
         let member = request.sender.member;
         let mut spans = request.wanted.to_vec();
         spans.retain(|span| span.delivery == Delivery::AtLeastOnce);
-        let is_understood = cx.supports(member, Capability::EventAges) != Some(false);
-        if !is_understood || spans.is_empty() {
+        if spans.is_empty() {
             return None;
         }
 
@@ -156,7 +151,7 @@ impl UserEvents {
             .map(Series::of_span)
             .find(|&series| self.reverts.has_renumbered(series))
             .map(|series| series.generation);
-        Some(MessageV2::EventAges(ages).encode(cx.cluster))
+        Some(Message::EventAges(ages))
     }
 
     /// The events of `span` from the cache or from `stored`, whichever starts earlier.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::*;
-use crate::member::{Delivery, EventName, Generation, UserEvent, WireRange};
+use crate::member::{Delivery, EventName, Generation, UserEvent};
 use crate::protocol::Event;
 use crate::protocol::context::testing::{context, identity, member};
 
@@ -30,37 +30,31 @@ pub fn numbers(events: &[Arc<UserEvent>]) -> Vec<u64> {
 }
 
 /// A receiver whose table has the origin in generation 9.
-pub fn receiver(wire: WireRange) -> (UserEvents, Context) {
+pub fn receiver() -> (UserEvents, Context) {
     let mut cx = context(0, 1);
     let mut origin = identity(1);
     origin.generation = Generation(9);
-    let mut record = origin.record().unwrap();
-    let metadata = Arc::make_mut(&mut record.record).metadata.as_mut();
-    Arc::make_mut(metadata.unwrap()).wire = wire;
-    cx.merge(&record);
+    cx.merge(&origin.record().unwrap());
     (UserEvents::new(&cx.config), cx)
 }
 
 #[test]
-fn an_overtaken_event_is_a_gap_unless_version_1_peers_are_listed() {
+fn an_overtaken_event_is_a_gap() {
     let gap = Event::UserMissed {
         first: series(8).event(1),
         last: 1,
     };
-    let v1 = WireRange { min: 1, max: 1 };
-    for (wire, expected) in [(WireRange::CURRENT, gap), (v1, Event::User(event(8, 1)))] {
-        let (mut state, mut cx) = receiver(wire);
-        for generation in [9, 8, 8] {
-            state.accept(&mut cx, &event(generation, 1), member(1));
-        }
-        assert_eq!(cx.take_events(), [Event::User(event(9, 1)), expected]);
-        assert_eq!(state.gaps.may_acknowledge(&cx, member(1)), wire == v1);
+    let (mut state, mut cx) = receiver();
+    for generation in [9, 8, 8] {
+        state.accept(&mut cx, &event(generation, 1), member(1));
     }
+    assert_eq!(cx.take_events(), [Event::User(event(9, 1)), gap]);
+    assert!(!state.gaps.may_acknowledge(&cx, member(1)));
 }
 
 #[test]
 fn a_lost_event_of_a_discarded_local_run_is_a_gap() {
-    let (mut state, mut cx) = receiver(WireRange::CURRENT);
+    let (mut state, mut cx) = receiver();
     let discarded = Series::new(cx.local.hash, Generation(0));
     state.skip(&mut cx, discarded, 2);
     let first = discarded.event(1);
@@ -69,7 +63,7 @@ fn a_lost_event_of_a_discarded_local_run_is_a_gap() {
 
 #[test]
 fn delivery_and_fetching_pause_while_the_store_is_behind() {
-    let (mut state, mut cx) = receiver(WireRange::CURRENT);
+    let (mut state, mut cx) = receiver();
     state.attach_store(&[]);
     for sequence in 1..=20_000 {
         state.accept(&mut cx, &event(9, sequence), member(1));
@@ -83,7 +77,7 @@ fn delivery_and_fetching_pause_while_the_store_is_behind() {
 
 #[test]
 fn the_heads_of_a_forgotten_origin_outlast_every_retention() {
-    let (mut state, mut listed) = receiver(WireRange::CURRENT);
+    let (mut state, mut listed) = receiver();
     for sequence in [1, 2, 5] {
         state.accept(&mut listed, &event(9, sequence), member(1));
     }
@@ -97,7 +91,7 @@ fn the_heads_of_a_forgotten_origin_outlast_every_retention() {
 
 #[test]
 fn a_failed_fetch_does_not_end_the_search_for_an_overtaken_series() {
-    let (mut state, mut cx) = receiver(WireRange::CURRENT);
+    let (mut state, mut cx) = receiver();
     state.accept(&mut cx, &event(9, 1), member(1));
     state.want(&mut cx, &series(8).event(2), member(1), Duration::ZERO);
     let key = FetchKey::of(&series(8).event(2));
@@ -111,7 +105,7 @@ fn a_failed_fetch_does_not_end_the_search_for_an_overtaken_series() {
 #[test]
 fn a_later_series_waits_only_if_a_peer_offers_it() {
     for (source, is_waiting) in [(member(1), false), (member(2), true)] {
-        let (mut state, mut cx) = receiver(WireRange::CURRENT);
+        let (mut state, mut cx) = receiver();
         for generation in [7, 8] {
             state.want(
                 &mut cx,
@@ -126,7 +120,7 @@ fn a_later_series_waits_only_if_a_peer_offers_it() {
 
 #[test]
 fn large_events_fill_the_write_window_by_their_size() {
-    let (mut state, mut cx) = receiver(WireRange::CURRENT);
+    let (mut state, mut cx) = receiver();
     state.attach_store(&[]);
     for sequence in 1..=200 {
         let mut large = event(9, sequence);

@@ -25,7 +25,7 @@ pub fn everybody(cx: &Context) -> Span {
 }
 
 /// The children for a change of `owner`, with their spans. Returns `None` if `span` refers to zones that
-/// this node does not follow, as when it has just learned of an older member.
+/// this node does not follow, as when its table lacks the members of other zones.
 pub fn children(cx: &Context, owner: NameHash, span: Span) -> Option<Vec<(NameHash, Span)>> {
     let (neighbours, zones) = match span {
         Span::None => return None,
@@ -81,8 +81,8 @@ pub fn remote_repeat_peers(cx: &Context, owner: NameHash, is_lossy: bool) -> Opt
 /// The opposite one of `count` successors, and also the first two under packet loss.
 fn repeat_positions(count: usize, is_lossy: bool) -> impl Iterator<Item = usize> {
     // On a ring of even size, opposite members repeat to each other, so neither gets a change that the tree has
-    // withheld from both. Only a large ring often has such a pair. Smaller ones keep the position that older
-    // members use, because a mix of positions leaves some members without a repeat.
+    // withheld from both. Only a large ring often has such a pair. All members must compute the same positions,
+    // because a mix of positions leaves some members without a repeat.
     let opposite = match count > LARGE_CLUSTER {
         true => count.div_ceil(2),
         false => count / 2,
@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn a_smaller_ring_repeats_to_the_same_members_as_older_releases() {
+    fn a_smaller_ring_repeats_to_fixed_positions() {
         for count in 4..=LARGE_CLUSTER {
             assert_eq!(Vec::from_iter(repeat_positions(count, false)), [count / 2]);
             assert_eq!(

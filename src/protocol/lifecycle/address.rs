@@ -93,7 +93,7 @@ fn announce_address(cx: &mut Context, seeds: &Seeds) {
     }
 }
 
-/// Sends the local record over TCP as an anti-entropy delta, which every wire version accepts.
+/// Sends the local record over TCP as an anti-entropy delta.
 fn push_own_record(cx: &mut Context, to: SocketAddr) {
     let Some(own) = cx.table.get(cx.local.hash) else {
         return;

@@ -59,7 +59,9 @@ impl Lifecycle {
         let joiner = &request.record;
         let member = joiner.record.name.hash();
 
-        if let Err(reason) = cx.check_record(&joiner.record) {
+        if cx.reject_if_incompatible(&joiner.record) {
+            cx.refuse(stream, RefusalCode::RECORD, None);
+        } else if let Err(reason) = cx.check_record(&joiner.record) {
             cx.reject(reason);
             let code = match reason {
                 Rejection::FutureGeneration => RefusalCode::FUTURE_GENERATION,

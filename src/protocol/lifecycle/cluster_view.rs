@@ -25,7 +25,7 @@
 //! the search, so the view can be whole again before the second.
 //!
 //! A probe for a forgotten member of this node's name starts no search, because the host may have been reused. It
-//! does start one if its sender is still trying a join address, or runs 0.7.0 or earlier, which cannot mark it.
+//! does start one if its sender is still trying a join address.
 //!
 //! # When it is decided
 //!

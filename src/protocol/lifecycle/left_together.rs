@@ -20,7 +20,7 @@ use crate::member::{NodeId, Remembered, Status};
 use crate::protocol::context::{Context, Life};
 use crate::situation;
 use crate::time::{Instant, doubled};
-use crate::wire::MessageV2;
+use crate::wire::Message;
 
 /// The maximum number of these peers that are saved. Those that left last stay.
 pub const LEFT_TOGETHER_MAX: usize = 256;
@@ -58,10 +58,10 @@ impl LeftTogether {
             return;
         };
 
-        let frame = MessageV2::Returned((cx.local.node_id, address)).encode(cx.cluster);
+        let message = Message::Returned((cx.local.node_id, address));
         let remaining = self.peers.iter().skip(self.next);
         for peer in remaining.take(ANNOUNCEMENTS_PER_PERIOD) {
-            cx.send_frame(peer.address, frame.clone());
+            cx.send(peer.address, &message);
         }
 
         self.next += ANNOUNCEMENTS_PER_PERIOD;

@@ -1,7 +1,7 @@
 //! Repairs corrupted copies of a member's metadata.
 //!
 //! Table fingerprints cover the metadata version but not its content, so anti-entropy cannot
-//! find a copy that was damaged on a link without checksums. Only the owner knows the true content.
+//! find a copy that was damaged on its way. Only the owner knows the true content.
 //! It republishes that under a higher version whenever it sees a wrong copy, and a member that sees
 //! two different copies sends both to the owner.
 

@@ -8,11 +8,13 @@ use crate::protocol::stats::Rejection;
 use crate::wire::{self, Announcement, RecordUpdate, packing};
 
 /// The announcement that a record amounts to, if it holds an excerpt. Its holder is the owner.
+///
+/// Nothing is fetched for an incompatible member, because an announcement would list it as alive.
 pub fn announce_excerpt(update: &RecordUpdate) -> Option<Announcement> {
     let record = &update.record;
     let excerpt = record
         .current_metadata()
-        .filter(|it| packing::is_excerpt(it))?;
+        .filter(|it| packing::is_excerpt(it) && it.wire.is_compatible())?;
     Some(Announcement {
         name: record.name.clone(),
         standing: record.standing,
@@ -64,7 +66,7 @@ pub(super) fn complete(
         return Some(update.clone());
     };
     let Some(content) = content else {
-        // The holder is an older agent. Nobody may have more of a member that is gone.
+        // The holder has only the excerpt. Nobody may have more of a member that is gone.
         return (!update.record.standing.status.is_active()).then(|| update.clone());
     };
     let whole = packing::complete(excerpt, &content);

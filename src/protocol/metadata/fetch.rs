@@ -214,10 +214,7 @@ fn bare_metadata(incoming: &Announcement) -> Metadata {
         address: incoming.address,
         tags: Tags::new(),
         services: Vec::new(),
-        wire: WireRange {
-            min: wire::VERSION,
-            max: wire::VERSION,
-        },
+        wire: WireRange::CURRENT,
         maintenance: None,
     }
 }

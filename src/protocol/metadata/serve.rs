@@ -5,7 +5,7 @@ use crate::protocol::outbox::StreamId;
 use crate::protocol::stats::Queue;
 use crate::time::TokenBucket;
 use crate::wire::packing::PART_BYTES_MAX;
-use crate::wire::{Message, MessageV2, Pull, Values};
+use crate::wire::{Message, Pull, Values};
 
 /// The rate in bytes per second at which metadata is served. It covers one large change in a large
 /// cluster.
@@ -45,13 +45,15 @@ impl MetadataServer {
         }
         let (record, content) = update.filter(|_| served).map(|it| cx.pack(it)).unzip();
         let content = content.unwrap_or_default();
-        let part = |part: &[u8]| MessageV2::MetadataPart(part.to_vec().into()).encode(cx.cluster);
-        let mut frames: Vec<_> = content.chunks(PART_BYTES_MAX).map(part).collect();
+        let part = |part: &[u8]| Message::MetadataPart(part.to_vec().into());
+        let mut messages: Vec<_> = content.chunks(PART_BYTES_MAX).map(part).collect();
         let values = Values {
             sender: cx.sender(),
             records: Vec::from_iter(record).into(),
         };
-        frames.extend(cx.encode_stream(&[Message::Values(values)]));
+        messages.push(Message::Values(values));
+
+        let frames = cx.encode_stream(&messages);
         if served {
             self.serve_budget
                 .take(cx.now, frames.iter().map(Vec::len).sum());

@@ -8,7 +8,7 @@ use super::pending::{Probe, Purpose};
 use super::ping::{STREAM_PING_TIMEOUT, STREAMS_MAX};
 use super::relay_limiter::RELAYING_MAX;
 use super::{Priority, Prober};
-use crate::member::{Capability, NameHash};
+use crate::member::NameHash;
 use crate::protocol::context::{Context, Exchange, Punctuality};
 use crate::protocol::gossip::Piggyback;
 use crate::protocol::outbox::StreamId;
@@ -16,11 +16,11 @@ use crate::protocol::stats::{Queue, Rejection};
 use crate::wire::{Message, PingReq};
 
 impl Prober {
-    /// The members that answer only over TCP, and accept requests that way.
+    /// The active members that answer only over TCP.
     pub fn tcp_relays(&self, cx: &Context) -> impl Iterator<Item = NameHash> {
-        self.paths.tcp_only().filter(|&member| {
-            cx.table.is_active(member) && cx.supports(member, Capability::TcpRelay) == Some(true)
-        })
+        self.paths
+            .tcp_only()
+            .filter(|&member| cx.table.is_active(member))
     }
 
     /// The miss rate to assume for TCP pings. Unlike the general estimate, it ignores blocked UDP.

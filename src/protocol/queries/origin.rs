@@ -8,16 +8,12 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
-use crate::member::{
-    Capability, Generation, NameHash, NodeName, QueryError, QueryOutcome, QueryReply,
-};
+use crate::member::{Generation, NameHash, NodeName, QueryError, QueryOutcome, QueryReply};
 use crate::protocol::command::Notification;
 use crate::protocol::context::{Context, Exchange, Life, Timer};
 use crate::sorted::{SortedMap, SortedSet};
 use crate::time::{Instant, TokenBucket};
-use crate::wire::{
-    MessageV2, QueryBody, QueryHeader, QueryRequest, QueryState, QueryStatus, Target,
-};
+use crate::wire::{Message, QueryBody, QueryHeader, QueryRequest, QueryState, QueryStatus, Target};
 
 /// The maximum number of open queries.
 pub const OPEN_MAX: usize = 32;
@@ -289,11 +285,7 @@ impl Origin {
         if !cx.table.is_active(member) || cx.target(member) != Some(header.recipient) {
             return self.finish(cx, key, QueryOutcome::Unreachable);
         }
-        match cx.supports(member, Capability::Queries) {
-            Some(true) => self.send(cx, key),
-            Some(false) => self.finish(cx, key, QueryOutcome::Unsupported),
-            None => self.schedule_retry(cx, key),
-        }
+        self.send(cx, key);
     }
 
     fn send(&mut self, cx: &mut Context, key @ (id, member): Key) {
@@ -316,8 +308,8 @@ impl Origin {
             self.send_tcp(cx, key);
         }
 
-        if let (Some(address), Some(frame)) = (cx.address_of(member), self.frame(cx, key)) {
-            cx.send_frame(address, frame);
+        if let (Some(address), Some(message)) = (cx.address_of(member), self.message(cx, key)) {
+            cx.send(address, &message);
             self.window.insert(key);
         }
         self.schedule_retry(cx, key);
@@ -325,11 +317,11 @@ impl Origin {
 
     fn send_tcp(&mut self, cx: &mut Context, key @ (id, member): Key) {
         if !self.streams.contains(&key)
-            && let (Some(address), Some(frame)) = (cx.address_of(member), self.frame(cx, key))
+            && let (Some(address), Some(message)) = (cx.address_of(member), self.message(cx, key))
         {
             self.streams.insert(key);
             let (exchange, purpose) = (cx.new_exchange_id(), Exchange::Query { id, member });
-            cx.open_frames(exchange, purpose, address, vec![frame], STREAM_TIMEOUT);
+            cx.open_exchange(exchange, purpose, address, &[message], STREAM_TIMEOUT);
         }
     }
 
@@ -362,14 +354,14 @@ impl Origin {
         }
     }
 
-    /// Encodes the next request, with a push credit if one is available.
-    fn frame(&mut self, cx: &Context, key: Key) -> Option<Vec<u8>> {
+    /// The next request, with a push credit if one is available.
+    fn message(&mut self, cx: &Context, key: Key) -> Option<Message> {
         let may_push = self.push_credits.len() < PUSH_CREDITS || self.push_credits.contains(&key);
         let request = self.request(cx, key, may_push)?;
         if may_push {
             self.push_credits.insert(key);
         }
-        Some(MessageV2::QueryRequest(request).encode(cx.cluster))
+        Some(Message::QueryRequest(request))
     }
 
     fn request(

@@ -1,11 +1,9 @@
-use std::sync::Arc;
-
 use super::origin::{PUSH_CREDITS, WINDOW};
 use super::*;
-use crate::member::{Generation, QueryOutcome, WireRange};
+use crate::member::{Generation, QueryOutcome};
 use crate::protocol::Transmit;
 use crate::protocol::context::testing::{context, identity, member};
-use crate::wire::{Carrier, QueryHeader, Target};
+use crate::wire::{self, Carrier, QueryHeader, Target};
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -42,8 +40,8 @@ fn take_requests(cx: &mut Context) -> Vec<QueryRequest> {
     let transmits = cx.take_effects().outbox.transmits;
     let decode = |transmit| {
         if let Transmit::Datagram { payload, .. } = &transmit
-            && let Ok(MessageV2::QueryRequest(request)) =
-                MessageV2::decode(cx.cluster, payload, Carrier::Datagram)
+            && let Ok(Message::QueryRequest(request)) =
+                wire::decode(cx.cluster, payload, Carrier::Datagram)
         {
             return request;
         }
@@ -97,7 +95,7 @@ fn replayed_requests_stop_drawing_larger_replies() {
         QueryToken(request(1).header),
         QueryAnswer::Response(vec![0; 1000]),
     );
-    let bytes = MessageV2::QueryRequest(request(1)).encode(cx.cluster).len();
+    let bytes = wire::encode(cx.cluster, &Message::QueryRequest(request(1))).len();
     let source = RequestSource::Datagram {
         from: identity(9).address,
         bytes,
@@ -187,22 +185,6 @@ fn the_rate_and_the_number_of_open_queries_are_limited() {
             );
         }
     }
-}
-
-#[test]
-fn a_version_1_member_is_unsupported_and_is_sent_nothing() {
-    let (mut cx, mut queries) = setup(1);
-    let mut update = identity(1).record().unwrap();
-    let metadata = Arc::make_mut(&mut update.record).metadata.as_mut().unwrap();
-    Arc::make_mut(metadata).wire = WireRange { min: 1, max: 1 };
-    cx.merge(&update);
-    queries.start(&mut cx, "load", b"", &names(1..2), TIMEOUT);
-    let effects = cx.take_effects();
-    assert_eq!(
-        outcomes(&effects.notifications),
-        [&QueryOutcome::Unsupported]
-    );
-    assert_eq!(effects.outbox.transmits, []);
 }
 
 #[test]

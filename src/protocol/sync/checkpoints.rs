@@ -3,28 +3,26 @@
 //! The tables of a busy cluster are never all equal. This node therefore notes how far each record
 //! has come, and asks the members over TCP. A question lists only the records that have changed here
 //! since, and covers the others by their fingerprint. A member that shows this node's current
-//! fingerprint need not be asked, and older agents can confirm only in that way.
+//! fingerprint need not be asked.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use crate::member::{Capability, Generation, NameHash, NodeName, Record, Status};
+use crate::member::{Generation, NameHash, NodeName, Record, Status};
 use crate::protocol::command::Notification;
 use crate::protocol::context::{Context, Exchange};
-use crate::protocol::gossip::Piggyback;
 use crate::protocol::outbox::StreamId;
-use crate::protocol::probe::{Prober, Purpose};
 use crate::sorted::outer_join;
 use crate::time::Instant;
 use crate::wire::{
-    CHECKPOINT_MEMBERS_MAX, Checkpoint, Fingerprint, MessageV2, Progress, Sender, Target,
+    CHECKPOINT_MEMBERS_MAX, Checkpoint, Fingerprint, Message, Progress, Sender, Target,
 };
 
 /// A table that stops changing within this time is left to the cheaper tracking of equal tables.
 const BUSY_AFTER: Duration = Duration::from_secs(1);
 /// The time for which a round outlasts its wait, so that a polling caller can continue it.
 const LINGER: Duration = Duration::from_secs(2);
-/// The maximum number of concurrent questions, and of pings to older agents per period.
+/// The maximum number of concurrent questions.
 const ASKED_MAX: usize = 16;
 const TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -44,9 +42,9 @@ struct Round {
     began: Instant,
     records: BTreeMap<NameHash, Progress>,
     confirmed: BTreeSet<(NameHash, Generation)>,
-    /// The members to ask in this pass, and the encoded question.
+    /// The members to ask in this pass, and the question.
     queue: Vec<NameHash>,
-    question: Vec<u8>,
+    question: Option<Message>,
 }
 
 impl Checkpoints {
@@ -73,13 +71,7 @@ impl Checkpoints {
     }
 
     /// Begins the next pass of questions.
-    pub fn on_period(
-        &mut self,
-        cx: &mut Context,
-        piggyback: &mut Piggyback,
-        prober: &mut Prober,
-        is_connected: bool,
-    ) {
+    pub fn on_period(&mut self, cx: &mut Context, is_connected: bool) {
         self.wanted.take_if(|(_, until)| *until < cx.now);
         let Some((mark, _)) = self.wanted.filter(|_| is_connected) else {
             self.round = None;
@@ -91,16 +83,9 @@ impl Checkpoints {
             return;
         }
 
-        let (capable, older): (Vec<_>, Vec<_>) = round
-            .unconfirmed(cx)
-            .partition(|&member| cx.supports(member, Capability::Checkpoints) == Some(true));
-        for member in older.into_iter().take(ASKED_MAX) {
-            prober.ping(cx, piggyback, member, Purpose::Scheduled);
-        }
-
-        round.question = MessageV2::Checkpoint(round.checkpoint(cx)).encode(cx.cluster);
+        round.question = Some(Message::Checkpoint(round.checkpoint(cx)));
         if round.queue.is_empty() {
-            round.queue = capable;
+            round.queue = round.unconfirmed(cx).collect();
         }
         self.ask(cx);
     }
@@ -115,8 +100,7 @@ impl Checkpoints {
             if let Some(to) = cx.address_of(member) {
                 let exchange = cx.new_exchange_id();
                 let purpose = Exchange::Checkpoint { began: round.began };
-                let frames = vec![round.question.clone()];
-                cx.open_frames(exchange, purpose, to, frames, TIMEOUT);
+                cx.open_exchange(exchange, purpose, to, round.question.as_slice(), TIMEOUT);
             }
         }
 
@@ -157,7 +141,7 @@ impl Round {
             records: listed(cx),
             confirmed: BTreeSet::new(),
             queue: Vec::new(),
-            question: Vec::new(),
+            question: None,
         }
     }
 
@@ -206,8 +190,7 @@ pub fn answer_checkpoint(cx: &mut Context, stream: StreamId, checkpoint: &Checkp
             .all(|&(member, least)| least.is_none_or(|least| has_reached(member, least)));
 
     let own = cx.target(cx.local.hash).filter(|_| is_reached);
-    let reply = own.map(|own| MessageV2::CheckpointReached(own).encode(cx.cluster));
-    cx.answer_frames(stream, Vec::from_iter(reply));
+    cx.answer(stream, own.map(Message::CheckpointReached).as_slice());
 }
 
 fn listed(cx: &Context) -> BTreeMap<NameHash, Progress> {

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
-use crate::member::{Capability, NameHash, Record, Site, keyed_hash};
+use crate::member::{NameHash, Record, Site, keyed_hash};
 
 const ZONE_DOMAIN: u64 = 41;
 
@@ -22,7 +22,6 @@ const UNTAGGED: ZoneKey = ZoneKey([0; 2]);
 pub(super) struct Place {
     zone: ZoneKey,
     address: Option<SocketAddr>,
-    ignores_zones: bool,
 }
 
 impl Place {
@@ -35,7 +34,6 @@ impl Place {
             .map_or_else(Place::default, |it| Place {
                 zone: ZoneKey(Site::of(&it.tags).levels().map(|it| it.map_or(0, hash))),
                 address: Some(it.address),
-                ignores_zones: !it.wire.supports(Capability::Zones),
             })
     }
 
@@ -52,8 +50,6 @@ pub struct Zones {
     /// Sorted, as are the members of each zone. No zone is empty.
     zones: Vec<(ZoneKey, Vec<NameHash>)>,
     addresses: BTreeMap<(SocketAddr, NameHash), ZoneKey>,
-    /// The number of members of releases that ignore zones.
-    older_members: usize,
 }
 
 impl Zones {
@@ -63,7 +59,6 @@ impl Zones {
             own: UNTAGGED,
             zones: Vec::new(),
             addresses: BTreeMap::new(),
-            older_members: 0,
         };
         members.for_each(|(member, place)| zones.insert(member, place));
         zones
@@ -78,7 +73,6 @@ impl Zones {
         members.insert(members.partition_point(|&it| it < member), member);
         self.addresses
             .extend(place.address.map(|it| ((it, member), place.zone)));
-        self.older_members += usize::from(place.ignores_zones);
         if member == self.local {
             self.own = place.zone;
         }
@@ -94,14 +88,13 @@ impl Zones {
         if let Some(address) = place.address {
             self.addresses.remove(&(address, member));
         }
-        self.older_members -= usize::from(place.ignores_zones);
     }
 
     /// The rings that gossip follows, if tags name several zones. All members must follow them, because each
     /// relies on its predecessors.
     pub fn rings(&self) -> Option<ZoneRings<'_>> {
         let tagged = self.zones.len() - usize::from(self.position(UNTAGGED).is_ok());
-        if tagged < 2 || self.older_members > 0 {
+        if tagged < 2 {
             return None;
         }
         let own = self.position(self.own).ok()?;
@@ -177,34 +170,33 @@ mod tests {
     use crate::protocol::context::Context;
     use crate::protocol::context::testing::{context, identity};
 
-    /// Merges a run of the member `index` that has this zone and wire version.
-    fn merge(cx: &mut Context, index: u8, generation: u64, zone: &str, wire: u8, status: Status) {
+    /// Merges a run of the member `index` that has this zone, or whose metadata is missing.
+    fn merge(cx: &mut Context, index: u8, generation: u64, zone: Option<&str>, status: Status) {
         let mut identity = identity(index);
         identity.generation = Generation(generation);
-        identity.tags.insert("zone".into(), zone.into());
+        identity
+            .tags
+            .extend(zone.map(|zone| ("zone".into(), zone.into())));
         let mut update = identity.record().unwrap();
         let record = Arc::make_mut(&mut update.record);
         record.standing.status = status;
-        match wire {
-            0 => record.metadata = None,
-            _ => Arc::make_mut(record.metadata.as_mut().unwrap()).wire.max = wire,
-        }
+        record.metadata.take_if(|_| zone.is_none());
         cx.merge(&update);
     }
 
     #[test]
-    fn gossip_follows_two_tagged_zones_unless_an_active_member_is_older() {
+    fn gossip_follows_two_tagged_zones() {
         let mut cx = context(0, 4);
-        for (index, zone, wire, status, other_zones) in [
-            (0, "a", 4, Status::Alive, None),
-            (1, "b", 4, Status::Alive, Some(2)),
-            (2, "b", 3, Status::Alive, None),
-            (2, "b", 3, Status::Dead, Some(2)),
-            (3, "a", 4, Status::Alive, Some(1)),
-            (0, "a", 4, Status::Left, Some(1)),
-            (1, "b", 4, Status::Left, None),
+        for (index, zone, status, other_zones) in [
+            (0, "a", Status::Alive, None),
+            (1, "b", Status::Alive, Some(2)),
+            (2, "b", Status::Alive, Some(2)),
+            (2, "b", Status::Dead, Some(2)),
+            (3, "a", Status::Alive, Some(1)),
+            (0, "a", Status::Left, Some(1)),
+            (1, "b", Status::Left, None),
         ] {
-            merge(&mut cx, index, 2, zone, wire, status);
+            merge(&mut cx, index, 2, Some(zone), status);
             assert_eq!(
                 cx.table.zone_rings().map(|it| it.other_zones()),
                 other_zones
@@ -217,22 +209,22 @@ mod tests {
         let mut cx = context(0, 4);
         let remote =
             |cx: &Context| [1, 2, 3, 4].map(|it| cx.table.is_in_other_zone(identity(it).address));
-        merge(&mut cx, 1, 2, "a", 4, Status::Alive);
-        merge(&mut cx, 2, 2, "b", 3, Status::Alive);
+        merge(&mut cx, 1, 2, Some("a"), Status::Alive);
+        merge(&mut cx, 2, 2, Some("b"), Status::Alive);
         assert_eq!(remote(&cx), [false; 4]);
-        merge(&mut cx, 0, 2, "a", 4, Status::Alive);
+        merge(&mut cx, 0, 2, Some("a"), Status::Alive);
         assert_eq!(remote(&cx), [false, true, false, false]);
     }
 
     proptest! {
         #[test]
         fn the_index_equals_one_built_from_scratch(
-            steps in prop::collection::vec((0..5u8, 1..6u64, "[abc]?", 0..5u8, 0..4usize), 0..40)
+            steps in prop::collection::vec((0..5u8, 1..6u64, prop::option::weighted(0.8, "[abc]?"), 0..4usize), 0..40)
         ) {
             let mut cx = context(0, 3);
-            for (index, generation, zone, wire, action) in steps {
+            for (index, generation, zone, action) in steps {
                 match [Status::Alive, Status::Suspect, Status::Dead].get(action) {
-                    Some(&status) => merge(&mut cx, index, generation, &zone, wire, status),
+                    Some(&status) => merge(&mut cx, index, generation, zone.as_deref(), status),
                     None => cx.table.drop_active(cx.now),
                 }
                 if let Some(zones) = &cx.table.zones {

@@ -2,7 +2,7 @@
 
 use bincode::{Decode, Encode};
 
-use crate::member::{Entries, Entry, Metadata, NodeName, Service, SummaryBudget, tags};
+use crate::member::{Entries, Entry, Metadata, NodeName, Service, tags};
 use crate::sorted::outer_join;
 use crate::wire::List;
 
@@ -15,7 +15,7 @@ pub(super) struct Edits {
     /// Keys with their new values.
     tags: List<(String, Option<String>), EDITS_MAX>,
     instances: List<InstanceEdit, EDITS_MAX>,
-    summary: SummaryEdit,
+    services: ServicesEdit,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
@@ -29,13 +29,10 @@ enum InstanceEdit {
 
 /// A change of [`Metadata::services`].
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
-enum SummaryEdit {
+enum ServicesEdit {
     Keep,
     /// The services to remove, and those to add.
     Replace(List<NodeName, EDITS_MAX>, List<Service, EDITS_MAX>),
-    /// The receiver decodes the instances and summarises them. This keeps the patch small if one
-    /// edit alters many services, as a node check does.
-    Derive(SummaryBudget),
 }
 
 impl Edits {
@@ -58,7 +55,7 @@ impl Edits {
         )?;
         Some(Edits {
             tags: limited(tags)?,
-            summary: SummaryEdit::between(base, target, instances.len())?,
+            services: ServicesEdit::between(base, target)?,
             instances,
         })
     }
@@ -79,14 +76,13 @@ impl Edits {
             let attributes = entries.write();
             metadata.tags.extend(attributes);
         }
-        match &self.summary {
-            SummaryEdit::Keep => {}
-            SummaryEdit::Replace(removed, added) => {
+        match &self.services {
+            ServicesEdit::Keep => {}
+            ServicesEdit::Replace(removed, added) => {
                 metadata.services.retain(|it| !removed.contains(&it.name));
                 metadata.services.extend_from_slice(added);
                 metadata.services.sort();
             }
-            SummaryEdit::Derive(budget) => metadata.derive_summary(*budget)?,
         }
         Some(())
     }
@@ -143,20 +139,13 @@ impl InstanceEdit {
     }
 }
 
-impl SummaryEdit {
-    /// `edits` is the number of edited instances, each of which usually alters one service.
-    fn between(base: &Metadata, target: &Metadata, edits: usize) -> Option<Self> {
+impl ServicesEdit {
+    fn between(base: &Metadata, target: &Metadata) -> Option<Self> {
         if base.services == target.services {
             return Some(Self::Keep);
         }
         let pairs = outer_join(&base.services, &target.services, |a, b| a.name.cmp(&b.name));
         let changed: Vec<_> = pairs.filter(|[old, new]| old != new).collect();
-        if changed.len() > edits {
-            let (mut derived, budget) = (target.clone(), target.summary_budget());
-            if derived.derive_summary(budget).is_some() && derived.services == target.services {
-                return Some(Self::Derive(budget));
-            }
-        }
         Some(Self::Replace(
             limited(
                 changed

@@ -105,26 +105,6 @@ fn the_edits_do_not_depend_on_the_other_entries() {
     assert_eq!(steps(6), steps(250));
 }
 
-/// Any holder compresses a record for a fetch, and the receivers of a patch may summarise. If this
-/// fails, agents of other builds would reject this one's results.
-#[test]
-fn compression_and_summary_give_fixed_bytes() {
-    let mut metadata = services(1, 300, &[3, 5]);
-    let definitions = metadata.tags.get_mut("_rumord.services").unwrap();
-    *definitions = crate::member::compress_definitions(definitions).unwrap();
-    let digest = metadata_digest(&metadata);
-    assert_eq!(
-        (digest.bytes, digest.hash),
-        (19_536, 4_873_482_383_526_495_664)
-    );
-}
-
-#[test]
-fn a_full_summary_has_room_for_every_healthy_service() {
-    let failing = Vec::from_iter(0..100);
-    assert_eq!(services(1, 300, &failing).services.len(), 200);
-}
-
 #[test]
 fn a_large_change_makes_no_patch() {
     let (base, target) = (services(1, 10, &[]), services(2, 100, &[]));

@@ -322,7 +322,7 @@ fn non_members_cannot_fetch_events() {
         }
     };
     assert_eq!(answer("n9"), 0);
-    assert_eq!(answer("n2"), 1);
+    assert_eq!(answer("n2"), 2, "the ages and the events");
 }
 
 /// Marking an undelivered event as stored sends no ack.

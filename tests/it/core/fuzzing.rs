@@ -149,9 +149,9 @@ fn write_seeds() {
 }
 
 #[test]
-fn seeds_cover_the_message_types_of_all_wire_versions() {
+fn seeds_cover_all_message_types() {
     let kind = |frame: &Vec<u8>| {
-        wire::validate(cluster::tag(), frame, Carrier::Stream).unwrap();
+        wire::decode(cluster::tag(), frame, Carrier::Stream).unwrap();
         frame[HEADER_BYTES - 1]
     };
     let kinds: BTreeSet<_> = seeds::frames().iter().map(kind).collect();
@@ -161,7 +161,7 @@ fn seeds_cover_the_message_types_of_all_wire_versions() {
 }
 
 #[test]
-fn cluster_seeds_reach_the_features_of_later_wire_versions() {
+fn cluster_seeds_reach_the_features_that_need_several_peers() {
     let feature = |notification| match notification {
         Notification::AddressSet(Ok(_)) => Some("address"),
         Notification::CoordinateMoved(_) => Some("coordinate"),

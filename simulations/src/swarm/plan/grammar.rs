@@ -7,7 +7,7 @@ use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
 
-use rumord::member::{Delivery, EVENT_PAYLOAD_BYTES_MAX, Generation, METADATA_BYTES_MAX};
+use rumord::member::{Delivery, EVENT_PAYLOAD_BYTES_MAX, Generation, TAG_BYTES_MAX};
 use rumord::protocol::Schedule;
 
 use super::events::Batch;
@@ -265,7 +265,7 @@ fn is_within_limits(statement: &Statement) -> bool {
         Statement::At(_, ref step) => match *step {
             Step::Start(_, _, ppm) => ppm.unsigned_abs() < 1_000_000,
             Step::Fault(Fault::StepClock(_, seconds)) => i32::try_from(seconds).is_ok(),
-            Step::ChangeMetadata(_, MetadataEdit::Tags(bytes)) => bytes <= METADATA_BYTES_MAX,
+            Step::ChangeMetadata(_, MetadataEdit::Tags(bytes)) => bytes <= TAG_BYTES_MAX,
             Step::Publish(_, batch) => {
                 batch.events <= COUNT_MAX && batch.bytes <= EVENT_PAYLOAD_BYTES_MAX
             }

@@ -108,7 +108,8 @@ pub fn draw_metadata_changes(seed: u64, nodes: usize, ends: Duration) -> Vec<Pla
             what: match rng.random_range(0..10) {
                 0..4 => MetadataEdit::Tags(rng.random_range(8..=256)),
                 4..7 => {
-                    let log2_max = libm::log2(METADATA_BYTES_MAX as f64);
+                    // Tags beyond one record are fetched in parts.
+                    let log2_max = libm::log2(2.0 * METADATA_BYTES_MAX as f64);
                     MetadataEdit::Tags(libm::exp2(rng.random_range(8.1..log2_max)) as usize)
                 }
                 7 | 8 => {

@@ -183,7 +183,7 @@ fn no_event_overhead_without_events() {
     let said = |world: &World| {
         world.total(|stats| {
             let all = stats.messages.iter();
-            let of_events = all.filter(|((_, kind, _), _)| kinds.contains(kind));
+            let of_events = all.filter(|((_, kind, _), _)| kinds.contains(&kind.counted_as()));
             of_events.map(|(_, count)| count).sum()
         })
     };

@@ -169,10 +169,12 @@ impl Cluster {
         };
         let sent = |world: &World| {
             Vec::from_iter(world.up().map(|it| {
-                it.node
-                    .stats()
-                    .messages
-                    .get((Direction::Sent, kind, Transport::Datagram))
+                let counts = it.node.stats().messages.iter();
+                let copies = counts.filter(|&((direction, sent, by), _)| {
+                    (direction, sent.counted_as(), by)
+                        == (Direction::Sent, kind, Transport::Datagram)
+                });
+                copies.map(|(_, count)| count).sum::<u64>()
             }))
         };
         let before = sent(&self.world);

@@ -154,7 +154,6 @@ impl<'a> api::AgentInfo<'a> {
         let node = &snapshot.node;
         let own = snapshot.members.iter().find(|member| member.local);
         let metadata = own.and_then(|member| member.metadata.as_deref());
-        let services = metadata.map_or(&[][..], |metadata| &metadata.services);
         let uptime = SystemTime::now()
             .duration_since(node.started)
             .unwrap_or_default();
@@ -183,7 +182,7 @@ impl<'a> api::AgentInfo<'a> {
             fingerprint: fingerprint(snapshot),
             counts: api::Counts::new(snapshot),
             tags: api::UserTags::of(metadata),
-            services: services.iter().map(api::Service::new).collect(),
+            services: api::Service::summary(metadata),
             maintenance: own.and_then(api::Maintenance::new),
             agreement: api::Agreement::new(snapshot),
             unreached_pairs: api::PairCounts::new(snapshot),
@@ -279,10 +278,8 @@ fn nested_messages(
     let mut messages = BTreeMap::<_, BTreeMap<_, Numbers>>::new();
     for ((direction, kind, transport), count) in stats.messages.iter() {
         let kinds = messages.entry(direction.as_str().into()).or_default();
-        kinds
-            .entry(kind.as_str().into())
-            .or_default()
-            .insert(transport.as_str().into(), count);
+        let transports = kinds.entry(kind.counted_as().as_str().into()).or_default();
+        *transports.entry(transport.as_str().into()).or_default() += count;
     }
     messages
 }

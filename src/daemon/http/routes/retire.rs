@@ -50,7 +50,7 @@ pub(crate) async fn retire(
         match reply.outcome {
             QueryOutcome::Response(response) => retired_by += usize::from(response == RETIRED),
             // Older agents and plain nodes list no such services.
-            QueryOutcome::NoHandler | QueryOutcome::Unsupported => {}
+            QueryOutcome::NoHandler => {}
             _ => silent.push(reply.member.to_string()),
         }
     }

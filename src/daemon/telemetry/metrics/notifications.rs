@@ -62,7 +62,6 @@ pub(super) fn register() {
         QueryOutcome::Response(Vec::new()),
         QueryOutcome::Failed(String::new()),
         QueryOutcome::NoHandler,
-        QueryOutcome::Unsupported,
         QueryOutcome::TimedOut,
         QueryOutcome::Unreachable,
     ] {

@@ -84,11 +84,11 @@ fn the_horizon_is_four_series_or_a_week() {
             .map(|head| head.generation.0 / day)
     };
     assert_eq!(
-        (oldest(Horizon::V1), oldest(Horizon::Full)),
+        (oldest(Horizon::Narrow), oldest(Horizon::Full)),
         (Some(17), Some(12))
     );
-    assert!(sequencer.is_obsolete(series(15 * day + 1), Horizon::V1));
-    assert!(!sequencer.is_obsolete(series(15 * day + 1), Horizon::Full));
+    assert!(sequencer.is_obsolete(series(10 * day + 1)));
+    assert!(!sequencer.is_obsolete(series(15 * day + 1)));
     assert_eq!(sequencer.link(series(2 * day)), Some(series(day).event(1)));
 }
 
@@ -101,7 +101,7 @@ fn eviction_spares_the_newest_series_of_a_quiet_origin() {
         sequencer.skip_to(series(generation), 1, NOW);
     }
     assert!(sequencer.marks().count() <= SERIES_MAX);
-    assert!(sequencer.is_obsolete(series(1), Horizon::Full));
+    assert!(sequencer.is_obsolete(series(1)));
     assert_eq!(sequencer.head(quiet), 1);
 }
 

@@ -2,6 +2,7 @@
 //!
 //! It also forgets ephemeral members soon after they have died or left.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use super::deferred::Absence;
@@ -70,6 +71,16 @@ impl Membership {
         source: Source,
     ) -> bool {
         let member = incoming.record.name.hash();
+        if cx.incompatible_metadata(&incoming.record).is_some() {
+            if self.expel_incompatible(cx, gossip, prober, incoming) {
+                return true;
+            }
+            if incoming.record.standing.status.is_active() {
+                cx.reject_if_incompatible(&incoming.record);
+                return false;
+            }
+        }
+
         self.record_accusation(cx, member, incoming.record.standing);
         if cx.lacks_address(&incoming.record)
             || restarts::interrupts_restart(cx, &incoming.record)
@@ -100,6 +111,36 @@ impl Membership {
             Source::Peer => self.apply_change(cx, gossip, prober, member, &change, Some(evidence)),
             Source::JoinTable => self.apply_locally(cx, prober, member, &change, Some(evidence)),
         }
+        true
+    }
+
+    /// Declares the process in `incoming` dead if the table lists it as active. Returns whether it did.
+    ///
+    /// That process was admitted on an announcement, which has no wire version. Its tombstone gets the
+    /// metadata, by which this node recognizes and refuses the refutation.
+    fn expel_incompatible(
+        &mut self,
+        cx: &mut Context,
+        gossip: &mut Disseminator,
+        prober: &mut Prober,
+        incoming: &RecordUpdate,
+    ) -> bool {
+        let member = incoming.record.name.hash();
+        let claim = incoming.record.standing;
+        let held = cx.table.get(member).map(|entry| entry.record.standing);
+        let Some(held) =
+            held.filter(|held| held.instance() == claim.instance() && held.status.is_active())
+        else {
+            return false;
+        };
+        cx.reject_if_incompatible(&incoming.record);
+
+        let evidence = Evidence::new("version", Duration::ZERO);
+        self.declare_status(cx, gossip, prober, member, Status::Dead, evidence);
+
+        let mut tombstone = incoming.clone();
+        Arc::make_mut(&mut tombstone.record).standing = held.with_status(Status::Dead);
+        cx.merge(&tombstone);
         true
     }
 
@@ -353,8 +394,7 @@ impl Membership {
 
     /// Forgets the ephemeral `member`, whose retention has ended. Only an admitted node may gossip that.
     ///
-    /// The result is an ordinary tombstone. Nodes of every release therefore apply it, and a member that
-    /// was only cut off returns by itself.
+    /// The result is an ordinary tombstone. A member that was only cut off returns by itself.
     pub fn on_retention_timer(
         &mut self,
         cx: &mut Context,

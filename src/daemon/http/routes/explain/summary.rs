@@ -255,6 +255,14 @@ fn decided(
             evidence.phi
         );
     }
+    if evidence.rule == "version" {
+        return format!(
+            "{name} is {}: this node refused it at {} because they have no wire version in common. \
+             Run the same release on both.",
+            status.as_str(),
+            timestamp(time)
+        );
+    }
 
     let silence = evidence.silence.as_secs_f64();
     let mut text = format!(

@@ -1,0 +1,69 @@
+//! Answers questions about a member's services without decoding its instances.
+//!
+//! Lists of members ask them of every member, and decoding takes several allocations per instance.
+
+use std::borrow::Cow;
+
+use super::compare_folded;
+use super::encoding::{self, InstanceRef, Reader, read_states};
+use crate::member::instance::to_service;
+use crate::member::tags::split_tag;
+use crate::member::{Attribute, Health, Metadata, Service, ServiceInstance, Tags};
+
+impl Metadata {
+    /// For each service, the first instance that has a port on the member's address and no critical
+    /// check. The result is sorted by name, and has only the tags with simple keys.
+    pub(crate) fn service_summary(&self) -> Cow<'_, [Service]> {
+        let ip = self.address.ip();
+        let summary = with_serving(&self.tags, |mut instances| {
+            instances.retain(|instance| {
+                instance.port != 0 && ServiceInstance::ip_of(instance.address, ip) == Some(ip)
+            });
+            instances.sort_by(|a, b| compare_folded(a.name, b.name));
+            instances.dedup_by(|a, b| a.name.eq_ignore_ascii_case(b.name));
+
+            let services = instances.iter().filter_map(|instance| {
+                to_service(instance.name, instance.port, instance.tags().map(split_tag))
+            });
+            let mut services: Vec<_> = services.collect();
+            services.sort();
+            services
+        });
+        summary.map_or(Cow::Borrowed(&self.services), Cow::Owned)
+    }
+}
+
+/// Whether a member has an instance of the service `name` without a critical check.
+pub(crate) fn serves(tags: &Tags, services: &[Service], name: &str) -> bool {
+    let is_named = |other: &str| other.eq_ignore_ascii_case(name);
+    let has_instance =
+        |instances: Vec<InstanceRef<'_>>| instances.iter().any(|one| is_named(one.name));
+
+    // A follower has the summary in `services`, which saves it expanding the definitions.
+    services
+        .iter()
+        .any(|service| is_named(service.name.as_str()))
+        || with_serving(tags, has_instance) == Some(true)
+}
+
+/// Passes the instances without a critical check to `read`. Returns `None` if the service attributes
+/// are absent or malformed.
+fn with_serving<T>(tags: &Tags, read: impl FnOnce(Vec<InstanceRef<'_>>) -> T) -> Option<T> {
+    let definitions = encoding::as_text(tags.get(Attribute::Services.key())?)?;
+    let (mut reader, count) = Reader::open(&definitions, tags.get(Attribute::Health.key())?)?;
+    let is_critical = |states| read_states(states).any(|(status, _)| status == Health::Critical);
+
+    let mut serving = Vec::with_capacity(count);
+    for _ in 0..count {
+        let instance = reader.instance()?;
+        if !is_critical(instance.checks.states) {
+            serving.push(instance);
+        }
+    }
+
+    let node_checks = reader.checks()?;
+    if is_critical(node_checks.states) {
+        serving.clear();
+    }
+    Some(read(serving))
+}
