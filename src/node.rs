@@ -25,7 +25,6 @@ pub use crate::member::TagChange;
 pub use crate::member::{QueryError, QueryOutcome, QueryReply};
 pub use crate::protocol::Coordinates;
 pub use api::builder::Builder;
-pub use api::compat::{Options, start};
 pub use api::embedding::Members;
 #[cfg(feature = "tower")]
 pub use api::endpoints::{Endpoint, Endpoints};

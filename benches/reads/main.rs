@@ -14,8 +14,7 @@ mod load;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use rumord::member::{Generation, NodeId};
-use rumord::node::{Node, Options, start};
+use rumord::Node;
 use support::flags::Flags;
 use support::{Agent, count};
 use tokio::runtime::Runtime;
@@ -84,13 +83,11 @@ fn main() -> ExitCode {
 /// Starts the other members in this process. They join through `agent`.
 async fn start_members(agent: &Agent, members: usize) -> Vec<Node> {
     let mut nodes = Vec::new();
-    for number in 2..=members as u64 {
-        let name = format!("n{number}").parse().expect("a valid name");
-        let options = Options {
-            join: vec![agent.gossip.clone()],
-            ..Options::new(name, Generation(1_700_000_000), NodeId(number))
-        };
-        nodes.push(start(options).await.expect("start a node"));
+    for number in 2..=members {
+        let builder = Node::builder()
+            .name(format!("n{number}"))
+            .join([&agent.gossip]);
+        nodes.push(builder.spawn().await.expect("start a node"));
     }
     nodes
 }

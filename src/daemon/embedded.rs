@@ -57,7 +57,7 @@ pub struct EmbeddedAgent {
 
 impl EmbeddedAgent {
     /// Starts a node that keeps its identity, known members, events and rotated keys in `dir`, in
-    /// the agent's format. This replaces the builder's store.
+    /// the agent's format.
     ///
     /// The directory is created if necessary. It stays locked until the node has stopped and all
     /// its handles and routers are dropped.

@@ -57,7 +57,7 @@ use std::io;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{RecvTimeoutError, SyncSender, TrySendError, sync_channel};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
@@ -65,12 +65,13 @@ use rusqlite::Connection;
 use tokio::sync::oneshot;
 
 use super::keyring::RingFile;
+use super::mutex::locked;
 use super::telemetry::Metrics;
 use crate::member::{EventRange, EventRef, Generation, Keyring, NodeId, NodeName, UserEvent};
 use crate::node::storage::LastRun;
 use crate::node::{
     AcceptError, Arrival, EventLog, FirstSecond, Kept, Marks, Offer, Restored, Store,
-    StoreCondition, StoredAges,
+    StoreCondition,
 };
 use crate::protocol::Renumbering;
 
@@ -81,7 +82,7 @@ pub(in crate::daemon) use {inbox::FailingCalls, pages::Unreadable};
 #[cfg(feature = "daemon")]
 pub(in crate::daemon) use {standalone::FailureReport, watchdog::WRITE_TIMEOUT};
 
-use batch::{Incoming, Job, Task, Waiting};
+use batch::{Job, Task, Waiting};
 use error::WriteError;
 use inbox::{Request, Shared};
 use keyring_writer::KeyringWriter;
@@ -112,10 +113,6 @@ pub struct SqliteStore {
     /// The time at which each restored user event was stored.
     stored_at: Vec<clock::Reading>,
     stamps: Mutex<Stamps>,
-    /// The last local event that an earlier run handed over.
-    handed_over: Option<EventRef>,
-    /// The gaps and the rejected events of earlier runs.
-    gaps: Vec<EventRange>,
     /// The origins of the events of earlier runs, and when the last of each was stored.
     origins: Vec<(NodeName, clock::Reading)>,
     requests: Option<SyncSender<Request>>,
@@ -189,7 +186,7 @@ impl SqliteStore {
         medium: Medium,
         connection: Connection,
         identity: Identity,
-        restored: Restored,
+        mut restored: Restored,
         disk_full: Option<io::Error>,
     ) -> Result<Self, WriteError> {
         let shared = Arc::new(Shared::new(clock::Clock::resume(&connection)?));
@@ -207,17 +204,16 @@ impl SqliteStore {
         #[cfg(feature = "status")]
         {
             // Damaged notes must not prevent a start.
-            *super::mutex::locked(&shared.notes) =
-                notes::Notes::read(&connection).unwrap_or_default();
+            *locked(&shared.notes) = notes::Notes::read(&connection).unwrap_or_default();
         }
-        *super::mutex::locked(&shared.last_run) = last_run_row::read(&connection)?;
-        let gaps = [
+        *locked(&shared.last_run) = last_run_row::read(&connection)?;
+        restored.gaps = [
             winner_rows::read_rejected(&connection)?,
             event_rows::read_gaps(&connection)?,
         ]
         .concat();
         let origins = event_rows::read_origins(&connection)?;
-        let handed_over = handover_row::read(&connection)?;
+        restored.handed_over = handover_row::read(&connection)?;
         let stamps = Mutex::new(Stamps::read(&connection, &restored.events)?);
 
         let (requests, received) = sync_channel(REQUESTS_MAX);
@@ -237,8 +233,6 @@ impl SqliteStore {
             restored: Mutex::new(restored),
             stored_at: Vec::new(),
             stamps,
-            handed_over,
-            gaps,
             origins,
             requests: Some(requests),
             writer: Some(thread),
@@ -247,6 +241,11 @@ impl SqliteStore {
             events: OnceLock::new(),
             _lock: None,
         })
+    }
+
+    /// The node's place in its cluster, as it was last recorded.
+    pub(in crate::daemon) fn last_run(&self) -> LastRun {
+        locked(&self.shared.last_run).clone()
     }
 
     /// Saves future keyring changes to `file`. Only the first call has an effect.
@@ -433,29 +432,22 @@ impl SqliteStore {
 }
 
 impl Store for SqliteStore {
-    fn life(&self) -> Option<(Generation, NodeId)> {
-        Some((self.generation, self.node_id))
+    fn assigns_generation(&self) -> bool {
+        true
     }
 
     fn load(&self) -> Restored {
-        let mut restored = self.restored.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut restored = std::mem::take(&mut *locked(&self.restored));
         self.drop_expired(&mut restored);
-        std::mem::take(&mut restored)
-    }
 
-    fn load_gaps(&self) -> Vec<EventRange> {
-        self.gaps.clone()
-    }
-
-    fn load_origins(&self) -> Vec<NodeName> {
         let cutoff = self.retention_cutoff();
         let retained = self.origins.iter().filter(|(_, stored)| *stored >= cutoff);
-        retained.map(|(origin, _)| origin.clone()).collect()
-    }
-
-    fn load_ages(&self) -> StoredAges {
-        let mut stamps = self.stamps.lock().unwrap_or_else(PoisonError::into_inner);
-        std::mem::take(&mut *stamps).into_ages()
+        Restored {
+            origins: retained.map(|(origin, _)| origin.clone()).collect(),
+            ages: std::mem::take(&mut *locked(&self.stamps)).into_ages(),
+            last_run: self.last_run(),
+            ..restored
+        }
     }
 
     fn record_first_start(&self) {
@@ -464,20 +456,12 @@ impl Store for SqliteStore {
         self.write_later(move |transaction| stamps::write_first_start(transaction, now));
     }
 
-    fn load_handover(&self) -> Option<EventRef> {
-        self.handed_over
-    }
-
     fn record_handover(&self, upto: EventRef) {
         self.write_later(move |transaction| handover_row::write(transaction, &upto));
     }
 
-    fn load_last_run(&self) -> LastRun {
-        super::mutex::locked(&self.shared.last_run).clone()
-    }
-
     fn record_last_run(&self, run: &LastRun) {
-        *super::mutex::locked(&self.shared.last_run) = run.clone();
+        *locked(&self.shared.last_run) = run.clone();
         self.wake_writer();
     }
 
@@ -520,19 +504,12 @@ impl Store for SqliteStore {
     }
 
     fn receive(&self, arrivals: Vec<Arrival>) {
-        self.shared
-            .queue_arrivals(arrivals.into_iter().map(Incoming::Arrival));
+        self.shared.queue_arrivals(arrivals);
         self.wake_writer();
     }
 
     fn take_rejected(&self) -> Vec<EventRef> {
         std::mem::take(&mut self.shared.progress().rejected)
-    }
-
-    fn receive_gap(&self, gap: &EventRange) -> bool {
-        self.shared.queue_arrivals([Incoming::Gap(gap.clone())]);
-        self.wake_writer();
-        true
     }
 
     /// Never lowers the stored generation.

@@ -37,7 +37,6 @@ mod samples;
 
 // These modules add no public methods to `Node`.
 pub(super) mod builder;
-pub(super) mod compat;
 #[cfg(feature = "serde")]
 mod deserialization;
 #[cfg(feature = "locks")]

@@ -30,7 +30,7 @@ pub(super) fn join_list(options: &NodeConfig) -> Vec<JoinEntry> {
     addresses.chain(command).collect()
 }
 
-/// Completes `restored` from the store, given the wall-clock time `now`.
+/// The core's share of `restored`, given the wall-clock time `now`.
 pub(super) fn saved_state(
     options: &NodeConfig,
     restored: &Restored,
@@ -46,14 +46,14 @@ pub(super) fn saved_state(
     });
     SavedState {
         members: members.collect(),
-        last_run: options.store.load_last_run(),
+        last_run: restored.last_run.clone(),
         has_known_others: restored.has_known_others(&options.name),
         events: restored.user_events.clone(),
         marks: restored.marks.clone(),
-        gaps: options.store.load_gaps(),
-        origins: options.store.load_origins(),
-        handed_over: options.store.load_handover(),
-        ages: options.store.load_ages(),
+        gaps: restored.gaps.clone(),
+        origins: restored.origins.clone(),
+        handed_over: restored.handed_over,
+        ages: restored.ages.clone(),
     }
 }
 

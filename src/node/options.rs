@@ -10,14 +10,16 @@ use crate::member::{Generation, Keyring, Lease, NodeId, NodeName, Service, Tags}
 use crate::node::clock::TimeSource;
 use crate::node::error::StartError;
 use crate::node::events::health::HealthEvent;
+use crate::node::events::memory_store::MemoryStore;
 use crate::node::events::store::Store;
 use crate::node::net::address::AddressSpec;
 use crate::node::net::memory::VirtualHost;
 use crate::node::net::send_failures::SendFailures;
+use crate::node::snapshot::doubts::DOUBT_TIMEOUT;
 use crate::protocol::{Config, Event, Notification};
 use crate::wire::SealingMode;
 
-/// All settings of a node. [`Options`](crate::node::Options) documents the released ones.
+/// All settings of a node. The methods of [`Builder`](crate::node::Builder) document them.
 #[derive(Clone)]
 pub(crate) struct NodeConfig {
     pub(crate) name: NodeName,
@@ -50,6 +52,37 @@ pub(crate) struct NodeConfig {
 }
 
 impl NodeConfig {
+    /// The defaults, with placeholders for the name, the generation and the node id.
+    pub(super) fn unnamed() -> Self {
+        NodeConfig {
+            name: NodeName::from_bytes(b"unnamed").expect("a valid name"),
+            cluster: "default".into(),
+            join: Vec::new(),
+            tags: Tags::new(),
+            services: Vec::new(),
+            generation: Generation(0),
+            node_id: NodeId(0),
+            config: Config::lan(),
+            keyring: None,
+            sealing: SealingMode::default(),
+            leave_timeout: Duration::from_secs(5),
+            store: Arc::new(MemoryStore::default()),
+            observer: Arc::new(()),
+            addresses: GossipAddresses {
+                bind: SocketAddr::from(([127, 0, 0, 1], 0)).into(),
+                advertise: None,
+            },
+            exit_detection: true,
+            mark_faulty_link: true,
+            doubt_timeout: DOUBT_TIMEOUT,
+            expects_scale_downs: false,
+            dedicated_thread: false,
+            maintenance: None,
+            join_command: None,
+            host: None,
+        }
+    }
+
     pub(super) fn time(&self) -> TimeSource {
         self.host
             .as_ref()
@@ -69,15 +102,6 @@ impl NodeConfig {
 pub(crate) struct GossipAddresses {
     pub(crate) bind: AddressSpec,
     pub(crate) advertise: Option<AddressSpec>,
-}
-
-impl GossipAddresses {
-    pub(crate) fn literal(bind: SocketAddr, advertise: Option<SocketAddr>) -> Self {
-        GossipAddresses {
-            bind: bind.into(),
-            advertise: advertise.map(Into::into),
-        }
-    }
 }
 
 /// Sees every event of the core as it happens.

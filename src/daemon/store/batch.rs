@@ -16,20 +16,13 @@ use super::winner_rows::{self, Winner};
 use crate::daemon::digest::{content, content_of};
 use crate::daemon::handlers::Target;
 use crate::member::{
-    Delivery, EventKey, EventRange, EventRef, Generation, KeyContest, NameHash, NodeName, Uid,
+    Delivery, EventKey, EventRef, Generation, KeyContest, NameHash, NodeName, Uid,
     UserEvent,
 };
 use crate::node::{
     AcceptError, Accepted, Arrival, Draft, KeyConflict, LogEntry, Logged, Marks, Place,
     RejectedEvent,
 };
-
-/// An item received from the cluster. Gaps share the queue so that they keep their place in the log.
-#[derive(Clone, PartialEq, Debug)]
-pub(super) enum Incoming {
-    Arrival(Arrival),
-    Gap(EventRange),
-}
 
 /// A unit of work in a transaction.
 pub(super) enum Task {
@@ -223,17 +216,17 @@ impl<'a> Batch<'a> {
     }
 
     /// Stores an item received from the cluster.
-    pub(super) fn take(&mut self, arrival: Incoming) -> rusqlite::Result<()> {
+    pub(super) fn take(&mut self, arrival: Arrival) -> rusqlite::Result<()> {
         match arrival {
-            Incoming::Gap(gap) => {
+            Arrival::Gap(gap) => {
                 self.advance(gap.last_event());
                 self.append(Logged::Gap(gap)).map(drop)
             }
-            Incoming::Arrival(Arrival::Missed(upto)) => {
+            Arrival::Missed(upto) => {
                 self.advance(upto);
                 Ok(())
             }
-            Incoming::Arrival(Arrival::Event(event)) => {
+            Arrival::Event(event) => {
                 let reference = event.event_ref();
                 self.work.received.push(reference);
                 if self.knows(&reference) {

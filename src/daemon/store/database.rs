@@ -302,6 +302,7 @@ fn restore(connection: Connection) -> rusqlite::Result<Found> {
         next_event_id,
         user_events,
         marks: event_rows::read_marks(&connection)?,
+        ..Restored::default()
     };
     Ok(Found {
         connection,

@@ -9,7 +9,7 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use tokio::sync::{oneshot, watch};
 
-use super::batch::{Incoming, Task};
+use super::batch::Task;
 use super::clock::Clock;
 use super::keyring_writer::KeyringWriter;
 use super::retention::Retention;
@@ -149,7 +149,7 @@ pub(super) struct Shared {
     pub(super) clock: Clock,
     pub(super) watchdog: Watchdog,
     progress: Mutex<Progress>,
-    arrivals: Mutex<VecDeque<Incoming>>,
+    arrivals: Mutex<VecDeque<Arrival>>,
     retention: Mutex<Retention>,
     #[cfg(feature = "status")]
     pub(super) notes: Mutex<super::notes::Notes>,
@@ -239,7 +239,7 @@ impl Shared {
         progress.ring_failure = failure.map(|error| format!("cannot save the keyring: {error}"));
     }
 
-    fn arrivals(&self) -> MutexGuard<'_, VecDeque<Incoming>> {
+    fn arrivals(&self) -> MutexGuard<'_, VecDeque<Arrival>> {
         self.arrivals.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -250,10 +250,10 @@ impl Shared {
     }
 
     /// Queues received items for the writer.
-    pub(super) fn queue_arrivals(&self, arrivals: impl IntoIterator<Item = Incoming>) {
+    pub(super) fn queue_arrivals(&self, arrivals: impl IntoIterator<Item = Arrival>) {
         let mut queue = self.arrivals();
         for arrival in arrivals {
-            let optional = matches!(&arrival, Incoming::Arrival(Arrival::Event(event))
+            let optional = matches!(&arrival, Arrival::Event(event)
                 if event.delivery == Delivery::AtMostOnce);
             if !optional || queue.len() < ARRIVALS_MAX {
                 queue.push_back(arrival);
@@ -270,14 +270,14 @@ impl Shared {
     }
 
     /// Dequeues as many received items as fit into one transaction.
-    pub(super) fn take_arrivals(&self) -> Vec<Incoming> {
+    pub(super) fn take_arrivals(&self) -> Vec<Arrival> {
         let waiting = &mut self.arrivals();
         let count = waiting.len().min(ARRIVALS_BATCH_MAX);
         waiting.drain(..count).collect()
     }
 
     /// Requeues items after a failed write.
-    pub(super) fn give_back(&self, arrivals: Vec<Incoming>) {
+    pub(super) fn give_back(&self, arrivals: Vec<Arrival>) {
         let waiting = &mut self.arrivals();
         arrivals
             .into_iter()
@@ -322,8 +322,8 @@ mod tests {
     use super::*;
     use crate::member::{EventName, Generation, UserEvent};
 
-    fn arrival(delivery: Delivery, sequence: u64) -> Incoming {
-        Incoming::Arrival(Arrival::Event(Arc::new(UserEvent {
+    fn arrival(delivery: Delivery, sequence: u64) -> Arrival {
+        Arrival::Event(Arc::new(UserEvent {
             origin: "n1".parse().expect("valid"),
             generation: Generation(1),
             delivery,
@@ -332,7 +332,7 @@ mod tests {
             unix_ms: 0,
             name: EventName::new("e").expect("valid"),
             payload: Vec::new(),
-        })))
+        }))
     }
 
     #[test]

@@ -19,7 +19,7 @@ use std::time::{Duration, Instant, SystemTime};
 
 use rusqlite::{Connection, TransactionBehavior};
 
-use super::batch::{Batch, BatchContext, Incoming, KeyCount, Task, TaskResult, Waiting, Work};
+use super::batch::{Batch, BatchContext, KeyCount, Task, TaskResult, Waiting, Work};
 use super::calls;
 use super::error::WriteError;
 use super::event_rows;
@@ -35,7 +35,7 @@ use super::watchdog::Ticket;
 use super::{call_rows, stamps, winner_rows};
 use crate::daemon::json::kind;
 use crate::member::{EventRef, Generation};
-use crate::node::{Durable, Kept, Marks, Reservation};
+use crate::node::{Arrival, Durable, Kept, Marks, Reservation};
 use crate::protocol::Renumbering;
 use doubt::Doubt;
 use members::WrittenMembers;
@@ -319,7 +319,7 @@ impl Writer {
         &mut self,
         tasks: Vec<Task>,
         tickets: &[Ticket],
-        arrivals: Vec<Incoming>,
+        arrivals: Vec<Arrival>,
     ) -> Result<Answers, WriteError> {
         let undoable = Vec::from_iter(tasks.iter().map(Task::can_be_undone));
         let (Some(kept), Some(connection)) = (self.kept.clone(), &mut self.connection) else {

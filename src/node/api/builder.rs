@@ -4,15 +4,12 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::compat::Options;
 use super::handle::Node;
-use crate::member::tags::needs_escaping;
 use crate::member::{
     Attribute, Generation, Key, Keyring, NodeId, NodeName, Service, ServiceInstance, ServiceSet,
     Tags, initial_metadata,
 };
 use crate::node::error::StartError;
-use crate::node::events::store::Store;
 use crate::node::net::address::AddressSpec;
 use crate::node::options::{NodeConfig, Observer};
 use crate::protocol::Config;
@@ -28,7 +25,7 @@ use crate::wire::SealingMode;
 #[must_use = "a builder does nothing until it is spawned"]
 pub struct Builder {
     pub(super) name: Option<String>,
-    services: Vec<(String, u16, Tags)>,
+    services: Vec<(String, u16)>,
     instances: Vec<ServiceInstance>,
     keys: Vec<Key>,
     identity: Option<(Generation, NodeId)>,
@@ -38,15 +35,13 @@ pub struct Builder {
 
 impl Builder {
     pub(super) fn new() -> Self {
-        let placeholder = NodeName::from_bytes(b"unnamed").expect("a valid name");
-        let options = Options::new(placeholder, Generation(0), NodeId(0));
         Builder {
             name: None,
             services: Vec::new(),
             instances: Vec::new(),
             keys: Vec::new(),
             identity: None,
-            options: options.into(),
+            options: NodeConfig::unnamed(),
         }
     }
 
@@ -120,16 +115,8 @@ impl Builder {
     }
 
     /// Registers a service at `port` of this member's address.
-    pub fn service(self, name: impl Into<String>, port: u16) -> Self {
-        self.labelled_service(name, port, Tags::new())
-    }
-
-    /// Registers a service with its own tags, such as `Tags::from([("version".into(),
-    /// "2".into())])`.
-    ///
-    /// Prefer [`instance`](Self::instance), which also sets an ID, an address and health.
-    pub fn labelled_service(mut self, name: impl Into<String>, port: u16, tags: Tags) -> Self {
-        self.services.push((name.into(), port, tags));
+    pub fn service(mut self, name: impl Into<String>, port: u16) -> Self {
+        self.services.push((name.into(), port));
         self
     }
 
@@ -147,12 +134,6 @@ impl Builder {
         self
     }
 
-    /// Uses a keyring saved by an earlier run, instead of individual keys.
-    pub fn keyring(mut self, ring: Arc<Keyring>) -> Self {
-        self.options.keyring = Some(ring);
-        self
-    }
-
     /// Sets the encryption mode; [`key`](Self::key) turns encryption on.
     ///
     /// By default a node with keys rejects unencrypted messages.
@@ -161,17 +142,9 @@ impl Builder {
         self
     }
 
-    /// Sets the store for the generation, peers, event log and keyring. The default is in memory.
-    /// If the store does not implement [`Store::life`], also set the
-    /// [`identity`](Builder::identity).
-    pub fn store(mut self, store: Arc<dyn Store>) -> Self {
-        self.options.store = store;
-        self
-    }
-
-    /// Sets the generation and node id. They default to the store's, or else to the Unix time in
-    /// seconds and a random id. With a random id, a restarted node is admitted only once its
-    /// previous instance fails to respond.
+    /// Sets the generation and node id, so that a test can restart a node as itself. They default to
+    /// the Unix time in seconds and a random id.
+    #[doc(hidden)]
     pub fn identity(mut self, generation: Generation, node_id: NodeId) -> Self {
         self.identity = Some((generation, node_id));
         self
@@ -260,19 +233,20 @@ impl Builder {
         let plain_services = self
             .services
             .into_iter()
-            .map(|(name, port, tags)| {
+            .map(|(name, port)| {
                 let name = service_name(name)?;
+                let tags = Tags::new();
                 Ok(Service { name, port, tags })
             })
             .collect::<Result<Vec<Service>, StartError>>()?;
         let services = encode_instances(&mut self.options.tags, plain_services, self.instances)?;
 
         let keyring = match self.keys.is_empty() {
-            true => self.options.keyring.take(),
+            true => None,
             false => Some(keyring_of(&self.keys)?),
         };
 
-        let (generation, node_id) = match self.identity.or_else(|| self.options.store.life()) {
+        let (generation, node_id) = match self.identity {
             Some(identity) => identity,
             None => {
                 let second = self.options.time().since_epoch().as_secs();
@@ -297,8 +271,7 @@ fn encode_instances(
     services: Vec<Service>,
     mut instances: Vec<ServiceInstance>,
 ) -> Result<Vec<Service>, StartError> {
-    let mut tag_keys = services.iter().flat_map(|service| service.tags.keys());
-    if instances.is_empty() && !tag_keys.any(|key| needs_escaping(key)) {
+    if instances.is_empty() {
         return Ok(services);
     }
 

@@ -39,20 +39,17 @@ impl Node {
 mod tests {
     use super::*;
     use crate::member::{Generation, NodeId, Status, Tags};
-    use crate::node::api::compat::Options;
-    use crate::node::api::compat::start;
     use crate::node::driver::results::Expected;
     use crate::node::snapshot::Snapshot;
     use crate::protocol::MetadataChange;
 
     async fn spawn(id: u64, seed: Option<&Node>) -> Node {
         support::watchdog::watch();
-        let options = Options {
-            bind: ([127, 0, 0, 1], 0).into(),
-            join: Vec::from_iter(seed.map(|seed| seed.snapshot().node.bound.to_string())),
-            ..Options::new(format!("n{id}").parse().unwrap(), Generation(1), NodeId(id))
-        };
-        start(options).await.unwrap()
+        let builder = Node::builder()
+            .name(format!("n{id}"))
+            .identity(Generation(1), NodeId(id))
+            .join(seed.map(|seed| seed.snapshot().node.bound.to_string()));
+        builder.spawn().await.unwrap()
     }
 
     async fn until(node: &Node, done: impl Fn(&Snapshot) -> bool) {

@@ -1,9 +1,8 @@
 //! Methods of [`Node`] that register service instances and report their health.
 
 use super::handle::Node;
-use crate::member::{Health, NodeName, Service, ServiceChange, ServiceInstance};
-use crate::node::driver::results::{DescribeError, Described, Expected, RegisterError};
-use crate::protocol::MetadataChange;
+use crate::member::{Health, ServiceChange, ServiceInstance};
+use crate::node::driver::results::{Described, Expected, RegisterError};
 
 /// # Offering services
 impl Node {
@@ -74,28 +73,5 @@ impl Node {
     ) -> Result<Described, RegisterError> {
         self.call(move |driver| driver.change_services(&changes, &expected))
             .await?
-    }
-
-    /// Registers a service, replacing any with the same name.
-    ///
-    /// Prefer [`register_instance`](Self::register_instance), which also supports health and several
-    /// instances of one service.
-    ///
-    /// # Errors
-    /// The node has stopped or the service is invalid. Nothing is changed.
-    pub async fn register_service(&self, service: Service) -> Result<Described, DescribeError> {
-        self.describe(MetadataChange::PutService(service), Expected::Any)
-            .await
-    }
-
-    /// Deregisters a service. Succeeds if it was not registered.
-    ///
-    /// Prefer [`deregister_instance`](Self::deregister_instance), which takes the name as text.
-    ///
-    /// # Errors
-    /// The node has stopped.
-    pub async fn remove_service(&self, name: NodeName) -> Result<Described, DescribeError> {
-        self.describe(MetadataChange::RemoveService(name), Expected::Any)
-            .await
     }
 }

@@ -72,9 +72,9 @@ async fn assemble(
         services.clone(),
     );
     let events = EventPipeline::new(&options, restored, &publisher, services.clone());
-    let first_second = match options.store.life() {
-        Some(_) => FirstSecond::passed(),
-        None => FirstSecond::timed_by(options.time(), options.generation),
+    let first_second = match options.store.assigns_generation() {
+        true => FirstSecond::passed(),
+        false => FirstSecond::timed_by(options.time(), options.generation),
     };
 
     let (requests, inbox) = Inbox::new();

@@ -319,17 +319,14 @@ impl EventPipeline {
              event_retention or event_retention_size"
         );
 
-        // The gap must follow the events that precede it.
-        self.hand_over_arrivals();
-        if let Some(origin) = origin {
-            let gap = EventRange::new(origin, first.generation, first.sequence..=last);
-            if self.store.receive_gap(&gap) {
-                return;
-            }
-            self.log.append_now(Logged::Gap(gap));
-            self.store.wake();
-        }
-        self.arrivals.push(Arrival::Missed(upto));
+        self.arrivals.push(match origin {
+            Some(origin) => Arrival::Gap(EventRange::new(
+                origin,
+                first.generation,
+                first.sequence..=last,
+            )),
+            None => Arrival::Missed(upto),
+        });
     }
 
     /// Passes the new events to the store. All events of `core` must have been handled, or the

@@ -83,6 +83,10 @@ impl Store for MemoryStore {
                         memory.take(event);
                     }
                     Arrival::Missed(upto) => memory.marks.advance(&upto),
+                    Arrival::Gap(gap) => {
+                        memory.marks.advance(&gap.last_event());
+                        memory.log(Logged::Gap(gap));
+                    }
                 }
             }
             memory.kept.tell(Durable::Received(received));

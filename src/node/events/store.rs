@@ -10,8 +10,8 @@ use tokio::sync::{mpsc, oneshot};
 use super::backlog::Place;
 use super::log::{EventLog, LogEntry, Logged};
 use crate::member::{
-    Delivery, EventKey, EventName, EventRange, EventRef, Generation, Keyring, NodeId, NodeName,
-    Uid, UserEvent,
+    Delivery, EventKey, EventName, EventRange, EventRef, Generation, Keyring, NodeName, Uid,
+    UserEvent,
 };
 use crate::node::snapshot::{Remembered, Snapshot, StoreCondition};
 use crate::protocol::{EventMark, LastRun, Renumbering, StoredAges};
@@ -20,12 +20,11 @@ use crate::protocol::{EventMark, LastRun, Renumbering, StoredAges};
 /// durable.
 ///
 /// Methods are called from the protocol task. Only those whose names begin with `persist` may
-/// block.
+/// block. The default methods are those of a store that keeps nothing.
 pub trait Store: Send + Sync {
-    /// The generation and node id for this run, if the store assigns them. The generation must be
-    /// durable and larger than every earlier one; the id is the same for all runs.
-    fn life(&self) -> Option<(Generation, NodeId)> {
-        None
+    /// Whether the node's generation is this store's, which is durable and larger than every earlier one.
+    fn assigns_generation(&self) -> bool {
+        false
     }
 
     /// Returns the state saved by earlier runs. Called once, before anything is sent.
@@ -34,9 +33,7 @@ pub trait Store: Send + Sync {
     }
 
     /// Starts persisting the log and the member snapshot in `kept`.
-    fn follow(&self, kept: Kept) {
-        drop(kept);
-    }
+    fn follow(&self, kept: Kept);
 
     /// Signals that the log has new entries.
     fn wake(&self) {}
@@ -51,54 +48,17 @@ pub trait Store: Send + Sync {
 
     /// Takes the received events that were not logged because their keys belong to different events, so
     /// that their origins claim no delivery. Called before each [`Durable::Received`] takes effect.
-    /// Include the at-least-once ones in [`Store::load_gaps`] of later runs.
+    /// Include the at-least-once ones in [`Restored::gaps`] of later runs.
     fn take_rejected(&self) -> Vec<EventRef> {
         Vec::new()
     }
 
-    /// Logs a gap after all earlier arrivals, and advances the origin's mark past it in the same
-    /// write. The default returns false: the node then appends the log entry itself and passes
-    /// [`Arrival::Missed`] to [`Store::receive`].
-    fn receive_gap(&self, _gap: &EventRange) -> bool {
-        false
-    }
-
-    /// Returns the gaps that earlier runs logged, oldest first, so that the node can report them to
-    /// their origins. Called once at start.
-    fn load_gaps(&self) -> Vec<EventRange> {
-        Vec::new()
-    }
-
-    /// Returns the origins of the events that [`Store::read_events`] can supply, so that the node
-    /// offers those events even if their origin is gone. Called once at start.
-    fn load_origins(&self) -> Vec<NodeName> {
-        Vec::new()
-    }
-
-    /// Returns the ages that earlier runs make known. Called once at start. Without them, the node
-    /// may receive events from before its first start, and pass old ones to new members.
-    fn load_ages(&self) -> StoredAges {
-        StoredAges::default()
-    }
-
-    /// Records the current time as the member's first start, for [`Store::load_ages`]. Called at
+    /// Records the current time as the member's first start, for [`Restored::ages`]. Called at
     /// every start until the node has known another member.
     fn record_first_start(&self) {}
 
-    /// Returns the event last passed to [`Store::record_handover`]. Called once at start. Without it,
-    /// a leave waits until the members have acknowledged the events of earlier runs again.
-    fn load_handover(&self) -> Option<EventRef> {
-        None
-    }
-
     /// Records that other members have the local events up to `upto`.
     fn record_handover(&self, _upto: EventRef) {}
-
-    /// Returns the value last passed to [`Store::record_last_run`]. Called once at start. Without it, the
-    /// node always looks for its saved peers, and presumes that they are running.
-    fn load_last_run(&self) -> LastRun {
-        LastRun::default()
-    }
 
     /// Records the node's place in its cluster. Save it together with the members.
     fn record_last_run(&self, _run: &LastRun) {}
@@ -248,6 +208,8 @@ pub enum Arrival {
     Event(Arc<UserEvent>),
     /// Advances the origin's mark: this event and its predecessors are no longer expected.
     Missed(EventRef),
+    /// Events that are lost. The gap is logged, and the origin's mark passes it in the same write.
+    Gap(EventRange),
 }
 
 /// A store's confirmation that events are durable.
@@ -272,6 +234,17 @@ pub struct Restored {
     pub user_events: Vec<Arc<UserEvent>>,
     /// The high-water marks of all origins.
     pub marks: Vec<EventMark>,
+    /// The events that were logged as lost or rejected, oldest first. The node reports them to their origins.
+    pub gaps: Vec<EventRange>,
+    /// The origins of the events that [`Store::read_events`] can supply. The node offers those events even
+    /// if their origin is gone.
+    pub origins: Vec<NodeName>,
+    /// The ages of the member, its events and its peers.
+    pub ages: StoredAges,
+    /// The event last passed to [`Store::record_handover`].
+    pub handed_over: Option<EventRef>,
+    /// The value last passed to [`Store::record_last_run`].
+    pub last_run: LastRun,
 }
 
 impl Restored {

@@ -3,7 +3,7 @@
 use std::process::Command;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use rumord::member::{Service, Status, Tags};
+use rumord::member::{ServiceInstance, Status, Tags};
 use rumord::node::{Logged, Node, Notice, Selection, Stopped, Subscription, TestNetwork};
 use rumord::protocol::{Config, EventKind};
 use support::{Run, own_address, usage};
@@ -134,12 +134,8 @@ async fn a_program_publishes_metadata_and_finds_peers() {
     assert_eq!(web.port(), 8080);
     assert_eq!(second.member("N1").map(|it| it.status), Some(Status::Alive));
     assert_eq!(second.members().len(), 2);
-    let db = Service {
-        name: "db".parse().unwrap(),
-        port: 5432,
-        tags: Tags::new(),
-    };
-    second.register_service(db.clone()).await.unwrap();
+    let db = ServiceInstance::new("db", 5432);
+    second.register_instance(db).await.unwrap();
     second
         .set_tags(Tags::from([("zone".into(), "b".into())]))
         .await
@@ -149,7 +145,7 @@ async fn a_program_publishes_metadata_and_finds_peers() {
     soon("the change on n1", seen).await.unwrap();
     let ring = first.ring(&offers);
     assert_eq!(ring.owner("any").map(|it| it.as_str()), Some("n2"));
-    second.remove_service(db.name).await.unwrap();
+    second.deregister_instance("db").await.unwrap();
     let seen = first.wait_until(|snapshot| snapshot.alive(&offers).count() == 0);
     soon("the change on n1", seen).await.unwrap();
     let agreed = soon("they agree", first.wait_converged()).await.unwrap();

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 
 use rumord::member::{Generation, NodeId, Status};
-use rumord::node::{FollowedService, Node, Options, TestNetwork, start};
+use rumord::node::{FollowedService, Node, TestNetwork};
 use support::{BOUND, own_address, watchdog};
 use tokio::time::timeout;
 
@@ -12,14 +12,15 @@ pub async fn node(name: &str, id: u64, join: &[&Node]) -> Node {
 }
 
 pub async fn node_on(bind: SocketAddr, name: &str, id: u64, join: &[&Node]) -> Node {
-    let name = name.parse().unwrap();
-    let mut options = Options::new(name, Generation(1_700_000_000), NodeId(id));
-    options.bind = bind;
-    options.join = join
+    let seeds = join
         .iter()
-        .map(|node| node.snapshot().node.bound.to_string())
-        .collect();
-    soon("the node starts", start(options)).await.unwrap()
+        .map(|node| node.snapshot().node.bound.to_string());
+    let builder = Node::builder()
+        .name(name)
+        .identity(Generation(1_700_000_000), NodeId(id))
+        .bind(bind)
+        .join(seeds);
+    soon("the node starts", builder.spawn()).await.unwrap()
 }
 
 /// Waits until `node` shows `count` members of `status`.

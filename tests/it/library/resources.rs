@@ -7,7 +7,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use rumord::member::{Generation, NodeId};
-use rumord::node::{Node, Options, start};
+use rumord::node::Node;
 use support::{Agent, BOUND, Run, SetOnDrop, count, cpu, own_address, poll};
 use tokio::runtime::Handle;
 use tokio::time::timeout;
@@ -66,13 +66,14 @@ fn starts_and_stops() {
 }
 
 async fn node(name: &str, join: &[String]) -> Node {
-    let name = name.parse().unwrap();
-    let mut options = Options::new(name, Generation(1_700_000_000), NodeId(1));
-    options.bind = own_address();
-    options.join = join.to_vec();
-    // Crashed nodes will never acknowledge the leave.
-    options.leave_timeout = Duration::from_millis(100);
-    start(options).await.unwrap()
+    let builder = Node::builder()
+        .name(name)
+        .identity(Generation(1_700_000_000), NodeId(1))
+        .bind(own_address())
+        .join(join)
+        // Crashed nodes will never acknowledge the leave.
+        .leave_timeout(Duration::from_millis(100));
+    builder.spawn().await.unwrap()
 }
 
 /// Stops a node gracefully or by dropping its handle, sometimes during its join.

@@ -1,7 +1,7 @@
 //! An embedded node reports the health of its instances, and a follower sees the same result.
 
 use rumord::follower::Follower;
-use rumord::member::{Health, Service, ServiceInstance, Tags};
+use rumord::member::{Health, ServiceInstance};
 use rumord::node::{DiscoveredInstance, Node, Selection};
 use support::{Agent, BOUND, own_address};
 use tokio::time::timeout;
@@ -24,12 +24,8 @@ async fn reported_health_decides_the_instances_and_the_ring() {
         .with_address("127.0.0.9");
     let node = builder.instance(second).spawn().await.unwrap();
     timeout(BOUND, node.wait_ready()).await.unwrap().unwrap();
-    let first = Service {
-        name: "web".parse().unwrap(),
-        port: 1,
-        tags: Tags::from([("a/b".into(), "c".into())]),
-    };
-    node.register_service(first).await.unwrap();
+    let first = ServiceInstance::new("web", 1).with_tag("a/b=c");
+    node.register_instance(first).await.unwrap();
     let web = Selection::all()
         .with_service("web")
         .with_tag("k8s.io/zone", "a");

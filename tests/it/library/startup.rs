@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use rumord::member::{Generation, NodeId, Status};
-use rumord::node::{Node, Options, StartError, start};
+use rumord::node::{Node, StartError};
 use rumord::protocol::Rejection;
 use rumord::wire::{
     self, ClusterTag, Gossip, Message, News, PeriodPhase, Ping, ProbeSeq, Sender, Target,
@@ -65,9 +65,8 @@ fn flood(to: SocketAddr, over: &AtomicBool, sent: &AtomicU64) {
 async fn start_on(bind: SocketAddr) -> Node {
     let began = Instant::now();
     loop {
-        let mut options = Options::new("n1".parse().unwrap(), GENERATION, NodeId(1));
-        options.bind = bind;
-        match start(options).await {
+        let builder = Node::builder().name("n1").identity(GENERATION, NodeId(1));
+        match builder.bind(bind).spawn().await {
             Ok(node) => return node,
             Err(StartError::Bind { .. }) if began.elapsed() < BOUND => {
                 sleep(Duration::from_millis(1)).await;

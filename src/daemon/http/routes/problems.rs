@@ -17,7 +17,7 @@ use crate::daemon::http::work::Lane;
 use crate::daemon::problems::planned::{Plans, Symptom};
 use crate::daemon::problems::{self, conditions, events, incidents, members, node, services};
 use crate::member::Status;
-use crate::node::{MemberView, Snapshot, Store};
+use crate::node::{MemberView, Snapshot};
 
 /// The time after a start for which a request waits for the join instead of reporting it.
 const JOIN_TIME: Duration = Duration::from_secs(2);
@@ -58,7 +58,7 @@ pub(crate) async fn list(State(app): State<App>, query: Parameters) -> Result<Re
         .iter_mut()
         .find(|problem| problem.kind() == Some(api::FindingKind::Isolated))
     {
-        let last = app.store.load_last_run().view.unwrap_or_default();
+        let last = app.store.last_run().view.unwrap_or_default();
         node::name_absent(isolated, &snapshot, &last.left);
         services::name_last_resorts(isolated, ServiceTable::of(&app.view()));
     }

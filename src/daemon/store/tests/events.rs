@@ -198,8 +198,8 @@ fn every_other_body_under_a_key_is_logged_as_a_conflict() {
         (own.id + 2, "n2", 3)
     );
     drop(fed);
-    let (fed, restored) = Fed::open(&dir, "default", NOW);
-    assert_eq!(fed.store.load_gaps().len(), 1);
+    let (_, restored) = Fed::open(&dir, "default", NOW);
+    assert_eq!(restored.gaps.len(), 1);
     assert_eq!(restored.events.len(), 3);
     assert_eq!(restored.user_events.len(), 4, "all are kept for others");
 }

@@ -108,12 +108,14 @@ fn a_gap_keeps_its_place_in_the_log_and_survives_a_restart() {
     let dir = TestDir::new();
     let (mut fed, _) = Fed::open(&dir, "default", NOW);
     fed.store.receive(vec![foreign(1, None, 5, "before")]);
-    assert!(fed.store.receive_gap(&range(2, 7)));
+    fed.store.receive(vec![Arrival::Gap(range(2, 7))]);
     let late = [foreign(7, None, 5, "skipped"), foreign(8, None, 5, "after")];
     receive(&mut fed, late.into());
-    let fed = reopen(fed, &dir);
+    fed.store.close();
+    drop(fed);
+    let (fed, restored) = Fed::open(&dir, "default", NOW);
     let entries = page(&fed, 0, 9).entries;
     assert_eq!(entries.len(), 3);
     assert_eq!(entries[1].what, Logged::Gap(range(2, 7)));
-    assert_eq!(fed.store.load_gaps(), [range(2, 7)]);
+    assert_eq!(restored.gaps, [range(2, 7)]);
 }
