@@ -48,17 +48,20 @@ mod table;
 mod view;
 mod watch;
 
+use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
-use crate::member::{Metadata, NameHash};
+use crate::member::{
+    KeyringChange, KeyringError, Metadata, MetadataError, NameHash, NodeName, QueryError,
+    ServiceChange, ServiceError,
+};
 use crate::time::Instant;
 use context::{Context, LossEstimate};
 use dispatch::Subsystems;
 use table::Entry;
 
-pub use command::{
-    Command, Effects, EventStall, Notification, QueryAnswer, QueryToken, ReceivedQuery, Renumbering,
-};
+pub use command::{Command, MetadataChange, QueryAnswer};
 pub use config::{Config, ConfigError, Schedule, Spreading};
 #[cfg(feature = "status")]
 pub(crate) use context::GENERATION_AHEAD_MAX;
@@ -69,20 +72,21 @@ pub use coordinates::Coordinates;
 pub use events::{DeliveryState, EventBacklog};
 pub use gossip::{AgreementState, Laggard, Reach, ReachCause, UnreachedPair};
 pub use heartbeat_phi::{ArrivalWindow, PHI_MAX, phi_loss_aware, phi_normal};
-pub use input::{Bootstrap, EventMark, Identity, Input, MetadataChange, NodeError, TrafficTally};
+pub use input::{Input, TrafficTally};
 pub use lifecycle::{ClusterView, Forgetting, Rival};
 pub use outbox::{
-    Accusation, Allowance, AllowanceBasis, CasePhase, CaseReport, Decision, Event, EventKind,
-    Evidence, ExchangeId, Explanation, HeartbeatReport, JoinOutcome, KeyringReport, KeysHeld,
-    MemberEvent, MetadataOutcome, Outbox, OwnReport, PathReport, PathsReport, PhiSample,
-    ProbeReport, ProbeWay, RefusalReason, Refutation, RefutationReport, StreamId, Thresholds,
-    TrafficReport, Transmit, VerdictReport, WatchAction, WatchEnd, WitnessReport,
+    Accusation, Allowance, AllowanceBasis, CasePhase, CaseReport, Decision, Effects, Event,
+    EventKind, EventStall, Evidence, ExchangeId, Explanation, HeartbeatReport, JoinOutcome,
+    KeyringReport, KeysHeld, MemberEvent, MetadataOutcome, Notification, Outbox, OwnReport,
+    PathReport, PathsReport, PhiSample, ProbeReport, ProbeWay, QueryToken, ReceivedQuery,
+    RefusalReason, Refutation, RefutationReport, Renumbering, StreamId, Thresholds, TrafficReport,
+    Transmit, VerdictReport, WatchAction, WatchEnd, WitnessReport,
 };
 pub use probe::SharedSettings;
 #[cfg(feature = "store")]
 pub(crate) use saved::SEEN_PERIOD;
-pub use saved::{LastRun, LastView, Peers, SavedState, StoredAges};
-pub use startup::{JoinEntry, Startup};
+pub use saved::{EventMark, LastRun, LastView, Peers, SavedState, StoredAges};
+pub use startup::{Identity, JoinEntry, NodeError, Startup};
 pub use stats::{
     Counts, Direction, EventCount, ProbeKind, ProbeLoad, ProbeOutcome, Queue, Rejection, Stats,
     SuspicionOutcome, Transport,
@@ -96,8 +100,7 @@ const _: () = assert!(size_of::<Entry<ArrivalWindow>>() <= 48);
 /// One node of the cluster.
 ///
 /// # Contract
-/// - Only [`handle_command`](Node::handle_command) and [`handle`](Node::handle) change a running
-///   node; simulators may [`preload`](Node::preload) a new one. Invalid packets never fail a call.
+/// - Only the methods that take [`Effects`] change a running node. Invalid packets never fail a call.
 ///   They are counted and dropped.
 /// - `now` must never decrease. The node panics if it does.
 /// - Only [`Input::Deadline`] fires timers. Pass in everything received before it, so that a
@@ -143,10 +146,10 @@ pub struct Node {
 
 impl Node {
     /// Starts a node at `now`, for the first time or from its [saved state](Node::saved_state). It appends
-    /// events and notifications to `effects`, but sends nothing yet.
+    /// events to `effects`, but sends nothing yet.
     ///
     /// # Errors
-    /// The configuration or the identity is invalid.
+    /// The configuration, the identity or the maintenance window is invalid.
     pub fn start(
         identity: Identity,
         config: Config,
@@ -154,51 +157,125 @@ impl Node {
         now: Instant,
         effects: &mut Effects,
     ) -> Result<Self, NodeError> {
-        let bootstrap = match startup.join.is_empty() {
-            true => Bootstrap::Alone,
-            false => Bootstrap::Join,
-        };
-        let mut node = Node::new(identity, config, bootstrap, startup.rng_seed, now)?;
-
-        node.cx.swap_effects(effects);
-        node.subsystems.start(&mut node.cx, startup);
-        node.cx.swap_effects(effects);
-        Ok(node)
-    }
-
-    /// Creates a node without a wall clock or saved state; see [`start`](Node::start). All its random
-    /// choices derive from `rng_seed`.
-    ///
-    /// # Errors
-    /// The configuration or the identity is invalid.
-    pub fn new(
-        identity: Identity,
-        config: Config,
-        bootstrap: Bootstrap,
-        rng_seed: u64,
-        now: Instant,
-    ) -> Result<Self, NodeError> {
-        let mut cx = Context::new(identity, config, bootstrap, rng_seed, now)?;
+        let life = Life::at_start(!startup.join.is_empty());
+        let mut cx = Context::new(identity, config, life, startup.rng_seed, now)?;
         let subsystems = Subsystems::new(&mut cx);
-        Ok(Node { cx, subsystems })
+        let mut node = Node { cx, subsystems };
+
+        node.cx.swap_effects(effects);
+        let started = node.subsystems.start(&mut node.cx, startup);
+        node.cx.swap_effects(effects);
+        started?;
+        Ok(node)
     }
 
     /// Executes `command` at `now` and appends its consequences to `effects`.
     pub fn handle_command(&mut self, now: Instant, command: Command<'_>, effects: &mut Effects) {
-        self.cx.swap_effects(effects);
-        self.subsystems.execute(&mut self.cx, now, command);
-        self.cx.swap_effects(effects);
+        let is_deadline = matches!(command, Command::Input(Input::Deadline));
+        self.call(now, effects, |subsystems, cx| {
+            subsystems.execute(cx, command)
+        });
+        debug_assert!(
+            !is_deadline || self.next_deadline() > now,
+            "the deadline did not advance"
+        );
     }
 
-    /// Handles `input` at `now` and appends its consequences to `outbox`. Prefer
-    /// [`handle_command`](Node::handle_command), which also reports [`Notification`]s.
-    pub fn handle(&mut self, now: Instant, input: Input<'_>, outbox: &mut Outbox) {
-        let mut effects = Effects {
-            outbox: std::mem::take(outbox),
-            notifications: Vec::new(),
-        };
-        self.handle_command(now, Command::Input(input), &mut effects);
-        *outbox = effects.outbox;
+    /// Changes the local tags or maintenance window, and gossips the result.
+    ///
+    /// # Errors
+    /// The metadata would be invalid. Nothing is changed.
+    pub fn change_metadata(
+        &mut self,
+        now: Instant,
+        change: &MetadataChange,
+        effects: &mut Effects,
+    ) -> Result<MetadataOutcome, MetadataError> {
+        self.call(now, effects, |subsystems, cx| {
+            metadata::change_local(cx, &mut subsystems.piggyback.gossip, change)
+        })
+    }
+
+    /// Changes the local service instances atomically, and gossips the result.
+    ///
+    /// # Errors
+    /// A change is invalid or exceeds a limit. Nothing is changed.
+    pub fn change_services(
+        &mut self,
+        now: Instant,
+        changes: &[ServiceChange],
+        effects: &mut Effects,
+    ) -> Result<MetadataOutcome, ServiceError> {
+        self.call(now, effects, |subsystems, cx| {
+            metadata::change_services(cx, &mut subsystems.piggyback.gossip, changes)
+        })
+    }
+
+    /// Changes the advertised address within the current generation, and announces it. The node must
+    /// already receive at the new address.
+    ///
+    /// # Errors
+    /// The address cannot be advertised. Nothing is changed.
+    pub fn set_address(
+        &mut self,
+        now: Instant,
+        address: SocketAddr,
+        effects: &mut Effects,
+    ) -> Result<MetadataOutcome, MetadataError> {
+        self.call(now, effects, |subsystems, cx| {
+            let gossip = &mut subsystems.piggyback.gossip;
+            subsystems.lifecycle.set_address(cx, gossip, address)
+        })
+    }
+
+    /// Changes the keyring and distributes it. Returns whether the change had an effect, or `None` if
+    /// the node has no keyring.
+    #[doc(hidden)]
+    pub fn change_keyring(
+        &mut self,
+        now: Instant,
+        change: &KeyringChange,
+        effects: &mut Effects,
+    ) -> Option<Result<bool, KeyringError>> {
+        self.call(now, effects, |subsystems, cx| {
+            subsystems.piggyback.keys.change(cx, change)
+        })
+    }
+
+    /// Sends the query `name` to `members`, which may include this node, and returns its id. Their
+    /// results are reported as [`Event::QueryReplied`] within `timeout`.
+    ///
+    /// # Errors
+    /// The query is invalid or rate limited, or the node is not ready. Nothing was sent.
+    pub fn start_query(
+        &mut self,
+        now: Instant,
+        name: &str,
+        payload: &[u8],
+        members: &[NodeName],
+        timeout: Duration,
+        effects: &mut Effects,
+    ) -> Result<u64, QueryError> {
+        self.call(now, effects, |subsystems, cx| {
+            subsystems
+                .queries
+                .start(cx, name, payload, members, timeout)
+        })
+    }
+
+    /// Runs `operation` at `now`, followed by the work that it makes due.
+    fn call<T>(
+        &mut self,
+        now: Instant,
+        effects: &mut Effects,
+        operation: impl FnOnce(&mut Subsystems, &mut Context) -> T,
+    ) -> T {
+        self.cx.swap_effects(effects);
+        self.subsystems.advance(&mut self.cx, now);
+        let result = operation(&mut self.subsystems, &mut self.cx);
+        self.subsystems.finish_call(&mut self.cx);
+        self.cx.swap_effects(effects);
+        result
     }
 
     /// The time at which the node next needs [`Input::Deadline`]. There always is one.

@@ -17,13 +17,13 @@ use rumord::member::{
     Tags, UserEvent,
 };
 use rumord::protocol::{
-    Bootstrap, Command, Config, Effects, ExchangeId, Identity, Input, Node, Notification,
-    QueryAnswer, RELEASE_UNIX_SECONDS, Startup, StreamId, Transmit, WatchAction, WatchEnd,
+    Command, Config, Effects, Event, ExchangeId, Identity, Input, Node, Notification, QueryAnswer,
+    RELEASE_UNIX_SECONDS, SavedState, Startup, StreamId, Transmit, WatchAction, WatchEnd,
 };
 use rumord::time::Instant;
 use rumord::wire::ClusterTag;
 
-use super::commands::{self, Opcode};
+use super::commands::{self, Call, Opcode};
 use super::cursor::Cursor;
 use super::invariants::Checker;
 
@@ -57,8 +57,22 @@ pub fn address(number: u16) -> SocketAddr {
     ([10, 0, high, low], 7480).into()
 }
 
+/// The way in which a node enters its cluster.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Bootstrap {
+    /// The node has no join addresses and is ready at once.
+    Alone,
+    /// The node is ready once a join address has sent it the table.
+    Join,
+}
+
 /// Creates a node without peers.
 pub fn node(number: u16, bootstrap: Bootstrap, tags: Tags) -> Node {
+    restarted_node(number, bootstrap, tags, SavedState::default())
+}
+
+/// Creates a node from the state of an earlier run.
+pub fn restarted_node(number: u16, bootstrap: Bootstrap, tags: Tags, saved: SavedState) -> Node {
     let identity = Identity {
         name: name(number),
         cluster: "default".into(),
@@ -73,6 +87,8 @@ pub fn node(number: u16, bootstrap: Bootstrap, tags: Tags) -> Node {
     if bootstrap == Bootstrap::Join {
         startup.join.push(address(1).into());
     }
+    startup.expects_scale_downs = saved.has_known_others;
+    startup.saved = saved;
     startup.keyring = Some(ring());
     startup.serves_queries = true;
     startup.detects_exits = true;
@@ -191,6 +207,8 @@ pub struct Cluster {
     watched: BTreeMap<StreamId, u16>,
     /// The notifications of all nodes, in order.
     pub notifications: Vec<Notification>,
+    /// The events of all nodes, in order.
+    pub events: Vec<Event>,
     /// Every frame that was sent, in order.
     pub traffic: Vec<SentFrame>,
 }
@@ -213,6 +231,7 @@ impl Cluster {
             checkers: BTreeMap::new(),
             watched: BTreeMap::new(),
             notifications: Vec::new(),
+            events: Vec::new(),
             last_stream_id: 0,
             openers: BTreeMap::new(),
             traffic: Vec::new(),
@@ -244,6 +263,7 @@ impl Cluster {
                 cluster.run(Duration::from_secs(20));
                 cluster.traffic.clear();
                 cluster.notifications.clear();
+                cluster.events.clear();
                 cluster
             };
         }
@@ -257,7 +277,7 @@ impl Cluster {
             .map(commands::instance)
             .map(ServiceChange::Put)
             .collect();
-        cluster.execute(OWNER, Command::ChangeServices(&changes));
+        cluster.execute(OWNER, Call::ChangeServices(&changes));
         cluster
     }
 
@@ -295,7 +315,7 @@ impl Cluster {
     }
 
     /// Runs a command on a node and applies its effects.
-    pub fn execute<'a>(&mut self, number: u16, command: impl Into<Command<'a>>) {
+    pub fn execute<'a>(&mut self, number: u16, command: impl Into<Call<'a>>) {
         let Some(node) = self.nodes.get_mut(&number) else {
             return;
         };
@@ -323,10 +343,11 @@ impl Cluster {
             .events
             .iter()
             .filter_map(|event| match event {
-                rumord::protocol::Event::User(event) => Some(event.event_ref()),
+                Event::User(event) => Some(event.event_ref()),
                 _ => None,
             })
             .collect();
+        self.events.extend(outbox.events);
         if !user_events.is_empty() {
             self.execute(
                 number,
@@ -412,7 +433,7 @@ impl Cluster {
                 self.execute(to, Input::Reply { exchange, frame });
             }
             Arrival::WatchEnded(exchange, end) => {
-                self.execute(to, Command::WatchEnded { exchange, end })
+                self.execute(to, Input::WatchEnded { exchange, end })
             }
             Arrival::Ended(exchange) => self.execute(to, Input::ExchangeEnded { exchange }),
         }
@@ -584,13 +605,13 @@ fn record_traffic() -> Vec<SentFrame> {
 
     // Member 2 publishes two events that fit into datagrams, and member 3 one that does not.
     let small = [event(2, 1, b"v1".to_vec()), event(2, 2, vec![7; 900])];
-    cluster.execute(2, Input::Publish { events: &small });
+    cluster.execute(2, Command::Publish { events: &small });
     let large = [event(3, 1, vec![8; 5000])];
-    cluster.execute(3, Input::Publish { events: &large });
+    cluster.execute(3, Command::Publish { events: &large });
 
     let length = Duration::from_secs(2);
     let pause = Duration::from_millis(200);
-    cluster.execute(4, Input::AwaitAgreement { length, pause });
+    cluster.execute(4, Command::AwaitAgreement { length, pause });
     cluster.run(Duration::from_secs(3));
 
     // Node 1 waits for a checkpoint, while its tags outgrow a record and shrink again.
@@ -610,7 +631,7 @@ fn record_traffic() -> Vec<SentFrame> {
     cluster.run(Duration::from_secs(12));
 
     let timeout = Duration::from_secs(1);
-    cluster.execute(3, Input::Leave { timeout });
+    cluster.execute(3, Command::Leave { timeout });
     cluster.run(Duration::from_secs(3));
     cluster.traffic
 }

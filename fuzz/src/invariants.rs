@@ -9,12 +9,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 
 use rumord::protocol::{
-    Command, Config, Effects, Input, MEMBERS_MAX, Node, Notification, Outbox, Transmit, WatchAction,
+    Command, Config, Effects, Input, MEMBERS_MAX, Node, Notification, Outbox, SavedState, Transmit,
+    WatchAction,
 };
 use rumord::time::Instant;
 use rumord::wire::{self, Carrier, Gossip, Message, RecordUpdate, STREAM_FRAME_BYTES_MAX, Update};
 
 use super::cluster::tag;
+use super::commands::Call;
 use super::frames::KIND_OFFSET;
 
 /// Messages that one input may cause in a cluster of a few members.
@@ -87,18 +89,40 @@ impl Balance {
 }
 
 impl Checker {
-    /// Runs `command` on `node` at `now`, and asserts every invariant.
-    pub fn execute(&mut self, node: &mut Node, now: Instant, command: Command<'_>) -> Effects {
-        let mut before = Before::of(node, now, &command);
+    /// The checker of a node that starts from `saved`.
+    pub fn with_saved(saved: &SavedState) -> Self {
+        let left_together = saved
+            .last_run
+            .view
+            .iter()
+            .flat_map(|view| &view.left_together);
+        Checker {
+            known: saved
+                .members
+                .iter()
+                .chain(left_together)
+                .map(|peer| peer.address)
+                .collect(),
+            ..Checker::default()
+        }
+    }
+
+    /// Makes `call` on `node` at `now`, and asserts every invariant.
+    pub fn execute(&mut self, node: &mut Node, now: Instant, call: Call<'_>) -> Effects {
+        let input = match call {
+            Call::Command(Command::Input(input)) => Some(input),
+            _ => None,
+        };
+        let mut before = Before::of(node, now, input);
         // The addresses in a ping-req must not justify the pings that it causes, so copy the known ones
         // before learning those.
         if let Some(Message::PingReq(_)) = before.message {
             before.known = self.known.clone();
         }
-        self.learn_addresses(node, &command, &before);
+        self.learn_addresses(node, input, &before);
 
         let mut effects = Effects::new();
-        node.handle_command(now, command, &mut effects);
+        call.apply(node, now, &mut effects);
 
         for notification in &effects.notifications {
             if let Notification::Watch(action) = notification {
@@ -122,29 +146,22 @@ impl Checker {
         effects
     }
 
-    /// Notes the addresses that `command` allows the node to contact.
-    fn learn_addresses(&mut self, node: &Node, command: &Command<'_>, before: &Before) {
+    /// Notes the addresses that `input` allows the node to contact.
+    fn learn_addresses(&mut self, node: &Node, input: Option<Input<'_>>, before: &Before) {
         if let Some(message) = &before.message {
             self.known.extend(addresses_in(message));
         }
 
-        match *command {
-            Command::Input(Input::Join { addresses }) => self.known.extend(addresses),
-            Command::Input(Input::Remember { members }) => {
-                self.known.extend(members.iter().map(|peer| peer.address));
-            }
-            Command::RestoreView(view) => {
-                self.known
-                    .extend(view.left_together.iter().map(|peer| peer.address));
-            }
+        match input {
+            Some(Input::Join { addresses }) => self.known.extend(addresses),
             // The announcement of a return is valid, but has no `Message` to take its address from.
-            Command::Input(Input::Datagram { payload, .. }) if !before.is_malformed => {
+            Some(Input::Datagram { payload, .. }) if !before.is_malformed => {
                 self.known.extend(returned_address(payload));
             }
             _ => {}
         }
 
-        if let Command::Input(Input::Datagram { from, .. }) = *command
+        if let Some(Input::Datagram { from, .. }) = input
             && !node.state().ready
         {
             // A node that has not joined may try to join through whoever pings it.
@@ -209,20 +226,20 @@ impl Checker {
 }
 
 impl Before {
-    fn of(node: &Node, now: Instant, command: &Command<'_>) -> Self {
-        let input = match *command {
-            Command::Input(Input::Datagram { from, payload }) => InputKind::Datagram {
+    fn of(node: &Node, now: Instant, input: Option<Input<'_>>) -> Self {
+        let kind = match input {
+            Some(Input::Datagram { from, payload }) => InputKind::Datagram {
                 from,
                 bytes: payload.len(),
             },
-            Command::Input(Input::Request { .. }) => InputKind::Request,
-            Command::Input(Input::Deadline) => InputKind::Deadline,
+            Some(Input::Request { .. }) => InputKind::Request,
+            Some(Input::Deadline) => InputKind::Deadline,
             _ => InputKind::Other,
         };
 
-        let received = match *command {
-            Command::Input(Input::Datagram { payload, .. }) => Some((payload, Carrier::Datagram)),
-            Command::Input(Input::Request { frame, .. } | Input::Reply { frame, .. }) => {
+        let received = match input {
+            Some(Input::Datagram { payload, .. }) => Some((payload, Carrier::Datagram)),
+            Some(Input::Request { frame, .. } | Input::Reply { frame, .. }) => {
                 Some((frame, Carrier::Stream))
             }
             _ => None,
@@ -232,7 +249,7 @@ impl Before {
         let is_malformed = received.is_some() && message.is_none();
 
         Before {
-            input,
+            input: kind,
             is_malformed,
             is_due: node.next_deadline() <= now,
             message,

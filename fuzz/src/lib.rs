@@ -31,6 +31,7 @@ pub mod mutation;
 pub mod names;
 pub mod patches;
 pub mod peers;
+mod saved;
 pub mod script;
 pub mod seeds;
 pub mod services;

@@ -9,11 +9,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use rumord::member::{
-    EventRef, Lease, NodeId, Record, Service, Standing, Tags, Version, WireRange,
+    EventRef, Lease, NodeId, Record, ServiceChange, ServiceInstance, Standing, Tags, Version,
+    WireRange,
 };
 use rumord::member::{Metadata, NodeName};
 use rumord::protocol::{
-    Bootstrap, Command, Event, ExchangeId, Input, MetadataChange, Node, Outbox, StreamId,
+    Command, Event, ExchangeId, Input, MetadataChange, Node, Outbox, SavedState, StreamId,
     TrafficTally, Transmit,
 };
 use rumord::time::Instant;
@@ -21,15 +22,18 @@ use rumord::wire::{
     self, Ack, Age, Carrier, Gossip, Message, News, Ping, RecordUpdate, Sender, Update,
 };
 
-use super::cluster::{GENERATION, START, address, echo, event, name, node, tag};
+use super::cluster::{
+    Bootstrap, GENERATION, START, address, echo, event, name, restarted_node, tag,
+};
+use super::commands::Call;
 use super::invariants::Checker;
 
 /// The `choice` of [`Machine::operate`] that joins a cluster.
 pub const JOIN: u8 = 0;
 /// The `choice` that forgets a member.
 const FORGET: u8 = 1;
-/// The `choice` that returns to the cluster.
-const RETURN: u8 = 2;
+/// The `choice` that tests the paths to the members.
+const EXAMINE: u8 = 2;
 /// The `choice` that waits until the members agree.
 const AWAIT_AGREEMENT: u8 = 3;
 /// The `choice` that sets the wall clock.
@@ -70,10 +74,15 @@ impl Machine {
     /// With [`Bootstrap::Alone`], the node founds a cluster and learns of the members 2 to 6. Otherwise
     /// it has not joined yet, and knows nobody.
     pub fn new(bootstrap: Bootstrap) -> Self {
+        Machine::restarted(bootstrap, SavedState::default())
+    }
+
+    /// Like [`new`](Self::new), for a node that has run before.
+    pub fn restarted(bootstrap: Bootstrap, saved: SavedState) -> Self {
         let mut machine = Machine {
-            node: node(OWN_NUMBER, bootstrap, Tags::new()),
+            checker: Checker::with_saved(&saved),
+            node: restarted_node(OWN_NUMBER, bootstrap, Tags::new(), saved),
             now: START,
-            checker: Checker::default(),
             last_stream_id: 0,
             last_event_sequence: 0,
             pings: VecDeque::new(),
@@ -213,7 +222,7 @@ impl Machine {
             self.last_event_sequence,
             payload.to_vec(),
         )];
-        self.execute(Input::Publish { events: &events });
+        self.execute(Command::Publish { events: &events });
     }
 
     /// Marks the received events as durable.
@@ -234,18 +243,18 @@ impl Machine {
             })),
             FORGET => {
                 let name = named.unwrap_or_else(|_| name(3));
-                self.execute(Input::Forget { name: &name });
+                self.execute(Command::Forget { name: &name });
             }
-            RETURN => drop(self.execute(Input::Return)),
+            EXAMINE => drop(self.execute(Command::Examine)),
             AWAIT_AGREEMENT => {
                 let pause = Duration::from_millis(200);
-                self.execute(Input::AwaitAgreement { length, pause });
+                self.execute(Command::AwaitAgreement { length, pause });
             }
             SET_WALL_CLOCK => {
                 let since_epoch = Duration::from_secs(GENERATION.0) + length;
                 self.execute(Input::WallClock { since_epoch });
             }
-            LEAVE => drop(self.execute(Input::Leave { timeout: length })),
+            LEAVE => drop(self.execute(Command::Leave { timeout: length })),
             REPORT_TRAFFIC => {
                 let about = named.unwrap_or_else(|_| name(2));
                 let tally = TrafficTally {
@@ -260,26 +269,27 @@ impl Machine {
     }
 
     fn change_metadata(&mut self, choice: u8, text: &str) {
-        let name = || text.parse::<NodeName>().unwrap_or_else(|_| name(9));
-        let change = match choice % 5 {
-            0 => MetadataChange::Tags(Tags::from([("key".into(), text.into())])),
-            1 => MetadataChange::PutService(Service {
-                name: name(),
-                port: 80,
-                tags: Tags::new(),
-            }),
-            2 => MetadataChange::RemoveService(name()),
-            3 => MetadataChange::BeginMaintenance(Lease {
-                length: Duration::from_secs(60),
-                reason: text.into(),
-            }),
-            _ => MetadataChange::EndMaintenance,
+        let put = [ServiceChange::Put(ServiceInstance::new(text, 80))];
+        let remove = [ServiceChange::Remove(text.into())];
+        let lease = Lease {
+            length: Duration::from_secs(60),
+            reason: text.into(),
         };
-        self.execute(Input::Describe { change: &change });
+
+        self.execute(match choice % 5 {
+            0 => Call::ChangeMetadata(MetadataChange::Tags(Tags::from([(
+                "key".into(),
+                text.into(),
+            )]))),
+            1 => Call::ChangeServices(&put),
+            2 => Call::ChangeServices(&remove),
+            3 => Call::ChangeMetadata(MetadataChange::BeginMaintenance(lease)),
+            _ => Call::ChangeMetadata(MetadataChange::EndMaintenance),
+        });
     }
 
     /// Runs a command, and answers the queries that it delivers.
-    pub fn execute<'a>(&mut self, command: impl Into<Command<'a>>) -> Vec<Transmit> {
+    pub fn execute<'a>(&mut self, command: impl Into<Call<'a>>) -> Vec<Transmit> {
         let effects = self
             .checker
             .execute(&mut self.node, self.now, command.into());

@@ -3,14 +3,15 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use rumord::protocol::Bootstrap;
 use rumord::wire::HEADER_BYTES;
 
+use super::cluster::Bootstrap;
 use super::cluster::address;
 use super::commands;
 use super::cursor::{Cursor, put_chunk};
 use super::frames::{KIND_OFFSET, framed, kind};
 use super::machine::{MEMBERS, Machine, OWN_NUMBER};
+use super::saved::saved_state;
 
 /// The maximum number of steps. Further input is ignored.
 const STEPS_MAX: usize = 400;
@@ -73,15 +74,22 @@ const STEPS: [Step; 15] = [
     Step::Command,
 ];
 
+/// The bit of a script's first byte that restarts the node. The next byte then chooses its saved state.
+pub const RESTARTED: u8 = 2;
+
 /// Runs a script. Its first byte selects whether the node has joined a cluster.
 pub fn run(bytes: &[u8]) {
     let mut script = Cursor::new(bytes);
-    let bootstrap = match script.byte() & 1 {
+    let first = script.byte();
+    let bootstrap = match first & 1 {
         // The harness introduces the other members to a node that founds the cluster.
         0 => Bootstrap::Alone,
         _ => Bootstrap::Join,
     };
-    let mut machine = Machine::new(bootstrap);
+    let mut machine = match first & RESTARTED {
+        0 => Machine::new(bootstrap),
+        _ => Machine::restarted(bootstrap, saved_state(OWN_NUMBER, script.byte())),
+    };
 
     for _ in 0..STEPS_MAX {
         if script.is_empty() {

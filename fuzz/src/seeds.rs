@@ -16,7 +16,7 @@ use super::cursor::put_chunk;
 use super::frames::KIND_OFFSET;
 use super::keys::WITH_SECRET;
 use super::machine::{JOIN, LATEST, LEAVE, OPERATIONS, OWN_NUMBER};
-use super::script::{NON_MEMBER, Step, put_frame};
+use super::script::{NON_MEMBER, RESTARTED, Step, put_frame};
 use super::store::{PATCHED_FILE, WHOLE_FILE, WRITE_AHEAD_LOG, valid_database};
 use super::streams::{AS_REPLIES, with_lengths};
 use super::temp_dir::TempDir;
@@ -184,8 +184,7 @@ pub fn streams() -> Vec<Vec<u8>> {
 /// A script that delivers the golden frames to a node with saved peers. One of those frames
 /// announces the return of such a peer.
 fn after_restored_view() -> Vec<u8> {
-    let mut script = vec![JOINED, Step::Command as u8];
-    script.extend(commands::encode(Opcode::RestoreView, COMMAND_NUMBER, b""));
+    let mut script = vec![JOINED | RESTARTED, COMMAND_NUMBER];
 
     // The announcement is among the last frames, and earlier ones may start a join that would suppress it.
     for frame in golden().iter().rev() {

@@ -10,10 +10,10 @@ use rumord::member::{
     Attribute, CHECKS_MAX, Check, Health, INSTANCES_MAX, Metadata, MetadataError, ServiceChange,
     ServiceError, ServiceInstance, ServiceSet, Tags,
 };
-use rumord::protocol::{Bootstrap, Command, Effects, Input, Notification, Transmit};
+use rumord::protocol::{Effects, Input, Transmit};
 use rumord::wire::{self, Carrier, Message};
 
-use super::cluster::{START, address, node, tag};
+use super::cluster::{Bootstrap, START, address, node, tag};
 use super::commands::instance;
 use super::cursor::{Cursor, put_chunk};
 
@@ -100,14 +100,7 @@ fn registrations(set: &ServiceSet) -> Vec<ServiceChange> {
 /// The metadata of a new node after `changes`.
 fn register(changes: &[ServiceChange]) -> Result<Metadata, ServiceError> {
     let mut node = node(1, Bootstrap::Alone, Tags::new());
-    let mut effects = Effects::new();
-    node.handle_command(START, Command::ChangeServices(changes), &mut effects);
-
-    for notification in effects.notifications {
-        if let Notification::ServicesChanged(result) = notification {
-            result?;
-        }
-    }
+    node.change_services(START, changes, &mut Effects::new())?;
     Ok(Metadata::clone(
         node.own_metadata().expect("a new node has metadata"),
     ))

@@ -4,9 +4,9 @@ use std::pin::pin;
 use std::task::{Context, Poll, Waker};
 
 use rumord::node::read_stream_frame;
-use rumord::protocol::Bootstrap;
 use rumord::wire::STREAM_FRAME_BYTES_MAX;
 
+use super::cluster::Bootstrap;
 use super::machine::{JOIN, LATEST, Machine};
 use super::script::source;
 

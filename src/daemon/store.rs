@@ -244,7 +244,7 @@ impl SqliteStore {
     }
 
     /// The node's place in its cluster, as it was last recorded.
-    pub(in crate::daemon) fn last_run(&self) -> LastRun {
+    pub fn last_run(&self) -> LastRun {
         locked(&self.shared.last_run).clone()
     }
 

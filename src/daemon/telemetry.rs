@@ -26,7 +26,7 @@ pub use self::metrics::Metrics;
 use self::journal::Journal;
 use crate::api::HEALTH_KIND;
 use crate::node::{HealthEvent, Observer, SendFailures};
-use crate::protocol::{Event, Notification};
+use crate::protocol::Event;
 
 /// How often histogram samples are aggregated, which bounds their memory between scrapes.
 const UPKEEP_PERIOD: Duration = Duration::from_secs(5);
@@ -62,10 +62,6 @@ impl Observer for Telemetry {
     fn event(&self, event: &Event) {
         self.metrics.observe(event);
         self.journal.note(event);
-    }
-
-    fn notification(&self, notification: &Notification) {
-        self.metrics.observe_notification(notification);
     }
 
     fn service_health(&self, _event: &HealthEvent) {

@@ -29,7 +29,7 @@ mod output;
 mod panics;
 mod peers;
 pub(super) mod publisher;
-pub(super) mod queries;
+mod queries;
 mod requests;
 pub(super) mod results;
 mod streams;
@@ -56,7 +56,7 @@ use crate::node::net::advertise::Advertised;
 use crate::node::net::stream::StreamInput;
 use crate::node::options::{NodeConfig, Observer};
 use crate::node::queries::responder::{Answer, Responders};
-use crate::protocol::{Command, Coordinates, Input, Node, Notification, Renumbering};
+use crate::protocol::{Command, Coordinates, Effects, Input, Node, Renumbering};
 use crate::time::Instant;
 use events::{EventPipeline, EventsRead, StoreInput};
 use inbox::{Inbox, Request};
@@ -209,8 +209,18 @@ impl Driver {
 
     /// Runs `command` in the core. Its events and transmissions wait for the next flush.
     pub(super) fn execute<'a>(&mut self, command: impl Into<Command<'a>>) {
-        let notifications = self.core.call(self.clock.now(), command);
+        self.execute_at(self.clock.now(), command);
+    }
+
+    fn execute_at<'a>(&mut self, now: Instant, command: impl Into<Command<'a>>) {
+        self.call(|core, effects| core.handle_command(now, command.into(), effects));
+    }
+
+    /// Runs an operation of the core, and does the work that it asks for.
+    fn call<T>(&mut self, operation: impl FnOnce(&mut Node, &mut Effects) -> T) -> T {
+        let (result, notifications) = self.core.call(operation);
         self.route(notifications);
+        result
     }
 
     /// Runs all timers that are due.
@@ -241,13 +251,11 @@ impl Driver {
 
             // `execute` would read the clock again, and the deadline below would then go back in
             // time.
-            let notifications = self.core.call(now, Command::RetainSeeds(&seeds));
-            self.route(notifications);
+            self.execute_at(now, Input::SeedsResolved(&seeds));
         }
 
         if now >= self.core.node().next_deadline() {
-            let notifications = self.core.call(now, Input::Deadline);
-            self.route(notifications);
+            self.execute_at(now, Input::Deadline);
             self.publish_coordinates();
         }
     }
@@ -256,8 +264,7 @@ impl Driver {
         if self.clock.check_wall_clock() == WallClock::Stepped {
             tracing::info!("the system clock was stepped");
             let since_epoch = self.clock.source.since_epoch();
-            let notifications = self.core.call(now, Input::WallClock { since_epoch });
-            self.route(notifications);
+            self.execute_at(now, Input::WallClock { since_epoch });
         }
 
         self.events.maintain(self.clock.now());
@@ -285,18 +292,10 @@ impl Driver {
             return;
         };
 
-        let notifications = self.core.call(now, Command::SetAddress(address));
-        let error = notifications
-            .iter()
-            .find_map(|notification| match notification {
-                Notification::AddressSet(outcome) => outcome.as_ref().err(),
-                _ => None,
-            });
-        match error {
-            Some(error) => tracing::warn!(%address, %error, "cannot change the advertised address"),
-            None => self.advertised.adopt(address, reason),
+        match self.call(|core, effects| core.set_address(now, address, effects)) {
+            Ok(_) => self.advertised.adopt(address, reason),
+            Err(error) => tracing::warn!(%address, %error, "cannot change the advertised address"),
         }
-        self.route(notifications);
     }
 
     async fn wait(&mut self, requests: &mut Inbox) -> Wake {
@@ -342,7 +341,11 @@ impl Driver {
             let now = self.clock.now();
             match self.transport.receive(&mut self.advertised, now) {
                 Ok(Some(input)) => {
-                    let notifications = self.core.call(now, input);
+                    // `input` borrows the transport's buffer, so it cannot go through `execute_at`.
+                    let handle = |core: &mut Node, effects: &mut Effects| {
+                        core.handle_command(now, input.into(), effects)
+                    };
+                    let ((), notifications) = self.core.call(handle);
                     self.route(notifications);
                 }
                 Ok(None) => {}
@@ -409,8 +412,8 @@ impl Driver {
         }
 
         let mut frame = Vec::new();
-        if let Some(command) = self.transport.accept(input, &mut frame, self.clock.now()) {
-            self.execute(command);
+        if let Some(input) = self.transport.accept(input, &mut frame, self.clock.now()) {
+            self.execute(input);
         }
     }
 
@@ -426,7 +429,7 @@ impl Driver {
         match durable {
             Durable::Own(events) => {
                 let (events, permits): (Vec<_>, Vec<_>) = events.into_iter().unzip();
-                self.execute(Input::Publish { events: &events });
+                self.execute(Command::Publish { events: &events });
                 // Count the events in the core before releasing their slots.
                 self.events.count_backlog(self.core.node());
                 drop(permits);
@@ -434,7 +437,7 @@ impl Driver {
             Durable::Received(events) => {
                 let rejected = self.events.take_rejected(self.core.node());
                 if !rejected.is_empty() {
-                    self.execute(Command::RejectEvents(&rejected));
+                    self.execute(Input::EventsRejected(&rejected));
                 }
                 self.execute(Input::Stored { events: &events });
             }
@@ -443,7 +446,7 @@ impl Driver {
 
     fn on_events_read(&mut self, (stream, events): EventsRead) {
         let events = events.as_deref();
-        self.execute(Command::EventsRead { stream, events });
+        self.execute(Input::EventsRead { stream, events });
     }
 
     fn on_query_answer(&mut self, (token, answer): Answer) {

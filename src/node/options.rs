@@ -16,7 +16,7 @@ use crate::node::net::address::AddressSpec;
 use crate::node::net::memory::VirtualHost;
 use crate::node::net::send_failures::SendFailures;
 use crate::node::snapshot::doubts::DOUBT_TIMEOUT;
-use crate::protocol::{Config, Event, Notification};
+use crate::protocol::{Config, Event};
 use crate::wire::SealingMode;
 
 /// All settings of a node. The methods of [`Builder`](crate::node::Builder) document them.
@@ -108,9 +108,6 @@ pub(crate) struct GossipAddresses {
 pub trait Observer: Send + Sync {
     /// Called on the protocol's task.
     fn event(&self, event: &Event);
-
-    /// Like [`event`](Self::event), for notifications. Does nothing by default.
-    fn notification(&self, _notification: &Notification) {}
 
     /// Like [`event`](Self::event), for changes of an instance's health. Does nothing by default.
     fn service_health(&self, _event: &HealthEvent) {}

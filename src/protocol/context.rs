@@ -34,11 +34,10 @@ use std::num::NonZeroU8;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::command::{Effects, Notification};
 use super::config::Config;
 use super::heartbeat_phi::ArrivalWindow;
-use super::input::{Bootstrap, Identity, NodeError};
-use super::outbox::{Event, ExchangeId};
+use super::outbox::{Effects, Event, ExchangeId, Notification};
+use super::startup::{Identity, NodeError};
 use super::stats::{Queue, Rejection, Stats};
 use super::table::Table;
 use crate::member::{Metadata, NameHash, Standing};
@@ -123,7 +122,7 @@ impl Context {
     pub fn new(
         identity: Identity,
         config: Config,
-        bootstrap: Bootstrap,
+        life: Life,
         rng_seed: u64,
         now: Instant,
     ) -> Result<Self, NodeError> {
@@ -143,7 +142,7 @@ impl Context {
                 identity.node_id,
                 first_period,
             ),
-            life: Life::at_start(bootstrap == Bootstrap::Join),
+            life,
             now,
             table,
             contacts: Contacts::default(),
@@ -206,7 +205,7 @@ impl Context {
         self.effects.outbox.events.push(event);
     }
 
-    /// Reports a notification to the caller.
+    /// Asks the driver to do some work.
     pub fn notify(&mut self, notification: Notification) {
         self.effects.notifications.push(notification);
     }

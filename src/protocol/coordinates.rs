@@ -20,8 +20,8 @@ use std::fmt;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use super::command::Notification;
 use super::context::Context;
+use super::outbox::Event;
 use super::stats::Rejection;
 use crate::member::{Coordinate, NameHash};
 use crate::sorted::SortedMap;
@@ -119,7 +119,7 @@ impl Locator {
             .add(rtt, local.rtt(&remote));
         if let Some(moved) = vivaldi::update(&local, &remote, rtt, &mut cx.rngs.coordinates) {
             self.known.entries_mut().insert(cx.local.hash, moved);
-            cx.notify(Notification::CoordinateMoved(moved));
+            cx.emit(Event::CoordinateMoved(moved));
         }
     }
 

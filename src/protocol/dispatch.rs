@@ -16,7 +16,7 @@ mod watches;
 
 use std::time::Duration;
 
-use super::command::{Command, Notification};
+use super::command::Command;
 use super::context::{Context, Life};
 use super::coordinates::Locator;
 use super::events::fits_datagram;
@@ -71,93 +71,58 @@ impl Subsystems {
         }
     }
 
-    /// Executes one command at `now`.
-    pub fn execute(&mut self, cx: &mut Context, now: Instant, command: Command<'_>) {
-        self.advance(cx, now);
+    /// Executes one command.
+    pub fn execute(&mut self, cx: &mut Context, command: Command<'_>) {
+        let Self {
+            piggyback,
+            prober,
+            membership,
+            lifecycle,
+            ..
+        } = self;
 
-        let is_deadline = matches!(command, Command::Input(Input::Deadline));
         match command {
             Command::Input(input) => self.on_input(cx, input),
-            Command::RefreshCoordinates => self.locator.start_refresh(cx),
-            Command::Query {
-                name,
-                payload,
-                members,
-                timeout,
-            } => self.queries.start(cx, name, payload, members, timeout),
+
+            Command::Leave { timeout } => self.leave(cx, timeout),
+            Command::AnnounceRestart { timeout } => {
+                lifecycle.begin_handover(cx, Departure::Restart, timeout);
+            }
+            Command::HandOver { timeout } => {
+                lifecycle.begin_handover(cx, Departure::Unannounced, timeout);
+            }
+            Command::Forget { name } => lifecycle.forget(cx, piggyback, prober, membership, name),
+            Command::ForceForget(name) => {
+                lifecycle.force_forget(cx, piggyback, prober, membership, name);
+            }
+
+            Command::Publish { events } => {
+                for event in events {
+                    if event.delivery == Delivery::AtLeastOnce {
+                        membership.note_event(cx, !fits_datagram(cx, event));
+                    }
+                }
+                piggyback.events.on_publish(cx, events);
+            }
+            Command::AnswerQuery { token, answer } => self.queries.answer(cx, token, answer),
+
+            Command::AwaitAgreement { length, pause } => {
+                piggyback.gossip.await_convergence(cx, length, pause);
+            }
             Command::AwaitCheckpoint { mark, length } => {
                 let is_connected = self.is_connected();
                 self.checkpoints.request(cx, mark, length, is_connected);
             }
-            Command::ServeQueries => self.queries.responder.enable(),
-            Command::AnswerQuery { token, answer } => self.queries.answer(cx, token, answer),
-            Command::AttachEventStore { gaps } => self.piggyback.events.attach_store(gaps),
-            Command::OfferEventsOf(origins) => {
-                for origin in origins {
-                    self.piggyback.events.retain_origin(cx, origin);
-                }
-            }
-            Command::SetFirstStart { age, peers, .. } => {
-                self.piggyback.events.set_first_start(cx, age, peers);
-            }
-            Command::RestoreEventAges(ages) => self.piggyback.events.restore_ages(cx, ages),
-            Command::RestorePeerAges(ages) => self.piggyback.events.restore_peer_ages(cx, ages),
-            Command::RestoreHandover(upto) => self.piggyback.events.restore_handover(cx, upto),
-            Command::RejectEvents(events) => self.piggyback.events.reject_events(cx, events),
-            Command::ExpectEvents(count) => self.piggyback.events.expect_events(count),
-            Command::EventsRead { stream, events } => {
-                self.piggyback.events.on_events_read(cx, stream, events);
-            }
-            Command::AnnounceRestart { timeout } => {
-                self.lifecycle
-                    .begin_handover(cx, Departure::Restart, timeout);
-            }
-            Command::HandOver { timeout } => {
-                self.lifecycle
-                    .begin_handover(cx, Departure::Unannounced, timeout);
-            }
-            Command::RetainSeeds(addresses) => {
-                let events = &mut self.piggyback.events;
-                self.lifecycle.retain_seeds(cx, events, addresses);
-            }
-            Command::ExchangeRefused(exchange) => self.on_exchange_refused(cx, exchange),
-            Command::ExpectScaleDowns => self.lifecycle.expect_scale_downs(),
-            Command::EnableWatches => self.watches.enabled = true,
-            Command::WatchEnded { exchange, end } => self.on_watch_ended(cx, exchange, end),
-            Command::ForceForget(name) => {
-                let piggyback = &mut self.piggyback;
-                let prober = &mut self.prober;
-                self.lifecycle
-                    .force_forget(cx, piggyback, prober, &mut self.membership, name);
-            }
-            Command::RestoreView(view) => self.lifecycle.restore_view(cx, view),
-            Command::ChangeServices(changes) => {
-                let outcome = metadata::change_services(cx, &mut self.piggyback.gossip, changes);
-                cx.notify(Notification::ServicesChanged(outcome));
-            }
-            Command::SetAttribute(attribute, value) => {
-                metadata::set_attribute(cx, &mut self.piggyback.gossip, attribute, value);
-            }
-            Command::SetTag(key, value) => {
-                metadata::set_tag(cx, &mut self.piggyback.gossip, key, value);
-            }
-            Command::SetAddress(address) => {
-                let outcome = self
-                    .lifecycle
-                    .set_address(cx, &mut self.piggyback.gossip, address);
-                cx.notify(Notification::AddressSet(outcome));
-            }
-        }
 
-        self.finish_command(cx);
-        debug_assert!(
-            !is_deadline || cx.next_deadline() > now,
-            "the deadline did not advance"
-        );
+            Command::ReplaceKeyring(ring) => piggyback.keys.install(ring),
+            Command::PollKeyrings => piggyback.keys.start_poll(cx, lifecycle.awaited(cx)),
+            Command::Examine => prober.start_diagnosis(cx),
+            Command::RefreshCoordinates => self.locator.start_refresh(cx),
+        }
     }
 
-    /// Does the work that any command can make due.
-    fn finish_command(&mut self, cx: &mut Context) {
+    /// Does the work that any call can make due.
+    pub fn finish_call(&mut self, cx: &mut Context) {
         self.lifecycle
             .supersede_discarded_run(cx, &mut self.piggyback, &mut self.membership);
         self.depart_after_handover(cx);
@@ -208,36 +173,26 @@ impl Subsystems {
                 lifecycle.on_stream_closed(stream);
                 self.watches.incoming.on_stream_closed(stream);
             }
-            Input::Forget { name } => lifecycle.forget(cx, piggyback, prober, membership, name),
-            Input::Return => {}
             Input::ExchangeEnded { exchange } => self.on_exchange_ended(cx, exchange),
-            Input::Deadline => self.on_deadline(cx),
-            Input::Join { addresses } => lifecycle.join(cx, addresses),
-            Input::Remember { members } => self.restore_members(cx, members),
-            Input::Leave { timeout } => self.leave(cx, timeout),
-            Input::Describe { change } => metadata::change_local(cx, &mut piggyback.gossip, change),
-            Input::Publish { events } => {
-                for event in events {
-                    if event.delivery == Delivery::AtLeastOnce {
-                        membership.note_event(cx, !fits_datagram(cx, event));
-                    }
-                }
-                piggyback.events.on_publish(cx, events);
-            }
-            Input::Stored { events } => piggyback.events.on_stored(cx, events),
-            Input::RestoreEvents { events, marks } => {
-                piggyback.events.on_restore_events(cx, events, marks)
-            }
-            Input::Keyring { ring } => piggyback.keys.install(ring),
-            Input::ChangeKeyring { change } => piggyback.keys.change(cx, change),
-            Input::PollKeyrings => piggyback.keys.start_poll(cx, lifecycle.awaited(cx)),
-            Input::Examine => prober.start_diagnosis(cx),
-            Input::WallClock { since_epoch } => prober.on_wall_clock(cx, since_epoch),
+            Input::ExchangeRefused { exchange } => self.on_exchange_refused(cx, exchange),
+            Input::WatchEnded { exchange, end } => self.on_watch_ended(cx, exchange, end),
             Input::Traffic { member, tally } => {
-                membership.on_traffic(cx, piggyback, prober, member, tally)
+                membership.on_traffic(cx, piggyback, prober, member, tally);
             }
-            Input::AwaitAgreement { length, pause } => {
-                piggyback.gossip.await_convergence(cx, length, pause)
+
+            Input::Deadline => self.on_deadline(cx),
+            Input::WallClock { since_epoch } => prober.on_wall_clock(cx, since_epoch),
+
+            Input::Join { addresses } => lifecycle.join(cx, addresses),
+            Input::SeedsResolved(addresses) => {
+                lifecycle.retain_seeds(cx, &mut piggyback.events, addresses);
+            }
+
+            Input::Stored { events } => piggyback.events.on_stored(cx, events),
+            Input::EventsRejected(events) => piggyback.events.reject_events(cx, events),
+            Input::EventsPending(count) => piggyback.events.expect_events(count),
+            Input::EventsRead { stream, events } => {
+                piggyback.events.on_events_read(cx, stream, events);
             }
         }
     }
@@ -276,7 +231,8 @@ impl Subsystems {
         }
     }
 
-    fn advance(&mut self, cx: &mut Context, now: Instant) {
+    /// Moves the time to `now`, before a call.
+    pub fn advance(&mut self, cx: &mut Context, now: Instant) {
         let before = cx.now;
         assert!(now >= before, "time went back from {before:?} to {now:?}");
         let overslept = cx.has_overslept(now).then(|| now.since(before));

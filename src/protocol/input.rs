@@ -1,78 +1,15 @@
-//! The inputs of the core.
+//! What a driver reports to the core.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use thiserror::Error;
+use super::outbox::{ExchangeId, StreamId, WatchEnd};
+use crate::member::{EventRef, NameHash, UserEvent};
 
-use super::config::ConfigError;
-use super::outbox::{ExchangeId, StreamId};
-use crate::member::{
-    EventRef, Generation, Keyring, KeyringChange, Lease, Metadata, MetadataError, NameHash, NodeId,
-    NodeName, Record, Remembered, Service, Standing, Tags, UserEvent, Version, WireRange,
-};
-use crate::wire::{Age, RecordUpdate};
-
-/// The identity and initial metadata of a node.
-#[derive(Clone, Debug)]
-pub struct Identity {
-    /// The member's name.
-    pub name: NodeName,
-    /// The cluster's name.
-    pub cluster: String,
-    /// The generation of this run, which grows with every restart.
-    pub generation: Generation,
-    /// The id that distinguishes a restart from another node with the same name.
-    pub node_id: NodeId,
-    /// The advertised address.
-    pub address: SocketAddr,
-    /// The initial tags.
-    pub tags: Tags,
-    /// The initial services.
-    pub services: Vec<Service>,
-}
-
-impl Identity {
-    /// Validates the identity and builds the initial record.
-    pub(super) fn record(&self) -> Result<RecordUpdate, NodeError> {
-        let mut metadata = Metadata {
-            generation: self.generation,
-            node_id: self.node_id,
-            version: 0,
-            address: self.address,
-            tags: crate::member::tags::escape(&self.tags),
-            services: self.services.clone(),
-            wire: WireRange::CURRENT,
-            maintenance: None,
-        };
-        metadata.refit_services(&mut crate::member::Compression::default());
-        metadata.check()?;
-        let record = Record {
-            name: self.name.clone(),
-            standing: Standing::alive(self.generation, self.node_id),
-            metadata: Some(metadata.into()),
-        };
-        Ok(RecordUpdate {
-            record: record.into(),
-            version: Version(1),
-            age: Age(0),
-            lease_left: Duration::ZERO,
-        })
-    }
-}
-
-/// The way a node enters a cluster.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Bootstrap {
-    /// The node has no join addresses and is ready at once.
-    Alone,
-    /// The node is ready once a join address has sent it the table.
-    Join,
-}
-
-/// An input to a node.
+/// Something that has happened outside the node: on the network, on a clock, in the resolver or in the store.
 #[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
 pub enum Input<'a> {
     /// A datagram was received.
     Datagram {
@@ -107,97 +44,65 @@ pub enum Input<'a> {
         /// The stream.
         exchange: ExchangeId,
     },
-    /// The clock has reached the deadline. The only input that fires timers.
-    Deadline,
-    /// Joins a cluster through these addresses.
-    Join {
-        /// The addresses.
-        addresses: &'a [SocketAddr],
+    /// Like [`ExchangeEnded`](Input::ExchangeEnded), for a connection that the peer's host refused. If its
+    /// watches were closed too, a node that has no witnesses left can declare the member dead.
+    ExchangeRefused {
+        /// The stream.
+        exchange: ExchangeId,
     },
-    /// Restores the members known to an earlier run. They are probed, and shown as dead until they
-    /// reappear. Pass this at startup.
-    Remember {
-        /// The members. Any beyond the table's limit are ignored.
-        members: &'a [Remembered],
+    /// A connection that [`WatchAction::Connect`](super::WatchAction::Connect) requested has ended.
+    WatchEnded {
+        /// The connection.
+        exchange: ExchangeId,
+        /// The way in which it ended.
+        end: WatchEnd,
     },
-    /// Leaves the cluster gracefully, once another member has stored the local events. A node that has
-    /// to wait for that removes its service instances first.
-    Leave {
-        /// The maximum time to wait for acknowledgements. If the events use it up, the announcement
-        /// gets up to 300 ms more.
-        timeout: Duration,
-    },
-    /// Changes the local metadata. The result is reported as
-    /// [`Event::MetadataSet`](super::Event::MetadataSet).
-    Describe {
-        /// The change.
-        change: &'a MetadataChange,
-    },
-    /// Asks the members to exchange convergence state more often, because a caller is waiting for
-    /// it.
-    AwaitAgreement {
-        /// The duration of the request.
-        length: Duration,
-        /// The interval between a node's messages, clamped to between 50 ms and 1 s. 200 ms is
-        /// usually enough.
-        pause: Duration,
-    },
-    /// Removes a member that has stopped. [`Node::forgetting`](super::Node::forgetting) reports the
-    /// progress.
-    Forget {
-        /// The member's name.
-        name: &'a NodeName,
-    },
-    /// Has no effect, because a node that is forgotten while it runs returns by itself.
-    Return,
-    /// Publishes local user events, which must be durable and in sequence order.
-    Publish {
-        /// The events.
-        events: &'a [Arc<UserEvent>],
-    },
-    /// Confirms that events reported as [`Event::User`](super::Event::User) are durable, so that
-    /// they can be acknowledged.
-    Stored {
-        /// The stored events.
-        events: &'a [EventRef],
-    },
-    /// Restores the event state of an earlier run. Pass this at startup.
-    RestoreEvents {
-        /// The retained events, in sequence order.
-        events: &'a [Arc<UserEvent>],
-        /// The high-water mark of each origin.
-        marks: &'a [EventMark],
-    },
-    /// Sets the initial keyring. Pass this at startup; without it no keys are distributed.
-    Keyring {
-        /// The keyring of this node.
-        ring: &'a Arc<Keyring>,
-    },
-    /// Changes the keyring and distributes it. The result is reported as
-    /// [`Event::KeyringSet`](super::Event::KeyringSet). Ignored without a keyring.
-    ChangeKeyring {
-        /// The change.
-        change: &'a KeyringChange,
-    },
-    /// Sends the keyring to every alive member and asks which keys it holds. The result is reported
-    /// as [`Event::KeyringPolled`](super::Event::KeyringPolled). Ignored without a keyring.
-    PollKeyrings,
-    /// Tests every transport to the active members. The result is reported as
-    /// [`Event::Examined`](super::Event::Examined) within five seconds.
-    Examine,
-    /// Reports the application's own traffic with a member. It never changes a status. A failure
-    /// triggers an early probe, at most once per period for each member and four times in total.
-    /// Ignored for unlisted members.
+    /// The application has called a member. That never changes a status. A failure triggers an early
+    /// probe, at most once per period for each member and four times in total. Ignored for unlisted members.
+    #[doc(hidden)]
     Traffic {
         /// The member's name hash.
         member: NameHash,
         /// The counts since the previous report.
         tally: TrafficTally,
     },
-    /// Sets the wall clock. Pass this at startup and after every clock step.
+
+    /// The clock has reached the deadline. The only input that fires timers.
+    Deadline,
+    /// The wall clock was stepped.
     WallClock {
         /// The time since the Unix epoch.
         since_epoch: Duration,
+    },
+
+    /// Join addresses have been resolved. The node joins a cluster through them.
+    Join {
+        /// The addresses.
+        addresses: &'a [SocketAddr],
+    },
+    /// The lookups of the join list have ended, so the node may found a cluster with its joiners. It drops
+    /// the addresses from [`Join`](Input::Join) that are not among these.
+    SeedsResolved(&'a [SocketAddr]),
+
+    /// Events that were reported as [`Event::User`](super::Event::User) are durable, so that they can be
+    /// acknowledged.
+    Stored {
+        /// The stored events.
+        events: &'a [EventRef],
+    },
+    /// The store did not log these received events, because their idempotency keys belong to others.
+    /// Their origins are told so. Pass this before their [`Stored`](Input::Stored).
+    EventsRejected(&'a [EventRef]),
+    /// The store has accepted this many events that have yet to be [published](super::Command::Publish).
+    /// A leave or restart waits for them.
+    EventsPending(usize),
+    /// The store has answered a [`Notification::ReadEvents`](super::Notification::ReadEvents).
+    EventsRead {
+        /// The stream named in the notification.
+        stream: StreamId,
+        /// The retained events of each range in sequence order, or `None` if the read failed. Each
+        /// range may be cut off after its first retained event.
+        events: Option<&'a [Arc<UserEvent>]>,
     },
 }
 
@@ -208,37 +113,4 @@ pub struct TrafficTally {
     pub answered: u32,
     /// The number of failed requests.
     pub failed: u32,
-}
-
-/// The high-water mark of one event sequence. Events up to it are durable or not needed.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct EventMark {
-    /// The last event that the mark covers.
-    pub upto: EventRef,
-}
-
-/// A change of the local metadata. It lasts until it is replaced or the node stops.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub enum MetadataChange {
-    /// Replaces all tags.
-    Tags(Tags),
-    /// Adds a service, or replaces the one with the same name.
-    PutService(Service),
-    /// Removes the service with this name.
-    RemoveService(NodeName),
-    /// Starts a maintenance lease, or replaces the current one.
-    BeginMaintenance(Lease),
-    /// Ends the maintenance lease early.
-    EndMaintenance,
-}
-
-/// The reason why a node cannot be created.
-#[derive(Debug, Clone, PartialEq, Error)]
-pub enum NodeError {
-    /// The configuration is invalid.
-    #[error(transparent)]
-    Config(#[from] ConfigError),
-    /// The address, tags or services are invalid.
-    #[error(transparent)]
-    Metadata(#[from] MetadataError),
 }

@@ -31,8 +31,7 @@ pub use fetch::{
 };
 pub use fragments::Fragments;
 pub use local::{
-    change_local, change_services, replace_local, set_attribute, set_tag, update_attribute,
-    withdraw_services,
+    change_local, change_services, replace_local, update_attribute, withdraw_services,
 };
 pub use patching::{Patcher, attachments};
 pub use serve::MetadataServer;

@@ -1,6 +1,8 @@
-//! The outputs of the core: transmits and events, in a buffer that the caller owns.
+//! The outputs of the core, in a buffer that the caller owns.
 
+mod delivery;
 mod evidence;
+mod notification;
 mod paths;
 mod watch;
 
@@ -8,18 +10,19 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::stats::{ProbeLoad, labels};
 use crate::member::{
-    EventRef, Generation, Incarnation, KeyId, Keyring, KeyringError, MetadataError, NodeName,
-    Status, UserEvent,
+    Coordinate, EventRef, Generation, Incarnation, KeyId, Keyring, NodeName, QueryReply,
+    Remembered, Status, UserEvent, WireRange,
 };
 
-use super::stats::labels;
-
+pub use delivery::{EventStall, Renumbering};
 pub use evidence::{
     Accusation, Allowance, AllowanceBasis, CasePhase, CaseReport, Decision, Evidence, Explanation,
     HeartbeatReport, OwnReport, PhiSample, ProbeReport, ProbeWay, Refutation, RefutationReport,
     Thresholds, TrafficReport, VerdictReport, WitnessReport,
 };
+pub use notification::{Notification, QueryToken, ReceivedQuery};
 pub use paths::{Inquiry, PathReport, PathsReport};
 pub use watch::{WatchAction, WatchEnd};
 
@@ -181,18 +184,13 @@ pub struct KeyringReport {
     pub silent: Vec<NodeName>,
 }
 
-/// An event for the caller. Variants that require an action say so.
+/// Something that has happened in the node. The variants that the caller must persist say so.
 #[derive(Clone, PartialEq, Debug)]
+#[non_exhaustive]
 pub enum Event {
+    // Other members.
     /// The membership table changed.
     Member(MemberEvent),
-    /// A join attempt ended.
-    Join {
-        /// The address.
-        address: SocketAddr,
-        /// The outcome of a join attempt.
-        outcome: JoinOutcome,
-    },
     /// A suspicion or death was refuted within the same generation, so it was a false positive.
     Mistake {
         /// The member's name.
@@ -202,28 +200,58 @@ pub enum Event {
         /// The time for which this node showed that status.
         lasted: Duration,
     },
-    /// A probe was answered after this time.
-    ProbeAnswered(Duration),
-    /// A deadline was handled this much after it was due.
-    Late(Duration),
+    /// This member has announced that it will restart. It may be reported more than once.
+    RestartAnnounced(NodeName),
+    /// A running member was refused, because it has no wire version in common with this node. Reported at most
+    /// once a minute.
+    #[doc(hidden)]
+    IncompatibleMember {
+        /// Its name.
+        name: NodeName,
+        /// Its gossip address.
+        address: SocketAddr,
+        /// The versions that it speaks.
+        wire: WireRange,
+    },
+
+    // This node.
+    /// The node starts without contacting these saved members, because it left them and has a new join
+    /// list. It has moved to another cluster, or else its cluster's only seed was replaced.
+    #[doc(hidden)]
+    SavedMembersIgnored(Vec<Remembered>),
+    /// A join attempt ended.
+    Join {
+        /// The address.
+        address: SocketAddr,
+        /// The outcome of a join attempt.
+        outcome: JoinOutcome,
+    },
+    /// Peers knew a later state of this node, as after a revert to a snapshot. It publishes again the
+    /// events whose numbers may have been used before. Persist their new numbers together with the
+    /// [generation](Event::GenerationRaised) that follows.
+    Reverted(Renumbering),
+    /// The local generation was raised past one that the cluster remembers. Persist it before
+    /// sending anything from this outbox.
+    GenerationRaised(Generation),
+    /// This node learned that it was forgotten, and has taken a new generation.
+    ForgottenWhileRunning,
+    /// This node was suspended for so long that it discarded its table and is rejoining.
+    StartedOver {
+        /// The length of the suspension.
+        slept: Duration,
+    },
     /// The local wall clock has diverged from the other members' clocks, or agrees with them again.
-    /// This is only informational.
     ClockSkew {
         /// The seconds by which the clock is ahead; negative if it is behind.
         seconds: i32,
         /// Whether the skew exceeds the limit.
         wrong: bool,
     },
-    /// The local generation was raised past one that the cluster remembers. Persist it before
-    /// sending anything from this outbox.
-    GenerationRaised(Generation),
-    /// The result of a metadata change. After an error the metadata is unchanged.
-    MetadataSet(Result<MetadataOutcome, MetadataError>),
-    /// This node was suspended for so long that it discarded its table and is rejoining.
-    StartedOver {
-        /// The length of the suspension.
-        slept: Duration,
-    },
+    /// The keyring changed. Persist it and switch to it before sending anything from this outbox.
+    #[doc(hidden)]
+    KeyringChanged(Arc<Keyring>),
+
+    // User events.
     /// A user event from another member, in its origin's sequence order. It is acknowledged once
     /// the caller confirms it with [`Input::Stored`](super::Input::Stored).
     User(Arc<UserEvent>),
@@ -234,15 +262,17 @@ pub enum Event {
         /// The sequence number of the last lost event.
         last: u64,
     },
-    /// The keyring changed. Persist it and switch to it before sending anything from this outbox.
-    KeyringChanged(Arc<Keyring>),
-    /// The result of a keyring change, and whether it had an effect. After an error the keyring is
-    /// unchanged.
-    KeyringSet(Result<bool, KeyringError>),
-    /// The result of a keyring poll.
-    KeyringPolled(KeyringReport),
-    /// The result of a path diagnosis. It has no paths if a state reset interrupted the diagnosis.
-    Examined(PathsReport),
+    /// Events of this origin are skipped because they precede the first start.
+    EarlierEventsSkipped(NodeName),
+    /// The set of stalled transfers of events has changed to this.
+    #[doc(hidden)]
+    EventStalls(Vec<EventStall>),
+    /// A leave or restart ends although no other member has acknowledged this many local events.
+    EventsNotHandedOver(usize),
+    /// A leave or restart ends although only some active members have acknowledged this many local events.
+    EventsPartlyHandedOver(usize),
+
+    // The results of commands and queries.
     /// The leave is complete or has timed out.
     LeaveCompleted {
         /// The number of members that acknowledged it.
@@ -250,9 +280,68 @@ pub enum Event {
         /// The number of members that were notified.
         expected: usize,
     },
+    /// A local query has its result for one recipient.
+    QueryReplied {
+        /// The query's id.
+        id: u64,
+        /// The recipient and its result.
+        reply: QueryReply,
+    },
+    /// All recipients of a local query have been reported.
+    QueryFinished {
+        /// The query's id.
+        id: u64,
+    },
+    /// The waits for a checkpoint with this mark or a lower one have succeeded.
+    CheckpointReached(u64),
+    /// A keyring poll has ended.
+    #[doc(hidden)]
+    KeyringPolled(KeyringReport),
+    /// A path diagnosis has ended. It has no paths if a state reset interrupted it.
+    #[doc(hidden)]
+    Examined(PathsReport),
+    /// All earlier refreshes of the coordinates have completed.
+    CoordinatesRefreshed,
+
+    // Measurements.
+    /// A probe was answered after this time.
+    ProbeAnswered(Duration),
+    /// A deadline was handled this much after it was due.
+    Late(Duration),
+    /// Probes were shed or the back-off factor has changed. Reported at most once per probe period.
+    #[doc(hidden)]
+    ProbeLoad(ProbeLoad),
+    /// The local coordinate was updated from a probe.
+    CoordinateMoved(Coordinate),
+    /// A member's metadata was updated from a gossiped patch.
+    MetadataPatched,
+    /// A member's metadata was fetched whole, because no patch applied.
+    MetadataFetched,
+    /// This many payload bytes went to members of other zones. Reported at most once per probe period.
+    ///
+    /// The receivers are alive or suspect, and both sides have tags. Packet headers, encryption, exit watches
+    /// and the traffic of locks are not counted.
+    SentToOtherZones(u64),
 }
 
-/// Outputs of one or more calls of `Node::handle`. The caller empties it and passes it again.
+impl Event {
+    /// Whether the event only feeds metrics. Such events are frequent.
+    #[must_use]
+    pub fn is_measurement(&self) -> bool {
+        matches!(
+            self,
+            Event::ProbeAnswered(_)
+                | Event::Late(_)
+                | Event::ProbeLoad(_)
+                | Event::CoordinateMoved(_)
+                | Event::MetadataPatched
+                | Event::MetadataFetched
+                | Event::SentToOtherZones(_)
+        )
+    }
+}
+
+/// What a node has to say: bytes for its peers, and events for its application.
 #[derive(Clone, Debug, Default)]
 pub struct Outbox {
     /// The bytes to send, in order.
@@ -262,15 +351,33 @@ pub struct Outbox {
 }
 
 impl Outbox {
-    /// Creates an empty outbox.
+    /// Empties the outbox and keeps its allocations.
+    pub fn clear(&mut self) {
+        self.transmits.clear();
+        self.events.clear();
+    }
+}
+
+/// The output of one or more calls. The caller drains the buffer and reuses it.
+#[derive(Clone, Default, Debug)]
+#[non_exhaustive]
+pub struct Effects {
+    /// Bytes to send and events to report.
+    pub outbox: Outbox,
+    /// Work for the driver, in order.
+    pub notifications: Vec<Notification>,
+}
+
+impl Effects {
+    /// Creates an empty buffer.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Empties the outbox and keeps its allocations.
+    /// Empties the buffer and keeps its allocations.
     pub fn clear(&mut self) {
-        self.transmits.clear();
-        self.events.clear();
+        self.outbox.clear();
+        self.notifications.clear();
     }
 }

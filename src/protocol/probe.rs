@@ -37,7 +37,6 @@ mod timeout;
 
 use std::time::Duration;
 
-use super::command::Notification;
 use super::context::{Context, Timer};
 use super::outbox::Event;
 use super::outbox::ExchangeId;
@@ -149,7 +148,7 @@ impl Prober {
         let load = self.load(cx);
         let current = (load.shed, load.backoff);
         if std::mem::replace(&mut self.reported_load, current) != current {
-            cx.notify(Notification::ProbeLoad(load));
+            cx.emit(Event::ProbeLoad(load));
         }
     }
 

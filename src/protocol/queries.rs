@@ -13,8 +13,9 @@ mod tests;
 
 use std::time::Duration;
 
-use super::command::{Notification, QueryAnswer, QueryToken};
+use super::command::QueryAnswer;
 use super::context::{Context, RequestSource};
+use super::outbox::QueryToken;
 use crate::member::{EventName, NodeName, QUERY_BYTES_MAX, QUERY_TIMEOUT_MAX, QueryError};
 use crate::wire::{Message, QueryBody, QueryRequest, QueryState, QueryStatus};
 use origin::Origin;
@@ -42,7 +43,7 @@ impl Queries {
         }
     }
 
-    /// Starts a query, or reports why it is refused.
+    /// Starts a query and returns its id.
     pub fn start(
         &mut self,
         cx: &mut Context,
@@ -50,16 +51,23 @@ impl Queries {
         payload: &[u8],
         members: &[NodeName],
         timeout: Duration,
-    ) {
+    ) -> Result<u64, QueryError> {
         let opened = validate(name, payload, timeout)
             .and_then(|body| self.origin.open(cx, body, members, timeout));
-        cx.notify(Notification::QueryStarted(opened.clone()));
-        if let Some(request) = opened.ok().and_then(|id| self.origin.local_request(cx, id))
+        match opened {
+            Ok(_) => cx.stats.queries_sent += 1,
+            Err(QueryError::RateLimited) => cx.stats.queries_rate_limited += 1,
+            Err(_) => {}
+        }
+
+        if let Ok(id) = opened
+            && let Some(request) = self.origin.local_request(cx, id)
             && let Some(status) = self.responder.on_request(cx, request)
         {
             self.origin.on_status(cx, status);
         }
         self.origin.advance(cx);
+        opened
     }
 
     /// Replies to a request from another member.

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::input::EventMark;
 use crate::member::{EventRange, EventRef, NodeName, Remembered, UserEvent};
 
 /// How often the last-seen time of live members is saved. A crash overstates their silence by up to this.
@@ -54,6 +53,13 @@ impl SavedState {
     }
 }
 
+/// The high-water mark of one event sequence. Events up to it are durable or not needed.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct EventMark {
+    /// The last event that the mark covers.
+    pub upto: EventRef,
+}
+
 /// A node's place in its cluster at the end of a run.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
@@ -96,7 +102,7 @@ pub enum Peers {
 pub struct LastView {
     /// The state of the other members.
     pub peers: Peers,
-    /// The members that had left, or may have been [scaled down](super::Command::ExpectScaleDowns).
+    /// The members that had left, or may have been [scaled down](super::Startup::expects_scale_downs).
     pub left: Vec<NodeName>,
     /// The members that left at the same time as the node. They are contacted but never awaited or listed.
     pub left_together: Vec<Remembered>,

@@ -1,4 +1,4 @@
-//! The options with which a node starts.
+//! The identity and the options with which a node starts.
 //!
 //! There is one way to start: `Node::start` takes these options and a `SavedState`. The simulator
 //! therefore restarts a node as the agent does.
@@ -7,8 +7,63 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use thiserror::Error;
+
+use super::config::ConfigError;
 use super::saved::SavedState;
-use crate::member::{Keyring, Lease};
+use crate::member::{
+    Generation, Keyring, Lease, Metadata, MetadataError, NodeId, NodeName, Record, Service,
+    Standing, Tags, Version, WireRange,
+};
+use crate::wire::{Age, RecordUpdate};
+
+/// The identity and initial metadata of a node.
+#[derive(Clone, Debug)]
+pub struct Identity {
+    /// The member's name.
+    pub name: NodeName,
+    /// The cluster's name.
+    pub cluster: String,
+    /// The generation of this run, which grows with every restart.
+    pub generation: Generation,
+    /// The id that distinguishes a restart from another node with the same name.
+    pub node_id: NodeId,
+    /// The advertised address.
+    pub address: SocketAddr,
+    /// The initial tags.
+    pub tags: Tags,
+    /// The initial services.
+    pub services: Vec<Service>,
+}
+
+impl Identity {
+    /// Validates the identity and builds the initial record.
+    pub(super) fn record(&self) -> Result<RecordUpdate, NodeError> {
+        let mut metadata = Metadata {
+            generation: self.generation,
+            node_id: self.node_id,
+            version: 0,
+            address: self.address,
+            tags: crate::member::tags::escape(&self.tags),
+            services: self.services.clone(),
+            wire: WireRange::CURRENT,
+            maintenance: None,
+        };
+        metadata.refit_services(&mut crate::member::Compression::default());
+        metadata.check()?;
+        let record = Record {
+            name: self.name.clone(),
+            standing: Standing::alive(self.generation, self.node_id),
+            metadata: Some(metadata.into()),
+        };
+        Ok(RecordUpdate {
+            record: record.into(),
+            version: Version(1),
+            age: Age(0),
+            lease_left: Duration::ZERO,
+        })
+    }
+}
 
 /// The options of [`Node::start`](super::Node::start).
 #[derive(Clone, Debug)]
@@ -27,13 +82,17 @@ pub struct Startup {
     pub keyring: Option<Arc<Keyring>>,
     /// A maintenance window that is in force before the first gossip.
     pub maintenance: Option<Lease>,
-    /// Whether the caller [stores events](super::Command::AttachEventStore).
+    /// Whether the caller stores events. The node then asks it to [read](super::Notification::ReadEvents)
+    /// those that have left its cache, and pauses delivery while many are not yet
+    /// [stored](super::Input::Stored).
     pub stores_events: bool,
-    /// Whether the caller [holds watches](super::Command::EnableWatches).
+    /// Whether the caller holds [watches](super::Notification::Watch), which detect process exits.
     pub detects_exits: bool,
-    /// Whether the caller [answers queries](super::Command::ServeQueries).
+    /// Whether the caller [answers queries](super::Notification::QueryReceived). Otherwise the node tells
+    /// their origins that it has no handler.
     pub serves_queries: bool,
-    /// Whether members may be [scaled down](super::Command::ExpectScaleDowns).
+    /// Whether members also announce a restart when they are removed for good, as pods do. One that
+    /// does not return then counts as having left after some minutes.
     pub expects_scale_downs: bool,
     /// Whether the node [marks](crate::member::Attribute::LinkFault) itself if its link is faulty.
     pub marks_faulty_link: bool,
@@ -78,4 +137,15 @@ impl From<SocketAddr> for JoinEntry {
     fn from(address: SocketAddr) -> Self {
         JoinEntry::new(address.to_string(), Some(address))
     }
+}
+
+/// The reason why a node cannot be created.
+#[derive(Debug, Clone, PartialEq, Error)]
+pub enum NodeError {
+    /// The configuration is invalid.
+    #[error(transparent)]
+    Config(#[from] ConfigError),
+    /// The address, tags or services are invalid.
+    #[error(transparent)]
+    Metadata(#[from] MetadataError),
 }

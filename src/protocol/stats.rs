@@ -354,6 +354,12 @@ pub struct Stats {
     pub busy: u64,
     /// Counters for user events.
     pub events: Counts<EventCount>,
+    /// Local queries that were started.
+    pub queries_sent: u64,
+    /// Local queries that the rate limit refused.
+    pub queries_rate_limited: u64,
+    /// Queries that were passed to the local handler, without their retries.
+    pub queries_received: u64,
     /// Occurrences of different metadata under one version.
     pub metadata_conflicts: u64,
     /// Items dropped at a limit, by resource.

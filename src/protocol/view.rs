@@ -6,12 +6,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::Node;
-use super::command::EventStall;
 use super::context::{Life, PeriodStart};
 use super::events::{DeliveryState, EventBacklog};
 use super::gossip::{AgreementState, UnreachedPair};
 use super::heartbeat_phi::ArrivalWindow;
 use super::lifecycle::{ClusterView, Forgetting, Rival};
+use super::outbox::EventStall;
 use super::outbox::Explanation;
 use super::stats::{Queue, Stats};
 use super::table::Entry;

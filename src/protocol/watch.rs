@@ -12,10 +12,9 @@ mod tests;
 
 use std::time::Duration;
 
-use super::command::Notification;
 use super::context::{Context, Life};
 use super::gossip::bare_gossip;
-use super::outbox::WatchAction;
+use super::outbox::{Notification, WatchAction};
 use crate::member::NameHash;
 use crate::wire::{Gossip, WatchHandshake};
 use incoming::IncomingWatches;

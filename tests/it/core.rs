@@ -17,7 +17,8 @@ use rumord::member::{
     WireRange,
 };
 use rumord::protocol::{
-    Bootstrap, Config, Identity, Input, Node, Outbox, RELEASE_UNIX_SECONDS, Rejection, Transmit,
+    Command, Config, Effects, Identity, Input, Node, Outbox, RELEASE_UNIX_SECONDS, Rejection,
+    Startup, Transmit,
 };
 use rumord::time::Instant;
 use rumord::wire::{
@@ -40,6 +41,20 @@ pub fn cluster() -> ClusterTag {
     ClusterTag::of("default")
 }
 
+/// Runs a core one call at a time.
+pub trait Feed {
+    /// Passes in a command or an input, and returns the output.
+    fn feed<'a>(&mut self, now: Instant, command: impl Into<Command<'a>>) -> Outbox;
+}
+
+impl Feed for Node {
+    fn feed<'a>(&mut self, now: Instant, command: impl Into<Command<'a>>) -> Outbox {
+        let mut effects = Effects::new();
+        self.handle_command(now, command.into(), &mut effects);
+        effects.outbox
+    }
+}
+
 /// The node n1, alone.
 pub fn node() -> Node {
     let identity = Identity {
@@ -51,10 +66,8 @@ pub fn node() -> Node {
         tags: Tags::new(),
         services: Vec::new(),
     };
-    let mut node = Node::new(identity, Config::lan(), Bootstrap::Alone, 1, NOW).unwrap();
-    let since_epoch = Duration::from_secs(GENERATION.0);
-    node.handle(NOW, Input::WallClock { since_epoch }, &mut Outbox::new());
-    node
+    let startup = Startup::new(1, Duration::from_secs(GENERATION.0));
+    Node::start(identity, Config::lan(), startup, NOW, &mut Effects::new()).unwrap()
 }
 
 pub fn record(text: &str, generation: Generation, port: u16) -> Record {
@@ -125,15 +138,13 @@ fn ping(target: &str, generation: Generation, gossip: Gossip) -> Message {
 
 /// Delivers `message` as a datagram and returns the resulting output.
 pub fn hand(node: &mut Node, message: &Message) -> Vec<(SocketAddr, Vec<u8>)> {
-    let mut outbox = Outbox::new();
     let payload = wire::encode(cluster(), message);
-    node.handle(
+    let outbox = node.feed(
         NOW,
         Input::Datagram {
             from: address(9),
             payload: &payload,
         },
-        &mut outbox,
     );
     let datagram = |transmit| match transmit {
         Transmit::Datagram { to, payload } => Some((to, payload)),
@@ -363,10 +374,9 @@ fn opened(node: &mut Node, updates: Vec<Update>) -> Vec<SocketAddr> {
         gossip,
     });
     let payload = wire::encode(cluster(), &message);
-    let mut outbox = Outbox::new();
     let from = address(9);
     let payload = &payload[..];
-    node.handle(NOW, Input::Datagram { from, payload }, &mut outbox);
+    let outbox = node.feed(NOW, Input::Datagram { from, payload });
     let open = |transmit| match transmit {
         Transmit::Open { to, .. } => Some(to),
         _ => None,

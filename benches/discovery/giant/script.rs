@@ -10,9 +10,7 @@ use rand::SeedableRng;
 use rand::rngs::Xoshiro256PlusPlus;
 use rand::seq::index;
 use rumord::member::{Generation, Health, NodeId, ServiceChange};
-use rumord::protocol::{
-    Bootstrap, Command, Config, Effects, ExchangeId, Identity, Input, Node, Transmit,
-};
+use rumord::protocol::{Config, Effects, ExchangeId, Identity, Input, Node, Startup, Transmit};
 use rumord::time::Instant;
 use rumord::wire::{self, Carrier, ClusterTag, Extension, Message, RecordUpdate, Sender, Table};
 
@@ -105,30 +103,41 @@ impl Core {
         };
 
         let now = Instant::ORIGIN;
-        let node = Node::new(identity, Config::lan(), Bootstrap::Join, RNG_SEED, now);
+        let mut startup = Startup::new(RNG_SEED, since_epoch);
+        startup
+            .join
+            .push(SocketAddr::from((Ipv4Addr::LOCALHOST, PORT)).into());
+        let node = Node::start(identity, Config::lan(), startup, now, &mut Effects::new());
         let mut core = Core {
             node: node.expect("a valid identity"),
             now,
         };
 
-        core.run(Input::WallClock { since_epoch });
         let put = |instance: &Instance| ServiceChange::Put(instance.published(Health::Passing));
-        core.run(Command::ChangeServices(&Vec::from_iter(
-            instances.iter().map(put),
-        )));
+        core.change_services(&Vec::from_iter(instances.iter().map(put)));
         core
     }
 
-    fn run<'a>(&mut self, command: impl Into<Command<'a>>) -> Vec<Transmit> {
-        let mut effects = Effects::default();
-        self.node
-            .handle_command(self.now, command.into(), &mut effects);
+    fn change_services(&mut self, changes: &[ServiceChange]) -> Vec<Transmit> {
+        let mut effects = Effects::new();
+        let outcome = self.node.change_services(self.now, changes, &mut effects);
+        outcome.expect("valid instances");
         effects.outbox.transmits
     }
 
-    /// Runs `command` and then the timers, until `select` accepts a transmission.
-    fn run_until<T>(&mut self, command: Command<'_>, select: fn(Transmit) -> Option<T>) -> T {
-        let mut transmits = self.run(command);
+    fn run(&mut self, input: Input<'_>) -> Vec<Transmit> {
+        let mut effects = Effects::default();
+        self.node
+            .handle_command(self.now, input.into(), &mut effects);
+        effects.outbox.transmits
+    }
+
+    /// Runs the timers until `select` accepts one of `transmits`, or a later transmission.
+    fn run_until<T>(
+        &mut self,
+        mut transmits: Vec<Transmit>,
+        select: fn(Transmit) -> Option<T>,
+    ) -> T {
         let deadline = self.now + Duration::from_secs(60);
         loop {
             if let Some(found) = transmits.into_iter().find_map(select) {
@@ -146,7 +155,8 @@ impl Core {
     /// Starts a join, and returns its exchange and the record that the member sends about itself.
     fn request_join(&mut self) -> (ExchangeId, RecordUpdate) {
         let addresses = &[(Ipv4Addr::LOCALHOST, PORT).into()];
-        self.run_until(Input::Join { addresses }.into(), |transmit| {
+        let transmits = self.run(Input::Join { addresses });
+        self.run_until(transmits, |transmit| {
             let Transmit::Open {
                 exchange, frames, ..
             } = transmit
@@ -165,7 +175,8 @@ impl Core {
         let put = ServiceChange::Put(instance.published(Health::Critical));
         // After a pause, the change is sent at once.
         self.now = self.now + Duration::from_secs(1);
-        self.run_until(Command::ChangeServices(&[put]), |transmit| {
+        let transmits = self.change_services(&[put]);
+        self.run_until(transmits, |transmit| {
             let Transmit::Datagram { payload, .. } = transmit else {
                 return None;
             };

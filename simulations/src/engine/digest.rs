@@ -53,6 +53,7 @@ impl Digest {
                 Event::Late(time) | Event::ProbeAnswered(time) => {
                     self.add_number(time.as_nanos() as u64)
                 }
+                _ if event.is_measurement() => {}
                 Event::User(event) => self.add_number(event.sequence),
                 Event::Member(event) if event.to.is_active() && event.evidence.is_none() => {
                     self.add_bytes(event.member.as_str().as_bytes());

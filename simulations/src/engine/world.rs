@@ -79,7 +79,7 @@ pub enum OnViolation {
 /// Which events of the nodes are kept.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Recording {
-    /// All except per-probe events.
+    /// All except measurements.
     Events,
     /// None. A thousand joining nodes emit a million events.
     Nothing,
@@ -179,8 +179,8 @@ pub struct World {
     rejecting_hosts: Vec<faults::RejectingHost>,
     /// The output of the core that ran last. Its buffers are reused.
     effects: Effects,
-    /// The notifications for the scenario. `None` until it runs a command or asks for them.
-    notifications: Option<Vec<(ProcessId, Notification)>>,
+    /// The events and received queries of all processes. `None` until the scenario asks for them.
+    output: Option<commands::Output>,
     checker: Checker,
     /// Every event that clients sent.
     published: Published,
@@ -226,7 +226,7 @@ impl World {
             failed_hosts: BTreeSet::new(),
             rejecting_hosts: Vec::new(),
             effects: Effects::new(),
-            notifications: None,
+            output: None,
             checker: Checker::default(),
             published: Published::new(),
             displaced: Published::new(),
@@ -371,23 +371,38 @@ impl World {
         Some(digest)
     }
 
-    /// Passes one input to a core and applies the effects.
-    fn feed(&mut self, id: ProcessId, input: Input<'_>) {
-        self.execute(id, input.into());
+    /// Passes an input or a command to a core, and applies the effects.
+    pub(crate) fn feed<'a>(&mut self, id: ProcessId, command: impl Into<Command<'a>>) {
+        let command = command.into();
+        let source = spread::Source::of(&command);
+        self.call_from(source, id, |node, now, effects| {
+            node.handle_command(now, command, effects);
+        });
     }
 
-    /// Passes one command to a core and applies the effects.
-    pub(crate) fn execute(&mut self, id: ProcessId, command: Command<'_>) {
+    /// Runs a local operation of a core, applies the effects and returns the result.
+    fn call<T>(
+        &mut self,
+        id: ProcessId,
+        operation: impl FnOnce(&mut Node, Instant, &mut Effects) -> T,
+    ) -> T {
+        self.call_from(None, id, operation)
+    }
+
+    /// Like [`call`](Self::call), for an operation that may handle a message from `source`.
+    fn call_from<T>(
+        &mut self,
+        source: Option<spread::Source<'_>>,
+        id: ProcessId,
+        operation: impl FnOnce(&mut Node, Instant, &mut Effects) -> T,
+    ) -> T {
         let process = &mut self.processes[id.0];
-        let source = spread::Source::of(&command);
         let revision_before = process.node.revision();
         let cursor = process.node.table_cursor();
         let acks_before = event_acks_received(&process.node);
 
         let local = process.clock.local(self.now);
-        process
-            .node
-            .handle_command(local, command, &mut self.effects);
+        let result = operation(&mut process.node, local, &mut self.effects);
         let notifications = std::mem::take(&mut self.effects.notifications);
         if let Some(digest) = &mut self.digest {
             digest.add_step(&process.node, &self.effects.outbox);
@@ -396,7 +411,9 @@ impl World {
         let has_events = !self.effects.outbox.events.is_empty();
         let stored = self.record_events(id);
         for notification in &notifications {
-            self.apply_notification(id, notification);
+            if let Notification::Watch(action) = notification {
+                self.apply_watch_action(id, action.clone());
+            }
         }
         self.send_transmits(id);
 
@@ -420,27 +437,17 @@ impl World {
             self.confirm_stored(id, &stored);
         }
         for notification in notifications {
-            if let Notification::ReadEvents { stream, ranges } = notification {
-                self.read_events(id, stream, &ranges);
-            } else if let Some(recorded) = &mut self.notifications {
-                recorded.push((id, notification));
+            match (notification, &mut self.output) {
+                (Notification::ReadEvents { stream, ranges }, _) => {
+                    self.read_events(id, stream, &ranges)
+                }
+                (Notification::QueryReceived(query), Some(output)) => {
+                    output.queries.push((id, query))
+                }
+                _ => {}
             }
         }
-    }
-
-    /// Applies a notification to the watch connections or the event store, if it concerns them.
-    fn apply_notification(&mut self, id: ProcessId, notification: &Notification) {
-        match notification {
-            Notification::Watch(action) => self.apply_watch_action(id, action.clone()),
-            Notification::Reverted(renumbering) => self.renumber(id, renumbering),
-            &Notification::EventsPartlyHandedOver(count) => {
-                self.processes[id.0].store.partly_handed_over = count;
-            }
-            &Notification::EventsNotHandedOver(count) => {
-                self.processes[id.0].store.not_handed_over = count;
-            }
-            _ => {}
-        }
+        result
     }
 
     /// Checks the invariants of a process.
@@ -453,13 +460,16 @@ impl World {
 
     /// Records a core's events and writes its user events. Returns those that are durable.
     fn record_events(&mut self, id: ProcessId) -> Vec<EventRef> {
-        if self.effects.outbox.events.iter().all(is_per_probe_event) {
+        if let Some(output) = &mut self.output {
+            output.add_events(id, &self.effects.outbox.events);
+        }
+        if self.effects.outbox.events.iter().all(Event::is_measurement) {
             self.effects.outbox.events.clear();
             return Vec::new();
         }
 
         let mut events = std::mem::take(&mut self.effects.outbox.events);
-        events.retain(|event| !is_per_probe_event(event));
+        events.retain(|event| !event.is_measurement());
         for event in events.drain(..) {
             self.on_event(id, event);
         }
@@ -478,8 +488,13 @@ impl World {
 
     /// Stores, checks and traces one event of a core.
     fn on_event(&mut self, id: ProcessId, event: Event) {
-        if let Event::UserMissed { first, last } = &event {
-            self.note_unobtainable(id, first, *last);
+        let store = &mut self.processes[id.0].store;
+        match &event {
+            Event::UserMissed { first, last } => self.note_unobtainable(id, first, *last),
+            Event::Reverted(renumbering) => self.renumber(id, renumbering),
+            Event::EventsPartlyHandedOver(count) => store.partly_handed_over = *count,
+            Event::EventsNotHandedOver(count) => store.not_handed_over = *count,
+            _ => {}
         }
         self.start_write(id, &event);
 
@@ -543,9 +558,4 @@ impl World {
 /// The number of acknowledgements of user events that a node has received.
 fn event_acks_received(node: &Node) -> u64 {
     node.stats().events.get(EventCount::Acks)
-}
-
-/// Whether an event is about a single probe or deadline.
-fn is_per_probe_event(event: &Event) -> bool {
-    matches!(event, Event::ProbeAnswered(_) | Event::Late(_))
 }

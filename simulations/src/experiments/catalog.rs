@@ -7,7 +7,6 @@ use std::sync::Arc;
 
 use rand::rngs::Xoshiro256PlusPlus;
 use rumord::member::{Metadata, ServiceChange, ServiceInstance};
-use rumord::protocol::{Command, Notification};
 
 use crate::engine::instances::{instance, toggle};
 use crate::engine::process::ProcessId;
@@ -34,13 +33,9 @@ fn encode(instances: impl Iterator<Item = ServiceInstance>) -> Arc<Metadata> {
     let mut world = World::new(Options::seeded(0));
     let id = world.start(Start::named("encoder"));
     let changes: Vec<ServiceChange> = instances.map(ServiceChange::Put).collect();
-    world.command(id, Command::ChangeServices(&changes));
-
-    for (_, notification) in world.take_notifications() {
-        if let Notification::ServicesChanged(result) = notification {
-            result.expect("the instances are within the limits");
-        }
-    }
+    world
+        .change_services(id, &changes)
+        .expect("the instances are within the limits");
     Arc::clone(own_metadata(&world, id))
 }
 

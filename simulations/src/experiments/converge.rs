@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use rand::RngExt;
 use rand::rngs::Xoshiro256PlusPlus;
-use rumord::protocol::{Command, Config, Schedule, Spreading};
+use rumord::protocol::{Config, MetadataChange, Schedule, Spreading};
 use serde::{Deserialize, Serialize};
 
 use self::model::{Prediction, predict};
@@ -242,12 +242,18 @@ fn start_changes(
             Change::Refutation => world.accuse(nodes[accuser], subject)?,
             Change::Tag => {
                 let value = (catalog::own_metadata(world, subject).version + 1).to_string();
-                world.change_metadata(subject, Command::SetTag("v", Some(&value)))?
+                let watch = world.watch_next_metadata(subject)?;
+                world.describe(subject, &MetadataChange::Tag("v".into(), Some(value)));
+                watch
             }
             Change::Health => {
                 let only_instance = 0;
                 let changes = [catalog::health_change(world, subject, only_instance)];
-                world.change_metadata(subject, Command::ChangeServices(&changes))?
+                let watch = world.watch_next_metadata(subject)?;
+                world
+                    .change_services(subject, &changes)
+                    .expect("a health change is valid");
+                watch
             }
         };
         world.record_receipts(watch);

@@ -5,7 +5,7 @@ use std::time::Duration;
 use rand::RngExt;
 use rand::rngs::Xoshiro256PlusPlus;
 use rand::seq::SliceRandom;
-use rumord::protocol::{Command, Direction, Transport};
+use rumord::protocol::{Direction, Transport};
 use rumord::wire::MessageKind;
 use serde::{Deserialize, Serialize};
 
@@ -158,7 +158,9 @@ fn change_health(
 
         let owner = nodes[instance / trial.instances];
         let change = [health_change(world, owner, instance % trial.instances)];
-        world.execute(owner, Command::ChangeServices(&change));
+        world
+            .change_services(owner, &change)
+            .expect("a health change is valid");
     }
     world.run_for((start + trial.duration).since(world.now()));
 }

@@ -12,7 +12,7 @@ use rumord::member::{
     WireRange,
 };
 use rumord::protocol::{
-    Bootstrap, Config, ExchangeId, Identity, Input, Node, Outbox, StreamId, Transmit,
+    Config, Effects, ExchangeId, Identity, Input, Node, Startup, StreamId, Transmit,
 };
 use rumord::time::Instant;
 use rumord::wire::{
@@ -154,12 +154,13 @@ impl Pair {
                 tags: Tags::new(),
                 services: Vec::new(),
             };
-            Node::new(
+            let startup = Startup::new(side as u64 + 1, Duration::from_secs(GENERATION.0));
+            Node::start(
                 identity,
                 Config::lan(),
-                Bootstrap::Alone,
-                side as u64 + 1,
+                startup,
                 Instant::ORIGIN,
+                &mut Effects::new(),
             )
             .unwrap_or_else(|error| panic!("{error}"))
         };
@@ -186,17 +187,21 @@ impl Pair {
     fn load(&mut self, side: usize, records: &[RecordUpdate]) {
         self.seeds_used += 1;
         let seed: SocketAddr = ([10, 9, 9, 9], self.seeds_used).into();
-        let mut outbox = Outbox::new();
+        let mut effects = Effects::new();
         let addresses = [seed];
         let join = Input::Join {
             addresses: &addresses,
         };
-        self.sides[side].handle(self.now, join, &mut outbox);
+        self.sides[side].handle_command(self.now, join.into(), &mut effects);
 
-        let opened = outbox.transmits.iter().find_map(|transmit| match transmit {
-            Transmit::Open { exchange, to, .. } if *to == seed => Some(*exchange),
-            _ => None,
-        });
+        let opened = effects
+            .outbox
+            .transmits
+            .iter()
+            .find_map(|transmit| match transmit {
+                Transmit::Open { exchange, to, .. } if *to == seed => Some(*exchange),
+                _ => None,
+            });
         let exchange = opened.unwrap_or_else(|| panic!("{side} does not ask {seed}"));
 
         let parts = records.len().div_ceil(RECORDS_PER_FRAME).max(1);
@@ -275,12 +280,12 @@ impl Pair {
 
     /// Passes `input` to a side, and sends on whatever it transmits to the other side.
     fn feed(&mut self, side: usize, input: Input<'_>) {
-        let mut outbox = Outbox::new();
-        self.sides[side].handle(self.now, input, &mut outbox);
+        let mut effects = Effects::new();
+        self.sides[side].handle_command(self.now, input.into(), &mut effects);
 
         let arrival = self.now + ONE_WAY_LATENCY;
         let other = 1 - side;
-        for transmit in outbox.transmits {
+        for transmit in effects.outbox.transmits {
             match transmit {
                 Transmit::Datagram { to, payload } if to == address(other) => {
                     self.count(&payload, Carrier::Datagram);

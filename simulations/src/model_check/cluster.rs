@@ -13,15 +13,15 @@ use std::time::Duration;
 
 use rumord::member::{Generation, NodeId, NodeName, Status};
 use rumord::protocol::{
-    Config, Effects, Event, Identity, Input, Node, Outbox, RELEASE_UNIX_SECONDS, SavedState,
-    Startup,
+    Command, Config, Effects, Event, Identity, Input, MetadataChange, Node, RELEASE_UNIX_SECONDS,
+    SavedState, Startup,
 };
 use rumord::time::Instant;
 
 use super::in_flight::{Connection, InFlight};
 pub use super::snapshot::CLUSTER;
 use super::snapshot::{NodeSnapshot, OwnerVersions};
-use super::transitions;
+use super::transitions::{self, Cause};
 use super::violation::Violation;
 use crate::engine::world::InjectedBug;
 
@@ -256,32 +256,66 @@ impl Cluster {
         self.seats.iter().position(|slot| slot.address == address)
     }
 
-    /// Passes an input to the node at `index`.
+    /// Passes an input or a command to the node at `index`.
     ///
     /// # Errors
     /// An invariant does not hold afterwards.
-    pub fn feed(&mut self, index: usize, input: Input<'_>) -> Result<(), Violation> {
+    pub fn feed<'a>(
+        &mut self,
+        index: usize,
+        command: impl Into<Command<'a>>,
+    ) -> Result<(), Violation> {
+        let command = command.into();
+        let cause = match command {
+            Command::Input(input) => Cause::Input(input),
+            _ => Cause::Command,
+        };
+        self.step(index, cause, |node, now, effects| {
+            node.handle_command(now, command, effects)
+        })
+    }
+
+    /// Changes the metadata of the node at `index`.
+    ///
+    /// # Errors
+    /// An invariant does not hold afterwards.
+    pub fn change_metadata(
+        &mut self,
+        index: usize,
+        change: &MetadataChange,
+    ) -> Result<(), Violation> {
+        self.step(index, Cause::MetadataChange, |node, now, effects| {
+            node.change_metadata(now, change, effects)
+                .expect("the metadata is valid");
+        })
+    }
+
+    fn step(
+        &mut self,
+        index: usize,
+        cause: Cause<'_>,
+        operation: impl FnOnce(&mut Node, Instant, &mut Effects),
+    ) -> Result<(), Violation> {
         let slot = &mut self.seats[index];
         let Some(node) = &mut slot.node else {
             return Ok(());
         };
 
-        let node = Rc::make_mut(node);
-        let mut outbox = Outbox::new();
-        node.handle(self.now, input, &mut outbox);
+        let mut effects = Effects::new();
+        operation(Rc::make_mut(node), self.now, &mut effects);
         slot.hash = STALE_HASH;
 
-        for transmit in outbox.transmits {
+        for transmit in effects.outbox.transmits {
             self.transmit(index, transmit)?;
         }
-        self.check_and_snapshot(index, input, &outbox.events)
+        self.check_and_snapshot(index, cause, &effects.outbox.events)
     }
 
     /// Checks the step that a node has just taken, and stores its snapshot for the next one.
     fn check_and_snapshot(
         &mut self,
         index: usize,
-        input: Input<'_>,
+        cause: Cause<'_>,
         events: &[Event],
     ) -> Result<(), Violation> {
         let Some(node) = self.seats[index].node.as_deref() else {
@@ -294,7 +328,7 @@ impl Cluster {
             Rc::make_mut(&mut self.owners).note(own);
         }
 
-        let checked = check_step(self, index, &after, input, events);
+        let checked = check_step(self, index, &after, cause, events);
         self.seats[index].seen = after;
         checked
     }
@@ -408,7 +442,7 @@ impl Cluster {
     }
 }
 
-/// Checks the node at `index` after it handled `input` and emitted `events`.
+/// Checks the node at `index` after a step that emitted `events`.
 ///
 /// # Errors
 /// The first invariant that does not hold.
@@ -416,16 +450,16 @@ pub fn check_step(
     cluster: &Cluster,
     index: usize,
     after: &NodeSnapshot,
-    input: Input<'_>,
+    cause: Cause<'_>,
     events: &[Event],
 ) -> Result<(), Violation> {
     let slot = &cluster.seats[index];
     let name = &slot.name;
 
-    transitions::check(&slot.seen, after, cluster.owners(), input, events)
+    transitions::check(&slot.seen, after, cluster.owners(), cause, events)
         .and_then(|()| check_fingerprint(cluster, index, after))
         .and_then(|()| transitions::check_events(name, events))
-        .and_then(|()| check_deadline(slot, input, cluster.now))
+        .and_then(|()| check_deadline(slot, cause, cluster.now))
         .map_err(|violation| Violation {
             detail: format!("{name} at {:?}: {}", cluster.clock(), violation.detail),
             ..violation
@@ -452,9 +486,9 @@ fn check_fingerprint(
 }
 
 /// Checks that a node that has handled a deadline sets its next one in the future.
-fn check_deadline(slot: &NodeSlot, input: Input<'_>, now: Instant) -> Result<(), Violation> {
-    match (input, slot.node.as_deref().map(Node::next_deadline)) {
-        (Input::Deadline, Some(next)) if next <= now => {
+fn check_deadline(slot: &NodeSlot, cause: Cause<'_>, now: Instant) -> Result<(), Violation> {
+    match (cause, slot.node.as_deref().map(Node::next_deadline)) {
+        (Cause::Input(Input::Deadline), Some(next)) if next <= now => {
             let detail = format!("the next deadline is {next:?}");
             Err(Violation::new("what-is-sent-can-be-read", detail))
         }

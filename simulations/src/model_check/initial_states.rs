@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use rumord::member::Status;
-use rumord::protocol::Input;
+use rumord::protocol::Command;
 
 use super::cluster::{Cluster, RestartKind};
 use super::in_flight::InFlightMessage;
@@ -135,7 +135,7 @@ fn restarted(cluster: &mut Cluster) -> Result<(), Violation> {
 fn leaving(cluster: &mut Cluster) -> Result<(), Violation> {
     settled(cluster)?;
     let timeout = Duration::from_secs(5);
-    cluster.feed(last(cluster), Input::Leave { timeout })
+    cluster.feed(last(cluster), Command::Leave { timeout })
 }
 
 fn removing(cluster: &mut Cluster) -> Result<(), Violation> {
@@ -155,7 +155,7 @@ fn forgotten(cluster: &mut Cluster) -> Result<(), Violation> {
 
 fn forget_last(cluster: &mut Cluster) -> Result<(), Violation> {
     let name = cluster.seats[last(cluster)].name.clone();
-    cluster.feed(0, Input::Forget { name: &name })
+    cluster.feed(0, Command::Forget { name: &name })
 }
 
 /// The index of the last node, which suffers the faults of every initial state.

@@ -11,11 +11,11 @@ use rumord::wire::{self, Carrier, ClusterTag, Gossip, Message, RecordUpdate, Upd
 use super::snapshot::{CLUSTER, NodeSnapshot, Own, rank};
 use super::violation::Violation;
 
-/// Checks one step of a node, in which it handled `input`.
+/// Checks one step of a node, in which it may have handled an `input`.
 pub fn check(
     before: &NodeSnapshot,
     after: &NodeSnapshot,
-    input: Input<'_>,
+    input: Option<Input<'_>>,
 ) -> Result<(), Violation> {
     let (Some(old), Some(new)) = (before.own(), after.own()) else {
         return Ok(());
@@ -25,7 +25,7 @@ pub fn check(
         return Ok(());
     }
 
-    let message = decode(input);
+    let message = input.and_then(decode);
     let strongest = message
         .as_ref()
         .and_then(|message| strongest_accusation(message, old));

@@ -6,7 +6,7 @@ use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
 
-use rumord::protocol::{Input, MetadataChange};
+use rumord::protocol::{Command, MetadataChange};
 
 use super::cluster::{Cluster, RestartKind};
 use super::in_flight::InFlightMessage;
@@ -183,18 +183,18 @@ impl Cluster {
             Step::Restart(node, kind) => self.restart(node, kind),
             Step::Leave(node) => self.feed(
                 node,
-                Input::Leave {
+                Command::Leave {
                     timeout: LEAVE_TIMEOUT,
                 },
             ),
             Step::Forget(node, other) => {
                 let name = self.seats[other].name.clone();
-                self.feed(node, Input::Forget { name: &name })
+                self.feed(node, Command::Forget { name: &name })
             }
             Step::Tag(node) => {
                 let value = self.now.as_nanos().to_string();
                 let change = MetadataChange::Tags(BTreeMap::from([("at".to_owned(), value)]));
-                self.feed(node, Input::Describe { change: &change })
+                self.change_metadata(node, &change)
             }
         }
     }

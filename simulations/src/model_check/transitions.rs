@@ -17,18 +17,33 @@ use super::snapshot::{
 };
 use super::violation::Violation;
 
-/// Compares a node's state before and after it handled `input`.
+/// What made a node take a step.
+#[derive(Clone, Copy, Debug)]
+pub enum Cause<'a> {
+    /// It handled this input.
+    Input(Input<'a>),
+    /// It ran a command.
+    Command,
+    /// It changed its metadata.
+    MetadataChange,
+}
+
+/// Compares a node's state before and after a step.
 pub fn check(
     before: &NodeSnapshot,
     after: &NodeSnapshot,
     owners: &OwnerVersions,
-    input: Input<'_>,
+    cause: Cause<'_>,
     events: &[Event],
 ) -> Result<(), Violation> {
     check_claims(before, after)?;
     check_owners(owners, after)?;
     check_heartbeats(before, after)?;
-    check_self(before, after, input, events)?;
+    check_self(before, after, cause, events)?;
+    let input = match cause {
+        Cause::Input(input) => Some(input),
+        Cause::Command | Cause::MetadataChange => None,
+    };
     refutation::check(before, after, input)
 }
 
@@ -113,7 +128,7 @@ fn check_heartbeats(before: &NodeSnapshot, after: &NodeSnapshot) -> Result<(), V
 fn check_self(
     before: &NodeSnapshot,
     after: &NodeSnapshot,
-    input: Input<'_>,
+    cause: Cause<'_>,
     events: &[Event],
 ) -> Result<(), Violation> {
     let (Some(old), Some(new)) = (&before.own, &after.own) else {
@@ -123,7 +138,7 @@ fn check_self(
     let raised_generation = events
         .iter()
         .any(|event| matches!(event, Event::GenerationRaised(_)));
-    let changed_metadata = matches!(input, Input::Describe { .. });
+    let changed_metadata = matches!(cause, Cause::MetadataChange);
 
     let is_instance_valid = old.instance() == new.instance() || raised_generation;
     // No step of the search changes an address.

@@ -7,8 +7,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use rumord::protocol::{
-    Direction, Event, EventKind, JoinOutcome, Notification, ProbeKind, ProbeOutcome,
-    SuspicionOutcome, WatchAction,
+    Direction, Event, EventKind, JoinOutcome, ProbeKind, ProbeOutcome, SuspicionOutcome,
 };
 use rumord::wire::MessageKind;
 use serde::{Deserialize, Serialize};
@@ -81,6 +80,8 @@ impl Coverage {
             }
         }
 
+        self.add("event", "watched", world.accepted_watches());
+
         let tally = world.tally();
         for (reason, &amount) in &tally.dropped {
             self.add("lost", reason.as_str(), amount);
@@ -98,30 +99,29 @@ impl Coverage {
             Event::LeaveCompleted { .. } => self.count("event", "leave-completed"),
             Event::User(_) => self.count("event", "user"),
             Event::UserMissed { .. } => self.count("event", "user-missed"),
-            Event::MetadataSet(_) => self.count("event", "metadata-set"),
             Event::ClockSkew { .. } => self.count("event", "clock-skew"),
             Event::StartedOver { .. } => self.count("event", "started-over"),
             Event::Mistake { status, .. } => self.count("mistake", status.as_str()),
             Event::KeyringChanged(_) => self.count("event", "keyring-changed"),
             Event::KeyringPolled(_) => self.count("event", "keyring-polled"),
             Event::Examined(_) => self.count("event", "examined"),
-            // `missing` requires none of these.
-            Event::KeyringSet(_) | Event::ProbeAnswered(_) | Event::Late(_) => {}
+            Event::QueryReplied { reply, .. } => self.count("query", reply.outcome.as_str()),
+            Event::ForgottenWhileRunning => self.count("event", "forgotten-while-running"),
+            Event::Reverted(_) => self.count("event", "reverted"),
+            Event::EarlierEventsSkipped(_) => self.count("event", "skipped-by-age"),
+            Event::EventsNotHandedOver(_) => self.count("event", "not-handed-over"),
+            Event::EventsPartlyHandedOver(_) => self.count("event", "partly-handed-over"),
+            // `missing` requires none of the others.
+            _ => {}
         }
     }
 
-    pub(crate) fn count_notification(&mut self, notification: &Notification) {
-        match notification {
-            Notification::QueryReplied { reply, .. } => self.count("query", reply.outcome.as_str()),
-            Notification::ForgottenWhileRunning => self.count("event", "forgotten-while-running"),
-            Notification::Reverted(_) => self.count("event", "reverted"),
-            Notification::EarlierEventsSkipped(_) => self.count("event", "skipped-by-age"),
-            Notification::EventsNotHandedOver(_) => self.count("event", "not-handed-over"),
-            Notification::EventsPartlyHandedOver(_) => self.count("event", "partly-handed-over"),
-            Notification::MetadataPatched => self.count("metadata", "patched"),
-            Notification::MetadataFetched => self.count("metadata", "fetched"),
-            Notification::CoordinateMoved(_) => self.count("event", "coordinate-moved"),
-            Notification::Watch(WatchAction::Accept { .. }) => self.count("event", "watched"),
+    /// Counts the events that a process does not keep.
+    pub(crate) fn count_measurement(&mut self, event: &Event) {
+        match event {
+            Event::MetadataPatched => self.count("metadata", "patched"),
+            Event::MetadataFetched => self.count("metadata", "fetched"),
+            Event::CoordinateMoved(_) => self.count("event", "coordinate-moved"),
             _ => {}
         }
     }
@@ -140,7 +140,7 @@ impl Coverage {
         let mut missing = [
             required_faults(),
             required_commands(),
-            required_notifications(),
+            required_events(),
             required_workloads(),
             required_protocol_activity(),
             required_network_effects(),
@@ -189,7 +189,7 @@ fn required_commands() -> Vec<Item> {
 }
 
 /// What nodes must have told their applications.
-fn required_notifications() -> Vec<Item> {
+fn required_events() -> Vec<Item> {
     let events = [
         "forgotten-while-running",
         "reverted",

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use rumord::member::{NodeName, QUERY_BYTES_MAX, QueryOutcome, QueryReply};
-use rumord::protocol::{Command, Notification, QueryAnswer, QueryToken};
+use rumord::protocol::{Command, Event, QueryAnswer, QueryToken};
 use rumord_sim::net::network::Dropped;
 use rumord_sim::{Link, ProcessId, Restart, TransportFilter, World};
 
@@ -26,21 +26,12 @@ struct Run {
 impl Run {
     /// Sends the query from the first of `nodes`.
     fn start(world: &mut World, nodes: &[ProcessId], bytes: usize) -> Self {
-        for &node in nodes {
-            world.command(node, Command::ServeQueries);
-        }
         let members = world.process(nodes[0]).node.members(world.now());
         let members: Vec<_> = members.map(|member| member.name).collect();
         let payload = vec![7; bytes];
-        world.command(
-            nodes[0],
-            Command::Query {
-                name: "echo",
-                payload: &payload,
-                members: &members,
-                timeout: TIMEOUT,
-            },
-        );
+        world
+            .start_query(nodes[0], "echo", &payload, &members, TIMEOUT)
+            .unwrap();
         Run {
             payload,
             ..Run::default()
@@ -49,17 +40,17 @@ impl Run {
 
     fn advance(&mut self, world: &mut World, length: Duration) {
         world.run_for(length);
-        for (node, notification) in world.take_notifications() {
-            match notification {
-                Notification::QueryReceived(query) => {
-                    assert_eq!(query.payload, self.payload);
-                    assert!(self.handled.insert(node), "{node:?} handled it twice");
-                    self.unanswered.insert(node, query.token);
-                }
-                Notification::QueryReplied { reply, .. } => {
+        for (node, query) in world.take_queries() {
+            assert_eq!(query.payload, self.payload);
+            assert!(self.handled.insert(node), "{node:?} handled it twice");
+            self.unanswered.insert(node, query.token);
+        }
+        for (_, event) in world.take_events() {
+            match event {
+                Event::QueryReplied { reply, .. } => {
                     assert_eq!(self.replies.insert(reply.member.clone(), reply), None);
                 }
-                Notification::QueryFinished { .. } => self.is_finished = true,
+                Event::QueryFinished { .. } => self.is_finished = true,
                 _ => {}
             }
         }
@@ -168,7 +159,6 @@ fn stuck_crashed_and_restarted_members_are_named() {
     world.crash(nodes[2]);
     world.crash(nodes[3]);
     let restarted = world.restart(nodes[3], Restart::default());
-    world.command(restarted, Command::ServeQueries);
     run.finish(&mut world);
     assert_eq!(
         run.exceptions(),

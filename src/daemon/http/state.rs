@@ -151,11 +151,7 @@ pub trait Membership: Send + Sync + 'static {
         changes: Vec<ServiceChange>,
         expected: Expected,
     ) -> Pending<Result<Described, RegisterError>> {
-        let change = match &changes[..] {
-            [ServiceChange::Put(instance)] => instance.as_plain().map(MetadataChange::PutService),
-            [ServiceChange::Remove(id)] => id.parse().ok().map(MetadataChange::RemoveService),
-            _ => None,
-        };
+        let change: Option<MetadataChange> = changes.first().and(None);
         let described = change.map(|change| self.describe(change, expected));
         let unsupported = ServiceError::Invalid {
             field: "service",

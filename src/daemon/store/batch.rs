@@ -16,8 +16,7 @@ use super::winner_rows::{self, Winner};
 use crate::daemon::digest::{content, content_of};
 use crate::daemon::handlers::Target;
 use crate::member::{
-    Delivery, EventKey, EventRef, Generation, KeyContest, NameHash, NodeName, Uid,
-    UserEvent,
+    Delivery, EventKey, EventRef, Generation, KeyContest, NameHash, NodeName, Uid, UserEvent,
 };
 use crate::node::{
     AcceptError, Accepted, Arrival, Draft, KeyConflict, LogEntry, Logged, Marks, Place,

@@ -94,7 +94,7 @@ pub(super) fn add_columns(transaction: &Transaction) -> rusqlite::Result<()> {
 
 /// Returns to the rows' wall-clock times if the saved clock is not that of the last run. Such a run
 /// was one of a release that did not have this clock.
-pub(super) fn reset_after_rollback(transaction: &Transaction) -> rusqlite::Result<()> {
+pub(super) fn reset_if_stale(transaction: &Transaction) -> rusqlite::Result<()> {
     let reset = "update node set clock_ms = null where clock_generation != generation";
     if transaction.execute(reset, [])? > 0 {
         for table in TABLES {

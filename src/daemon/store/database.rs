@@ -322,7 +322,7 @@ fn migrate(connection: &mut Connection) -> rusqlite::Result<()> {
         transaction.pragma_update(None, "user_version", SCHEMA)?;
     }
     add_columns(&transaction)?;
-    clock::reset_after_rollback(&transaction)?;
+    clock::reset_if_stale(&transaction)?;
     transaction.commit()?;
     if found < SCHEMA {
         tracing::info!(from = found, to = SCHEMA, "migrated the database schema");
@@ -330,7 +330,7 @@ fn migrate(connection: &mut Connection) -> rusqlite::Result<()> {
     Ok(())
 }
 
-/// Adds what needs no new schema version, because earlier releases ignore it.
+/// Adds the columns that a stored database of the current schema may lack.
 fn add_columns(transaction: &Transaction) -> rusqlite::Result<()> {
     stamps::add_columns(transaction)?;
     clock::add_columns(transaction)?;

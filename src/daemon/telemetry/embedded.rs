@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::{Metrics, measure_convergence, upkeep};
 use crate::api::HEALTH_KIND;
 use crate::node::{Builder, HealthEvent, Node, NodeConfig, Observer, SendFailures, StartError};
-use crate::protocol::{Event, Notification};
+use crate::protocol::Event;
 
 /// Updates the metrics, then calls the host program's observer.
 struct Metered {
@@ -17,11 +17,6 @@ impl Observer for Metered {
     fn event(&self, event: &Event) {
         self.metrics.observe(event);
         self.next.event(event);
-    }
-
-    fn notification(&self, notification: &Notification) {
-        self.metrics.observe_notification(notification);
-        self.next.notification(notification);
     }
 
     fn service_health(&self, event: &HealthEvent) {

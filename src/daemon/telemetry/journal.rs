@@ -53,8 +53,8 @@ fn is_logged(event: &Event) -> bool {
             LevelFilter::current() >= LevelFilter::DEBUG
         }
         Event::Member(change) => !is_about_own_condition(change),
-        Event::User(_) | Event::MetadataSet(_) | Event::ProbeAnswered(_) | Event::Late(_) => false,
-        _ => true,
+        Event::User(_) | Event::QueryReplied { .. } | Event::QueryFinished { .. } => false,
+        _ => !event.is_measurement(),
     }
 }
 
@@ -84,16 +84,7 @@ fn write(queue: &Receiver<Box<Event>>, dropped: &AtomicU64) {
                 lasted,
             } => log_mistake(member, *status, *lasted),
             Event::ClockSkew { seconds, wrong } => log_skew(*seconds, *wrong),
-            Event::Join { .. }
-            | Event::User(_)
-            | Event::UserMissed { .. }
-            | Event::KeyringChanged(_)
-            | Event::KeyringPolled(_)
-            | Event::Examined(_)
-            | Event::KeyringSet(_)
-            | Event::MetadataSet(_)
-            | Event::ProbeAnswered(_)
-            | Event::Late(_) => {}
+            _ => {}
         }
 
         let lost = dropped.swap(0, Ordering::Relaxed);

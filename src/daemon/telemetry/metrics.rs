@@ -5,7 +5,7 @@
 //! of series does not depend on the cluster.
 
 mod describe;
-mod notifications;
+mod transfers;
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant, SystemTime};
@@ -23,8 +23,8 @@ use crate::daemon::json::{GAP_KIND, USER_KIND};
 use crate::member::Status;
 use crate::node::{SendFailures, Snapshot};
 use crate::protocol::{
-    Direction, Event, EventCount, EventKind, Notification, ProbeKind, ProbeOutcome, Queue,
-    Rejection, Stats, SuspicionOutcome, Transport,
+    Direction, Event, EventCount, EventKind, ProbeKind, ProbeOutcome, Queue, Rejection, Stats,
+    SuspicionOutcome, Transport,
 };
 use crate::wire::MessageKind;
 
@@ -116,7 +116,7 @@ impl Metrics {
         let recorder = Arc::new(recorder());
         let metrics = with_local_recorder(&*recorder, || {
             describe::all();
-            notifications::register();
+            transfers::register();
             if cfg!(feature = "locks") {
                 LockGauges::default().record();
             }
@@ -189,26 +189,8 @@ impl Metrics {
                     self.detection.record(evidence.silence.as_secs_f64());
                 }
             }
-            Event::Join { .. }
-            | Event::GenerationRaised(_)
-            | Event::User(_)
-            | Event::UserMissed { .. }
-            | Event::KeyringChanged(_)
-            | Event::KeyringPolled(_)
-            | Event::Examined(_)
-            | Event::KeyringSet(_)
-            | Event::MetadataSet(_)
-            | Event::StartedOver { .. }
-            | Event::LeaveCompleted { .. }
-            | Event::ClockSkew { .. } => {}
-        }
-    }
-
-    /// Updates the metrics of queries and coordinates.
-    pub fn observe_notification(&self, notification: &Notification) {
-        self.recording(|| notifications::record(notification));
-        if let Notification::RestartAnnounced(member) = notification {
-            self.incidents().on_announced_restart(member);
+            Event::RestartAnnounced(member) => self.incidents().on_announced_restart(member),
+            _ => self.recording(|| transfers::record(event)),
         }
     }
 
@@ -352,6 +334,7 @@ fn export(snapshot: &Snapshot) {
     export_traffic(stats);
     export_detection(stats);
     export_exchanges(stats);
+    transfers::export(stats);
 }
 
 fn export_exchanges(stats: &Stats) {

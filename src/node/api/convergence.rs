@@ -9,7 +9,7 @@ use super::handle::Node;
 use crate::member::NodeName;
 use crate::node::error::Stopped;
 use crate::node::snapshot::Snapshot;
-use crate::protocol::{AgreementState, Input};
+use crate::protocol::{AgreementState, Command};
 
 /// Duration of one request for faster convergence reports.
 const AGREEMENT_ROUND: Duration = Duration::from_secs(60);
@@ -85,7 +85,7 @@ impl Node {
         length: Duration,
         pause: Duration,
     ) -> Result<watch::Receiver<bool>, Stopped> {
-        self.submit(move |driver| driver.execute(Input::AwaitAgreement { length, pause }))
+        self.submit(move |driver| driver.execute(Command::AwaitAgreement { length, pause }))
             .await?;
         Ok(self.converged.clone())
     }

@@ -150,10 +150,10 @@ impl Node {
         }
 
         let changed = self.call(move |driver| match driver.encryption().ring() {
-            Some(ring) if !is_wanted(ring) => Ok(false),
+            Some(ring) if !is_wanted(ring) => Some(Ok(false)),
             _ => driver.change_keyring(&change),
         });
-        if changed.await?? {
+        if changed.await?.ok_or(KeysError::Unsealed)?? {
             self.keys().await
         } else {
             Ok(before)

@@ -26,9 +26,8 @@ impl Node {
         key: impl Into<String>,
         value: impl Into<String>,
     ) -> Result<Described, DescribeError> {
-        let (key, value) = (key.into(), value.into());
-        self.call_for_tags(move |driver| driver.set_tag(&key, Some(&value)), None)
-            .await?
+        let change = MetadataChange::Tag(key.into(), Some(value.into()));
+        self.describe(change, Expected::Any).await
     }
 
     /// Removes one tag. Succeeds if it was not set.
@@ -36,9 +35,8 @@ impl Node {
     /// # Errors
     /// The node has stopped.
     pub async fn remove_tag(&self, key: &str) -> Result<Described, DescribeError> {
-        let key = key.to_owned();
-        self.call_for_tags(move |driver| driver.set_tag(&key, None), None)
-            .await?
+        let change = MetadataChange::Tag(key.into(), None);
+        self.describe(change, Expected::Any).await
     }
 
     /// Changes several tags atomically. Writers of tags take turns, so `update` normally runs once. If
@@ -126,7 +124,7 @@ impl Node {
         change: MetadataChange,
         expected: Expected,
     ) -> Result<Described, DescribeError> {
-        let is_for_tags = matches!(change, MetadataChange::Tags(_));
+        let is_for_tags = change.is_for_tags();
         let action = move |driver: &mut Driver| driver.describe(&change, &expected);
         match is_for_tags {
             true => self.call_for_tags(action, None).await?,

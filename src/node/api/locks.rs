@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use super::handle::Node;
 use crate::member::Attribute;
-use crate::node::driver::results::DescribeError;
+use crate::node::driver::results::{DescribeError, Expected};
 use crate::node::net::channels::Channels;
-use crate::protocol::Command;
+use crate::protocol::MetadataChange;
 
 impl Node {
     pub(crate) fn channels(&self) -> &Arc<Channels> {
@@ -18,8 +18,8 @@ impl Node {
         attribute: Attribute,
         value: String,
     ) -> Result<(), DescribeError> {
-        self.call(move |driver| driver.set_metadata(Command::SetAttribute(attribute, &value)))
-            .await??;
+        let change = MetadataChange::Attribute(attribute, value);
+        self.describe(change, Expected::Any).await?;
         Ok(())
     }
 }

@@ -2,7 +2,6 @@
 
 use super::handle::Node;
 use crate::member::QueryError;
-use crate::node::driver::queries::Caller;
 use crate::node::queries::query::Query;
 use crate::node::queries::replies::QueryReplies;
 use crate::node::queries::responder::Responder;
@@ -29,15 +28,9 @@ impl Node {
     pub async fn query(&self, query: Query) -> Result<QueryReplies, QueryError> {
         let members = query.select(&self.snapshot())?;
         let (sender, replies) = QueryReplies::channel(&members);
-        self.request(move |driver, started| {
-            let caller = Caller {
-                started,
-                replies: sender,
-            };
-            driver.start_query(&query, &members, caller);
-        })
-        .await
-        .map_err(|_| QueryError::Stopped)??;
+        self.call(move |driver| driver.start_query(&query, &members, sender))
+            .await
+            .map_err(|_| QueryError::Stopped)??;
         Ok(replies)
     }
 

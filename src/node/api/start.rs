@@ -27,7 +27,7 @@ use crate::node::net::sockets::Sockets;
 use crate::node::options::{GossipAddresses, NodeConfig};
 use crate::node::snapshot::rings::RingCache;
 use crate::node::snapshot::service_cache::ServiceCache;
-use crate::protocol::{self, Effects, Identity, NodeError, Notification, Startup};
+use crate::protocol::{self, Effects, Event, Identity, NodeError, Startup};
 use crate::wire::{ClusterTag, Sealer};
 
 impl NodeConfig {
@@ -224,10 +224,9 @@ fn core(
     let mut effects = Effects::new();
     let core = protocol::Node::start(identity, config, startup, clock.now(), &mut effects);
 
-    // The events are not logged, because the first snapshot already shows their result.
-    for notification in effects.notifications {
-        options.observer.notification(&notification);
-        if let Notification::SavedMembersIgnored(former) = notification {
+    // The other events are not reported, because the first snapshot already shows their result.
+    for event in effects.outbox.events {
+        if let Event::SavedMembersIgnored(former) = event {
             last_run::warn_of_move(former);
         }
     }

@@ -1,7 +1,6 @@
 //! The protocol core with its buffered output.
 
-use crate::protocol::{Command, Effects, Event, Node, Notification, Outbox};
-use crate::time::Instant;
+use crate::protocol::{Effects, Node, Notification, Outbox};
 
 /// Collects the events and transmissions of all calls between two flushes.
 pub(super) struct Core {
@@ -19,22 +18,15 @@ impl Core {
         &self.node
     }
 
-    /// Runs `command` and returns its notifications. Any call can produce them, because any call
-    /// can find that the node was suspended and reset it.
+    /// Runs `operation`, and returns its result and notifications. Any call can produce those, because
+    /// any call can find that the node was suspended and reset it.
     #[must_use]
-    pub(super) fn call<'a>(
+    pub(super) fn call<T>(
         &mut self,
-        now: Instant,
-        command: impl Into<Command<'a>>,
-    ) -> Vec<Notification> {
-        self.node
-            .handle_command(now, command.into(), &mut self.effects);
-        std::mem::take(&mut self.effects.notifications)
-    }
-
-    /// Finds the result of a command among the latest events.
-    pub(super) fn latest<T>(&self, pick: impl Fn(&Event) -> Option<T>) -> Option<T> {
-        self.effects.outbox.events.iter().rev().find_map(pick)
+        operation: impl FnOnce(&mut Node, &mut Effects) -> T,
+    ) -> (T, Vec<Notification>) {
+        let result = operation(&mut self.node, &mut self.effects);
+        (result, std::mem::take(&mut self.effects.notifications))
     }
 
     pub(super) fn take_output(&mut self) -> Outbox {

@@ -2,61 +2,17 @@
 
 use super::Driver;
 use super::events::log_stalls;
+use crate::node::discovery::attempt::log_incompatible;
 use crate::node::error::StopCause;
 use crate::protocol::{Event, Notification};
 
 impl Driver {
     pub(super) fn route(&mut self, notifications: Vec<Notification>) {
         for notification in notifications {
-            self.observer.notification(&notification);
             match notification {
-                Notification::ReadEvents { stream, ranges } => self.events.read(stream, ranges),
-                Notification::EventStalls(stalls) => log_stalls(&stalls),
-                Notification::EarlierEventsSkipped(origin) => {
-                    tracing::info!(%origin, "skipping events from before this member's first start");
-                }
-                Notification::ForgottenWhileRunning => tracing::warn!(
-                    "this node was forgotten while it was running, and has rejoined; to remove \
-                     it, stop it first"
-                ),
-                Notification::EventsNotHandedOver(events) => {
-                    self.events.backlog().set_not_handed_over(events);
-                    tracing::warn!(
-                        events,
-                        "stopping although no remaining member has acknowledged this node's last \
-                         events; they may be lost unless it returns with its data directory"
-                    );
-                }
-                Notification::EventsPartlyHandedOver(events) => {
-                    self.events.backlog().set_partly_handed_over(events);
-                    tracing::warn!(
-                        events,
-                        "stopping although not all members have acknowledged this node's last \
-                         events; they may be lost if the members that have them stop too"
-                    );
-                }
-                Notification::Reverted(renumbering) => {
-                    self.renumbering = Some(renumbering);
-                    tracing::warn!(
-                        generation = %renumbering.next_generation(),
-                        "the cluster knows a later state of this node, as after a revert to a \
-                         snapshot; taking a new generation and resending unacknowledged events"
-                    );
-                }
-                Notification::IncompatibleMember {
-                    name,
-                    address,
-                    wire,
-                } => {
-                    crate::node::discovery::attempt::log_incompatible(&name, address, wire);
-                }
-                Notification::CheckpointReached(mark) => self.waiters.on_checkpoint_reached(mark),
                 Notification::Watch(action) => self.transport.defer(action),
-                Notification::CoordinatesRefreshed => {
-                    self.publish_coordinates();
-                    self.waiters.on_coordinates_refreshed();
-                }
-                other => self.queries.route(other),
+                Notification::ReadEvents { stream, ranges } => self.events.read(stream, ranges),
+                Notification::QueryReceived(query) => self.queries.dispatch(query),
             }
         }
     }
@@ -84,13 +40,18 @@ impl Driver {
             });
 
         let mut outbox = self.core.take_output();
-        for event in &outbox.events {
-            self.observer.event(event);
-            self.publisher.note(event, self.clock.source.wall());
+        for event in outbox.events.drain(..) {
+            self.observer.event(&event);
+            if event.is_measurement() {
+                continue;
+            }
+
+            self.publisher.note(&event, self.clock.source.wall());
             self.events
-                .on_event(event, self.core.node(), &*self.observer);
-            self.waiters.on_event(event);
-            self.on_event(event);
+                .on_event(&event, self.core.node(), &*self.observer);
+            self.waiters.on_event(&event);
+            self.on_event(&event);
+            self.queries.on_event(event);
         }
         self.joins.forget_faults();
 
@@ -140,6 +101,50 @@ impl Driver {
                 let primary = ring.primary().0;
                 tracing::info!(keys = ring.keys().count(), %primary, "keyring changed");
                 self.transport.set_ring(ring);
+            }
+            Event::EventStalls(stalls) => log_stalls(stalls),
+            Event::EarlierEventsSkipped(origin) => {
+                tracing::info!(%origin, "skipping events from before this member's first start");
+            }
+            Event::ForgottenWhileRunning => tracing::warn!(
+                "this node was forgotten while it was running, and has rejoined; to remove \
+                     it, stop it first"
+            ),
+            &Event::EventsNotHandedOver(events) => {
+                self.events.backlog().set_not_handed_over(events);
+                tracing::warn!(
+                    events,
+                    "stopping although no remaining member has acknowledged this node's last \
+                         events; they may be lost unless it returns with its data directory"
+                );
+            }
+            &Event::EventsPartlyHandedOver(events) => {
+                self.events.backlog().set_partly_handed_over(events);
+                tracing::warn!(
+                    events,
+                    "stopping although not all members have acknowledged this node's last \
+                         events; they may be lost if the members that have them stop too"
+                );
+            }
+            &Event::Reverted(renumbering) => {
+                self.renumbering = Some(renumbering);
+                tracing::warn!(
+                    generation = %renumbering.next_generation(),
+                    "the cluster knows a later state of this node, as after a revert to a \
+                     snapshot; taking a new generation and resending unacknowledged events"
+                );
+            }
+            Event::IncompatibleMember {
+                name,
+                address,
+                wire,
+            } => {
+                log_incompatible(name, *address, *wire);
+            }
+            &Event::CheckpointReached(mark) => self.waiters.on_checkpoint_reached(mark),
+            Event::CoordinatesRefreshed => {
+                self.publish_coordinates();
+                self.waiters.on_coordinates_refreshed();
             }
             Event::LeaveCompleted { .. } => self.stopped = Some(StopCause::Departed),
             _ => {}

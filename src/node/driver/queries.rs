@@ -3,26 +3,17 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use tokio::sync::{Semaphore, mpsc, oneshot};
+use tokio::sync::{Semaphore, mpsc};
 
-use crate::member::QueryError;
 use crate::node::queries::replies::ReplySender;
 use crate::node::queries::responder::{Answer, IncomingQuery, Responders};
-use crate::protocol::Notification;
+use crate::protocol::{Event, ReceivedQuery};
 
 /// The maximum total size of the responses that callers have not read yet.
 const UNREAD_BYTES_MAX: usize = 128 << 20;
 
-/// The channels to the caller of a query.
-pub(in crate::node) struct Caller {
-    pub(in crate::node) started: oneshot::Sender<Result<(), QueryError>>,
-    pub(in crate::node) replies: ReplySender,
-}
-
-/// Routes the core's query notifications.
+/// Routes the replies to local queries, and the queries of other members.
 pub(super) struct QueryRouter {
-    /// The caller whose query the core is starting.
-    starting: Option<Caller>,
     open: BTreeMap<u64, ReplySender>,
     unread_budget: Arc<Semaphore>,
     responders: Arc<Responders>,
@@ -35,7 +26,6 @@ impl QueryRouter {
     pub(super) fn new(responders: Arc<Responders>) -> Self {
         let (answer_sender, answers) = mpsc::unbounded_channel();
         QueryRouter {
-            starting: None,
             open: BTreeMap::new(),
             unread_budget: Arc::new(Semaphore::new(UNREAD_BYTES_MAX)),
             responders,
@@ -44,9 +34,9 @@ impl QueryRouter {
         }
     }
 
-    /// Registers the caller of the query that the core starts next.
-    pub(super) fn begin(&mut self, caller: Caller) {
-        self.starting = Some(caller);
+    /// Registers the caller of a query that the core has started.
+    pub(super) fn open(&mut self, id: u64, replies: ReplySender) {
+        self.open.insert(id, replies);
     }
 
     /// Waits for an answer from a responder.
@@ -58,32 +48,25 @@ impl QueryRouter {
         self.answers.try_recv().ok()
     }
 
-    /// Forwards `notification` if it concerns a query.
-    pub(super) fn route(&mut self, notification: Notification) {
-        match notification {
-            Notification::QueryStarted(result) => {
-                if let Some(caller) = self.starting.take() {
-                    if let Ok(id) = result {
-                        self.open.insert(id, caller.replies);
-                    }
-                    // The caller may have stopped waiting.
-                    let _ = caller.started.send(result.map(drop));
-                }
-            }
-            Notification::QueryReplied { id, reply } => {
+    /// Forwards `event` if it concerns a local query.
+    pub(super) fn on_event(&mut self, event: Event) {
+        match event {
+            Event::QueryReplied { id, reply } => {
                 if let Some(replies) = self.open.get(&id) {
                     replies.send(reply, &self.unread_budget);
                 }
             }
-            Notification::QueryFinished { id } => {
+            Event::QueryFinished { id } => {
                 self.open.remove(&id);
-            }
-            Notification::QueryReceived(query) => {
-                tracing::debug!(name = ?query.name, origin = %query.origin, "query received");
-                self.responders
-                    .dispatch(IncomingQuery::new(query, self.answer_sender.clone()));
             }
             _ => {}
         }
+    }
+
+    /// Passes a query to its responder.
+    pub(super) fn dispatch(&self, query: ReceivedQuery) {
+        tracing::debug!(name = ?query.name, origin = %query.origin, "query received");
+        self.responders
+            .dispatch(IncomingQuery::new(query, self.answer_sender.clone()));
     }
 }

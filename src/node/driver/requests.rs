@@ -2,10 +2,9 @@
 
 use tokio::sync::oneshot::Sender;
 
-use super::queries::Caller;
 use super::results::{DescribeError, Described, Expected, LeaveReport, RegisterError};
 use super::{Driver, metadata};
-use crate::member::{KeyringChange, KeyringError, NodeName, Service, ServiceChange};
+use crate::member::{KeyringChange, KeyringError, NodeName, QueryError, ServiceChange};
 use crate::node::crypto::encryption::Encryption;
 use crate::node::discovery::attempt::JoinAttempt;
 use crate::node::discovery::joins::JoinResult;
@@ -14,9 +13,9 @@ use crate::node::error::Stopped;
 #[cfg(feature = "daemon")]
 use crate::node::events::unlogged::Unlogged;
 use crate::node::queries::query::Query;
+use crate::node::queries::replies::ReplySender;
 use crate::protocol::{
-    Command, Event, Forgetting, Input, KeyringReport, MetadataChange, MetadataOutcome, Node,
-    Notification, PathsReport,
+    Command, Forgetting, Input, KeyringReport, MetadataChange, Node, PathsReport,
 };
 use crate::wire::SealingMode;
 
@@ -47,7 +46,7 @@ impl Driver {
             .begin_leave(&self.publisher.slot().load(), self.leave_timeout);
 
         let timeout = self.leave_timeout;
-        self.execute(Input::Leave { timeout });
+        self.execute(Command::Leave { timeout });
     }
 
     pub(in crate::node) fn announce_restart(&mut self, reply: Sender<LeaveReport>) {
@@ -69,7 +68,7 @@ impl Driver {
 
     /// Stops accepting events, and tells the core how many are still in the store.
     pub(super) fn expect_last_events(&mut self) {
-        self.execute(Command::ExpectEvents(self.events.backlog().close()));
+        self.execute(Input::EventsPending(self.events.backlog().close()));
     }
 
     /// Ends the loop after the next flush.
@@ -81,14 +80,14 @@ impl Driver {
         self.execute(if force {
             Command::ForceForget(name)
         } else {
-            Input::Forget { name }.into()
+            Command::Forget { name }
         });
         self.core().forgetting(name)
     }
 
     pub(in crate::node) fn examine(&mut self, reply: Sender<PathsReport>) {
         self.waiters.await_paths(reply);
-        self.execute(Input::Examine);
+        self.execute(Command::Examine);
     }
 
     pub(in crate::node) fn refresh_coordinates(&mut self, reply: Sender<()>) {
@@ -125,21 +124,27 @@ impl Driver {
         &mut self,
         query: &Query,
         members: &[NodeName],
-        caller: Caller,
-    ) {
-        self.queries.begin(caller);
-        self.execute(Command::Query {
-            name: &query.name,
-            payload: &query.payload,
-            members,
-            timeout: query.timeout,
-        });
+        replies: ReplySender,
+    ) -> Result<(), QueryError> {
+        let now = self.clock.now();
+        let id = self.call(|core, effects| {
+            core.start_query(
+                now,
+                &query.name,
+                &query.payload,
+                members,
+                query.timeout,
+                effects,
+            )
+        })?;
+        self.queries.open(id, replies);
+        Ok(())
     }
 
     pub(in crate::node) fn poll_keyrings(&mut self, reply: Sender<KeyringReport>) {
         if self.transport.encryption().has_keys() {
             self.waiters.await_keyrings(reply);
-            self.execute(Input::PollKeyrings);
+            self.execute(Command::PollKeyrings);
         }
     }
 
@@ -147,18 +152,13 @@ impl Driver {
         self.transport.encryption()
     }
 
-    /// Returns whether the keyring changed.
+    /// Returns whether the keyring changed, or `None` if there is none.
     pub(in crate::node) fn change_keyring(
         &mut self,
         change: &KeyringChange,
-    ) -> Result<bool, KeyringError> {
-        self.execute(Input::ChangeKeyring { change });
-        let reported = self.core.latest(|event| match event {
-            Event::KeyringSet(outcome) => Some(*outcome),
-            _ => None,
-        });
-        // A core with a keyring always reports a result.
-        reported.unwrap_or(Ok(false))
+    ) -> Option<Result<bool, KeyringError>> {
+        let now = self.clock.now();
+        self.call(|core, effects| core.change_keyring(now, change, effects))
     }
 
     #[cfg(feature = "daemon")]
@@ -169,7 +169,7 @@ impl Driver {
         let is_alone = !self.publisher.slot().load().has_met_members();
         if is_alone {
             let ring = &ring.into();
-            self.execute(Input::Keyring { ring });
+            self.execute(Command::ReplaceKeyring(ring));
             self.transport.set_ring(ring);
         }
         is_alone
@@ -185,51 +185,17 @@ impl Driver {
         change: &MetadataChange,
         expected: &Expected,
     ) -> Result<Described, DescribeError> {
-        let loses_tags = matches!(change, MetadataChange::Tags(_)) && self.are_tags_final();
+        // An announced restart carries services and maintenance over to the next run, but not tags.
+        let loses_tags = change.is_for_tags() && self.core().state().leaving;
         if self.is_metadata_final || loses_tags {
             return Err(Stopped.into());
         }
+        metadata::check(self.core(), None, expected)?;
 
-        let id = match change {
-            MetadataChange::PutService(Service { name, .. })
-            | MetadataChange::RemoveService(name) => Some(name.as_str()),
-            _ => None,
-        };
-        metadata::check(self.core(), id, expected)?;
-
-        self.set_metadata(Input::Describe { change }.into())
-    }
-
-    /// Sets or removes one tag.
-    pub(in crate::node) fn set_tag(
-        &mut self,
-        key: &str,
-        value: Option<&str>,
-    ) -> Result<Described, DescribeError> {
-        if self.are_tags_final() {
-            return Err(Stopped.into());
-        }
-        self.set_metadata(Command::SetTag(key, value))
-    }
-
-    /// An announced restart carries services and maintenance over to the next run, but not tags.
-    fn are_tags_final(&self) -> bool {
-        self.is_metadata_final || self.core().state().leaving
-    }
-
-    /// Runs a command that reports its result as [`Event::MetadataSet`].
-    pub(in crate::node) fn set_metadata(
-        &mut self,
-        command: Command<'_>,
-    ) -> Result<Described, DescribeError> {
-        self.execute(command);
-        let reported = self.core.latest(|event| match event {
-            Event::MetadataSet(outcome) => Some(outcome.clone()),
-            _ => None,
-        });
+        let now = self.clock.now();
+        let outcome = self.call(|core, effects| core.change_metadata(now, change, effects))?;
         Ok(Described {
-            // The core always reports a result.
-            outcome: reported.unwrap_or(Ok(MetadataOutcome::Unchanged))?,
+            outcome,
             version: metadata::version(self.core()),
         })
     }
@@ -247,21 +213,10 @@ impl Driver {
         let id = changes.first().and_then(ServiceChange::id);
         metadata::check(self.core(), id, expected)?;
 
-        let notifications = self
-            .core
-            .call(self.clock.now(), Command::ChangeServices(changes));
-        let mut outcome = Ok(MetadataOutcome::Unchanged);
-        let mut others = Vec::new();
-        for notification in notifications {
-            match notification {
-                Notification::ServicesChanged(result) => outcome = result,
-                other => others.push(other),
-            }
-        }
-        self.route(others);
-
+        let now = self.clock.now();
+        let outcome = self.call(|core, effects| core.change_services(now, changes, effects))?;
         Ok(Described {
-            outcome: outcome?,
+            outcome,
             version: metadata::version(self.core()),
         })
     }

@@ -18,7 +18,7 @@ use crate::node::net::sockets::Sockets;
 use crate::node::net::stream::{ExchangeFault, StreamInput};
 use crate::node::net::udp::{Received, Udp};
 use crate::node::snapshot::{MemberView, Snapshot};
-use crate::protocol::{Command, Input, StreamId, Transmit, WatchAction};
+use crate::protocol::{Input, StreamId, Transmit, WatchAction};
 use crate::time::Instant;
 use crate::wire::{self, Carrier, ClusterTag, Message, MessageKind, RefusalCode, SealingMode};
 
@@ -153,13 +153,13 @@ impl Transport {
         Ok(Some(Input::Datagram { from, payload }))
     }
 
-    /// The command for the core that `input` implies, if any. It borrows its frame from `storage`.
+    /// The input for the core that `input` implies, if any. It borrows its frame from `storage`.
     pub(super) fn accept<'a>(
         &mut self,
         input: StreamInput,
         storage: &'a mut Vec<u8>,
         now: Instant,
-    ) -> Option<Command<'a>> {
+    ) -> Option<Input<'a>> {
         let input = match input {
             StreamInput::Opened { stream, reply } => {
                 self.streams.insert(stream, reply);
@@ -195,16 +195,16 @@ impl Transport {
                 exchange,
                 fault: ExchangeFault::Connect(io::ErrorKind::ConnectionRefused),
                 ..
-            } => return Some(Command::ExchangeRefused(exchange)),
+            } => Input::ExchangeRefused { exchange },
             StreamInput::Ended { exchange } | StreamInput::Failed { exchange, .. } => {
                 Input::ExchangeEnded { exchange }
             }
             StreamInput::WatchEnded { exchange, end } => {
                 self.streams.close_watch(exchange);
-                return Some(Command::WatchEnded { exchange, end });
+                Input::WatchEnded { exchange, end }
             }
         };
-        Some(input.into())
+        Some(input)
     }
 
     /// Decrypts a request frame for the core, unless it opens a channel. If decryption fails, the

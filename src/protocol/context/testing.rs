@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use super::{Context, Timer};
 use crate::member::{Generation, NameHash, NodeId};
-use crate::protocol::{Bootstrap, Config, Effects, Event, Identity, Transmit};
+use crate::protocol::{Config, Effects, Event, Identity, Life, Transmit};
 use crate::time::Instant;
 use crate::wire::{self, Carrier, Message};
 
@@ -29,7 +29,7 @@ pub fn member(index: u8) -> NameHash {
 /// The context of the ready member `index`, which knows the members `0..size`.
 pub fn context(index: u8, size: u8) -> Context {
     let (config, now) = (Config::lan(), Instant::ORIGIN);
-    let mut cx = Context::new(identity(index), config, Bootstrap::Alone, 1, now).unwrap();
+    let mut cx = Context::new(identity(index), config, Life::Ready, 1, now).unwrap();
     for peer in 0..size {
         cx.merge(&identity(peer).record().unwrap());
     }

@@ -5,9 +5,8 @@ use std::time::Duration;
 
 use super::Context;
 use crate::member::NameHash;
-use crate::protocol::command::Notification;
 use crate::protocol::config::Spreading;
-use crate::protocol::outbox::{ExchangeId, StreamId, Transmit};
+use crate::protocol::outbox::{Event, ExchangeId, StreamId, Transmit};
 use crate::protocol::stats::{Direction, Transport};
 use crate::time::Instant;
 use crate::wire::{
@@ -244,7 +243,7 @@ impl Context {
     /// Notifies the caller of the bytes sent to other zones since the last call.
     pub fn report_zone_traffic(&mut self) {
         if let bytes @ 1.. = std::mem::take(&mut self.bytes_to_other_zones) {
-            self.notify(Notification::SentToOtherZones(bytes));
+            self.emit(Event::SentToOtherZones(bytes));
         }
     }
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use super::Context;
 use crate::member::{Metadata, Record};
-use crate::protocol::command::Notification;
+use crate::protocol::outbox::Event;
 use crate::protocol::stats::Rejection;
 
 /// The minimum interval between reports. Anti-entropy offers a refused member again and again.
@@ -32,7 +32,7 @@ impl Context {
         let reported_at = self.incompatible_reported_at;
         if reported_at.is_none_or(|at| self.now.since(at) >= REPORT_INTERVAL) {
             self.incompatible_reported_at = Some(self.now);
-            self.notify(Notification::IncompatibleMember {
+            self.emit(Event::IncompatibleMember {
                 name: record.name.clone(),
                 address: metadata.address,
                 wire: metadata.wire,

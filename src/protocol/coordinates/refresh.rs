@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use super::Locator;
 use crate::member::NameHash;
-use crate::protocol::command::Notification;
 use crate::protocol::context::{Context, Life, Timer};
+use crate::protocol::outbox::Event;
 use crate::sorted::SortedSet;
 
 /// The minimum time for which a coordinate is cached.
@@ -100,6 +100,6 @@ impl Locator {
             self.peer(member).checked_at = cx.now;
         }
         cx.timers.cancel(Timer::Coordinates);
-        cx.notify(Notification::CoordinatesRefreshed);
+        cx.emit(Event::CoordinatesRefreshed);
     }
 }

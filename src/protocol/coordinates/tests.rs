@@ -59,7 +59,7 @@ fn a_silent_member_delays_only_the_first_refresh() {
         }
         let effects = cx.take_effects();
         assert_eq!(effects.outbox.transmits.len(), requests);
-        assert_eq!(effects.notifications, [Notification::CoordinatesRefreshed]);
+        assert_eq!(effects.outbox.events, [Event::CoordinatesRefreshed]);
     }
 }
 
@@ -69,10 +69,7 @@ fn a_reset_ends_the_refresh() {
     let mut locator = Locator::new(&cx);
     locator.start_refresh(&mut cx);
     locator.reset(&mut cx);
-    assert_eq!(
-        cx.take_effects().notifications,
-        [Notification::CoordinatesRefreshed]
-    );
+    assert_eq!(cx.take_events(), [Event::CoordinatesRefreshed]);
 }
 
 #[test]

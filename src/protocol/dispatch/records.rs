@@ -2,11 +2,10 @@
 
 use super::Subsystems;
 use crate::member::{NameHash, Version};
-use crate::protocol::command::Notification;
 use crate::protocol::context::{Context, Life, RequestSource};
 use crate::protocol::membership::{self, Source};
 use crate::protocol::metadata;
-use crate::protocol::outbox::ExchangeId;
+use crate::protocol::outbox::{Event, ExchangeId};
 use crate::protocol::stats::Rejection;
 use crate::protocol::sync::ReplySource;
 use crate::wire::{
@@ -221,7 +220,7 @@ impl Subsystems {
             if !metadata::is_as_announced(cx, member, &record.record) {
                 cx.reject(Rejection::Metadata);
             } else if let Some(whole) = self.parts.complete(cx, exchange, record) {
-                cx.notify(Notification::MetadataFetched);
+                cx.emit(Event::MetadataFetched);
                 cx.observe_generation(whole.record.standing.generation);
                 self.merge_whole(cx, whole, Source::Peer);
             } else if let Some(announcement) = metadata::announce_excerpt(record) {

@@ -3,18 +3,21 @@
 use std::time::Duration;
 
 use super::Subsystems;
-use crate::member::Remembered;
-use crate::protocol::command::Notification;
+use crate::member::MetadataError;
+use crate::protocol::command::MetadataChange;
 use crate::protocol::context::Context;
-use crate::protocol::input::MetadataChange;
 use crate::protocol::metadata;
+use crate::protocol::outbox::Event;
 use crate::protocol::saved::SavedState;
 use crate::protocol::startup::Startup;
 use crate::situation;
 
 impl Subsystems {
     /// Applies the options, and restores the saved state.
-    pub fn start(&mut self, cx: &mut Context, startup: Startup) {
+    ///
+    /// # Errors
+    /// The maintenance window is invalid.
+    pub fn start(&mut self, cx: &mut Context, startup: Startup) -> Result<(), MetadataError> {
         self.prober.on_wall_clock(cx, startup.since_epoch);
         self.watches.enabled = startup.detects_exits;
         if let Some(ring) = &startup.keyring {
@@ -39,9 +42,10 @@ impl Subsystems {
 
         if let Some(lease) = startup.maintenance {
             let change = MetadataChange::BeginMaintenance(lease);
-            metadata::change_local(cx, &mut self.piggyback.gossip, &change);
+            metadata::change_local(cx, &mut self.piggyback.gossip, &change)?;
         }
-        self.finish_command(cx);
+        self.finish_call(cx);
+        Ok(())
     }
 
     fn restore_cluster(&mut self, cx: &mut Context, saved: &SavedState) {
@@ -50,7 +54,7 @@ impl Subsystems {
         if self.lifecycle.is_changing_cluster(saved) {
             if !saved.members.is_empty() {
                 situation::note("saved-members-are-ignored");
-                cx.notify(Notification::SavedMembersIgnored(saved.members.clone()));
+                cx.emit(Event::SavedMembersIgnored(saved.members.clone()));
             }
             return;
         }
@@ -58,15 +62,11 @@ impl Subsystems {
         if let Some(view) = &saved.last_run.view {
             self.lifecycle.restore_view(cx, view);
         }
-        self.restore_members(cx, &saved.members);
+        self.piggyback.events.note_remembered(cx, &saved.members);
+        self.lifecycle.restore_peers(cx, &saved.members);
         if saved.last_run.has_left {
             self.lifecycle.await_announced_restarts_only();
         }
-    }
-
-    pub(super) fn restore_members(&mut self, cx: &mut Context, members: &[Remembered]) {
-        self.piggyback.events.note_remembered(cx, members);
-        self.lifecycle.restore_peers(cx, members);
     }
 
     /// The members must have been restored, because their ages are added here.
@@ -85,7 +85,7 @@ impl Subsystems {
             false => Some(Duration::ZERO),
         };
         if let Some(age) = age {
-            events.set_first_start(cx, age, &[]);
+            events.set_first_start(cx, age);
         }
 
         for origin in &saved.origins {

@@ -9,7 +9,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::member::{Generation, Key, Keyring, NodeName, Remembered, Status, Tags};
+use crate::member::{Generation, Key, Keyring, MetadataError, NodeName, Remembered, Status, Tags};
 use crate::protocol::context::testing::identity;
 use crate::protocol::*;
 use crate::time::Instant;
@@ -23,12 +23,21 @@ fn name(index: usize) -> NodeName {
     format!("n{index}").parse().unwrap()
 }
 
+/// Starts the node of host `index`. All but the first have that one as their seed.
+fn start_node(index: usize, own: Identity, saved: SavedState, now: Instant) -> Node {
+    let startup = Startup {
+        join: Vec::from_iter((index != 0).then(|| address(0).into())),
+        saved,
+        ..Startup::new(index as u64, Duration::ZERO)
+    };
+    Node::start(own, Config::lan(), startup, now, &mut Effects::new()).unwrap()
+}
+
 struct Host {
     node: Node,
     /// The host receives at all of these and sends from the first. Empty while it is offline.
     addresses: Vec<SocketAddr>,
     events: Vec<Event>,
-    notifications: Vec<Notification>,
 }
 
 struct Cluster {
@@ -41,26 +50,15 @@ struct Cluster {
 
 impl Cluster {
     fn unjoined(size: usize) -> Self {
-        let host = |index| {
-            let identity = identity(index as u8);
-            let bootstrap = if index == 0 {
-                Bootstrap::Alone
-            } else {
-                Bootstrap::Join
-            };
-            let node = Node::new(
-                identity,
-                Config::lan(),
-                bootstrap,
-                index as u64,
+        let host = |index| Host {
+            node: start_node(
+                index,
+                identity(index as u8),
+                SavedState::default(),
                 Instant::ORIGIN,
-            );
-            Host {
-                node: node.unwrap(),
-                addresses: vec![address(index)],
-                events: Vec::new(),
-                notifications: Vec::new(),
-            }
+            ),
+            addresses: vec![address(index)],
+            events: Vec::new(),
         };
         Cluster {
             hosts: (0..size).map(host).collect(),
@@ -82,15 +80,38 @@ impl Cluster {
         self.feed(index, Input::Join { addresses });
     }
 
-    fn feed<'a>(&mut self, index: usize, command: impl Into<Command<'a>>) -> Vec<Notification> {
-        let (host, mut effects) = (&mut self.hosts[index], Effects::new());
-        host.node
-            .handle_command(self.now, command.into(), &mut effects);
+    fn feed<'a>(&mut self, index: usize, command: impl Into<Command<'a>>) {
+        self.call(index, |node, now, effects| {
+            node.handle_command(now, command.into(), effects)
+        });
+    }
+
+    fn call<T>(
+        &mut self,
+        index: usize,
+        operation: impl FnOnce(&mut Node, Instant, &mut Effects) -> T,
+    ) -> T {
+        let host = &mut self.hosts[index];
+        let mut effects = Effects::new();
+        let result = operation(&mut host.node, self.now, &mut effects);
+
         host.events.extend(effects.outbox.events);
-        host.notifications.extend_from_slice(&effects.notifications);
         let transmits = effects.outbox.transmits.into_iter();
         self.in_flight.extend(transmits.map(|it| (index, it)));
-        effects.notifications
+        result
+    }
+
+    /// Changes the metadata of node 1.
+    fn change_metadata(&mut self, change: &MetadataChange) {
+        self.call(1, |node, now, effects| {
+            node.change_metadata(now, change, effects)
+        })
+        .unwrap();
+    }
+
+    /// Sets the advertised address of node 1.
+    fn set_address(&mut self, to: SocketAddr) -> Result<MetadataOutcome, MetadataError> {
+        self.call(1, |node, now, effects| node.set_address(now, to, effects))
     }
 
     fn route(&self, sender: usize, to: SocketAddr) -> Option<(SocketAddr, usize)> {
@@ -164,8 +185,7 @@ impl Cluster {
     /// Moves node 1 to `to`.
     fn move_to(&mut self, to: SocketAddr) {
         self.hosts[1].addresses = vec![to];
-        let changed = Notification::AddressSet(Ok(MetadataOutcome::Changed));
-        assert_eq!(self.feed(1, Command::SetAddress(to)), [changed]);
+        assert_eq!(self.set_address(to), Ok(MetadataOutcome::Changed));
     }
 
     #[track_caller]
@@ -199,7 +219,7 @@ fn peers_follow_address_changes_without_a_death() {
         let mut cluster = Cluster::joined(8);
         let tags = (0..tag_count).map(|n| (format!("tag{n}"), "x".repeat(200)));
         let change = &MetadataChange::Tags(tags.collect());
-        cluster.feed(1, Input::Describe { change });
+        cluster.change_metadata(change);
         cluster.run(5);
         assert_eq!(
             cluster.hosts[1].node.own_metadata().unwrap().is_large(),
@@ -262,12 +282,14 @@ fn a_join_succeeds_while_the_old_address_is_listed_and_answers() {
 #[test]
 fn an_unusable_or_equal_address_changes_nothing() {
     let mut cluster = Cluster::joined(2);
-    let result = cluster.feed(1, Command::SetAddress("0.0.0.0:7480".parse().unwrap()));
-    assert!(matches!(result[..], [Notification::AddressSet(Err(_))]));
-    let unchanged = Notification::AddressSet(Ok(MetadataOutcome::Unchanged));
+    assert!(
+        cluster
+            .set_address("0.0.0.0:7480".parse().unwrap())
+            .is_err()
+    );
     assert_eq!(
-        cluster.feed(1, Command::SetAddress(address(1))),
-        [unchanged]
+        cluster.set_address(address(1)),
+        Ok(MetadataOutcome::Unchanged)
     );
     cluster.assert_followed(address(1));
 }
@@ -276,11 +298,11 @@ fn an_unusable_or_equal_address_changes_nothing() {
 fn a_reset_answers_pending_requests_and_accepts_new_ones() {
     let mut cluster = Cluster::joined(2);
     let ring = &Arc::new(Keyring::of_file(&[Key::from([7; 32])]).unwrap());
-    cluster.feed(0, Input::Keyring { ring });
+    cluster.feed(0, Command::ReplaceKeyring(ring));
     cluster.hosts[1].addresses.clear();
     for round in 1..=2 {
-        cluster.feed(0, Input::PollKeyrings);
-        cluster.feed(0, Input::Examine);
+        cluster.feed(0, Command::PollKeyrings);
+        cluster.feed(0, Command::Examine);
         if round == 1 {
             cluster.now = cluster.now + Config::lan().dead_retention;
         }
@@ -297,7 +319,6 @@ fn a_reset_answers_pending_requests_and_accepts_new_ones() {
 
 /// A cluster whose first node knew the `former` members in an earlier run.
 fn restarted(size: usize, former: &[u8]) -> Cluster {
-    let mut cluster = Cluster::joined(size);
     let remembered = |&index: &u8| Remembered {
         name: name(index.into()),
         address: address(index.into()),
@@ -306,8 +327,15 @@ fn restarted(size: usize, former: &[u8]) -> Cluster {
         silence: Duration::ZERO,
         stored: true,
     };
-    let members = &Vec::from_iter(former.iter().map(remembered));
-    cluster.feed(0, Input::Remember { members });
+    let saved = SavedState {
+        members: former.iter().map(remembered).collect(),
+        ..SavedState::default()
+    };
+
+    let mut cluster = Cluster::unjoined(size);
+    cluster.hosts[0].node = start_node(0, identity(0), saved, cluster.now);
+    (1..size).for_each(|index| cluster.join(index));
+    cluster.run(10);
     cluster
 }
 
@@ -321,11 +349,11 @@ fn a_keyring_poll_reports_stored_members_until_a_former_peer_is_back() {
         let mut cluster = restarted(size, former);
         let ring = &Arc::new(Keyring::of_file(&[Key::from([7; 32])]).unwrap());
         for index in 0..size {
-            cluster.feed(index, Input::Keyring { ring });
+            cluster.feed(index, Command::ReplaceKeyring(ring));
         }
         for silent in [vec![name(9)], later] {
             cluster.hosts[0].events.clear();
-            cluster.feed(0, Input::PollKeyrings);
+            cluster.feed(0, Command::PollKeyrings);
             cluster.run(31);
             let fits = |it: &Event| matches!(it, Event::KeyringPolled(it) if it.silent == silent);
             assert_eq!(cluster.count(fits), 1, "{size}, {former:?}: {silent:?}");
@@ -337,7 +365,7 @@ fn a_keyring_poll_reports_stored_members_until_a_former_peer_is_back() {
 fn a_node_that_stays_alone_after_a_restart_forgets_nobody() {
     let (mut cluster, name) = (restarted(1, &[8, 9]), &name(9));
     for _ in 0..5 {
-        cluster.feed(0, Input::Forget { name });
+        cluster.feed(0, Command::Forget { name });
         cluster.run(20);
         assert_eq!(cluster.hosts[0].node.forgetting(name), Forgetting::Isolated);
     }
@@ -349,7 +377,7 @@ fn a_forgotten_node_takes_the_next_generation_and_stays_ready() {
     let before = cluster.hosts[1].node.state().generation;
     cluster.hosts[1].addresses.clear();
     cluster.run(60);
-    cluster.feed(0, Input::Forget { name: &name(1) });
+    cluster.feed(0, Command::Forget { name: &name(1) });
     assert_eq!(cluster.hosts[0].node.status_of(&name(1)), None);
     cluster.hosts[1].addresses.push(address(1));
     cluster.run(10);
@@ -373,7 +401,7 @@ fn a_member_corrects_corrupted_copies_of_its_metadata() {
         let mut cluster = Cluster::joined(size);
         let tags = Tags::from([("zone".into(), "b".into())]);
         let change = &MetadataChange::Tags(tags.clone());
-        cluster.feed(1, Input::Describe { change });
+        cluster.change_metadata(change);
         cluster.now = cluster.now + Config::lan().push_delay;
         cluster.feed(1, Input::Deadline);
         let tag = ClusterTag::of("test");
@@ -418,8 +446,7 @@ fn a_node_with_a_slow_clock_learns_of_members_that_start_much_later() {
         generation,
         ..identity(3)
     };
-    cluster.hosts[3].node =
-        Node::new(restarted, Config::lan(), Bootstrap::Join, 3, cluster.now).unwrap();
+    cluster.hosts[3].node = start_node(3, restarted, SavedState::default(), cluster.now);
     for index in [0, 2, 3] {
         let since_epoch = Duration::from_secs(generation.0);
         cluster.feed(index, Input::WallClock { since_epoch });
@@ -486,7 +513,7 @@ fn pending_patch(size: usize) -> (Cluster, wire::News) {
             ("zone".into(), zone.into()),
         ];
         let change = &MetadataChange::Tags(tags.into());
-        cluster.feed(1, Input::Describe { change });
+        cluster.change_metadata(change);
     }
     let Some((_, Transmit::Datagram { payload, .. })) = cluster.in_flight.drain(..).next_back()
     else {
@@ -498,16 +525,13 @@ fn pending_patch(size: usize) -> (Cluster, wire::News) {
     }
 }
 
-/// Delivers `news` from node 1 to node 0.
-fn push(cluster: &mut Cluster, news: wire::News) -> Vec<Notification> {
+/// Delivers `news` from node 1 to node 0, and returns whether it was applied as a patch.
+fn push(cluster: &mut Cluster, news: wire::News) -> bool {
     let payload = &wire::encode(ClusterTag::of("test"), &Message::News(news));
-    cluster.feed(
-        0,
-        Input::Datagram {
-            from: address(1),
-            payload,
-        },
-    )
+    let from = address(1);
+    cluster.hosts[0].events.clear();
+    cluster.feed(0, Input::Datagram { from, payload });
+    cluster.hosts[0].events.contains(&Event::MetadataPatched)
 }
 
 #[test]
@@ -524,7 +548,7 @@ fn a_malformed_patch_is_counted_and_the_metadata_is_fetched() {
         extension.bytes = bytes.into();
         news.gossip.extensions = vec![extension].into();
         let revision = cluster.hosts[0].node.revision();
-        assert_eq!(push(&mut cluster, news), []);
+        assert!(!push(&mut cluster, news));
         assert_eq!(cluster.hosts[0].node.revision(), revision);
         cluster.run(2);
         for (index, Host { node, .. }) in cluster.hosts.iter().enumerate() {
@@ -538,11 +562,8 @@ fn a_malformed_patch_is_counted_and_the_metadata_is_fetched() {
 #[test]
 fn a_replayed_patch_is_applied_and_forwarded_once() {
     let (mut cluster, news) = pending_patch(17);
-    assert_eq!(
-        push(&mut cluster, news.clone()),
-        [Notification::MetadataPatched]
-    );
+    assert!(push(&mut cluster, news.clone()));
     assert_eq!(cluster.in_flight.drain(..).count(), 1);
-    assert_eq!(push(&mut cluster, news), []);
+    assert!(!push(&mut cluster, news));
     assert!(cluster.in_flight.is_empty());
 }

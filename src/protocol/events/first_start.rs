@@ -34,8 +34,8 @@ use super::fetch_queue::FetchKey;
 use super::receive::{is_local, may_exist};
 use super::series::{SEQUENCE_MAX, Series};
 use crate::member::{Generation, NameHash, NodeId, NodeName, Remembered};
-use crate::protocol::command::Notification;
 use crate::protocol::context::Context;
+use crate::protocol::outbox::Event;
 use crate::protocol::table::MEMBERS_MAX;
 use crate::situation;
 use crate::time::Instant;
@@ -45,8 +45,6 @@ use crate::wire::{EventAges, EventSamples, EventSpan, Sender, SeriesAges};
 const DRIFT_PARTS: u64 = 1000;
 /// Allows for the rounding of ages to milliseconds at each hop.
 const ROUNDING_MS: u64 = 5;
-/// Precedes the generation of every run, so that all events of an origin come after it.
-const BEFORE_ALL_GENERATIONS: Generation = Generation(0);
 
 /// The first starts of this member and of its peers.
 #[derive(Clone, Debug, Default)]
@@ -96,13 +94,9 @@ impl FirstStarts {
 }
 
 impl UserEvents {
-    /// Sets the first start, which was `age` ago. No event of `peers` is skipped.
-    pub fn set_first_start(&mut self, cx: &Context, age: Duration, peers: &[NodeName]) {
+    /// Sets the first start, which was `age` ago.
+    pub fn set_first_start(&mut self, cx: &Context, age: Duration) {
         self.first_starts.local = Some(Moment::before(cx.now, age));
-        for peer in peers {
-            let owed_after = &mut self.first_starts.owed_after;
-            owed_after.insert(peer.hash(), BEFORE_ALL_GENERATIONS);
-        }
     }
 
     /// Updates the known age of `member` after its record has changed.
@@ -241,7 +235,7 @@ impl UserEvents {
             return;
         }
 
-        cx.notify(Notification::EarlierEventsSkipped(origin.clone()));
+        cx.emit(Event::EarlierEventsSkipped(origin.clone()));
         while let Some((earlier, last_sequence)) = self.sequencer.first_incomplete(series.origin)
             && earlier < series
         {
@@ -313,9 +307,9 @@ mod tests {
     };
 
     /// A member whose first start was a minute ago.
-    fn newcomer(peers: &[NodeName]) -> (UserEvents, Context) {
+    fn newcomer() -> (UserEvents, Context) {
         let (mut state, cx) = receiver();
-        state.set_first_start(&cx, Duration::from_secs(60), peers);
+        state.set_first_start(&cx, Duration::from_secs(60));
         (state, cx)
     }
 
@@ -374,7 +368,7 @@ mod tests {
             expected,
         } in cases
         {
-            let (mut state, mut cx) = newcomer(&[]);
+            let (mut state, mut cx) = newcomer();
             let delivered = is_delivered(&mut state, &mut cx, Stated { age, known_for });
             assert_eq!(delivered, expected, "{age} s");
         }
@@ -386,11 +380,9 @@ mod tests {
     }
 
     #[test]
-    fn the_events_of_named_peers_and_marked_origins_are_owed() {
-        let (mut state, mut cx) = newcomer(&[event(CURRENT, 1).origin.clone()]);
-        assert!(is_delivered(&mut state, &mut cx, OLD_EVENT));
+    fn the_events_of_marked_origins_are_owed() {
         for (generation, expected) in [(PREVIOUS, true), (CURRENT, false)] {
-            let (mut state, mut cx) = newcomer(&[]);
+            let (mut state, mut cx) = newcomer();
             // A mark with sequence number 0 makes the origin's later generations owed.
             let upto = series(generation).event(0);
             state.on_restore_events(&mut cx, &[], &[EventMark { upto }]);
@@ -405,7 +397,7 @@ mod tests {
             (Some(CURRENT), false),
             (None, false),
         ] {
-            let (mut state, mut cx) = newcomer(&[]);
+            let (mut state, mut cx) = newcomer();
             state.note_member(&cx, series(CURRENT).origin);
             let peer = state
                 .first_starts
@@ -420,7 +412,7 @@ mod tests {
 
     #[test]
     fn no_event_is_skipped_after_an_earlier_one_was_delivered() {
-        let (mut state, mut cx) = newcomer(&[]);
+        let (mut state, mut cx) = newcomer();
         state.accept(&mut cx, &event(CURRENT, 1), member(1));
         state
             .sequencer
@@ -431,7 +423,7 @@ mod tests {
 
     #[test]
     fn a_generation_before_a_skipped_one_leaves_no_gap() {
-        let (mut state, mut cx) = newcomer(&[]);
+        let (mut state, mut cx) = newcomer();
         assert!(!is_delivered(&mut state, &mut cx, OLD_EVENT));
         state.accept(&mut cx, &event(PREVIOUS, 1), member(1));
         assert!(state.has(&series(PREVIOUS).event(1)));
@@ -469,7 +461,7 @@ mod tests {
             is_missed,
         } in cases
         {
-            let (mut state, mut cx) = newcomer(&[]);
+            let (mut state, mut cx) = newcomer();
             assert!(!is_delivered(&mut state, &mut cx, OLD_EVENT));
 
             state_age(&mut state, &mut cx, PREVIOUS, Stated { age, known_for: 0 });

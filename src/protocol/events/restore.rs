@@ -13,7 +13,7 @@ use super::pending_acks::GENERATIONS_MAX;
 use super::series::{SEQUENCE_MAX, Series};
 use crate::member::{Delivery, EventRange, EventRef, UserEvent};
 use crate::protocol::context::Context;
-use crate::protocol::input::EventMark;
+use crate::protocol::saved::EventMark;
 
 impl UserEvents {
     /// Restores the heads and the cache of an earlier run.

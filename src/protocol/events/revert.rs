@@ -30,8 +30,8 @@ use super::UserEvents;
 use super::receive::is_local;
 use super::series::{SEQUENCE_MAX, Series};
 use crate::member::{Delivery, EventRef, Generation, NameHash, UserEvent, Version, keyed_hash};
-use crate::protocol::command::{Notification, Renumbering};
 use crate::protocol::context::{Context, Life};
+use crate::protocol::outbox::{Event, Renumbering};
 use crate::situation;
 use crate::wire::{Ahead, EventAges, EventSamples, Events, Extension, News, Sender, ToldWhat};
 
@@ -338,7 +338,7 @@ impl UserEvents {
         // node's clock back too, so that start seems more recent than it was, and the node would
         // skip events that it must deliver. Without a first start, it skips none by age.
         self.first_starts.local = None;
-        cx.notify(Notification::Reverted(renumbering));
+        cx.emit(Event::Reverted(renumbering));
 
         // Publish the cached events under their new numbers.
         self.on_publish(cx, &events);

@@ -14,9 +14,8 @@ use super::UserEvents;
 use super::receive::accept_sender;
 use super::series::Series;
 use crate::member::{Delivery, EventRange, EventRef, UserEvent};
-use crate::protocol::command::Notification;
 use crate::protocol::context::Context;
-use crate::protocol::outbox::StreamId;
+use crate::protocol::outbox::{Notification, StreamId};
 use crate::protocol::stats::Queue;
 use crate::wire::{self, EVENTS_PER_MESSAGE_MAX, EventPull, EventSpan, EventValues, Message};
 

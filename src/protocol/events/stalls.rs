@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use super::UserEvents;
 use crate::member::NameHash;
-use crate::protocol::command::{EventStall, Notification};
 use crate::protocol::context::Context;
+use crate::protocol::outbox::{Event, EventStall};
 use crate::time::Instant;
 
 /// The time without progress after which a transfer is stalled, in pause tolerances. A member that
@@ -82,7 +82,7 @@ impl UserEvents {
         stalled.sort_unstable();
         if stalled != self.stalls.reported {
             self.stalls.reported.clone_from(&stalled);
-            cx.notify(Notification::EventStalls(stalled));
+            cx.emit(Event::EventStalls(stalled));
         }
     }
 

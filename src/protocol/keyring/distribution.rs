@@ -5,7 +5,7 @@ use std::sync::Arc;
 use rand::RngExt;
 
 use super::{CHECKSUM_ONE_IN, KeyManager};
-use crate::member::{Keyring, KeyringChange, NameHash};
+use crate::member::{Keyring, KeyringChange, KeyringError, NameHash};
 use crate::protocol::context::Context;
 use crate::protocol::outbox::Event;
 use crate::protocol::stats::Rejection;
@@ -22,16 +22,18 @@ impl KeyManager {
         self.set(Arc::clone(ring));
     }
 
-    /// Applies an operator's change and reports the result.
-    pub fn change(&mut self, cx: &mut Context, change: &KeyringChange) {
-        let Some(mut ring) = self.ring().map(|ring| (**ring).clone()) else {
-            return;
-        };
+    /// Applies an operator's change, if there is a keyring. Returns whether it had an effect.
+    pub fn change(
+        &mut self,
+        cx: &mut Context,
+        change: &KeyringChange,
+    ) -> Option<Result<bool, KeyringError>> {
+        let mut ring = (**self.ring()?).clone();
         let outcome = ring.change(change, cx.local.hash);
         if outcome == Ok(true) {
             self.replace_ring(cx, ring.into());
         }
-        cx.emit(Event::KeyringSet(outcome));
+        Some(outcome)
     }
 
     fn replace_ring(&mut self, cx: &mut Context, ring: Arc<Keyring>) {

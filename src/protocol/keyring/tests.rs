@@ -15,7 +15,8 @@ fn node(index: u8) -> (Context, KeyManager) {
 #[test]
 fn a_poll_delivers_a_new_key_and_reports_its_holders() {
     let ((mut cx, mut keys), (mut peer_cx, mut peer)) = (node(0), node(1));
-    keys.change(&mut cx, &KeyringChange::Install(Key::from([2; 32])));
+    let change = KeyringChange::Install(Key::from([2; 32]));
+    assert_eq!(keys.change(&mut cx, &change), Some(Ok(true)));
     keys.start_poll(&mut cx, Vec::new());
     let [Message::KeyringTold(request)] = &cx.take_messages()[..] else {
         panic!("expected one keyring")

@@ -7,10 +7,10 @@
 use super::Lifecycle;
 use super::conflict::{Claimant, NameGoesTo};
 use crate::member::{Record, Status};
-use crate::protocol::command::Notification;
 use crate::protocol::context::{Context, Life};
 use crate::protocol::gossip::Piggyback;
 use crate::protocol::membership::Membership;
+use crate::protocol::outbox::Event;
 use crate::protocol::probe::Prober;
 use crate::situation;
 
@@ -40,7 +40,7 @@ impl Lifecycle {
             _ if has_ended && cx.life == Life::Ready && !cx.is_alone() => {
                 let has_raised = self.raise_past(cx, piggyback, membership, claimed.generation);
                 if has_raised && claimed.forgotten {
-                    cx.notify(Notification::ForgottenWhileRunning);
+                    cx.emit(Event::ForgottenWhileRunning);
                 }
             }
             // A copy has started elsewhere, although this node has not been away.

@@ -209,8 +209,8 @@ impl Lifecycle {
             lease_left: cx.lease_left(cx.local.hash),
         });
 
-        cx.emit(Event::GenerationRaised(generation));
         events.renumber(cx, next);
+        cx.emit(Event::GenerationRaised(generation));
         membership.cancel_quarantine();
         if cx.life == Life::Ready {
             gossip.flush_local(cx);

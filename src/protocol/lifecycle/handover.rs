@@ -11,9 +11,9 @@ use std::time::Duration;
 
 use super::Lifecycle;
 use super::leave::{Departure, ROUND};
-use crate::protocol::command::Notification;
 use crate::protocol::context::{Context, Life, Timer};
 use crate::protocol::events::UserEvents;
+use crate::protocol::outbox::Event;
 use crate::situation;
 use crate::time::Instant;
 
@@ -98,12 +98,12 @@ impl Lifecycle {
         let is_required = |_| false;
         let count = events.count_not_handed_over(cx, &self.awaited(cx), &is_required);
         if count > 0 {
-            cx.notify(Notification::EventsNotHandedOver(count));
+            cx.emit(Event::EventsNotHandedOver(count));
         }
 
         let partly_handed_over = self.events_given_up.saturating_sub(count);
         if partly_handed_over > 0 {
-            cx.notify(Notification::EventsPartlyHandedOver(partly_handed_over));
+            cx.emit(Event::EventsPartlyHandedOver(partly_handed_over));
         }
     }
 }

@@ -8,7 +8,7 @@ use crate::protocol::context::Life;
 use crate::protocol::context::testing::{context, identity, member};
 use crate::protocol::gossip::Piggyback;
 use crate::protocol::probe::Prober;
-use crate::protocol::{Bootstrap, Config, Event, Input, Node, Outbox, Transmit, sync};
+use crate::protocol::{Config, Effects, Event, Input, Node, Startup, Transmit, sync};
 use crate::wire::{self, Message, MessageKind, Table};
 
 const STREAM: StreamId = StreamId(1);
@@ -128,16 +128,13 @@ fn a_joiner_asks_for_another_table_only_if_the_first_stalls() {
 
     // Handles `input` at a time in tenths of a second, and returns the joins that the node opens.
     let joins_after = |node: &mut Node, tenths: u32, input: Input<'_>| {
-        let mut outbox = Outbox::new();
-        node.handle(
-            seed.now + Duration::from_millis(100) * tenths,
-            input,
-            &mut outbox,
-        );
+        let mut effects = Effects::new();
+        let now = seed.now + Duration::from_millis(100) * tenths;
+        node.handle_command(now, input.into(), &mut effects);
 
         let is_join =
             |frame: &[u8]| wire::peek_kind(seed.cluster, frame) == Some(MessageKind::Join);
-        let transmits = outbox.transmits.into_iter();
+        let transmits = effects.outbox.transmits.into_iter();
         Vec::from_iter(transmits.filter_map(|transmit| match transmit {
             Transmit::Open {
                 exchange, frames, ..
@@ -146,8 +143,11 @@ fn a_joiner_asks_for_another_table_only_if_the_first_stalls() {
         }))
     };
 
-    let node = &mut Node::new(identity(20), Config::lan(), Bootstrap::Join, 1, seed.now).unwrap();
     let addresses = &[1, 2, 3].map(|index| identity(index).address);
+    let mut startup = Startup::new(1, Duration::ZERO);
+    startup.join.extend(addresses.map(Into::into));
+    let effects = &mut Effects::new();
+    let node = &mut Node::start(identity(20), Config::lan(), startup, seed.now, effects).unwrap();
     let exchange = joins_after(node, 0, Input::Join { addresses })[0];
     let reply = |frame| Input::Reply { exchange, frame };
 

@@ -2,110 +2,66 @@
 
 use std::time::Duration;
 
-use crate::member::tags::{is_tag_key, needs_escaping};
 use crate::member::{
-    Attribute, Metadata, MetadataError, NodeName, Record, Service, ServiceChange, ServiceError,
-    ServiceSet,
+    Attribute, Metadata, MetadataError, Record, ServiceChange, ServiceError, ServiceSet,
 };
+use crate::protocol::command::MetadataChange;
 use crate::protocol::context::Context;
 use crate::protocol::gossip::{Disseminator, Pace};
-use crate::protocol::input::MetadataChange;
-use crate::protocol::outbox::{Event, MetadataOutcome};
+use crate::protocol::outbox::MetadataOutcome;
 use crate::wire::{Age, RecordUpdate};
 
-/// Applies `change`, gossips the result and reports the outcome.
-pub fn change_local(cx: &mut Context, gossip: &mut Disseminator, change: &MetadataChange) {
-    let outcome = try_change(cx, gossip, change);
-    cx.emit(Event::MetadataSet(outcome));
-}
-
-fn try_change(
+/// Applies `change`, and gossips the result.
+pub fn change_local(
     cx: &mut Context,
     gossip: &mut Disseminator,
     change: &MetadataChange,
 ) -> Result<MetadataOutcome, MetadataError> {
-    let own = cx.local.hash;
-    let held = cx
-        .table
-        .get(own)
-        .and_then(|entry| entry.record.current_metadata());
-    let Some(mut metadata) = held.map(|held| (**held).clone()) else {
+    let Some(current) = cx.own_metadata() else {
         // Unreachable: the local record always has current metadata.
         return Ok(MetadataOutcome::Unchanged);
     };
 
-    if let Some(change) = as_service_change(change, &metadata)? {
-        return change_services(cx, gossip, &[change]).map_err(|error| match error {
-            ServiceError::Metadata(error) => error,
-            ServiceError::Limit { count, .. } => MetadataError::TooMany(count),
-            ServiceError::Invalid { .. } | ServiceError::Unknown(_) => {
-                unreachable!("a valid service is a valid instance")
-            }
+    let with_lease = |maintenance| Metadata {
+        maintenance,
+        ..Metadata::clone(current)
+    };
+    let (changed, pace) = match change {
+        MetadataChange::Tags(tags) => {
+            let mut metadata = Metadata::clone(current);
+            (
+                metadata.replace_tags(tags).then_some(metadata),
+                Pace::Prompt,
+            )
+        }
+        MetadataChange::Tag(key, value) => (current.with_tag(key, value.as_deref()), Pace::Prompt),
+        MetadataChange::Attribute(attribute, value) => {
+            return update_attribute(cx, gossip, *attribute, Some(value));
+        }
+        MetadataChange::BeginMaintenance(lease) => {
+            (Some(with_lease(Some(lease.clone()))), Pace::Immediate)
+        }
+        MetadataChange::EndMaintenance => {
+            let ended = current.maintenance.is_some().then(|| with_lease(None));
+            (ended, Pace::Immediate)
+        }
+    };
+    let Some(mut metadata) = changed else {
+        return Ok(MetadataOutcome::Unchanged);
+    };
+    if change.is_for_tags() {
+        cx.with_compression(cx.local.hash, |compression| {
+            metadata.refit_services(compression)
         });
-    }
-
-    let outcome = apply(change, &mut metadata);
-    if matches!(
-        outcome,
-        MetadataOutcome::Unchanged | MetadataOutcome::Absent
-    ) {
-        return Ok(outcome);
-    }
-
-    if matches!(change, MetadataChange::Tags(_)) {
-        cx.with_compression(own, |compression| metadata.refit_services(compression));
     }
 
     let lease_left = match (change, &metadata.maintenance) {
         (MetadataChange::BeginMaintenance(lease), _) => lease.length,
-        (_, Some(_)) => cx.lease_left(own),
-        (_, None) => Default::default(),
-    };
-    let pace = match change {
-        MetadataChange::BeginMaintenance(_) | MetadataChange::EndMaintenance => Pace::Immediate,
-        _ => Pace::Prompt,
+        (_, Some(_)) => cx.lease_left(cx.local.hash),
+        (_, None) => Duration::ZERO,
     };
     replace_local(cx, gossip, metadata, lease_left, pace)?;
-    Ok(outcome)
-}
-
-/// Sets or removes one tag, gossips the result and reports the outcome.
-pub fn set_tag(cx: &mut Context, gossip: &mut Disseminator, key: &str, value: Option<&str>) {
-    let outcome = match cx.own_metadata().and_then(|own| own.with_tag(key, value)) {
-        Some(mut metadata) => {
-            cx.with_compression(cx.local.hash, |it| metadata.refit_services(it));
-            let lease_left = cx.lease_left(cx.local.hash);
-            replace_local(cx, gossip, metadata, lease_left, Pace::Prompt)
-                .map(|_| MetadataOutcome::Changed)
-        }
-        None => Ok(MetadataOutcome::Unchanged),
-    };
-    cx.emit(Event::MetadataSet(outcome));
-}
-
-/// Converts a change that the plain list of services cannot express.
-fn as_service_change(
-    change: &MetadataChange,
-    metadata: &Metadata,
-) -> Result<Option<ServiceChange>, MetadataError> {
-    let has_instances = metadata.attribute(Attribute::Services).is_some();
-    Ok(match change {
-        MetadataChange::PutService(service)
-            if has_instances || service.tags.keys().any(|key| needs_escaping(key)) =>
-        {
-            if let Some(key) = service.tags.keys().find(|key| !is_tag_key(key)) {
-                return Err(MetadataError::TagKey(key.clone()));
-            }
-            if service.port == 0 {
-                return Err(MetadataError::ServicePort(service.name.clone()));
-            }
-            Some(ServiceChange::Put(service.into()))
-        }
-        MetadataChange::RemoveService(name) if has_instances => {
-            Some(ServiceChange::Remove(name.to_string()))
-        }
-        _ => None,
-    })
+    Ok(MetadataOutcome::Changed)
 }
 
 /// Applies all `changes` or none, and gossips the result. The outcomes `Added` and `Absent` refer
@@ -187,17 +143,6 @@ fn pace_of(changes: &[ServiceChange], released: &ServiceSet) -> Pace {
     }
 }
 
-/// Sets an attribute, gossips it and reports the outcome.
-pub fn set_attribute(
-    cx: &mut Context,
-    gossip: &mut Disseminator,
-    attribute: Attribute,
-    value: &str,
-) {
-    let outcome = update_attribute(cx, gossip, attribute, Some(value));
-    cx.emit(Event::MetadataSet(outcome));
-}
-
 /// Sets or removes an attribute, and gossips it if that is a change.
 pub fn update_attribute(
     cx: &mut Context,
@@ -255,58 +200,4 @@ pub fn replace_local(
         cx.emit_change(own, &change, None);
     }
     Ok(version)
-}
-
-/// Applies `change` to `metadata` and returns its effect.
-fn apply(change: &MetadataChange, metadata: &mut Metadata) -> MetadataOutcome {
-    match change {
-        MetadataChange::Tags(tags) => {
-            if metadata.replace_tags(tags) {
-                MetadataOutcome::Changed
-            } else {
-                MetadataOutcome::Unchanged
-            }
-        }
-        MetadataChange::PutService(service) => put_service(service, &mut metadata.services),
-        MetadataChange::RemoveService(name) => remove_service(name, &mut metadata.services),
-        MetadataChange::BeginMaintenance(lease) => {
-            metadata.maintenance = Some(lease.clone());
-            MetadataOutcome::Changed
-        }
-        MetadataChange::EndMaintenance if metadata.maintenance.is_none() => {
-            MetadataOutcome::Unchanged
-        }
-        MetadataChange::EndMaintenance => {
-            metadata.maintenance = None;
-            MetadataOutcome::Changed
-        }
-    }
-}
-
-/// Adds or replaces a service. Names are case-insensitive, and the latest spelling wins.
-fn put_service(service: &Service, services: &mut Vec<Service>) -> MetadataOutcome {
-    let same = |held: &Service| held.name.hash() == service.name.hash();
-    match services.iter().position(same) {
-        Some(index) if services[index] == *service => MetadataOutcome::Unchanged,
-        Some(index) => {
-            services[index] = service.clone();
-            services.sort();
-            MetadataOutcome::Changed
-        }
-        None => {
-            services.push(service.clone());
-            services.sort();
-            MetadataOutcome::Added
-        }
-    }
-}
-
-fn remove_service(name: &NodeName, services: &mut Vec<Service>) -> MetadataOutcome {
-    let before = services.len();
-    services.retain(|held| held.name.hash() != name.hash());
-    if services.len() < before {
-        MetadataOutcome::Changed
-    } else {
-        MetadataOutcome::Absent
-    }
 }

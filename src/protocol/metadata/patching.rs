@@ -1,8 +1,8 @@
 //! Applies the patches that accompany announcements.
 
 use crate::member::Record;
-use crate::protocol::command::Notification;
 use crate::protocol::context::Context;
+use crate::protocol::outbox::Event;
 use crate::protocol::stats::Rejection;
 use crate::time::TokenBucket;
 use crate::wire::{Announcement, Attachment, Attachments, Extension, Gossip, RecordUpdate};
@@ -64,7 +64,7 @@ impl Patcher {
         };
 
         cx.keep_digest(member, announced.standing.instance(), announced.digest);
-        cx.notify(Notification::MetadataPatched);
+        cx.emit(Event::MetadataPatched);
         let record = Record {
             name: announced.name.clone(),
             standing: announced.standing,

@@ -18,7 +18,8 @@ fn announced() -> (Context, Context) {
         &mut owner,
         &mut gossip,
         &MetadataChange::Tags(tags.collect()),
-    );
+    )
+    .unwrap();
     gossip.flush_local(&mut owner);
     let entry = owner.table.get(member(0)).unwrap();
     let Update::Announced(announcement) = owner.datagram_update(member(0), entry) else {

@@ -13,7 +13,7 @@ use super::{ExchangeId, StreamId};
 #[non_exhaustive]
 pub enum WatchAction {
     /// Connect and send a frame. Pass received frames as `Input::Reply`, and report the end as
-    /// `Command::WatchEnded`.
+    /// `Input::WatchEnded`.
     Connect {
         /// The id of the connection.
         exchange: ExchangeId,

@@ -9,8 +9,8 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use crate::member::{Generation, NameHash, NodeName, QueryError, QueryOutcome, QueryReply};
-use crate::protocol::command::Notification;
 use crate::protocol::context::{Context, Exchange, Life, Timer};
+use crate::protocol::outbox::Event;
 use crate::sorted::{SortedMap, SortedSet};
 use crate::time::{Instant, TokenBucket};
 use crate::wire::{Message, QueryBody, QueryHeader, QueryRequest, QueryState, QueryStatus, Target};
@@ -227,7 +227,7 @@ impl Origin {
 
         self.open.retain(|&id, query| {
             if query.recipients.is_empty() {
-                cx.notify(Notification::QueryFinished { id });
+                cx.emit(Event::QueryFinished { id });
             }
             !query.recipients.is_empty()
         });
@@ -350,7 +350,7 @@ impl Origin {
                 outcome,
                 elapsed: cx.now.since(query.started),
             };
-            cx.notify(Notification::QueryReplied { id, reply });
+            cx.emit(Event::QueryReplied { id, reply });
         }
     }
 

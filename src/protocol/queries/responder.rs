@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use super::replay::ReplayFilter;
 use crate::member::{QUERY_BYTES_MAX, QUERY_TIMEOUT_MAX};
-use crate::protocol::command::{Notification, QueryAnswer, QueryToken, ReceivedQuery};
+use crate::protocol::command::QueryAnswer;
 use crate::protocol::context::Context;
+use crate::protocol::outbox::{Notification, QueryToken, ReceivedQuery};
 use crate::protocol::stats::Rejection;
 use crate::time::Instant;
 use crate::wire::{QueryHeader, QueryRequest, QueryState, QueryStatus};
@@ -89,6 +90,7 @@ impl Responder {
             cx.reject(Rejection::Limit);
             QueryState::failed("the member is handling too many queries; retry later")
         } else {
+            cx.stats.queries_received += 1;
             cx.notify(Notification::QueryReceived(ReceivedQuery {
                 token: QueryToken(header),
                 origin,

@@ -1,6 +1,7 @@
 use super::origin::{PUSH_CREDITS, WINDOW};
 use super::*;
 use crate::member::{Generation, QueryOutcome};
+use crate::protocol::Event;
 use crate::protocol::Transmit;
 use crate::protocol::context::testing::{context, identity, member};
 use crate::wire::{self, Carrier, QueryHeader, Target};
@@ -50,15 +51,12 @@ fn take_requests(cx: &mut Context) -> Vec<QueryRequest> {
     transmits.into_iter().map(decode).collect()
 }
 
-fn outcomes(notifications: &[Notification]) -> Vec<&QueryOutcome> {
-    assert!(matches!(
-        notifications.last(),
-        Some(Notification::QueryFinished { .. })
-    ));
-    notifications
+fn outcomes(events: &[Event]) -> Vec<&QueryOutcome> {
+    assert!(matches!(events.last(), Some(Event::QueryFinished { .. })));
+    events
         .iter()
         .filter_map(|it| match it {
-            Notification::QueryReplied { reply, .. } => Some(&reply.outcome),
+            Event::QueryReplied { reply, .. } => Some(&reply.outcome),
             _ => None,
         })
         .collect()
@@ -147,7 +145,9 @@ fn queries_beyond_the_running_limit_fail() {
 fn open_queries_share_the_window_and_the_push_credits() {
     let (mut cx, mut queries) = setup(250);
     for _ in 0..2 {
-        queries.start(&mut cx, "load", b"", &names(1..250), TIMEOUT);
+        queries
+            .start(&mut cx, "load", b"", &names(1..250), TIMEOUT)
+            .unwrap();
     }
     let first = take_requests(&mut cx);
     assert_eq!(first.len(), WINDOW);
@@ -176,12 +176,11 @@ fn open_queries_share_the_window_and_the_push_credits() {
 fn the_rate_and_the_number_of_open_queries_are_limited() {
     for (members, limit) in [(names(0..0), BURST as usize), (names(1..2), OPEN_MAX)] {
         let (mut cx, mut queries) = setup(2);
-        let refused = Notification::QueryStarted(Err(QueryError::RateLimited));
         for count in 0..=limit {
-            queries.start(&mut cx, "load", b"", &members, TIMEOUT);
+            let started = queries.start(&mut cx, "load", b"", &members, TIMEOUT);
             assert_eq!(
-                cx.take_effects().notifications[0] == refused,
-                count == limit
+                started.err(),
+                (count == limit).then_some(QueryError::RateLimited)
             );
         }
     }
@@ -190,11 +189,10 @@ fn the_rate_and_the_number_of_open_queries_are_limited() {
 #[test]
 fn a_reset_ends_open_queries() {
     let (mut cx, mut queries) = setup(2);
-    queries.start(&mut cx, "load", b"", &names(1..2), TIMEOUT);
+    queries
+        .start(&mut cx, "load", b"", &names(1..2), TIMEOUT)
+        .unwrap();
     queries.reset(&mut cx);
-    assert_eq!(
-        outcomes(&cx.take_effects().notifications),
-        [&QueryOutcome::Unreachable]
-    );
+    assert_eq!(outcomes(&cx.take_events()), [&QueryOutcome::Unreachable]);
     assert_eq!(cx.next_timer(), None);
 }

@@ -9,9 +9,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use crate::member::{Generation, NameHash, NodeName, Record, Status};
-use crate::protocol::command::Notification;
 use crate::protocol::context::{Context, Exchange};
-use crate::protocol::outbox::StreamId;
+use crate::protocol::outbox::{Event, StreamId};
 use crate::sorted::outer_join;
 use crate::time::Instant;
 use crate::wire::{
@@ -51,7 +50,7 @@ impl Checkpoints {
     /// Starts or continues a wait. `is_connected` says whether the table stands for the cluster.
     pub fn request(&mut self, cx: &mut Context, mark: u64, length: Duration, is_connected: bool) {
         if is_connected && Some(mark) <= self.reached {
-            return cx.notify(Notification::CheckpointReached(mark));
+            return cx.emit(Event::CheckpointReached(mark));
         }
         if is_connected {
             self.round.get_or_insert_with(|| Round::new(cx, mark));
@@ -107,7 +106,7 @@ impl Checkpoints {
         let is_done =
             |round: &mut Round| round.queue.is_empty() && round.unconfirmed(cx).next().is_none();
         if let Some(Round { mark, .. }) = self.round.take_if(is_done) {
-            cx.notify(Notification::CheckpointReached(mark));
+            cx.emit(Event::CheckpointReached(mark));
             self.reached = self.reached.max(Some(mark));
             self.wanted.take_if(|(highest, _)| *highest <= mark);
             self.round = self.wanted.map(|(highest, _)| Round::new(cx, highest));

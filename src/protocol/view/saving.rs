@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::member::{EventRef, NodeName, Remembered, Status};
 use crate::protocol::Node;
-use crate::protocol::input::EventMark;
+use crate::protocol::saved::EventMark;
 use crate::protocol::saved::{LastRun, LastView, SavedState, StoredAges};
 use crate::time::Instant;
 

@@ -7,7 +7,6 @@ use std::fs;
 use std::time::{Duration, UNIX_EPOCH};
 
 use rumord::daemon::store::SqliteStore;
-use rumord::node::storage::Store;
 use rumord::protocol::Peers;
 use serde_json::{Value, json};
 use support::event_log::user_events;
@@ -277,7 +276,7 @@ fn events_and_keys_keep_their_age_on_the_expiry_clock() {
 fn the_last_run_is_kept() {
     for release in Release::V0_5.and_later() {
         let dir = copy(release);
-        let run = open_store(&dir, "n5").load_last_run();
+        let run = open_store(&dir, "n5").last_run();
         assert!(run.has_left);
         assert_eq!(run.join, ["127.0.9.6:7480", "127.0.9.7:7480"]);
         let view = run.view.unwrap();
@@ -295,7 +294,7 @@ fn the_last_run_is_kept() {
 fn the_time_limits_of_saved_peers_are_kept() {
     for release in Release::V0_6.and_later() {
         let dir = copy(release);
-        let view = open_store(&dir, "n8").load_last_run().view.unwrap();
+        let view = open_store(&dir, "n8").last_run().view.unwrap();
 
         let hour = Duration::from_secs(3600);
         assert_eq!(view.ephemeral, [("n9".parse().unwrap(), hour)]);
@@ -311,7 +310,7 @@ fn the_time_limits_of_saved_peers_are_kept() {
 fn the_maintenance_window_of_a_saved_peer_is_kept() {
     for release in Release::V0_7.and_later() {
         let dir = copy(release);
-        let view = open_store(&dir, "n11").load_last_run().view.unwrap();
+        let view = open_store(&dir, "n11").last_run().view.unwrap();
 
         let [(member, remaining)] = &view.in_maintenance[..] else {
             panic!("{view:?}");
@@ -328,7 +327,7 @@ fn the_maintenance_window_of_a_saved_peer_is_kept() {
 fn peers_that_left_together_or_were_renamed_are_kept() {
     for release in Release::V0_9.and_later() {
         let dir = copy(release);
-        let view = |name| open_store(&dir, name).load_last_run().view.unwrap();
+        let view = |name| open_store(&dir, name).last_run().view.unwrap();
 
         let peers = view("n16").left_together;
         let peers = peers

@@ -10,11 +10,11 @@ use std::time::Duration;
 
 use proptest::prelude::*;
 use rumord::member::{Generation, NameHash};
-use rumord::protocol::{Bootstrap, Transmit};
+use rumord::protocol::Transmit;
 use rumord::wire::{self, Carrier, Gossip, Message, PingReq, ProbeSeq, Target};
 use support::cpu;
 
-use crate::cases::cluster::{GENERATION, address, name, recorded_traffic, tag};
+use crate::cases::cluster::{Bootstrap, GENERATION, address, name, recorded_traffic, tag};
 use crate::cases::invariants::addresses;
 use crate::cases::machine::{MEMBERS, Machine, announce_members, sender};
 use crate::cases::mutation::{Rng, mutated};

@@ -3,14 +3,16 @@
 use std::time::Duration;
 
 use rumord::member::{Generation, Incarnation, Record, Status, Tags, Version};
-use rumord::protocol::{Input, Node, Outbox, Rejection};
+use rumord::protocol::{Input, Node, Rejection};
 use rumord::wire::{
     self, Age, Carrier, Fingerprint, Gossip, HolderMap, HolderPlaces, Holders, Message, News,
     RecordUpdate, StatusUpdate, Update, Wish,
 };
 
 use super::limits::hand_at;
-use super::{GENERATION, NOW, cluster, hand, listed, name, news, node, record, rejected, sender};
+use super::{
+    Feed, GENERATION, NOW, cluster, hand, listed, name, news, node, record, rejected, sender,
+};
 
 fn holders(members: u32, places: HolderPlaces) -> Gossip {
     Gossip {
@@ -149,11 +151,10 @@ fn a_deadline_that_passed_long_ago_is_handled_once() {
     let mut now = NOW;
     for late in [0, 2, 3600, 24 * 3600, 365 * 24 * 3600] {
         now = node.next_deadline().max(now) + Duration::from_secs(late);
-        node.handle(now, Input::Deadline, &mut Outbox::new());
+        node.feed(now, Input::Deadline);
         assert!(node.next_deadline() > now, "{late} s late");
         // An early one does nothing.
-        let mut outbox = Outbox::new();
-        node.handle(now, Input::Deadline, &mut outbox);
+        let outbox = node.feed(now, Input::Deadline);
         assert!(outbox.transmits.is_empty(), "{late} s late");
     }
 }

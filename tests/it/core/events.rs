@@ -3,14 +3,16 @@
 use std::sync::Arc;
 
 use rumord::member::{Delivery, EventName, EventRef, Generation, NameHash, NodeName, UserEvent};
-use rumord::protocol::{Event, EventCount, Input, Node, Outbox, Rejection, Transmit};
+use rumord::protocol::{Command, Event, EventCount, Input, Node, Rejection, Transmit};
 use rumord::wire::{
     self, AckHolders, AckSet, EventAcks, EventHead, EventHeads, EventPull, EventSpan, Events,
     Fingerprint, HolderMap, HolderPlaces, Holders, List, Message, Sender, ToldEvent, ToldWhat,
     Wish,
 };
 
-use super::{GENERATION, NOW, address, cluster, hand, name, news, node, record, rejected, sender};
+use super::{
+    Feed, GENERATION, NOW, address, cluster, hand, name, news, node, record, rejected, sender,
+};
 
 fn event(origin: &str, generation: Generation, sequence: u64) -> Arc<UserEvent> {
     UserEvent {
@@ -49,11 +51,10 @@ fn member() -> Node {
 
 /// Delivers `message` and returns the resulting events and the amount sent.
 fn handed(node: &mut Node, message: &Message) -> (Vec<u64>, Vec<Transmit>) {
-    let mut outbox = Outbox::new();
     let payload = wire::encode(cluster(), message);
     let from = address(9);
     let payload = &payload[..];
-    node.handle(NOW, Input::Datagram { from, payload }, &mut outbox);
+    let outbox = node.feed(NOW, Input::Datagram { from, payload });
     let user = |event| match event {
         Event::User(event) => Some(event.sequence),
         _ => None,
@@ -153,7 +154,7 @@ fn impossible_acks_are_rejected() {
     let mut node = member();
     let own = event("n1", GENERATION, 1);
     let events = [own.clone()];
-    node.handle(NOW, Input::Publish { events: &events }, &mut Outbox::new());
+    node.feed(NOW, Command::Publish { events: &events });
     let reference = own.event_ref();
     let owed = |node: &Node| node.delivery(&reference).unwrap().owed;
     let ack = |from: Sender, own: Vec<EventHead>, sets: Vec<AckSet>| {
@@ -226,7 +227,7 @@ fn impossible_acks_are_rejected() {
 fn an_ack_of_an_unsent_event_is_rejected_and_starts_a_new_generation() {
     let mut node = member();
     let events = [event("n1", GENERATION, 1)];
-    node.handle(NOW, Input::Publish { events: &events }, &mut Outbox::new());
+    node.feed(NOW, Command::Publish { events: &events });
     let acks = EventAcks {
         sender: sender("n2", 1),
         own: vec![head("n1", 2)].into(),
@@ -306,7 +307,6 @@ fn non_members_cannot_fetch_events() {
         })
     };
     let mut answer = |from: &str| {
-        let mut outbox = Outbox::new();
         let frame = wire::encode(cluster(), &pull(from));
         let stream = rumord::protocol::StreamId(7);
         let (from, frame) = (address(9), &frame[..]);
@@ -315,7 +315,7 @@ fn non_members_cannot_fetch_events() {
             from,
             frame,
         };
-        node.handle(NOW, request, &mut outbox);
+        let outbox = node.feed(NOW, request);
         match &outbox.transmits[..] {
             [Transmit::Answer { frames, .. }] => frames.len(),
             other => panic!("one answer: {other:?}"),
@@ -334,13 +334,13 @@ fn only_delivered_events_can_become_durable() {
         ..event("n3", GENERATION, 9).event_ref()
     };
     let events = [unknown, event("n3", GENERATION, 9).event_ref()];
-    node.handle(NOW, Input::Stored { events: &events }, &mut Outbox::new());
+    node.feed(NOW, Input::Stored { events: &events });
     assert_eq!(node.event_marks().count(), 0);
     hand(
         &mut node,
         &tell(sender("n2", 1), vec![event("n3", GENERATION, 1)], vec![]),
     );
-    node.handle(NOW, Input::Stored { events: &events }, &mut Outbox::new());
+    node.feed(NOW, Input::Stored { events: &events });
     let marks: Vec<u64> = node.event_marks().map(|mark| mark.upto.sequence).collect();
     assert_eq!(marks, [1]);
 }

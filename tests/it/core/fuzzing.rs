@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use rumord::daemon::http::read_untrusted;
-use rumord::protocol::{Notification, WatchAction};
+use rumord::protocol::{Event, Notification, WatchAction};
 use rumord::wire::{self, Carrier, HEADER_BYTES};
 use support::cpu;
 
@@ -162,21 +162,32 @@ fn seeds_cover_all_message_types() {
 
 #[test]
 fn cluster_seeds_reach_the_features_that_need_several_peers() {
-    let feature = |notification| match notification {
-        Notification::AddressSet(Ok(_)) => Some("address"),
-        Notification::CoordinateMoved(_) => Some("coordinate"),
-        Notification::MetadataPatched => Some("patch"),
-        Notification::QueryFinished { .. } => Some("query"),
-        Notification::Reverted(_) => Some("revert"),
-        Notification::SentToOtherZones(_) => Some("zone"),
-        Notification::Watch(WatchAction::Confirm { .. }) => Some("watch"),
+    let feature = |event: &Event| match event {
+        Event::CoordinateMoved(_) => Some("coordinate"),
+        Event::MetadataPatched => Some("patch"),
+        Event::QueryFinished { .. } => Some("query"),
+        Event::Reverted(_) => Some("revert"),
+        Event::SentToOtherZones(_) => Some("zone"),
+        Event::Member(change) if change.address.is_some_and(|it| it.port() != 7480) => {
+            Some("address")
+        }
         _ => None,
     };
-    let seeds = peers::seeds();
-    let notifications = seeds
-        .iter()
-        .flat_map(|seed| peers::play(seed).notifications);
-    let reached: BTreeSet<_> = notifications.filter_map(feature).collect();
+    let confirms =
+        |it: &Notification| matches!(it, Notification::Watch(WatchAction::Confirm { .. }));
+
+    let mut reached = BTreeSet::new();
+    for seed in peers::seeds() {
+        let cluster = peers::play(&seed);
+        reached.extend(cluster.events.iter().filter_map(feature));
+        reached.extend(
+            cluster
+                .notifications
+                .iter()
+                .any(confirms)
+                .then_some("watch"),
+        );
+    }
     assert_eq!(
         reached,
         BTreeSet::from([

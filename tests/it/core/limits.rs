@@ -5,11 +5,13 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use rumord::member::{Generation, Status};
-use rumord::protocol::{Input, MEMBERS_MAX, Node, Outbox, Queue, Rejection, Roster, Transmit};
+use rumord::protocol::{Input, MEMBERS_MAX, Node, Queue, Rejection, Roster, Transmit};
 use rumord::time::Instant;
 use rumord::wire::{self, Carrier, Gossip, Message, PingReq, ProbeSeq, StatusUpdate, Target};
 
-use super::{GENERATION, NOW, address, cluster, hand, name, news, node, record, rejected, sender};
+use super::{
+    Feed, GENERATION, NOW, address, cluster, hand, name, news, node, record, rejected, sender,
+};
 
 fn ask(target: &str, generation: Generation, gossip: Gossip) -> Message {
     Message::PingReq(PingReq {
@@ -33,16 +35,14 @@ fn relay() -> Node {
 
 /// Advances to `at`, delivers `message` and returns what the node sends.
 pub fn hand_at(node: &mut Node, at: Instant, message: &Message) -> Vec<(SocketAddr, Vec<u8>)> {
-    let mut outbox = Outbox::new();
     while node.next_deadline() <= at {
         let due = node.next_deadline();
-        node.handle(due, Input::Deadline, &mut outbox);
+        node.feed(due, Input::Deadline);
     }
-    outbox.clear();
     let payload = wire::encode(cluster(), message);
     let from = address(9);
     let payload = payload.as_slice();
-    node.handle(at, Input::Datagram { from, payload }, &mut outbox);
+    let outbox = node.feed(at, Input::Datagram { from, payload });
     let datagram = |transmit| match transmit {
         Transmit::Datagram { to, payload } => Some((to, payload)),
         _ => None,

@@ -3,14 +3,16 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use rumord::protocol::{Event, ExchangeId, Input, Node, Outbox, PathsReport, Queue, Transmit};
+use rumord::protocol::{
+    Command, Event, ExchangeId, Input, Node, Outbox, PathsReport, Queue, Transmit,
+};
 use rumord::time::Instant;
 use rumord::wire::{
     self, Ack, Carrier, Extension, Gossip, List, Message, PeriodPhase, PingReq, ProbeSeq,
     RelayedAck, Target,
 };
 
-use super::{GENERATION, NOW, address, cluster, hand, name, news, node, record, sender};
+use super::{Feed, GENERATION, NOW, address, cluster, hand, name, news, node, record, sender};
 
 /// Longer than a diagnosis takes.
 const LONG: Duration = Duration::from_secs(6);
@@ -25,12 +27,17 @@ fn knowing() -> Node {
     node
 }
 
+fn append(all: &mut Outbox, more: Outbox) {
+    all.transmits.extend(more.transmits);
+    all.events.extend(more.events);
+}
+
 /// Runs the node until `until` and collects its output.
 fn run(node: &mut Node, until: Instant) -> Outbox {
-    let mut outbox = Outbox::new();
+    let mut outbox = Outbox::default();
     while node.next_deadline() <= until {
         let due = node.next_deadline();
-        node.handle(due, Input::Deadline, &mut outbox);
+        append(&mut outbox, node.feed(due, Input::Deadline));
     }
     outbox
 }
@@ -94,7 +101,7 @@ fn answer_all(
     to: SocketAddr,
 ) -> Outbox {
     let (datagrams, streams) = sent(outbox, to);
-    let mut out = Outbox::new();
+    let mut out = Outbox::default();
     for (message, _) in datagrams {
         let answer = match message {
             Message::Ping(ping) => ack(member, ping.seq),
@@ -121,7 +128,7 @@ fn answer_all(
             from: to,
             payload: &payload,
         };
-        node.handle(at, input, &mut out);
+        append(&mut out, node.feed(at, input));
     }
     for (exchange, message) in streams {
         let Message::Ping(ping) = message else {
@@ -132,7 +139,7 @@ fn answer_all(
             exchange,
             frame: &frame,
         };
-        node.handle(at, input, &mut out);
+        append(&mut out, node.feed(at, input));
     }
     out
 }
@@ -140,10 +147,10 @@ fn answer_all(
 #[test]
 fn every_transport_is_probed_and_success_is_reported_immediately() {
     let mut node = knowing();
-    let mut out = Outbox::new();
-    node.handle(NOW, Input::Examine, &mut out);
+    let mut out = Outbox::default();
+    append(&mut out, node.feed(NOW, Command::Examine));
     // A concurrent request shares the result.
-    node.handle(NOW, Input::Examine, &mut out);
+    append(&mut out, node.feed(NOW, Command::Examine));
     let soon = NOW + Duration::from_millis(1);
     let asked = run(&mut node, soon);
     let (datagrams, streams) = sent(&asked, address(2));
@@ -177,7 +184,7 @@ fn every_transport_is_probed_and_success_is_reported_immediately() {
 #[test]
 fn a_silent_member_is_reported_after_bounded_retries() {
     let mut node = knowing();
-    node.handle(NOW, Input::Examine, &mut Outbox::new());
+    node.feed(NOW, Command::Examine);
     let outbox = run(&mut node, NOW + LONG);
     let report = report(&outbox).unwrap();
     for path in &report.paths {
@@ -198,14 +205,14 @@ fn a_silent_member_is_reported_after_bounded_retries() {
     let questions = datagrams.len() + streams.len() - detector_udp.len() - detector_tcp.len();
     assert!(questions < QUESTIONS_MAX, "{questions}");
     // A later request starts a new diagnosis.
-    node.handle(NOW + LONG, Input::Examine, &mut Outbox::new());
+    node.feed(NOW + LONG, Command::Examine);
     assert!(self::report(&run(&mut node, NOW + 2 * LONG)).is_some());
 }
 
 #[test]
 fn a_lone_node_sends_no_probes() {
     let mut node = node();
-    node.handle(NOW, Input::Examine, &mut Outbox::new());
+    node.feed(NOW, Command::Examine);
     let outbox = run(&mut node, NOW + Duration::from_millis(1));
     let report = report(&outbox).unwrap();
     assert_eq!((report.paths.len(), report.others), (0, 0));
@@ -229,14 +236,12 @@ fn by_stream(target: &str, seq: u32) -> Message {
 }
 
 fn hand_all(node: &mut Node, message: &Message) -> Outbox {
-    let mut outbox = Outbox::new();
     let payload = wire::encode(cluster(), message);
     let input = Input::Datagram {
         from: address(9),
         payload: &payload,
     };
-    node.handle(NOW, input, &mut outbox);
-    outbox
+    node.feed(NOW, input)
 }
 
 /// A reverse TCP probe goes only to the requester's recorded address.
@@ -251,13 +256,12 @@ fn reverse_tcp_probes_go_only_to_the_requester() {
     };
     let clock = ping.gossip.extensions.iter().find_map(Extension::as_clock);
     assert!(clock.is_some(), "the reply must carry the clock");
-    let mut confirmed = Outbox::new();
     let frame = wire::encode(cluster(), &ack("n2", ping.seq));
     let input = Input::Reply {
         exchange: *exchange,
         frame: &frame,
     };
-    node.handle(NOW, input, &mut confirmed);
+    let confirmed = node.feed(NOW, input);
     let (datagrams, _) = sent(&confirmed, address(9));
     let confirms = |it: &(Message, usize)| match &it.0 {
         Message::RelayedAck(ack) => ack.seq == ProbeSeq(7) && has_mark(&ack.extensions),
@@ -292,7 +296,6 @@ fn reverse_tcp_probes_are_limited() {
         from: address(9),
         payload: &payload,
     };
-    let mut outbox = Outbox::new();
-    node.handle(NOW + LONG, input, &mut outbox);
+    let outbox = node.feed(NOW + LONG, input);
     assert_eq!(sent(&outbox, address(2)).1.len(), 1);
 }

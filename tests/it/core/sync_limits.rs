@@ -4,13 +4,15 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use rumord::member::Version;
-use rumord::protocol::{Input, Node, Outbox, Queue, StreamId, Transmit};
+use rumord::protocol::{Input, Node, Queue, StreamId, Transmit};
 use rumord::wire::{
     self, Advice, Age, Ask, BucketSum, Carrier, Cookie, Delta, Difference, Digest, Join, List,
     Message, RecordUpdate, Salt, ShortId, Summary,
 };
 
-use crate::core::{GENERATION, NOW, address, cluster, hand, name, news, node, record, sender};
+use crate::core::{
+    Feed, GENERATION, NOW, address, cluster, hand, name, news, node, record, sender,
+};
 
 /// Maximum concurrent table transfers.
 const SERVED_MAX: u64 = 8;
@@ -29,14 +31,13 @@ fn acquainted(others: u16) -> Node {
 
 /// Delivers `message` on a stream and returns the response.
 fn request(node: &mut Node, stream: u64, message: &Message) -> Vec<Message> {
-    let mut outbox = Outbox::new();
     let frame = wire::encode(cluster(), message);
     let input = Input::Request {
         stream: StreamId(stream),
         from: address(9),
         frame: &frame,
     };
-    node.handle(NOW, input, &mut outbox);
+    let outbox = node.feed(NOW, input);
     let answers = outbox
         .transmits
         .into_iter()
@@ -51,7 +52,7 @@ fn request(node: &mut Node, stream: u64, message: &Message) -> Vec<Message> {
 
 fn close(node: &mut Node, stream: u64) {
     let stream = StreamId(stream);
-    node.handle(NOW, Input::StreamClosed { stream }, &mut Outbox::new());
+    node.feed(NOW, Input::StreamClosed { stream });
 }
 
 fn join(n: u64) -> Message {
@@ -126,9 +127,8 @@ fn nothing() -> Summary {
 
 /// Delivers a digest as a datagram from `from`. Returns the responses and their size.
 fn ask(node: &mut Node, from: SocketAddr, message: &Message) -> (Vec<Difference>, usize) {
-    let mut outbox = Outbox::new();
     let payload = &wire::encode(cluster(), message);
-    node.handle(NOW, Input::Datagram { from, payload }, &mut outbox);
+    let outbox = node.feed(NOW, Input::Datagram { from, payload });
     let mut bytes = 0;
     let mut answers = Vec::new();
     for transmit in outbox.transmits {
@@ -202,9 +202,8 @@ fn slow_a_flood_of_digests_is_cut_off() {
     assert!(dropped > 1_000, "{dropped} of {flood}");
     let later = NOW + Duration::from_secs(1);
     let payload = &wire::encode(cluster(), &question);
-    let mut outbox = Outbox::new();
     let from = address(3);
-    node.handle(later, Input::Datagram { from, payload }, &mut outbox);
+    let outbox = node.feed(later, Input::Datagram { from, payload });
     let answered = outbox
         .transmits
         .iter()

@@ -18,7 +18,7 @@ const LAYERS: Layers = &[
     ),
     (
         "crate::protocol",
-        "limits config stats heartbeat_phi table common outbox input saved startup command context \
+        "limits config stats heartbeat_phi table common outbox input command saved startup context \
          coordinates queries keyring events gossip metadata probe watch membership sync lifecycle \
          dispatch view",
     ),

@@ -1,37 +1,96 @@
 //! Lets a scenario act as the application on a node: it runs commands, changes metadata and
-//! addresses, reports traffic, and reads the resulting notifications.
+//! addresses, reports traffic, and reads the resulting events.
 
 use std::net::SocketAddr;
+use std::time::Duration;
 
-use rumord::protocol::{Command, Input, MetadataChange, Notification, TrafficTally};
+use rumord::member::{MetadataError, NodeName, QueryError, ServiceChange, ServiceError};
+use rumord::protocol::{
+    Command, Event, Input, MetadataChange, MetadataOutcome, ReceivedQuery, TrafficTally,
+};
 
 use super::World;
 use crate::engine::process::{Process, ProcessId};
 
+/// What the nodes have told their applications, in time order.
+#[derive(Default)]
+pub(super) struct Output {
+    events: Vec<(ProcessId, Event)>,
+    pub(super) queries: Vec<(ProcessId, ReceivedQuery)>,
+}
+
+impl Output {
+    pub(super) fn add_events(&mut self, id: ProcessId, events: &[Event]) {
+        let is_per_probe =
+            |event: &Event| matches!(event, Event::ProbeAnswered(_) | Event::Late(_));
+        let kept = events.iter().filter(|event| !is_per_probe(event));
+        self.events.extend(kept.map(|event| (id, event.clone())));
+    }
+}
+
 impl World {
-    /// Runs a command on a process without returning its outcome.
-    ///
-    /// A node reports outcomes as notifications. From the first command on, the world keeps all of
-    /// them for [`take_notifications`](Self::take_notifications).
-    pub fn command(&mut self, id: ProcessId, command: Command<'_>) {
-        self.command_with_outcome(id, command);
+    /// Runs a command on a process. From then on, the world [keeps the output](Self::keep_output).
+    pub fn command<'a>(&mut self, id: ProcessId, command: impl Into<Command<'a>>) {
+        self.keep_output();
+        self.feed(id, command);
     }
 
-    /// Runs a command and returns its immediate outcome: the notifications emitted while it ran.
-    /// They also remain for [`take_notifications`](Self::take_notifications).
-    pub(crate) fn command_with_outcome(
+    /// Keeps the events and the received queries of all processes from now on, until they are taken.
+    pub fn keep_output(&mut self) {
+        self.output.get_or_insert_default();
+    }
+
+    /// Drains the kept events, which omit those about a single probe or deadline.
+    pub fn take_events(&mut self) -> Vec<(ProcessId, Event)> {
+        std::mem::take(&mut self.output.get_or_insert_default().events)
+    }
+
+    /// Drains the queries that processes have received.
+    pub fn take_queries(&mut self) -> Vec<(ProcessId, ReceivedQuery)> {
+        std::mem::take(&mut self.output.get_or_insert_default().queries)
+    }
+
+    /// Sends a query and returns its id. From then on, the world [keeps the output](Self::keep_output).
+    ///
+    /// # Errors
+    /// The node refuses the query.
+    pub fn start_query(
         &mut self,
         id: ProcessId,
-        command: Command<'_>,
-    ) -> &[(ProcessId, Notification)] {
-        let earlier_count = self.keep_notifications().len();
-        self.execute(id, command);
-        &self.keep_notifications()[earlier_count..]
+        name: &str,
+        payload: &[u8],
+        members: &[NodeName],
+        timeout: Duration,
+    ) -> Result<u64, QueryError> {
+        self.keep_output();
+        self.call(id, |node, now, effects| {
+            node.start_query(now, name, payload, members, timeout, effects)
+        })
     }
 
-    /// Keeps all notifications from now on, and returns those that have not been taken.
-    pub(crate) fn keep_notifications(&mut self) -> &[(ProcessId, Notification)] {
-        self.notifications.get_or_insert_default()
+    /// Changes the service instances of a node.
+    ///
+    /// # Errors
+    /// The node refuses the changes.
+    pub fn change_services(
+        &mut self,
+        id: ProcessId,
+        changes: &[ServiceChange],
+    ) -> Result<MetadataOutcome, ServiceError> {
+        self.call(id, |node, now, effects| {
+            node.change_services(now, changes, effects)
+        })
+    }
+
+    /// Makes a node advertise `address`.
+    ///
+    /// # Panics
+    /// The address cannot be advertised.
+    pub fn advertise(&mut self, id: ProcessId, address: SocketAddr) {
+        let outcome = self.call(id, |node, now, effects| {
+            node.set_address(now, address, effects)
+        });
+        outcome.expect("the address can be advertised");
     }
 
     /// Gives the host of a running process a new address. The old one stops working at once.
@@ -45,7 +104,7 @@ impl World {
         process.address = address;
         self.trace
             .note(self.now, Some(process), "move", format_args!("{address}"));
-        self.execute(id, Command::SetAddress(address));
+        self.advertise(id, address);
     }
 
     /// Makes a process reachable at an `address` that it does not advertise.
@@ -58,14 +117,6 @@ impl World {
             previous.is_none_or(|other| other == id),
             "{address} is taken"
         );
-    }
-
-    /// Drains the notifications of all processes in time order.
-    pub fn take_notifications(&mut self) -> Vec<(ProcessId, Notification)> {
-        self.notifications
-            .as_mut()
-            .map(std::mem::take)
-            .unwrap_or_default()
     }
 
     /// Reports successful and failed application requests from `observer` to `subject`.
@@ -89,15 +140,34 @@ impl World {
         self.feed(observer, input);
     }
 
-    /// Changes a node's metadata. The result is emitted as an event.
+    /// Changes a node's metadata.
+    ///
+    /// # Panics
+    /// The node refuses the change.
+    #[track_caller]
     pub fn describe(&mut self, id: ProcessId, change: &MetadataChange) {
+        self.try_describe(id, change)
+            .expect("the metadata is valid");
+    }
+
+    /// Changes a node's metadata.
+    ///
+    /// # Errors
+    /// The node refuses the change.
+    pub fn try_describe(
+        &mut self,
+        id: ProcessId,
+        change: &MetadataChange,
+    ) -> Result<MetadataOutcome, MetadataError> {
         self.trace.note(
             self.now,
             Some(&self.processes[id.0]),
             "describe",
             format_args!("{}", summarize(change)),
         );
-        self.feed(id, Input::Describe { change });
+        self.call(id, |node, now, effects| {
+            node.change_metadata(now, change, effects)
+        })
     }
 
     /// Whether every running member has the complete latest metadata of `subject`.
@@ -125,9 +195,6 @@ fn summarize(change: &MetadataChange) -> String {
                 .sum();
             format!("{} tags of {bytes} bytes", tags.len())
         }
-        MetadataChange::PutService(service) => format!("service {}", service.name),
-        MetadataChange::RemoveService(name) => format!("no service {name}"),
-        MetadataChange::BeginMaintenance(lease) => format!("maintenance {:?}", lease.length),
-        MetadataChange::EndMaintenance => "no maintenance".to_owned(),
+        other => format!("{other:?}"),
     }
 }

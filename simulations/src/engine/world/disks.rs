@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use rumord::member::EventRef;
-use rumord::protocol::{Command, Event, Input};
+use rumord::protocol::{Event, Input};
 
 use super::{Scheduled, World};
 use crate::engine::disk::Write;
@@ -96,7 +96,7 @@ impl World {
         let is_rejected = |event: &EventRef| store.rejected.contains(event);
         let rejected: Vec<EventRef> = events.iter().copied().filter(is_rejected).collect();
         if !rejected.is_empty() {
-            self.execute(id, Command::RejectEvents(&rejected));
+            self.feed(id, Input::EventsRejected(&rejected));
         }
         self.feed(id, Input::Stored { events });
     }

@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 
 use rand::Rng;
 use rumord::member::{KEY_BYTES, Key, KeyId, KeyringChange};
-use rumord::protocol::{Input, StreamId};
+use rumord::protocol::{Command, StreamId};
 use rumord::wire::{Carrier, NONCE_BYTES, SealingMode};
 use zeroize::Zeroizing;
 
@@ -26,12 +26,15 @@ impl World {
         let process = Some(&self.processes[id.0]);
         self.trace
             .note(self.now, process, "keys", format_args!("{change:?}"));
-        self.feed(id, Input::ChangeKeyring { change });
+        // A scenario may make changes that the keyring refuses.
+        self.call(id, |node, now, effects| {
+            node.change_keyring(now, change, effects)
+        });
     }
 
     /// Makes a node poll all members for their keys.
     pub fn poll_keyrings(&mut self, id: ProcessId) {
-        self.feed(id, Input::PollKeyrings);
+        self.feed(id, Command::PollKeyrings);
     }
 
     /// The number of frames that a node failed to decrypt.

@@ -79,7 +79,7 @@ impl World {
             "publish",
             format_args!("{count} {guarantee}"),
         );
-        self.feed(id, Input::Publish { events: &events });
+        self.feed(id, Command::Publish { events: &events });
         references
     }
 
@@ -106,9 +106,9 @@ impl World {
             .iter()
             .flat_map(|range| store.read(range, cutoff_ms))
             .collect();
-        self.execute(
+        self.feed(
             id,
-            Command::EventsRead {
+            Input::EventsRead {
                 stream,
                 events: Some(&events),
             },

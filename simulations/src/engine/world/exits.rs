@@ -13,7 +13,7 @@ use std::time::Duration;
 use rand::RngExt;
 use rand::rngs::Xoshiro256PlusPlus;
 use rand::seq::IteratorRandom;
-use rumord::protocol::{Command, ExchangeId, Input, StreamId, WatchAction, WatchEnd};
+use rumord::protocol::{ExchangeId, Input, StreamId, WatchAction, WatchEnd};
 use rumord::time::Instant;
 
 use super::{Scheduled, World};
@@ -87,6 +87,8 @@ pub(super) struct Sockets {
     by_watcher: BTreeMap<(ProcessId, ExchangeId), StreamId>,
     /// Whether connection attempts get a forged refusal.
     refusing: bool,
+    /// The number of watches that members have accepted.
+    accepted: u64,
     rng: Xoshiro256PlusPlus,
 }
 
@@ -98,6 +100,7 @@ impl Sockets {
             open: BTreeMap::new(),
             by_watcher: BTreeMap::new(),
             refusing: false,
+            accepted: 0,
             // The network draws from the same consumer, so the inverted seed keeps the two apart.
             rng: fork(!seed, Consumer::Streams),
         }
@@ -214,11 +217,17 @@ impl World {
             }
             WatchAction::Close { exchange } => self.close_watch(id, exchange),
             WatchAction::Accept { stream, frame } => {
+                self.exits.accepted += 1;
                 let frames = self.encrypt_reply(id, stream, vec![frame]);
                 self.send_segment(stream, End::Watcher, Segment::Data(frames));
             }
             other => panic!("the simulator does not support {other:?}"),
         }
+    }
+
+    /// The number of watches that members have accepted.
+    pub(crate) fn accepted_watches(&self) -> u64 {
+        self.exits.accepted
     }
 
     /// The watched member sends its last `frames`, or resets the connection if there are none.
@@ -365,7 +374,7 @@ impl World {
                 self.trace
                     .note(self.now, process, "unwatch", format_args!("{end:?} {to}"));
                 self.close_watch(caller, exchange);
-                self.execute(caller, Command::WatchEnded { exchange, end });
+                self.feed(caller, Input::WatchEnded { exchange, end });
             }
         }
     }

@@ -179,6 +179,11 @@ impl World {
         startup.keyring = Some(ring);
         startup.stores_events = true;
         startup.detects_exits = self.exits.enabled;
+        startup.serves_queries = true;
+        startup.expects_scale_downs = self
+            .presets
+            .expecting_scale_downs
+            .contains(identity.name.as_str());
         startup.marks_faulty_link = true;
 
         let effects = &mut Effects::new();
@@ -380,12 +385,12 @@ impl World {
     pub fn set_seeds(&mut self, id: ProcessId, addresses: &[SocketAddr]) {
         self.processes[id.0].joins = addresses.to_vec();
         self.join(id, addresses);
-        self.execute(id, Command::RetainSeeds(addresses));
+        self.feed(id, Input::SeedsResolved(addresses));
     }
 
     /// Makes a process wait for convergence for `length`, gossiping its progress every `pause`.
     pub fn await_agreement(&mut self, id: ProcessId, length: Duration, pause: Duration) {
-        self.feed(id, Input::AwaitAgreement { length, pause });
+        self.feed(id, Command::AwaitAgreement { length, pause });
     }
 
     /// Starts a graceful leave. The process keeps running, as the daemon does while it waits for
@@ -395,7 +400,7 @@ impl World {
         let process = Some(&self.processes[id.0]);
         self.trace
             .note(self.now, process, "leave", format_args!("{timeout:?}"));
-        self.feed(id, Input::Leave { timeout });
+        self.feed(id, Command::Leave { timeout });
     }
 
     /// Announces a restart. The process keeps running, as after [`leave`](World::leave).
@@ -407,7 +412,7 @@ impl World {
             "announce-restart",
             format_args!("{timeout:?}"),
         );
-        self.execute(id, Command::AnnounceRestart { timeout });
+        self.feed(id, Command::AnnounceRestart { timeout });
     }
 
     /// Makes a process forget the member `name`, as an operator can.
@@ -415,13 +420,7 @@ impl World {
         let process = Some(&self.processes[id.0]);
         self.trace
             .note(self.now, process, "forget", format_args!("{name}"));
-        self.feed(id, Input::Forget { name });
-    }
-
-    /// Makes a forgotten process join again. This is an alias of [`join`](World::join): a member
-    /// that was forgotten while it ran needs no special command to return.
-    pub fn rejoin(&mut self, id: ProcessId, addresses: &[SocketAddr]) {
-        self.join(id, addresses);
+        self.feed(id, Command::Forget { name });
     }
 
     /// Cuts the power of a process's host. Connections to it time out until it restarts.

@@ -1,7 +1,7 @@
 //! Per-member settings that apply whenever a process starts or restarts: protocol parameters, tags,
 //! services and zones.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroU8;
 use std::sync::Arc;
 
@@ -28,6 +28,8 @@ pub(crate) struct Presets {
     pub zones: BTreeMap<String, String>,
     /// The protocol parameters of members that do not use the world's, by name.
     pub configs: BTreeMap<String, Config>,
+    /// The names of the members that expect scale-downs.
+    pub expecting_scale_downs: BTreeSet<String>,
 }
 
 impl World {
@@ -35,6 +37,11 @@ impl World {
     /// process keeps its own until it restarts.
     pub fn set_config(&mut self, name: &str, config: Config) {
         self.presets.configs.insert(name.into(), config);
+    }
+
+    /// Makes the member `name` expect scale-downs from its next start on.
+    pub fn expect_scale_downs(&mut self, name: &str) {
+        self.presets.expecting_scale_downs.insert(name.into());
     }
 
     /// The zone of the network in which a process runs, whatever its tags say.

@@ -204,19 +204,13 @@ impl World {
         }
     }
 
-    /// Runs a `command` that changes the metadata of `subject`, and watches the change spread.
-    pub(crate) fn change_metadata(
-        &mut self,
-        subject: ProcessId,
-        command: Command<'_>,
-    ) -> Option<WatchId> {
+    /// Watches the next change of the metadata of `subject` spread.
+    pub(crate) fn watch_next_metadata(&mut self, subject: ProcessId) -> Option<WatchId> {
         let process = &self.processes[subject.0];
         let standing = process.node.record_of(&process.name)?.standing;
         let next = process.node.own_metadata()?.version + 1;
 
-        let watch = self.watch_claim(subject, standing, Some(next));
-        self.command(subject, command);
-        Some(watch)
+        Some(self.watch_claim(subject, standing, Some(next)))
     }
 
     /// Makes `subject` refute a suspicion and watches the refutation spread.

@@ -6,7 +6,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use rumord::protocol::{Command, ExchangeId, Input, StreamId};
+use rumord::protocol::{ExchangeId, Input, StreamId};
 
 use super::{Scheduled, World};
 use crate::engine::process::{Arrival, Condition, ProcessId};
@@ -207,7 +207,7 @@ impl World {
         let is_refused =
             failure == StreamFailure::Refused && connection.callee.is_none() && self.exits.enabled;
         if is_refused && self.processes[caller.0].condition == Condition::Running {
-            self.execute(caller, Command::ExchangeRefused(exchange));
+            self.feed(caller, Input::ExchangeRefused { exchange });
         } else {
             self.deliver(caller, Arrival::Ended { exchange });
         }

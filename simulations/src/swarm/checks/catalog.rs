@@ -13,7 +13,7 @@ use rumord::member::ring::ZONE_TAG;
 use rumord::member::{
     Generation, Metadata, MetadataError, NodeId, ServiceChange, ServiceError, ServiceInstance, Tags,
 };
-use rumord::protocol::{Command, Event, MetadataChange, Notification};
+use rumord::protocol::MetadataChange;
 use rumord::situation;
 
 use crate::engine::instances::{hex, instance, toggle};
@@ -89,17 +89,10 @@ impl Catalog {
             (Edit::Health | Edit::Deregister, None) => return Ok(false),
         };
 
-        let result = world
-            .command_with_outcome(id, Command::ChangeServices(&changes))
-            .iter()
-            .find_map(|(_, notification)| match notification {
-                Notification::ServicesChanged(result) => Some(result),
-                _ => None,
-            });
-        match result {
-            Some(Ok(_)) => changes.into_iter().for_each(|change| member.apply(change)),
+        match world.change_services(id, &changes) {
+            Ok(_) => changes.into_iter().for_each(|change| member.apply(change)),
             // Only a registration may be refused for lack of space.
-            Some(Err(ServiceError::Metadata(MetadataError::TooLarge(_))))
+            Err(ServiceError::Metadata(MetadataError::TooLarge(_)))
                 if matches!(edit, Edit::Register(_)) => {}
             other => return Err(format!("{id} answered {edit:?} with {other:?}")),
         }
@@ -130,26 +123,16 @@ impl Catalog {
             tags.extend(world.presets.zone_tag(&world.process(id).name));
         }
 
-        let earlier = world.process(id).events.len();
         let member = self.members.get(&id);
-        match member.and_then(|member| as_single_edit(&member.tags, &change)) {
-            Some(command) => world.command(id, command),
-            None => world.describe(id, &change),
-        }
-        let result =
-            world.process(id).events[earlier..]
-                .iter()
-                .find_map(|(_, event)| match event {
-                    Event::MetadataSet(result) => Some(result),
-                    _ => None,
-                });
+        let single_edit = member.and_then(|member| as_single_edit(&member.tags, &change));
+        let result = world.try_describe(id, single_edit.as_ref().unwrap_or(&change));
 
         match (result, change) {
-            (Some(Ok(_)), MetadataChange::Tags(tags)) => {
+            (Ok(_), MetadataChange::Tags(tags)) => {
                 self.members.entry(id).or_default().tags = tags;
             }
             // The model has no maintenance windows, and a refused change leaves it as it was.
-            (Some(Ok(_) | Err(MetadataError::TooLarge(_))), _) => {}
+            (Ok(_) | Err(MetadataError::TooLarge(_)), _) => {}
             (other, _) => return Err(format!("{id} answered a metadata change with {other:?}")),
         }
         self.record(world, id)
@@ -277,8 +260,8 @@ fn version_of(metadata: &Metadata) -> Version {
     }
 }
 
-/// The command that has the effect of `change`, if that concerns only one of the `old` tags.
-fn as_single_edit<'a>(old: &'a Tags, change: &'a MetadataChange) -> Option<Command<'a>> {
+/// The change of one tag that has the effect of `change`, if that concerns only one of the `old` tags.
+fn as_single_edit(old: &Tags, change: &MetadataChange) -> Option<MetadataChange> {
     let MetadataChange::Tags(new) = change else {
         return None;
     };
@@ -292,7 +275,7 @@ fn as_single_edit<'a>(old: &'a Tags, change: &'a MetadataChange) -> Option<Comma
     if changed_keys.any(|other| other != key) {
         return None;
     }
-    Some(Command::SetTag(key, new.get(key).map(String::as_str)))
+    Some(MetadataChange::Tag(key.clone(), new.get(key).cloned()))
 }
 
 /// Changes or removes one tag, after adding many if there are few.

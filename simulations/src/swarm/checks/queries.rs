@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use rand::{Rng, RngExt};
 use rumord::member::{NodeName, QueryOutcome, QueryReply};
-use rumord::protocol::{Command, Notification, QueryAnswer, ReceivedQuery};
+use rumord::protocol::{Command, Event, QueryAnswer, ReceivedQuery};
 
-use crate::engine::process::{Condition, ProcessId};
+use crate::engine::process::ProcessId;
 use crate::engine::world::World;
 
 /// The largest payload is two to this power in bytes. About a quarter of the payloads need TCP.
@@ -45,33 +45,16 @@ impl Queries {
         timeout: Duration,
         rng: &mut impl Rng,
     ) -> bool {
-        for &id in recipients {
-            // Every fourth process has no handler, so that some results are `NoHandler`.
-            let has_handler = id.0 % 4 != 3;
-            if has_handler && world.process(id).condition == Condition::Running {
-                world.command(id, Command::ServeQueries);
-            }
-        }
-
         let name = |&id: &ProcessId| world.process(id).name.clone();
         let members: Vec<NodeName> = recipients.iter().map(name).collect();
         let mut payload = vec![0; 1 << rng.random_range(0..=PAYLOAD_BYTES_LOG2_MAX)];
         rng.fill_bytes(&mut payload);
         self.started += 1;
-        let query = Command::Query {
-            name: &format!("q{}", self.started),
-            payload: &payload,
-            members: &members,
-            timeout,
-        };
+        let query_name = format!("q{}", self.started);
 
         let id = world
-            .command_with_outcome(origin, query)
-            .iter()
-            .find_map(|(_, notification)| match notification {
-                Notification::QueryStarted(Ok(id)) => Some(*id),
-                _ => None,
-            });
+            .start_query(origin, &query_name, &payload, &members, timeout)
+            .ok();
         if let Some(id) = id {
             let awaited = members.into_iter().collect();
             self.open.insert((origin, id), Query { payload, awaited });
@@ -88,28 +71,27 @@ impl Queries {
         self.open.extend(open);
     }
 
-    /// Checks a notification of a process.
-    pub fn observe(
-        &mut self,
-        process_id: ProcessId,
-        notification: Notification,
-    ) -> Result<(), String> {
-        match notification {
-            Notification::QueryReceived(query) => {
-                if !self.handled.insert((process_id, query.name.clone())) {
-                    return Err(format!("{process_id} handled {} twice", query.name));
-                }
-                self.unanswered.push((process_id, query));
-            }
-            Notification::QueryReplied { id, reply } => {
-                self.on_reply((process_id, id), &reply).map_err(|problem| {
+    /// Starts the handler of a query that a process has received.
+    pub fn receive(&mut self, process_id: ProcessId, query: ReceivedQuery) -> Result<(), String> {
+        if !self.handled.insert((process_id, query.name.clone())) {
+            return Err(format!("{process_id} handled {} twice", query.name));
+        }
+        self.unanswered.push((process_id, query));
+        Ok(())
+    }
+
+    /// Checks an event of a process.
+    pub fn observe(&mut self, process_id: ProcessId, event: &Event) -> Result<(), String> {
+        match *event {
+            Event::QueryReplied { id, ref reply } => {
+                self.on_reply((process_id, id), reply).map_err(|problem| {
                     format!(
                         "query {id} of {process_id} has {problem} for {}",
                         reply.member
                     )
                 })?;
             }
-            Notification::QueryFinished { id } => {
+            Event::QueryFinished { id } => {
                 let query = self.open.remove(&(process_id, id));
                 if query.is_none_or(|query| !query.awaited.is_empty()) {
                     return Err(format!(
@@ -145,7 +127,11 @@ impl Queries {
                 // A stalled process answers later, and one that has ended never does.
                 return process.is_up();
             }
-            let answer = QueryAnswer::Response(response(&process.name, &query.payload));
+            let answer = match id.0 % 4 {
+                // Every fourth process has no handler.
+                3 => QueryAnswer::NoHandler,
+                _ => QueryAnswer::Response(response(&process.name, &query.payload)),
+            };
             let token = query.token;
             world.command(*id, Command::AnswerQuery { token, answer });
             false

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use rand::RngExt;
-use rumord::protocol::{Command, Notification};
+use rumord::protocol::{Command, Event};
 
 use super::run::Run;
 use crate::engine::process::ProcessId;
@@ -20,6 +20,7 @@ pub(super) const SUBSCRIBER_INVARIANT: &str = "subscribers-get-the-latest-tags";
 const CHECKPOINT_SHARE: f64 = 0.1;
 /// The chance of each member to be among the recipients of a query.
 const RECIPIENT_SHARE: f64 = 0.8;
+const QUERY_INVARIANT: &str = "queries-have-one-result-per-member";
 
 impl Run<'_> {
     /// Runs a command if its node is running normally.
@@ -101,17 +102,24 @@ impl Run<'_> {
         self.require("forced-removal-is-immediate", removed)
     }
 
-    /// Handles the notifications since the last call, and checks the copies of metadata.
+    /// Handles the events and queries since the last call, and checks the copies of metadata.
     pub(super) fn poll_applications(&mut self) -> Result<(), Failure> {
         // Corrupted packets can forge results and metadata.
         let is_checked = !self.script.corrupts_packets();
 
-        for (id, notification) in self.world.take_notifications() {
-            self.coverage.count_notification(&notification);
-            if notification == Notification::CoordinatesRefreshed {
+        for (id, query) in self.world.take_queries() {
+            let received = self.application.queries.receive(id, query);
+            if is_checked {
+                self.require(QUERY_INVARIANT, received)?;
+            }
+        }
+
+        for (id, event) in self.world.take_events() {
+            self.coverage.count_measurement(&event);
+            if event == Event::CoordinatesRefreshed {
                 self.application.refreshing.remove(&id);
             }
-            if let Notification::CheckpointReached(mark) = notification
+            if let Event::CheckpointReached(mark) = event
                 && is_checked
             {
                 let reached = self
@@ -121,9 +129,9 @@ impl Run<'_> {
                 self.require("checkpoints-are-reached", reached)?;
             }
 
-            let observed = self.application.queries.observe(id, notification);
+            let observed = self.application.queries.observe(id, &event);
             if is_checked {
-                self.require("queries-have-one-result-per-member", observed)?;
+                self.require(QUERY_INVARIANT, observed)?;
             }
         }
 

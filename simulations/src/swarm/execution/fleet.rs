@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use rand::seq::IndexedRandom;
 use rand::{Rng, RngExt};
 use rumord::member::{Attribute, Status};
-use rumord::protocol::Command;
+use rumord::protocol::MetadataChange;
 
 use super::run::{Action, Run};
 use crate::engine::process::ProcessId;
@@ -51,8 +51,9 @@ impl Run<'_> {
             }
             FleetOperation::BecomeEphemeral => {
                 let seconds = rng.random_range(1..30).to_string();
-                let command = Command::SetAttribute(Attribute::Ephemeral, &seconds);
-                self.world.command(id, command);
+                let change = MetadataChange::Attribute(Attribute::Ephemeral, seconds);
+                // A member whose metadata is full stays as it is.
+                let _ = self.world.try_describe(id, &change);
             }
         }
     }

@@ -121,7 +121,7 @@ impl<'a> Run<'a> {
             tampering: options.tampering,
             sealing: SealingMode::Accept,
         });
-        world.keep_notifications();
+        world.keep_output();
         world.set_disk_latency(script.disk_latency);
         if script.detects_exits {
             world.enable_watches();

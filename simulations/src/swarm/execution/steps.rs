@@ -36,12 +36,7 @@ impl Run<'_> {
             Step::Fault(ref fault) => self.inject(fault),
             Step::AnnounceRestart(slot) => self.announce_restart(slot),
             Step::HandOver(slot) => self.hand_over(slot),
-            Step::ExpectScaleDowns(slot) => {
-                if let Some(id) = self.healthy(slot) {
-                    self.world
-                        .command(id, rumord::protocol::Command::ExpectScaleDowns);
-                }
-            }
+            Step::ExpectScaleDowns(slot) => self.world.expect_scale_downs(&name(slot)),
             Step::ChangeMetadata(slot, change) => self.change_metadata(slot, change, number())?,
             Step::SetZone(slot, zone) => self.set_zone(slot, zone)?,
             Step::Publish(slot, batch) => self.publish(slot, batch, number()),

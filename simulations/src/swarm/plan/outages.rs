@@ -89,7 +89,10 @@ impl Outages<'_> {
 
         for &node in &nodes {
             if self.rng.random_bool(SCALE_DOWN_SHARE) {
-                self.script.add(at, Step::ExpectScaleDowns(node));
+                // The step must precede the node's first start.
+                self.script
+                    .steps
+                    .insert(0, (Duration::ZERO, Step::ExpectScaleDowns(node)));
             }
             at += self.draw_delay(stop_interval_ms_max);
             let way = self.rng.random_range(0..way_count);

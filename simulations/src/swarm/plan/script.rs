@@ -127,6 +127,7 @@ pub(crate) enum Step {
     AnnounceRestart(Slot),
     /// Hands over the events, and stops without an announcement.
     HandOver(Slot),
+    /// Takes effect at the next start of the node.
     ExpectScaleDowns(Slot),
     ChangeMetadata(Slot, MetadataEdit),
     /// Sets or removes the tag `zone`, until the node restarts or replaces its tags.

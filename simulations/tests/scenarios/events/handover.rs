@@ -1,7 +1,7 @@
 //! An origin hands its events over before it leaves.
 
 use rumord::member::{Delivery, Status};
-use rumord::protocol::{Command, Event, Notification};
+use rumord::protocol::{Event, Input};
 use rumord_sim::{ProcessId, Restart, Start, TransportFilter, World};
 
 use crate::support::{seconds, settled};
@@ -12,10 +12,8 @@ fn finish_leave(world: &mut World, origin: ProcessId, bound: f64) -> usize {
     let has_left = |world: &World| world.process(origin).events.iter().any(is_completion);
     assert!(world.run_until(seconds(bound), has_left).is_some());
     world.crash(origin);
-    let reported = world.take_notifications().into_iter().map(|it| match it.1 {
-        Notification::EventsNotHandedOver(count) | Notification::EventsPartlyHandedOver(count) => {
-            count
-        }
+    let reported = world.take_events().into_iter().map(|it| match it.1 {
+        Event::EventsNotHandedOver(count) | Event::EventsPartlyHandedOver(count) => count,
         _ => 0,
     });
     reported.sum()
@@ -26,7 +24,7 @@ fn a_leave_waits_out_an_outage_or_reports_the_events() {
     for (outage, bytes, lost) in [(0.0, 10, 0), (0.7, 10, 0), (0.7, 5000, 0), (6.0, 10, 2)] {
         for seed in 1..=10 {
             let (mut world, nodes) = settled(seed, 3);
-            world.command(nodes[0], Command::ExpectEvents(0));
+            world.command(nodes[0], Input::EventsPending(0));
             let rules = world.partition(&nodes[..1]);
             let events = world.publish(nodes[0], Delivery::AtLeastOnce, vec![vec![7; bytes]; 2]);
             world.leave(nodes[0], seconds(5.0));
@@ -44,7 +42,7 @@ fn a_leave_waits_out_an_outage_or_reports_the_events() {
 #[test]
 fn a_leave_is_announced_although_the_store_never_publishes_an_event() {
     let (mut world, nodes) = settled(1, 3);
-    world.command(nodes[0], Command::ExpectEvents(1));
+    world.command(nodes[0], Input::EventsPending(1));
     world.leave(nodes[0], seconds(5.0));
     world.run_for(seconds(4.9));
     assert!(world.everyone_sees(nodes[0], Status::Alive));
@@ -56,7 +54,7 @@ fn a_leave_is_announced_although_the_store_never_publishes_an_event() {
 fn the_last_member_leaves_at_once() {
     let (mut world, nodes) = settled(1, 2);
     for node in nodes {
-        world.command(node, Command::ExpectEvents(0));
+        world.command(node, Input::EventsPending(0));
         world.publish(node, Delivery::AtLeastOnce, vec![vec![7]]);
         world.leave(node, seconds(5.0));
         assert_eq!(finish_leave(&mut world, node, 0.2), 0);
@@ -66,7 +64,7 @@ fn the_last_member_leaves_at_once() {
 #[test]
 fn a_member_that_joined_after_an_event_does_not_have_it() {
     let (mut world, nodes) = settled(1, 2);
-    world.command(nodes[0], Command::ExpectEvents(0));
+    world.command(nodes[0], Input::EventsPending(0));
     world.crash(nodes[1]);
     world.publish(nodes[0], Delivery::AtLeastOnce, vec![vec![7]]);
     world.run_for(seconds(1.0));
@@ -82,7 +80,7 @@ fn a_peer_of_an_earlier_run_is_owed_new_events() {
     let (mut world, nodes) = settled(1, 2);
     nodes.iter().for_each(|&id| world.crash(id));
     let origin = world.restart(nodes[0], Restart::default());
-    world.command(origin, Command::ExpectEvents(0));
+    world.command(origin, Input::EventsPending(0));
     world.publish(origin, Delivery::AtLeastOnce, vec![vec![7]]);
     world.leave(origin, seconds(5.0));
     assert_eq!(finish_leave(&mut world, origin, 6.0), 1);
@@ -91,7 +89,7 @@ fn a_peer_of_an_earlier_run_is_owed_new_events() {
 #[test]
 fn an_ack_outlasts_the_restart_of_its_sender() {
     let (mut world, nodes) = settled(1, 2);
-    world.command(nodes[0], Command::ExpectEvents(0));
+    world.command(nodes[0], Input::EventsPending(0));
     world.publish(nodes[0], Delivery::AtLeastOnce, vec![vec![7]]);
     world.run_for(seconds(1.0));
     world.crash(nodes[1]);
@@ -111,7 +109,7 @@ fn origins_that_leave_together_deliver_or_report_their_events() {
             let (mut world, nodes) = settled(seed, 5);
             let (origins, rules) = (&nodes[..2], world.partition(&nodes[..2]));
             for &origin in origins {
-                world.command(origin, Command::ExpectEvents(0));
+                world.command(origin, Input::EventsPending(0));
                 world.publish(origin, Delivery::AtLeastOnce, vec![vec![7]; 5]);
             }
             world.run_for(seconds(leave_after));
@@ -136,7 +134,7 @@ fn a_leave_waits_neither_for_a_dead_member_nor_for_other_leavers() {
     world.crash(nodes[4]);
     world.run_for(seconds(15.0));
     for &origin in &nodes[..3] {
-        world.command(origin, Command::ExpectEvents(0));
+        world.command(origin, Input::EventsPending(0));
         world.publish(origin, Delivery::AtLeastOnce, vec![vec![7]]);
         world.leave(origin, seconds(5.0));
     }
@@ -150,7 +148,7 @@ fn a_member_that_returns_during_the_announcement_causes_no_report() {
     let (mut world, nodes) = settled(1, 4);
     world.crash(nodes[3]);
     world.run_for(seconds(15.0));
-    world.command(nodes[0], Command::ExpectEvents(0));
+    world.command(nodes[0], Input::EventsPending(0));
     world.publish(nodes[0], Delivery::AtLeastOnce, vec![vec![7]]);
     world.run_for(seconds(1.0));
     world.pause(nodes[2], seconds(2.0));

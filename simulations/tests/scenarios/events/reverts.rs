@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use rumord::member::{Delivery, EventRef};
-use rumord::protocol::Command;
+use rumord::protocol::Input;
 use rumord_sim::{ProcessId, Restart, Start, World};
 
 use crate::support::{seconds, settled};
@@ -197,7 +197,7 @@ fn a_resumed_member_gets_the_events_of_an_origin_that_has_restarted() {
     for seed in 1..=5 {
         let (mut world, nodes) = settled(seed, 2);
         let member = world.start(Start::named("new").joining([world.address(nodes[0])]));
-        world.command(member, Command::ExpectEvents(0));
+        world.command(member, Input::EventsPending(0));
         world.run_for(seconds(3.0));
         world.run_until(seconds(5.0), |world| world.snapshot(member).is_some());
         world.crash(member);

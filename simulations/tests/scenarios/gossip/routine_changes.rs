@@ -5,7 +5,7 @@ use std::time::Duration;
 use rand::RngExt;
 use rand::seq::SliceRandom;
 use rumord::member::Lease;
-use rumord::protocol::{Command, Direction, MetadataChange, Transport};
+use rumord::protocol::{Direction, MetadataChange, Transport};
 use rumord::wire::MessageKind;
 use rumord_sim::engine::world::{Checking, Recording};
 use rumord_sim::net::rules::Hosts;
@@ -45,7 +45,8 @@ impl Cluster {
     /// Changes a tag, and returns the time until all have it, if that is within 2 s.
     fn retag(&mut self) -> Option<Duration> {
         let origin = self.members[0];
-        self.world.command(origin, Command::SetTag("v", Some("1")));
+        self.world
+            .describe(origin, &MetadataChange::Tag("v".into(), Some("1".into())));
 
         let version = |world: &World, id| {
             let record = world

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use rumord::member::{Delivery, ServiceChange, ServiceInstance, Status, keyed_hash};
-use rumord::protocol::{Command, Config, Direction, MetadataChange, Notification, Transport};
+use rumord::protocol::{Config, Direction, Event, MetadataChange, Transport};
 use rumord::wire::MessageKind;
 use rumord_sim::net::rules::{Effect, Hosts, Rule, TransportFilter};
 use rumord_sim::{Latency, Link, Options, ProcessId, World};
@@ -118,8 +118,7 @@ impl Cluster {
         };
         let changes = Vec::from_iter((1..=count).map(|it| put(self.changes + it)));
         self.changes += count;
-        self.world
-            .command(self.origin, Command::ChangeServices(&changes));
+        self.world.change_services(self.origin, &changes).unwrap();
     }
 
     /// Makes a change, and returns a test of whether a member has it.
@@ -192,10 +191,10 @@ impl Cluster {
         self.world.run_for(seconds(1.0));
         let crossing = self
             .world
-            .take_notifications()
+            .take_events()
             .into_iter()
             .filter_map(|it| match it.1 {
-                Notification::SentToOtherZones(bytes) => Some(bytes),
+                Event::SentToOtherZones(bytes) => Some(bytes),
                 _ => None,
             });
         let sent = |by| self.world.total(|it| it.bytes.get((Direction::Sent, by)));

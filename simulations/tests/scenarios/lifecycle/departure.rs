@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use rumord::member::{Delivery, ServiceChange, ServiceInstance, Status};
-use rumord::protocol::{ClusterView, Command};
+use rumord::protocol::ClusterView;
 use rumord_sim::{ProcessId, Start, World};
 
 use super::leave::completed;
@@ -12,10 +12,9 @@ use crate::support::seconds;
 
 fn register(world: &mut World, id: ProcessId, count: u16) {
     let put = |port| ServiceChange::Put(ServiceInstance::new(format!("web{port}"), port));
-    world.command(
-        id,
-        Command::ChangeServices(&Vec::from_iter((1..=count).map(put))),
-    );
+    world
+        .change_services(id, &Vec::from_iter((1..=count).map(put)))
+        .unwrap();
 }
 
 /// Three members, of which the first has `count` instances.

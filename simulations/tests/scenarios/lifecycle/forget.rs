@@ -1,7 +1,7 @@
 //! Removal of members.
 
 use rumord::member::{Attribute, Generation, NodeName, Status};
-use rumord::protocol::{Command, EventKind, Forgetting, MetadataChange};
+use rumord::protocol::{Command, EventKind, Forgetting, Input, MetadataChange};
 use rumord_sim::engine::trace::Tracing;
 use rumord_sim::{Options, ProcessId, Restart, Start, World};
 
@@ -345,7 +345,7 @@ fn running_members_outlast_a_cleanup_across_a_partition() {
         let (mut world, nodes) = settled(seed, 7);
         bury(&mut world, nodes[6]);
         for &id in &nodes[..6] {
-            world.command(id, Command::RetainSeeds(&[]));
+            world.command(id, Input::SeedsResolved(&[]));
         }
         let (small, large) = (&nodes[..2], &nodes[2..6]);
         let rules = world.partition(small);
@@ -382,7 +382,10 @@ fn an_ephemeral_member_is_forgotten_after_its_retention_and_returns_if_it_runs()
         let (mut world, nodes) = settled(seed, 7);
         let (crashed, left, paused, ordinary) = (nodes[3], nodes[4], nodes[5], nodes[6]);
         for id in [crashed, left, paused] {
-            world.command(id, Command::SetAttribute(Attribute::Ephemeral, "30"));
+            world.describe(
+                id,
+                &MetadataChange::Attribute(Attribute::Ephemeral, "30".into()),
+            );
         }
         world.run_for(seconds(2.0));
         world.leave(left, seconds(1.0));
@@ -409,8 +412,11 @@ fn ephemeral_members_that_have_forgotten_each_other_meet_again_without_a_seed() 
     for seed in 1..=10 {
         let (mut world, nodes) = settled(seed, 5);
         for &id in &nodes {
-            world.command(id, Command::RetainSeeds(&[]));
-            world.command(id, Command::SetAttribute(Attribute::Ephemeral, "3"));
+            world.command(id, Input::SeedsResolved(&[]));
+            world.describe(
+                id,
+                &MetadataChange::Attribute(Attribute::Ephemeral, "3".into()),
+            );
         }
         world.run_for(seconds(2.0));
         let rules = world.partition(&nodes[..2]);
@@ -429,8 +435,11 @@ fn another_cluster_with_the_name_and_address_of_a_forgotten_member_is_not_joined
     for seed in 1..=5 {
         let (mut world, nodes) = settled(seed, 6);
         for &id in &nodes {
-            world.command(id, Command::RetainSeeds(&[]));
-            world.command(id, Command::SetAttribute(Attribute::Ephemeral, "3"));
+            world.command(id, Input::SeedsResolved(&[]));
+            world.describe(
+                id,
+                &MetadataChange::Attribute(Attribute::Ephemeral, "3".into()),
+            );
         }
         world.run_for(seconds(2.0));
         nodes[3..].iter().for_each(|&id| world.crash(id));

@@ -1,7 +1,7 @@
 //! Only a handover of events waits for a member that only its maintenance window keeps from being dead.
 
 use rumord::member::{Delivery, Lease, Status, Tags};
-use rumord::protocol::{ClusterView, Command, Input, MetadataChange, Notification};
+use rumord::protocol::{ClusterView, Command, Event, MetadataChange};
 use rumord_sim::{ProcessId, World};
 
 use super::leave::completed;
@@ -70,8 +70,8 @@ fn a_busy_cluster_reaches_a_checkpoint() {
         world.run_for(seconds(0.05));
     }
 
-    let reached = (nodes[0], Notification::CheckpointReached(1));
-    assert!(world.take_notifications().contains(&reached));
+    let reached = (nodes[0], Event::CheckpointReached(1));
+    assert!(world.take_events().contains(&reached));
 }
 
 #[test]
@@ -104,11 +104,11 @@ fn a_departure_reports_the_events_that_the_member_lacks() {
     let (mut world, nodes) = with_one_off(3);
     world.publish(nodes[0], Delivery::AtLeastOnce, vec![vec![7]]);
     let timeout = seconds(5.0);
-    world.command(nodes[0], Input::Leave { timeout }.into());
+    world.command(nodes[0], Command::Leave { timeout });
     world.run_for(seconds(7.0));
 
-    let reported = (nodes[0], Notification::EventsPartlyHandedOver(1));
-    assert!(world.take_notifications().contains(&reported));
+    let reported = (nodes[0], Event::EventsPartlyHandedOver(1));
+    assert!(world.take_events().contains(&reported));
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use rumord::member::{Attribute, Status};
 use rumord::protocol::ClusterView::{Alone, Searching, Whole};
-use rumord::protocol::Command;
+use rumord::protocol::MetadataChange;
 use rumord_sim::{ProcessId, Start, World};
 
 use super::views::{assert_becomes, assert_stays, leave, restart, view, watching};
@@ -13,7 +13,10 @@ fn stopped_seed(ephemeral: usize) -> (World, ProcessId, Vec<ProcessId>) {
     let (mut world, mut nodes) = watching(1, 3);
     let seed = nodes.remove(0);
     for &id in &nodes[..ephemeral] {
-        world.command(id, Command::SetAttribute(Attribute::Ephemeral, "10"));
+        world.describe(
+            id,
+            &MetadataChange::Attribute(Attribute::Ephemeral, "10".into()),
+        );
     }
     world.run_for(seconds(2.0));
     leave(&mut world, seed);

@@ -1,7 +1,7 @@
 //! Lost, withdrawn and incomplete seeds.
 
 use rumord::member::{Generation, Status};
-use rumord::protocol::Command;
+use rumord::protocol::Input;
 use rumord_sim::engine::world::{GenerationChoice, NodeIdChoice};
 use rumord_sim::net::rules::{Effect, Hosts, Rule, TransportFilter};
 use rumord_sim::{Options, ProcessId, Restart, Start, World};
@@ -139,7 +139,7 @@ fn an_isolated_survivor_finds_a_restarted_member_that_has_no_live_seed() {
 fn a_first_node_with_an_earlier_generation_is_found_without_being_a_seed() {
     let (mut world, nodes) = settled(1, 5);
     for &id in &nodes {
-        world.command(id, Command::RetainSeeds(&[]));
+        world.command(id, Input::SeedsResolved(&[]));
     }
     world.crash(nodes[0]);
     world.run_for(seconds(20.0));
@@ -162,7 +162,7 @@ fn another_cluster_at_the_address_of_a_withdrawn_seed_stays_apart() {
         }
         world.crash(nodes[0]);
         for &id in &nodes[1..] {
-            world.command(id, Command::RetainSeeds(&[]));
+            world.command(id, Input::SeedsResolved(&[]));
         }
         world.run_for(seconds(20.0));
         let stranger = world.start(Start {

@@ -2,7 +2,7 @@
 
 use rumord::member::{Attribute, Status};
 use rumord::protocol::ClusterView::{self, Alone, Outsider, Searching, Whole};
-use rumord::protocol::{Command, Config, EventKind, Forgetting};
+use rumord::protocol::{Command, Config, EventKind, Forgetting, MetadataChange};
 use rumord_sim::engine::world::NodeIdChoice;
 use rumord_sim::{Options, ProcessId, Restart, RuleId, Start, TransportFilter, World};
 
@@ -10,6 +10,11 @@ use crate::support::seconds;
 
 /// A cluster with exit detection, whose dead members are listed for 20 minutes.
 pub(super) fn watching(seed: u64, count: usize) -> (World, Vec<ProcessId>) {
+    expecting_scale_downs(seed, count, 0)
+}
+
+/// Like [`watching`], but the first `expecting` members expect scale-downs.
+fn expecting_scale_downs(seed: u64, count: usize, expecting: usize) -> (World, Vec<ProcessId>) {
     let config = Config {
         dead_retention: seconds(1200.0),
         ..Config::lan()
@@ -19,6 +24,7 @@ pub(super) fn watching(seed: u64, count: usize) -> (World, Vec<ProcessId>) {
         ..Options::seeded(seed)
     });
     world.enable_watches();
+    (1..=expecting).for_each(|number| world.expect_scale_downs(&format!("n{number}")));
     let nodes = world.start_cluster(count);
     world.run_for(seconds(10.0));
     (world, nodes)
@@ -321,16 +327,12 @@ fn a_scale_down_needs_no_help_even_if_a_rollout_follows() {
         (5, 3, 25.0),
         (5, 3, 600.0),
     ] {
-        let (mut world, mut nodes) = watching(1, from);
-        nodes
-            .iter()
-            .for_each(|&id| world.command(id, Command::ExpectScaleDowns));
+        let (mut world, mut nodes) = expecting_scale_downs(1, from, from);
         nodes.drain(to..).for_each(|it| scale_down(&mut world, it));
         assert_stays(&mut world, nodes[0], Whole, rollout_after);
         for index in (0..to).chain(0..to) {
             scale_down(&mut world, nodes[index]);
             nodes[index] = restart(&mut world, nodes[index], &nodes);
-            world.command(nodes[index], Command::ExpectScaleDowns);
             assert_becomes(&mut world, nodes[index], Whole, 11.0);
         }
         world.run_for(seconds(20.0));
@@ -349,11 +351,8 @@ fn a_scale_down_needs_no_help_even_if_a_rollout_follows() {
 
 #[test]
 fn a_failed_restart_ends_as_a_leave_only_where_scale_downs_are_expected() {
-    for status in [Status::Dead, Status::Left] {
-        let (mut world, nodes) = watching(1, 3);
-        if status == Status::Left {
-            world.command(nodes[0], Command::ExpectScaleDowns);
-        }
+    for (expecting, status) in [(0, Status::Dead), (1, Status::Left)] {
+        let (mut world, nodes) = expecting_scale_downs(1, 3, expecting);
         scale_down(&mut world, nodes[2]);
         world.run_for(seconds(400.0));
         assert!(world.everyone_sees(nodes[2], Status::Dead));
@@ -419,7 +418,10 @@ fn ephemeral_members_that_restart_during_a_partition_rejoin() {
         for (node_id, has_seeds) in ways {
             let (mut world, nodes) = watching(1, count);
             for &id in &nodes[count - ephemeral..] {
-                world.command(id, Command::SetAttribute(Attribute::Ephemeral, "5"));
+                world.describe(
+                    id,
+                    &MetadataChange::Attribute(Attribute::Ephemeral, "5".into()),
+                );
             }
             world.run_for(seconds(2.0));
             let rules = world.partition(&nodes[count - side..]);

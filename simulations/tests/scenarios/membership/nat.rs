@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 
 use rumord::member::{Attribute, Delivery, Status};
-use rumord::protocol::{Command, EventKind, MetadataChange};
+use rumord::protocol::{EventKind, MetadataChange};
 use rumord_sim::{Options, ProcessId, Start, World};
 
 use crate::support::{seconds, settled_with_watches};
@@ -16,7 +16,7 @@ fn private(host: u8) -> SocketAddr {
 fn start_behind_nat(world: &mut World, host: u8, seed: Option<ProcessId>) -> ProcessId {
     let join = seed.map(|seed| world.address(seed));
     let id = world.start(Start::named(&format!("c{host}")));
-    world.command(id, Command::SetAddress(private(host)));
+    world.advertise(id, private(host));
     world.join(id, join.as_slice());
     id
 }
@@ -116,7 +116,7 @@ fn it_returns_when_its_address_is_forwarded_or_corrected() {
         assert!(world.run_until(seconds(2.0), World::all_alive).is_some());
 
         let (mut world, _, container) = with_container(count);
-        world.command(container, Command::SetAddress(world.address(container)));
+        world.advertise(container, world.address(container));
         assert!(world.run_until(seconds(2.0), World::all_alive).is_some());
     }
 }

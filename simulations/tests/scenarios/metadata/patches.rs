@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use rumord::member::{Health, Lease, Metadata, ServiceChange, ServiceInstance, Tags, keyed_hash};
-use rumord::protocol::{Command, Direction, MetadataChange, Notification, Rejection, Transport};
+use rumord::protocol::{Command, Direction, Event, MetadataChange, Rejection, Transport};
 use rumord_sim::{Link, ProcessId, Start, TransportFilter, World};
 
 use crate::support::{quiet_cluster, seconds, sent};
@@ -47,9 +47,9 @@ impl Fleet {
     fn new(seed: u64, members: usize, instances: u16) -> Self {
         let (mut world, nodes) = quiet_cluster(seed, members);
         let (owner, changes) = (nodes[0], Vec::from_iter((0..instances).map(register)));
-        world.command(owner, Command::ChangeServices(&changes));
+        world.change_services(owner, &changes).unwrap();
         world.run_for(seconds(5.0));
-        world.take_notifications();
+        world.take_events();
         assert!(world.everyone_reads(owner));
         Fleet {
             world,
@@ -59,8 +59,7 @@ impl Fleet {
     }
 
     fn change(&mut self, change: ServiceChange) {
-        self.world
-            .command(self.owner, Command::ChangeServices(&[change]));
+        self.world.change_services(self.owner, &[change]).unwrap();
     }
 
     fn own(&self) -> &Metadata {
@@ -80,8 +79,8 @@ impl Fleet {
 
     /// The patches applied and the fetches completed since the last call.
     fn transfers(&mut self) -> [usize; 2] {
-        let all = self.world.take_notifications();
-        [Notification::MetadataPatched, Notification::MetadataFetched]
+        let all = self.world.take_events();
+        [Event::MetadataPatched, Event::MetadataFetched]
             .map(|kind| all.iter().filter(|(_, it)| *it == kind).count())
     }
 
@@ -440,8 +439,8 @@ fn a_changing_cluster_reaches_a_checkpoint_once_its_last_member_has_caught_up() 
         }
         fleet
             .world
-            .take_notifications()
-            .contains(&(owner, Notification::CheckpointReached(5)))
+            .take_events()
+            .contains(&(owner, Event::CheckpointReached(5)))
     };
     assert!(!churn(&mut fleet));
     let laggards = fleet.world.process(owner).node.checkpoint_laggards();
@@ -455,8 +454,8 @@ fn a_changing_cluster_reaches_a_checkpoint_once_its_last_member_has_caught_up() 
         .world
         .command(owner, Command::AwaitCheckpoint { mark: 4, length });
     assert_eq!(
-        fleet.world.take_notifications(),
-        [(owner, Notification::CheckpointReached(4))]
+        fleet.world.take_events(),
+        [(owner, Event::CheckpointReached(4))]
     );
     assert!(fleet.world.everyone_reads(owner));
 }

@@ -135,42 +135,18 @@ impl FakeNode {
         {
             return Err(DescribeError::Stale);
         }
-        if let MetadataChange::PutService(Service { name, .. })
-        | MetadataChange::RemoveService(name) = &change
-        {
-            let offers = held.services.iter().any(|service| service.name == *name);
-            match expected {
-                Expected::Present if !offers => return Err(DescribeError::Missing),
-                Expected::Absent if offers => return Err(DescribeError::Exists),
-                _ => {}
-            }
-        } else if *expected == Expected::Absent {
+        if *expected == Expected::Absent {
             return Err(DescribeError::Exists);
         }
         let mut next = held.clone();
         next.version += 1;
         let mut until = None;
-        let named = |name: &NodeName| held.services.iter().any(|service| service.name == *name);
         let outcome = match change {
             MetadataChange::Tags(tags) => {
                 next.tags = tags;
                 MetadataOutcome::Changed
             }
-            MetadataChange::PutService(service) => {
-                let known = named(&service.name);
-                next.services.retain(|held| held.name != service.name);
-                next.services.push(service);
-                if known {
-                    MetadataOutcome::Changed
-                } else {
-                    MetadataOutcome::Added
-                }
-            }
-            MetadataChange::RemoveService(name) if !named(&name) => MetadataOutcome::Absent,
-            MetadataChange::RemoveService(name) => {
-                next.services.retain(|held| held.name != name);
-                MetadataOutcome::Changed
-            }
+            MetadataChange::Tag(..) | MetadataChange::Attribute(..) => MetadataOutcome::Changed,
             MetadataChange::BeginMaintenance(lease) => {
                 until = Some(shown.node.started + lease.length);
                 next.maintenance = Some(lease);

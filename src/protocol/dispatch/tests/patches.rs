@@ -2,7 +2,6 @@
 
 use super::*;
 use crate::member::{Health, ServiceChange, ServiceInstance};
-use crate::protocol::metadata::change_services;
 use crate::wire::Extension;
 
 /// The attachments for a node check that becomes critical. The patch changes the plain services with
@@ -27,12 +26,10 @@ fn node_check(health: Health) -> ServiceChange {
 
 impl Cluster {
     fn change_services(&mut self, changes: &[ServiceChange]) {
-        let node = &mut self.hosts[1].node;
-        node.cx.now = self.now;
-        change_services(&mut node.cx, &mut node.subsystems.piggyback.gossip, changes).unwrap();
-        let transmits = node.cx.take_effects().outbox.transmits;
-        self.in_flight
-            .extend(transmits.into_iter().map(|it| (1, it)));
+        self.call(1, |node, now, effects| {
+            node.change_services(now, changes, effects)
+        })
+        .unwrap();
     }
 
     /// Runs node 1 until it has sent a patch, and returns the datagram's message.
@@ -57,8 +54,8 @@ impl Cluster {
 #[test]
 fn a_patch_with_a_retired_edit_leads_to_a_fetch() {
     for (replacement, expected) in [
-        (None, Notification::MetadataPatched),
-        (Some(RETIRED_EDIT), Notification::MetadataFetched),
+        (None, Event::MetadataPatched),
+        (Some(RETIRED_EDIT), Event::MetadataFetched),
     ] {
         let mut cluster = Cluster::joined(2);
         let instances = (1..=20).map(|port| ServiceInstance::new(format!("web{port}"), port));
@@ -76,7 +73,7 @@ fn a_patch_with_a_retired_edit_leads_to_a_fetch() {
         }
 
         // No time passes, so anti-entropy has no part in the result.
-        cluster.hosts[0].notifications.clear();
+        cluster.hosts[0].events.clear();
         let from = address(1);
         let payload = &wire::encode(ClusterTag::of("test"), &Message::News(news));
         cluster.feed(0, Input::Datagram { from, payload });
@@ -84,7 +81,11 @@ fn a_patch_with_a_retired_edit_leads_to_a_fetch() {
             cluster.deliver(sender, transmit);
         }
 
-        assert_eq!(cluster.hosts[0].notifications, [expected]);
+        let measurements = cluster.hosts[0]
+            .events
+            .iter()
+            .filter(|it| it.is_measurement());
+        assert_eq!(Vec::from_iter(measurements), [&expected]);
         let copy = cluster.hosts[0].node.record_of(&name(1)).unwrap();
         let copy = copy.current_metadata().unwrap();
         assert_eq!(copy, cluster.hosts[1].node.own_metadata().unwrap());

@@ -66,7 +66,7 @@ fn stop_all(cluster: &mut Cluster) -> Vec<SavedState> {
 fn leave_together(cluster: &mut Cluster, size: usize) -> Vec<SavedState> {
     let timeout = Duration::from_secs(5);
     for index in 0..size {
-        cluster.feed(index, Input::Leave { timeout });
+        cluster.feed(index, Command::Leave { timeout });
     }
     cluster.run(1);
 
@@ -222,7 +222,7 @@ fn renamed_peers_meet_without_their_seed_if_only_one_saw_the_other_leave() {
     let mut cluster = running(3, own_id);
     let timeout = Duration::from_secs(5);
     let saved = [2, 1].map(|index| {
-        cluster.feed(index, Input::Leave { timeout });
+        cluster.feed(index, Command::Leave { timeout });
         cluster.run(1);
         (index, cluster.hosts[index].node.saved_state(cluster.now))
     });
@@ -303,7 +303,7 @@ fn a_host_that_another_seed_has_admitted_ignores_the_peers_that_left_together() 
     start(&mut cluster, 2, later_run(2, 2, 2), saved[2].clone(), SEED);
 
     let addresses = &[address(OTHER_SEED)];
-    cluster.feed(2, Command::RetainSeeds(addresses));
+    cluster.feed(2, Input::SeedsResolved(addresses));
     cluster.feed(2, Input::Join { addresses });
     cluster.run(5);
     start(&mut cluster, 1, later_run(1, 1, 2), saved[1].clone(), SEED);

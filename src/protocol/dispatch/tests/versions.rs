@@ -63,9 +63,9 @@ impl Cluster {
 
     /// The members that `observer` has reported as incompatible, with repetitions.
     fn reported_by(&self, observer: usize) -> Vec<(NodeName, WireRange)> {
-        let notifications = self.hosts[observer].notifications.iter();
-        let reports = notifications.filter_map(|notification| match notification {
-            Notification::IncompatibleMember { name, wire, .. } => Some((name.clone(), *wire)),
+        let events = self.hosts[observer].events.iter();
+        let reports = events.filter_map(|event| match event {
+            Event::IncompatibleMember { name, wire, .. } => Some((name.clone(), *wire)),
             _ => None,
         });
         reports.collect()

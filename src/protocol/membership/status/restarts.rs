@@ -5,10 +5,10 @@
 //! member does not return, its next missed probe opens an ordinary suspicion.
 
 use crate::member::{NameHash, Record, Status};
-use crate::protocol::command::Notification;
 use crate::protocol::context::{Context, restated};
 use crate::protocol::gossip::Disseminator;
 use crate::protocol::membership::Membership;
+use crate::protocol::outbox::Event;
 use crate::protocol::probe::Prober;
 use crate::protocol::stats::SuspicionOutcome;
 use crate::wire::{Extension, Ping};
@@ -26,7 +26,7 @@ impl Membership {
 
         cx.begin_restart_grace(member);
         if let Some(name) = cx.name_of(member).filter(|_| cx.is_restarting(member)) {
-            cx.notify(Notification::RestartAnnounced(name));
+            cx.emit(Event::RestartAnnounced(name));
             self.drop_suspicion(cx, member, SuspicionOutcome::Refuted);
         }
     }

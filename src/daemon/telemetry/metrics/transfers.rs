@@ -1,9 +1,9 @@
-//! Metrics derived from the core's notifications.
+//! Metrics of the probe budget, metadata transfers, queries and coordinates.
 
 use metrics::{counter, describe_counter, describe_gauge, gauge};
 
-use crate::member::{Coordinate, QueryError, QueryOutcome};
-use crate::protocol::{EventStall, Notification};
+use crate::member::{Coordinate, QueryOutcome};
+use crate::protocol::{Event, EventStall, Stats};
 
 const PROBES_SHED: &str = "rumord_probes_shed_total";
 const PROBE_BACKOFF: &str = "rumord_probe_backoff_factor";
@@ -54,10 +54,7 @@ pub(super) fn register() {
         "Moving average of the relative error of predicted round-trip times."
     );
 
-    for direction in ["sent", "received"] {
-        counter!(QUERIES, "direction" => direction).absolute(0);
-    }
-    counter!(RATE_LIMITED).absolute(0);
+    export(&Stats::default());
     for outcome in [
         QueryOutcome::Response(Vec::new()),
         QueryOutcome::Failed(String::new()),
@@ -76,6 +73,13 @@ pub(super) fn register() {
     record_stalls(&[]);
 }
 
+/// Copies the core's counters to the current recorder.
+pub(super) fn export(stats: &Stats) {
+    counter!(QUERIES, "direction" => "sent").absolute(stats.queries_sent);
+    counter!(QUERIES, "direction" => "received").absolute(stats.queries_received);
+    counter!(RATE_LIMITED).absolute(stats.queries_rate_limited);
+}
+
 fn record_stalls(stalls: &[EventStall]) {
     let is_fetch = |stall: &&EventStall| matches!(stall, EventStall::Fetch(_));
     let fetches = stalls.iter().filter(is_fetch).count();
@@ -84,27 +88,20 @@ fn record_stalls(stalls: &[EventStall]) {
 }
 
 /// Updates the current recorder.
-pub(super) fn record(notification: &Notification) {
-    match notification {
-        Notification::ProbeLoad(load) => {
+pub(super) fn record(event: &Event) {
+    match event {
+        Event::ProbeLoad(load) => {
             counter!(PROBES_SHED).absolute(load.shed);
             gauge!(PROBE_BACKOFF).set(load.backoff);
         }
-        Notification::EventStalls(stalls) => record_stalls(stalls),
-        Notification::SentToOtherZones(bytes) => counter!(CROSS_ZONE_BYTES).increment(*bytes),
-        Notification::MetadataPatched => counter!(PATCHES).increment(1),
-        Notification::MetadataFetched => counter!(FETCHES).increment(1),
-        Notification::QueryStarted(Ok(_)) => counter!(QUERIES, "direction" => "sent").increment(1),
-        Notification::QueryStarted(Err(QueryError::RateLimited)) => {
-            counter!(RATE_LIMITED).increment(1)
-        }
-        Notification::QueryReceived(_) => counter!(QUERIES, "direction" => "received").increment(1),
-        Notification::QueryReplied { reply, .. } => {
+        Event::EventStalls(stalls) => record_stalls(stalls),
+        Event::SentToOtherZones(bytes) => counter!(CROSS_ZONE_BYTES).increment(*bytes),
+        Event::MetadataPatched => counter!(PATCHES).increment(1),
+        Event::MetadataFetched => counter!(FETCHES).increment(1),
+        Event::QueryReplied { reply, .. } => {
             counter!(REPLIES, "status" => reply.outcome.as_str()).increment(1)
         }
-        Notification::CoordinateMoved(coordinate) => {
-            gauge!(COORDINATE_ERROR).set(coordinate.error())
-        }
+        Event::CoordinateMoved(coordinate) => gauge!(COORDINATE_ERROR).set(coordinate.error()),
         _ => {}
     }
 }
