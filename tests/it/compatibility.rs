@@ -7,6 +7,8 @@ mod agent_client;
 #[cfg(feature = "locks")]
 mod commands;
 mod stored_data;
+#[cfg(feature = "locks")]
+mod upgrade;
 
 use serde_json::Value;
 use support::Agent;
