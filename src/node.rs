@@ -80,20 +80,19 @@ pub use snapshot::selection::Selection;
 #[cfg(feature = "serde")]
 pub(crate) use snapshot::service_cache::ServiceCache;
 pub use snapshot::{MemberView, NodeView, Readiness, Snapshot};
+#[cfg(any(feature = "status", feature = "follower"))]
+pub(crate) use snapshot::{
+    doubts::Doubt,
+    tier::{MemberState, Tier},
+};
 #[cfg(feature = "status")]
 pub(crate) use snapshot::{
-    authority::Authority,
     doubts::Doubts,
     faulty_links::{Contender, avoid_faulty_links},
     interests::{Interest, InterestGuard, Interests, ServiceKey},
     loopback::{LOOPBACK_REMEDY, has_remote_seed},
     outages::Loss,
     row_history::RowCursor,
-};
-#[cfg(any(feature = "status", feature = "follower"))]
-pub(crate) use snapshot::{
-    doubts::Doubt,
-    tier::{MemberState, Tier},
 };
 #[cfg(feature = "follower")]
 pub(crate) use snapshot::{

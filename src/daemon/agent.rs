@@ -21,7 +21,7 @@ use super::descriptors;
 use super::dns;
 use super::handlers::Callers;
 use super::history::History;
-use super::http::{self, Membership, State};
+use super::http;
 use super::process::ready::{self, Ready};
 use super::process::reload::{Inbox, Reloader};
 use super::process::signals::{Hangups, Requests, Restarts, StdinRole};
@@ -68,14 +68,6 @@ pub(crate) async fn run(
     let callers = start_handlers(&node, &settings, &store);
     dedicate(&node).await;
 
-    let state = State {
-        node: Arc::new(node.clone()),
-        store: Arc::clone(&store),
-        metrics: Arc::clone(&metrics),
-        writes,
-        credentials: Arc::clone(&credentials),
-        dns: bound.dns.borrow().first().copied(),
-    };
     let registry = registry(restored, node.clone());
     let views = Arc::new(Views::new(settings.keep_suspects, &node));
     let locks = super::locks::Service::start(&node, &settings, &metrics).await;
@@ -85,23 +77,28 @@ pub(crate) async fn run(
     let (inbox, reloads) = Inbox::new(requests.reloads(), &settings);
     let mut reloading = serve_sockets(&settings, &bound, (&reloads, &credentials));
 
-    let (history, _background) = start_background(&node, &views, &state);
-    let (names, unresolved) = serve_dns(listeners.dns, &bound, &state, views.clone(), &settings);
+    let (history, _background) = start_background(&node, &views, &store, &metrics, &credentials);
+    let (names, unresolved) = serve_dns(listeners.dns, &bound, &node, &views, &metrics, &settings);
     let next = NextStart::new(&running, &settings, &node);
     let subsystems = http::Subsystems {
+        node: node.clone(),
+        store: Arc::clone(&store),
+        metrics: Arc::clone(&metrics),
         reported: problem_sources(&seeds, &history, next, listeners.problems, unresolved),
         history,
         registry: registry.clone(),
         views: Arc::clone(&views),
         locks: locks.gateway(),
-        restarts: Some(restarts),
-        reloads: Some(reloads),
+        restarts,
+        reloads,
         key_file: settings.key_file.clone(),
+        dns: bound.dns.borrow().first().copied(),
         connections: settings.http_connections,
+        writes,
+        credentials: Arc::clone(&credentials),
         access: http::Rules::of(&settings),
     };
-    let server =
-        (!settings.http.is_off()).then(|| Server::start(listeners.http, state, subsystems));
+    let server = (!settings.http.is_off()).then(|| Server::start(listeners.http, subsystems));
 
     let _supervised = announce(&node, &bound, &supervisor);
     let reloader = Reloader {
@@ -137,7 +134,7 @@ pub(crate) async fn run(
 /// Tells the node that only this agent reads it, and that the process ends with it.
 async fn dedicate(node: &Node) {
     node.sample_on_demand().await;
-    node.authority.last_until_exit();
+    node.last_until_exit().await;
 }
 
 /// Starts at once, so that the first queries find their handlers.
@@ -165,7 +162,7 @@ fn problem_sources(
 }
 
 impl http::ProblemSource for dns::Unresolved {
-    fn problems(&self) -> http::Pending<Vec<Finding>> {
+    fn problems(&self) -> http::Findings {
         Box::pin(std::future::ready(Vec::from_iter(self.finding())))
     }
 }
@@ -186,16 +183,17 @@ fn serve_sockets(
 }
 
 /// Runs the tasks for the history, catalog and metrics until the set is dropped.
-fn start_background(node: &Node, views: &Arc<Views>, state: &State) -> (History, JoinSet<()>) {
+fn start_background(
+    node: &Node,
+    views: &Arc<Views>,
+    store: &Arc<SqliteStore>,
+    metrics: &Arc<Metrics>,
+    credentials: &Arc<Credentials>,
+) -> (History, JoinSet<()>) {
     let mut tasks = JoinSet::new();
-    let metrics = &state.metrics;
-    let (history, recording) =
-        History::start(node, &state.store, metrics, state.credentials.clone());
+    let (history, recording) = History::start(node, store, metrics, Arc::clone(credentials));
     tasks.spawn(recording);
-    tasks.spawn(http::follow_catalog(
-        Arc::clone(views),
-        Arc::clone(&state.node),
-    ));
+    tasks.spawn(Arc::clone(views).follow(node.clone()));
     tasks.spawn(telemetry::upkeep(Arc::clone(metrics)));
     tasks.spawn(telemetry::measure_convergence(
         node.converged(),
@@ -211,18 +209,14 @@ struct Server {
 }
 
 impl Server {
-    fn start(
-        listeners: UnboundedReceiver<TcpListener>,
-        state: State,
-        subsystems: http::Subsystems,
-    ) -> Self {
+    fn start(listeners: UnboundedReceiver<TcpListener>, subsystems: http::Subsystems) -> Self {
         let (stop, stopped) = oneshot::channel();
         let shutdown = async {
             let _ = stopped.await;
         };
         Server {
             stop,
-            task: tokio::spawn(http::serve_agent(listeners, state, subsystems, shutdown)),
+            task: tokio::spawn(http::serve_agent(listeners, subsystems, shutdown)),
         }
     }
 
@@ -259,8 +253,9 @@ fn log_warnings(settings: &AgentConfig) {
 fn serve_dns(
     sockets: UnboundedReceiver<dns::Sockets>,
     bound: &Addresses,
-    state: &State,
-    views: Arc<Views>,
+    node: &Node,
+    views: &Arc<Views>,
+    metrics: &Arc<Metrics>,
     settings: &AgentConfig,
 ) -> (Option<JoinSet<()>>, dns::Unresolved) {
     let unresolved = dns::Unresolved::default();
@@ -268,12 +263,13 @@ fn serve_dns(
         return (None, unresolved);
     }
 
-    let node = Arc::clone(&state.node);
+    let node = node.clone();
+    let views = Arc::clone(views);
     let served = dns::Served {
-        table: Arc::new(move || views.latest(|| node.snapshot())),
+        table: Arc::new(move || views.latest(&node)),
         zone: settings.dns_zone.clone(),
         policy: settings.dns_policy,
-        metrics: Arc::clone(&state.metrics),
+        metrics: Arc::clone(metrics),
     };
 
     let mut server = JoinSet::new();
@@ -344,7 +340,8 @@ async fn start_node(
 
 fn registry(restored: Restored, node: Node) -> Registry {
     Registry::start(restored, move |changes, expected| {
-        Membership::change_services(&node, changes, expected)
+        let node = node.clone();
+        Box::pin(async move { node.change_services(changes, expected).await })
     })
 }
 

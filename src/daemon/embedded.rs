@@ -49,8 +49,8 @@ pub enum OpenError {
 #[derive(Clone)]
 pub struct EmbeddedAgent {
     node: Node,
-    store: Arc<SqliteStore>,
-    metrics: Arc<Metrics>,
+    pub(super) store: Arc<SqliteStore>,
+    pub(super) metrics: Arc<Metrics>,
     #[cfg(feature = "locks")]
     dir: Option<PathBuf>,
 }

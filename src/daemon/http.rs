@@ -62,12 +62,10 @@ pub(crate) use self::anonymous::Rules;
 #[doc(hidden)]
 pub use self::fuzz::read_untrusted;
 #[cfg(feature = "daemon")]
-pub use self::serve::{State, serve};
+pub(crate) use self::serve::{Subsystems, serve_agent};
+pub use self::state::Writes;
 #[cfg(feature = "daemon")]
-pub(crate) use self::serve::{Subsystems, follow_catalog, serve_agent};
-#[cfg(feature = "daemon")]
-pub(crate) use self::state::{ConfigState, ProblemSource};
-pub use self::state::{Membership, Pending, Writes};
+pub(crate) use self::state::{ConfigState, Findings, ProblemSource};
 
 /// A build without locks has no routes or parsers for them.
 #[cfg(all(feature = "daemon", not(feature = "locks")))]

@@ -28,10 +28,12 @@ use crate::node::crypto::encryption::SealingView;
 use crate::protocol::{
     AgreementState, ClusterView, EventBacklog, Explanation, Queue, Reach, ReachCause, Rival, Stats,
 };
+use authority::Authority;
 use quality::Quality;
 
 /// A consistent view of the node and its member table.
 #[derive(Clone, Debug)]
+#[non_exhaustive]
 pub struct Snapshot {
     /// The cluster's name.
     pub cluster: String,
@@ -59,6 +61,7 @@ pub struct Snapshot {
     pub explanations: Arc<BTreeMap<NameHash, Arc<Explained>>>,
     /// This node itself.
     pub node: NodeView,
+    pub(crate) authority: Authority,
 }
 
 /// The evidence about one member at a point in time.
@@ -407,6 +410,7 @@ pub(super) mod tests {
             members: Vec::new(),
             remembered: Vec::new(),
             explanations: Arc::default(),
+            authority: Authority::default(),
             node: NodeView {
                 node_id: NodeId(1),
                 bound: SocketAddr::from(([127, 0, 0, 1], 7480)),

@@ -106,7 +106,7 @@ impl Serving {
         // The departure is complete, so a second signal ends only this wait.
         tokio::select! {
             biased;
-            () = self.views.await_rereads(|| node.snapshot()) => {}
+            () = self.views.await_rereads(node) => {}
             _ = requests.forced() => {}
         }
         unless_forced(self.close(node, is_restart), node, &store, requests).await?;

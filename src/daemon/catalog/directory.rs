@@ -15,7 +15,7 @@ use std::time::SystemTime;
 pub(super) use self::row::Row;
 use self::row::{Difference, Standing};
 pub(crate) use self::topic::Topic;
-use crate::member::{Distance, NodeName, Site, Status, Tags};
+use crate::member::{Distance, Site, Status, Tags};
 use crate::node::{Doubts, MemberState, MemberView, ServiceCache, Tier};
 
 /// The number of removed services and members whose index is remembered.
@@ -28,8 +28,6 @@ pub(crate) struct Directory {
     /// Whether a service or a member that is missing here may exist all the same.
     pub(super) is_partial: bool,
     pub(super) withdrawn: Option<Arc<Withdrawn>>,
-    /// The members that are known to be gone although the table is partial.
-    pub(super) forgotten: Arc<[NodeName]>,
     pub(super) doubts: Doubts,
     /// Whether this is the directory of a [`Withdrawn`] table.
     is_withdrawn: bool,

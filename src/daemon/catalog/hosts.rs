@@ -48,7 +48,7 @@ impl Topic {
 impl<'a> Catalog<'a> {
     /// Returns `None` while the node answers no discovery requests.
     pub(crate) fn of(view: &'a super::View) -> Option<Self> {
-        view.is_serving.then(|| Self::partial(view))
+        view.snapshot.may_answer().then(|| Self::partial(view))
     }
 
     /// The catalog as far as this node knows it, whether or not the node is ready.

@@ -12,10 +12,8 @@ use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
 use super::directory::{Directory, Topic};
-use crate::member::{NodeName, ServiceIndex, Tags};
-use crate::node::{
-    Authority, Doubts, Interests, MemberView, Node, RowCursor, ServiceCache, Snapshot,
-};
+use crate::member::{ServiceIndex, Tags};
+use crate::node::{Interests, MemberView, Node, RowCursor, ServiceCache, Snapshot};
 
 /// A snapshot with its directory. Read it through a [`ServiceTable`](super::table::ServiceTable).
 ///
@@ -24,22 +22,14 @@ use crate::node::{
 pub(crate) struct View {
     pub(crate) snapshot: Arc<Snapshot>,
     pub(super) directory: Arc<Directory>,
-    /// Whether the node answers lookups.
-    pub(crate) is_serving: bool,
-    /// Whether a list of all services would omit those of a restarting peer.
-    #[cfg(feature = "daemon")]
-    pub(crate) awaits_restarts: bool,
 }
 
 /// The source of views for one node.
-#[derive(Default)]
 pub(crate) struct Views {
     pub(crate) cache: ServiceCache,
     #[cfg(feature = "daemon")]
     pub(crate) consul_indexes: super::indexes::Indexes,
-    /// `None` if the snapshots do not come from a [`Node`].
-    interests: Option<Interests>,
-    pub(crate) authority: Authority,
+    interests: Interests,
     state: Mutex<State>,
     /// Notified when the directory is updated. An agent that is never asked builds none.
     used: Notify,
@@ -67,60 +57,28 @@ impl Views {
         };
         Views {
             cache: node.services.clone(),
-            interests: Some(node.interests.clone()),
-            authority: node.authority.clone(),
+            #[cfg(feature = "daemon")]
+            consul_indexes: Default::default(),
+            interests: node.interests.clone(),
             state: Mutex::new(state),
-            ..Views::default()
+            used: Notify::new(),
         }
     }
 
-    /// Returns the view of the snapshot from `load`, which runs under the lock so that the
-    /// directory never goes back to an older snapshot.
-    pub(crate) fn latest(&self, load: impl FnOnce() -> Arc<Snapshot>) -> View {
+    /// Returns the view of the latest snapshot of `node`.
+    pub(crate) fn latest(&self, node: &Node) -> View {
+        // The snapshot is loaded under the lock, so that the directory never goes back to an older one.
         let mut state = self.lock();
-        let (snapshot, doubts) = self.authority.read(load);
-        let is_serving = self.authority.may_answer(&snapshot);
+        let snapshot = node.snapshot();
 
         if !std::ptr::eq(state.snapshot.as_ptr(), Arc::as_ptr(&snapshot)) {
-            state.snapshot = Arc::downgrade(&snapshot);
-            let replaced = state.cursor.advance(&snapshot);
-            let directory = Arc::make_mut(&mut state.directory);
-            if let Some(rows) = self.authority.withdrawn(&snapshot) {
-                directory.set_withdrawn(rows);
-            }
-            directory.doubts = doubts;
-            directory.forgotten = self.authority.forgotten();
-            let changed = directory.update(&snapshot.members, replaced, snapshot.index);
-            let is_same_view =
-                directory.set_authority(self.authority.may_deny(&snapshot), snapshot.index);
-
-            let mut has_woken = false;
-            let wake = |watchers: &watch::Sender<()>| {
-                watchers.send_replace(());
-                has_woken = true;
-            };
-            if is_serving && is_same_view {
-                changed
-                    .iter()
-                    .filter_map(|topic| state.watchers.get(topic))
-                    .for_each(wake);
-            } else {
-                state.watchers.values().for_each(wake);
-            }
-            if has_woken {
-                state.woken_at = Some(Instant::now());
-            }
-
+            state.advance(&snapshot);
             if !state.has_stopped {
                 self.used.notify_one();
             }
         }
-
         View {
-            #[cfg(feature = "daemon")]
-            awaits_restarts: self.authority.awaits_restarts(&snapshot),
             snapshot,
-            is_serving,
             directory: Arc::clone(&state.directory),
         }
     }
@@ -130,14 +88,49 @@ impl Views {
     }
 }
 
-impl View {
-    pub(crate) fn doubts(&self) -> &Doubts {
-        &self.directory.doubts
-    }
+impl State {
+    /// Brings the directory up to `snapshot`, and wakes the watchers of what changed.
+    fn advance(&mut self, snapshot: &Arc<Snapshot>) {
+        self.snapshot = Arc::downgrade(snapshot);
+        let replaced = self.cursor.advance(snapshot);
+        let directory = Arc::make_mut(&mut self.directory);
+        if let Some(rows) = snapshot.withdrawn() {
+            directory.set_withdrawn(rows);
+        }
+        directory.doubts = Arc::clone(&snapshot.authority.doubts);
+        let changed = directory.update(&snapshot.members, replaced, snapshot.index);
+        let is_same_view = directory.set_authority(snapshot.may_deny(), snapshot.index);
 
-    /// See [`Snapshot::known_members`].
-    pub(crate) fn known_members(&self) -> impl Iterator<Item = &NodeName> {
-        self.snapshot.known_members(&self.directory.forgotten)
+        let mut has_woken = false;
+        let wake = |watchers: &watch::Sender<()>| {
+            watchers.send_replace(());
+            has_woken = true;
+        };
+        if snapshot.may_answer() && is_same_view {
+            changed
+                .iter()
+                .filter_map(|topic| self.watchers.get(topic))
+                .for_each(wake);
+        } else {
+            self.watchers.values().for_each(wake);
+        }
+        if has_woken {
+            self.woken_at = Some(Instant::now());
+        }
+    }
+}
+
+impl View {
+    /// The view of a built snapshot.
+    #[cfg(test)]
+    pub(in crate::daemon) fn of(snapshot: &Snapshot) -> Self {
+        let snapshot = Arc::new(snapshot.clone());
+        let mut state = State::default();
+        state.advance(&snapshot);
+        View {
+            snapshot,
+            directory: state.directory,
+        }
     }
 
     /// Every member with its tags and services.

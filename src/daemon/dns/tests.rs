@@ -20,7 +20,7 @@ use super::answer::{DATAGRAM_BYTES_MAX, STREAM_BYTES_MAX, answer};
 use super::context::{Client, Context, Transport};
 use super::zone::Zone;
 use crate::daemon::catalog::tests::{LONG_NAME, give_long_name, isolate, offering, service};
-use crate::daemon::catalog::{Catalog, Views};
+use crate::daemon::catalog::{Catalog, View};
 use crate::daemon::telemetry::counters::DnsOutcome;
 use crate::member::{Health, ServiceInstance, ServiceSet, Status, Tags, initial_metadata};
 use crate::node::{Readiness, Snapshot};
@@ -112,7 +112,7 @@ impl Response {
 
 fn ask_raw(snapshot: &Snapshot, bytes: &[u8], client: Client, seed: u64) -> (Response, DnsOutcome) {
     let zone: Zone = "rumord".parse().expect("a zone");
-    let view = Views::default().latest(|| Arc::new(snapshot.clone()));
+    let view = View::of(snapshot);
     let answer = answer(bytes, Context::new(&zone, client), Catalog::of(&view), seed);
     let bytes = answer.bytes.expect("it answers");
     let message = Message::from_octets(bytes).expect("a message");
@@ -433,7 +433,7 @@ fn invalid_messages_are_rejected_or_ignored() {
         bytes
     };
     let zone: Zone = "rumord".parse().expect("a zone");
-    let view = Views::default().latest(|| Arc::new(snapshot.clone()));
+    let view = View::of(&snapshot);
     let answer = |bytes: &[u8]| answer(bytes, Context::new(&zone, UDP), Catalog::of(&view), 1);
     for silent in [
         Vec::new(),

@@ -53,10 +53,8 @@ pub(crate) struct AgentParts {
     pub(crate) registry: Registry,
     pub(crate) history: History,
     pub(crate) locks: Locks,
-    /// `None` if the agent is part of another program.
-    pub(crate) restarts: Option<RestartRequests>,
-    /// `None` if the server has no configuration files.
-    pub(crate) reloads: Option<Reloads>,
+    pub(crate) restarts: RestartRequests,
+    pub(crate) reloads: Reloads,
     pub(crate) key_file: Option<PathBuf>,
     /// Read-locked by idempotent requests in progress, so that shutdown can wait for them.
     pub(crate) working: Arc<RwLock<()>>,

@@ -2,6 +2,7 @@
 //! the connection, or its token is revoked. Nothing else that a request does is interrupted.
 
 use std::convert::Infallible;
+use std::pin::Pin;
 use std::sync::Arc;
 
 use axum::extract::{FromRef, FromRequestParts};
@@ -9,7 +10,7 @@ use axum::http::request::Parts;
 use tokio::sync::watch;
 
 use super::problem::Problem;
-use super::state::{App, Pending};
+use super::state::App;
 
 /// A request extension that becomes true when the client has closed its sending side.
 #[derive(Clone)]
@@ -17,7 +18,9 @@ pub(crate) struct Hangup(pub(crate) watch::Receiver<bool>);
 
 /// A request extension whose futures complete when the request has lost its authorization.
 #[derive(Clone)]
-pub(crate) struct Revocation(pub(crate) Arc<dyn Fn() -> Pending<Problem> + Send + Sync>);
+pub(crate) struct Revocation(pub(crate) Arc<dyn Fn() -> Revoked + Send + Sync>);
+
+type Revoked = Pin<Box<dyn Future<Output = Problem> + Send>>;
 
 /// The client of one request.
 pub(crate) struct Caller {

@@ -106,7 +106,7 @@ pub(in crate::daemon) fn router<S>(
     let views = Arc::new(Views::new(false, node));
     let stop = follow(node.clone(), Arc::clone(&views));
     router.with_state(App::new(
-        Arc::new(node.clone()),
+        node.clone(),
         Arc::clone(store),
         Arc::clone(metrics),
         Process::default(),
@@ -125,7 +125,7 @@ fn follow(node: Node, views: Arc<Views>) -> watch::Receiver<()> {
     tokio::spawn(async move {
         tokio::select! {
             () = retirements => {}
-            () = views.follow(|| node.snapshot(), || node.changes()) => {}
+            () = views.follow(node) => {}
             () = async { while changes.changed().await.is_ok() {} } => {}
             // The handle keeps the node running, so it must not outlive the router.
             () = sender.closed() => {}

@@ -1,4 +1,4 @@
-//! The API over real sockets, with a node that a test controls.
+//! The API over real sockets, on real nodes or on built snapshots.
 
 mod agreement;
 mod api;
@@ -7,13 +7,13 @@ mod blocking;
 mod consul;
 mod control;
 mod events;
-mod fake;
 mod idempotency;
 mod incremental;
 mod input;
 mod keys;
 mod limits;
 mod metadata;
+mod nodes;
 mod page;
 mod problems;
 mod prometheus;
@@ -23,5 +23,7 @@ mod reads;
 mod ring;
 mod scopes;
 mod sites;
+mod stage;
+mod table;
 
-pub(in crate::daemon) use self::fake::snapshot;
+pub(in crate::daemon) use self::table::snapshot;

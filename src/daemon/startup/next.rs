@@ -13,7 +13,7 @@ use super::check::Running;
 use super::discarded;
 use crate::api::{Finding, FindingKind};
 use crate::daemon::files::is_special;
-use crate::daemon::http::{Pending, ProblemSource};
+use crate::daemon::http::{Findings, ProblemSource};
 use crate::daemon::keyring::{RingFile, key_file};
 use crate::daemon::mutex::locked;
 use crate::daemon::settings::{AgentConfig, without_value};
@@ -70,7 +70,7 @@ impl NextStart {
 }
 
 impl ProblemSource for NextStart {
-    fn problems(&self) -> Pending<Vec<Finding>> {
+    fn problems(&self) -> Findings {
         let this = self.clone();
         Box::pin(async move {
             let _ = timeout(WAIT_MAX, this.refresh()).await;

@@ -316,11 +316,15 @@ impl Node {
     /// Reads the latest snapshot, without keeping the node running.
     pub(super) fn service_observer(&self) -> impl Fn(&Selection) -> Observation + use<> {
         let snapshot = Arc::clone(&self.snapshot);
-        let authority = self.authority.clone();
         let cache = self.services.clone();
-        move |selection| {
-            let (snapshot, doubts) = authority.read(|| snapshot.load_full());
-            snapshot.observe(selection, &doubts, &authority, &cache)
-        }
+        move |selection| snapshot.load().observe(selection, &cache)
+    }
+
+    /// Declares that the process exits once the node has departed, so that its last table stays usable
+    /// for lookups.
+    #[cfg(feature = "daemon")]
+    pub(crate) async fn last_until_exit(&self) {
+        // A node that has already stopped has no usable table.
+        let _ = self.submit(|driver| driver.last_until_exit()).await;
     }
 }

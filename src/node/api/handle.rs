@@ -21,7 +21,6 @@ use crate::node::events::store::{AcceptError, Store};
 use crate::node::net::channels::Channels;
 use crate::node::queries::responder::Responders;
 use crate::node::snapshot::Snapshot;
-use crate::node::snapshot::authority::Authority;
 use crate::node::snapshot::interests::Interests;
 use crate::node::snapshot::rings::RingCache;
 use crate::node::snapshot::row_history::RowHistory;
@@ -123,7 +122,6 @@ pub struct Node {
     pub(crate) history: RowHistory,
     #[cfg_attr(not(feature = "status"), allow(dead_code))]
     pub(crate) interests: Interests,
-    pub(crate) authority: Authority,
     /// The runtime of the node's task.
     pub(super) runtime: tokio::runtime::Handle,
     pub(super) rings: RingCache,
@@ -281,5 +279,33 @@ impl Node {
         let (request, result) = with_reply(action);
         self.requests.send_in_turn(request, turn).await?;
         result.await.map_err(|_| Stopped)
+    }
+}
+
+// For the tests of the HTTP API.
+#[cfg(all(test, feature = "daemon"))]
+impl Node {
+    /// A handle whose readers see the test's snapshots and log. Its requests still go to this node.
+    pub(crate) fn showing(
+        self,
+        snapshot: Arc<ArcSwap<Snapshot>>,
+        changes: watch::Receiver<u64>,
+        catalog_changes: watch::Receiver<u64>,
+        events: EventLog,
+    ) -> Node {
+        Node {
+            snapshot,
+            changes,
+            interests: Interests::new(catalog_changes),
+            events,
+            history: RowHistory::default(),
+            services: ServiceCache::default(),
+            ..self
+        }
+    }
+
+    /// The number of requests for samples since the last call.
+    pub(crate) fn take_sample_requests(&self) -> usize {
+        self.sampling.take_requests()
     }
 }

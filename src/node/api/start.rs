@@ -86,7 +86,6 @@ async fn assemble(
         snapshot: Arc::clone(publisher.slot()),
         history: publisher.history().clone(),
         interests: publisher.interests().clone(),
-        authority: publisher.authority().clone(),
         runtime: tokio::runtime::Handle::current(),
         rings: RingCache::default(),
         sampling: publisher.sampling().clone(),

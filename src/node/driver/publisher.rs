@@ -24,7 +24,7 @@ use crate::node::events::backlog::Backlog;
 use crate::node::events::cursor;
 use crate::node::events::store::Store;
 use crate::node::options::NodeConfig;
-use crate::node::snapshot::authority::Authority;
+use crate::node::snapshot::authority::{Authority, Leave};
 use crate::node::snapshot::interests::Interests;
 use crate::node::snapshot::quality::{Quality, Record};
 use crate::node::snapshot::row_history::RowHistory;
@@ -33,7 +33,8 @@ use crate::node::snapshot::{
     Explained, MemberView, NodeView, Readiness, Remembered, Snapshot, UnreachedView,
 };
 use crate::protocol::{
-    Event, EventBacklog, Node, NodeState, Rejection, Rival, Stats, TableCursor, UnreachedPair,
+    ClusterView, Event, EventBacklog, Node, NodeState, Rejection, Rival, Stats, TableCursor,
+    UnreachedPair,
 };
 use crate::time::Instant;
 use catalog_waker::CatalogWaker;
@@ -82,7 +83,9 @@ pub(in crate::node) struct Publisher {
     /// The rows of the previous snapshot.
     spare: Option<Rows>,
     history: RowHistory,
-    authority: Authority,
+    leave: Option<Arc<Leave>>,
+    /// Whether the process exits once the node has departed, so that its last table stays usable.
+    ends_with_process: bool,
     missing: Missing,
     /// Counts the changes of the doubts, which raise the index like those of the table.
     doubt_revision: u64,
@@ -127,6 +130,7 @@ impl Publisher {
             members: Vec::new(),
             remembered: Vec::new(),
             explanations: Arc::default(),
+            authority: Authority::default(),
             node: NodeView {
                 node_id: options.node_id,
                 bound,
@@ -172,7 +176,8 @@ impl Publisher {
             has_stored_rows: false,
             spare: None,
             history: RowHistory::default(),
-            authority: Authority::default(),
+            leave: None,
+            ends_with_process: false,
             missing: Missing::new(options, services),
             doubt_revision: 0,
             address_revision: 0,
@@ -204,8 +209,15 @@ impl Publisher {
         &self.history
     }
 
-    pub(in crate::node) fn authority(&self) -> &Authority {
-        &self.authority
+    /// Must be called before a leave withdraws anything.
+    pub(in crate::node) fn begin_leave(&mut self, timeout: Duration) {
+        self.leave
+            .get_or_insert_with(|| Leave::begin(&self.slot.load(), timeout).into());
+    }
+
+    #[cfg(feature = "daemon")]
+    pub(in crate::node) fn last_until_exit(&mut self) {
+        self.ends_with_process = true;
     }
 
     pub(in crate::node) fn interests(&self) -> &Interests {
@@ -248,7 +260,12 @@ impl Publisher {
                 .iter()
                 .any(|member| member.local && member.is_present());
 
-            self.authority.close(&cause);
+            last.authority.leave.clone_from(&self.leave);
+            last.authority.awaits_exit = self.ends_with_process;
+            if !self.ends_with_process || cause != StopCause::Departed {
+                last.authority.lookup_view = None;
+            }
+
             self.slot.store(Arc::new(last));
             self.published.send_replace(Some(cause));
         }
@@ -417,12 +434,10 @@ impl Publisher {
             snapshot.index = self.index();
             replaced = None;
         }
+        snapshot.authority = self.next_authority(core);
         self.record_changes(&snapshot, replaced);
-        self.authority.update(core, snapshot.index);
 
-        let previous = self
-            .authority
-            .publish(self.missing.doubts(), || self.slot.swap(Arc::new(snapshot)));
+        let previous = self.slot.swap(Arc::new(snapshot));
         self.spare = Arc::into_inner(previous)
             .filter(|_| keep_previous)
             .map(|Snapshot { members, .. }| Rows { members, cursor });
@@ -434,6 +449,24 @@ impl Publisher {
             .send_if_modified(|shown| std::mem::replace(shown, converged) || converged);
         if sampled {
             self.sampling.finish();
+        }
+    }
+
+    fn next_authority(&self, core: &Node) -> Authority {
+        // Watchers wake only for a new index, so a wait for restarts ends only with one.
+        let latest = self.slot.load();
+        let is_wait_kept = latest.authority.awaits_restarts && latest.index == self.index();
+
+        Authority {
+            lookup_view: Some(core.lookup_view()),
+            awaits_restarts: core.awaits_restarts() || is_wait_kept,
+            forgotten: match core.view() {
+                ClusterView::Alone => core.forgotten_members().cloned().collect(),
+                _ => Vec::new(),
+            },
+            doubts: Arc::clone(self.missing.doubts()),
+            leave: self.leave.clone(),
+            awaits_exit: false,
         }
     }
 
@@ -508,6 +541,7 @@ impl Publisher {
             members,
             remembered,
             explanations: Arc::clone(&self.explanations),
+            authority: Authority::default(),
             node: NodeView {
                 node_id: self.node_id,
                 bound: self.bound,

@@ -41,9 +41,7 @@ impl Driver {
         self.is_metadata_final = true;
         self.expect_last_events();
         // Local clients keep their last answer, so the node must not empty a lookup by its own leave.
-        self.publisher
-            .authority()
-            .begin_leave(&self.publisher.slot().load(), self.leave_timeout);
+        self.publisher.begin_leave(self.leave_timeout);
 
         let timeout = self.leave_timeout;
         self.execute(Command::Leave { timeout });
@@ -118,6 +116,11 @@ impl Driver {
 
     pub(in crate::node) fn sample_on_demand(&mut self) {
         self.publisher.sample_on_demand();
+    }
+
+    #[cfg(feature = "daemon")]
+    pub(in crate::node) fn last_until_exit(&mut self) {
+        self.publisher.last_until_exit();
     }
 
     pub(in crate::node) fn start_query(

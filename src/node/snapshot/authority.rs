@@ -1,13 +1,14 @@
 //! Decides which lookups a snapshot can answer.
 //!
-//! [`Snapshot`] is public and exhaustive, so the facts that it has no field for are shared beside it.
-//!
 //! Large metadata arrives shortly after the news of its member. Until then, a restarted member is listed with
 //! its previous tags and instances. A new member's metadata is overdue after two probe periods. The node then
 //! denies nothing until it arrives or the member is dead, and `rumord doctor` names the member.
 
+// Only the catalog of an agent reads all facts.
+#![cfg_attr(not(feature = "daemon"), allow(dead_code))]
+
 use std::ops::Range;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::Instant;
@@ -15,132 +16,71 @@ use tokio::time::Instant;
 use super::doubts::Doubts;
 use super::{MemberView, Readiness, Snapshot};
 use crate::member::{NodeName, Status};
-use crate::node::error::StopCause;
-use crate::protocol::{ClusterView, Node};
+use crate::protocol::ClusterView;
 
-/// The publisher's knowledge of how far its snapshots can be trusted.
-#[derive(Clone, Default)]
-pub(crate) struct Authority(Arc<Mutex<State>>);
-
-#[derive(Default)]
-struct State {
-    /// The view of a departing node, until its table is outdated.
-    lookup_view: Option<ClusterView>,
-    /// The index of the last snapshot that lacked a restarting peer.
-    partial_until: Option<u64>,
-    ends_with_process: bool,
-    /// The rows of this node and its alive peers, as they were before its leave.
-    before_leave: Option<Vec<MemberView>>,
-    /// Empty unless the node is alone.
-    forgotten: Arc<[NodeName]>,
-    /// The members that are in doubt in the latest snapshot.
-    doubts: Doubts,
-    /// The period from the start of the leave to its timeout.
-    leave_period: Option<Range<Instant>>,
+/// The facts that decide how far a snapshot can be trusted.
+#[derive(Clone, Default, Debug)]
+pub(crate) struct Authority {
+    /// The view by which a departing node answers lookups, until its table is outdated.
+    pub(in crate::node) lookup_view: Option<ClusterView>,
+    /// Whether the table lacks a peer that may be restarting.
+    pub(crate) awaits_restarts: bool,
+    /// The members that a node which is alone knows to be gone, unlike the others that it does not list.
+    pub(in crate::node) forgotten: Vec<NodeName>,
+    pub(crate) doubts: Doubts,
+    /// Present once a leave has begun.
+    pub(crate) leave: Option<Arc<Leave>>,
+    /// Whether the node has stopped, and its process is about to exit.
+    pub(crate) awaits_exit: bool,
 }
 
-impl Authority {
-    /// Must be called before the snapshot of `core` with this `index` is published.
-    pub(in crate::node) fn update(&self, core: &Node, index: u64) {
-        let mut state = self.lock();
-        state.lookup_view = Some(core.lookup_view());
-        if core.awaits_restarts() {
-            state.partial_until = Some(index);
-        }
-        state.forgotten = match core.view() {
-            ClusterView::Alone => core.forgotten_members().cloned().collect(),
-            _ => Arc::default(),
-        };
-    }
+/// The start of this node's leave.
+#[derive(Debug)]
+pub(crate) struct Leave {
+    /// The rows of this node and its alive peers at that time.
+    rows: Vec<MemberView>,
+    /// The period from the start to the timeout.
+    pub(crate) period: Range<Instant>,
+}
 
-    /// Sets the `doubts` of the snapshot that `store` publishes, so that no reader gets one without the other.
-    pub(in crate::node) fn publish<T>(&self, doubts: &Doubts, store: impl FnOnce() -> T) -> T {
-        let mut state = self.lock();
-        state.doubts = Arc::clone(doubts);
-        store()
-    }
-
-    /// The latest snapshot, which `load` must return, with its doubts.
-    pub(crate) fn read(&self, load: impl FnOnce() -> Arc<Snapshot>) -> (Arc<Snapshot>, Doubts) {
-        let state = self.lock();
-        (load(), Arc::clone(&state.doubts))
-    }
-
-    /// Must be called with the `latest` snapshot before a leave withdraws anything.
-    pub(in crate::node) fn begin_leave(&self, latest: &Snapshot, timeout: Duration) {
+impl Leave {
+    /// Takes the `latest` snapshot from before the leave withdraws anything.
+    pub(in crate::node) fn begin(latest: &Snapshot, timeout: Duration) -> Self {
         let rows = latest
             .members
             .iter()
             .filter(|row| row.local || row.status == Status::Alive);
-        let mut state = self.lock();
-        state
-            .before_leave
-            .get_or_insert_with(|| rows.cloned().collect());
-
         let now = Instant::now();
-        state
-            .leave_period
-            .get_or_insert(now..now.checked_add(timeout).unwrap_or(now));
-    }
-
-    /// Must be called before the last snapshot is published.
-    pub(in crate::node) fn close(&self, cause: &StopCause) {
-        let mut state = self.lock();
-        if !state.ends_with_process || *cause != StopCause::Departed {
-            state.lookup_view = None;
+        Leave {
+            rows: rows.cloned().collect(),
+            period: now..now.checked_add(timeout).unwrap_or(now),
         }
     }
+}
 
-    /// Declares that the process exits once the node has departed, so that its last table stays usable.
-    #[cfg(feature = "daemon")]
-    pub(crate) fn last_until_exit(&self) {
-        self.lock().ends_with_process = true;
+impl Snapshot {
+    /// Whether the node answers lookups at all. Unlike [`is_serving`](Self::is_serving), this stays
+    /// true while it departs.
+    pub(crate) fn may_answer(&self) -> bool {
+        matches!(self.lookup_view(), ClusterView::Alone | ClusterView::Whole)
     }
 
-    /// Whether the last table stays usable after the node has departed.
-    #[cfg(feature = "status")]
-    pub(crate) fn lasts_until_exit(&self) -> bool {
-        self.lock().ends_with_process
-    }
-
-    #[cfg(feature = "daemon")]
-    pub(crate) fn leave_period(&self) -> Option<Range<Instant>> {
-        self.lock().leave_period.clone()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// Whether `snapshot` answers lookups at all.
-    #[cfg(feature = "status")]
-    pub(crate) fn may_answer(&self, snapshot: &Snapshot) -> bool {
-        matches!(self.view(snapshot), ClusterView::Alone | ClusterView::Whole)
-    }
-
-    /// Whether `snapshot` may say that a service or a member does not exist. It must have the whole table,
+    /// Whether the node may say that a service or a member does not exist. It must have the whole table,
     /// and await neither a restarting peer nor overdue metadata.
-    pub(crate) fn may_deny(&self, snapshot: &Snapshot) -> bool {
-        self.view(snapshot) == ClusterView::Whole
-            && !self.awaits_restarts(snapshot)
-            && snapshot.overdue_members().next().is_none()
-    }
-
-    /// Whether `snapshot` lacks a peer that may be restarting.
-    pub(crate) fn awaits_restarts(&self, snapshot: &Snapshot) -> bool {
-        Some(snapshot.index) <= self.lock().partial_until
+    pub(crate) fn may_deny(&self) -> bool {
+        self.lookup_view() == ClusterView::Whole
+            && !self.authority.awaits_restarts
+            && self.overdue_members().next().is_none()
     }
 
     /// The former rows of this node and of the peers that leave with it, once its leave has begun.
-    #[cfg(feature = "status")]
-    pub(crate) fn withdrawn(&self, latest: &Snapshot) -> Option<Vec<MemberView>> {
+    pub(crate) fn withdrawn(&self) -> Option<Vec<MemberView>> {
         let has_left = |row: &MemberView| {
-            let current = latest.member(row.name.as_str());
+            let current = self.member(row.name.as_str());
             current.is_some_and(|current| current.status == Status::Left)
         };
 
-        let state = self.lock();
-        let rows = state.before_leave.as_ref()?.iter();
+        let rows = self.authority.leave.as_ref()?.rows.iter();
         Some(
             rows.filter(|row| row.local || has_left(row))
                 .cloned()
@@ -148,15 +88,10 @@ impl Authority {
         )
     }
 
-    /// The members that a node which is alone knows to be gone, unlike the others that it does not list.
-    pub(crate) fn forgotten(&self) -> Arc<[NodeName]> {
-        Arc::clone(&self.lock().forgotten)
-    }
-
-    fn view(&self, snapshot: &Snapshot) -> ClusterView {
-        match snapshot.node.readiness {
-            Readiness::Leaving => self.lock().lookup_view.unwrap_or(ClusterView::Outsider),
-            _ => snapshot.view(),
+    fn lookup_view(&self) -> ClusterView {
+        match self.node.readiness {
+            Readiness::Leaving => self.authority.lookup_view.unwrap_or(ClusterView::Outsider),
+            _ => self.view(),
         }
     }
 }

@@ -5,8 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use super::authority::Authority;
-use super::doubts::{Doubts, is_hidden_by_isolation, is_isolated};
+use super::doubts::{is_hidden_by_isolation, is_isolated};
 use super::instances::{Candidate, DiscoveredInstance};
 use super::selection::Selection;
 use super::service_cache::ServiceCache;
@@ -88,35 +87,26 @@ impl Snapshot {
     pub(in crate::node) fn observe<'a>(
         &'a self,
         selection: &Selection,
-        doubts: &'a Doubts,
-        authority: &Authority,
         cache: &ServiceCache,
     ) -> Observation {
         // Where an isolated agent would return an error, a client that starts now still needs a first list.
         let is_isolated = self.node.isolated && is_isolated(&self.members);
         let state = |member: &'a MemberView| MemberState {
-            doubt: doubts.get(&member.name),
+            doubt: self.authority.doubts.get(&member.name),
             is_hidden: is_isolated && is_hidden_by_isolation(member),
             ..member.state()
         };
         Observation {
             candidates: self.cached_candidates(selection, state, cache),
-            coverage: match authority.may_deny(self) {
+            coverage: match self.may_deny() {
                 true => Coverage::All,
-                false => Coverage::Only(
-                    self.known_members(&authority.forgotten())
-                        .cloned()
-                        .collect(),
-                ),
+                false => Coverage::Only(self.known_members().cloned().collect()),
             },
         }
     }
 
-    /// The members whose rows are reliable even if the table is incomplete, and the `forgotten` ones.
-    pub(crate) fn known_members<'a>(
-        &'a self,
-        forgotten: &'a [NodeName],
-    ) -> impl Iterator<Item = &'a NodeName> {
+    /// The members whose rows are reliable even if the table is incomplete, and the forgotten ones.
+    pub(crate) fn known_members(&self) -> impl Iterator<Item = &NodeName> {
         let is_known = |member: &&MemberView| match member.status {
             Status::Dead => false,
             Status::Suspect if self.node.isolated => false,
@@ -126,6 +116,6 @@ impl Snapshot {
             .iter()
             .filter(is_known)
             .map(|member| &member.name)
-            .chain(forgotten)
+            .chain(&self.authority.forgotten)
     }
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use super::*;
-use crate::daemon::catalog::{View, Views, routable};
+use crate::daemon::catalog::{View, routable};
 use crate::daemon::http::tests::snapshot;
 use crate::member::{Attribute, Health, Lease, Metadata, Service, Status};
 use crate::node::{Readiness, Snapshot};
@@ -124,10 +124,6 @@ fn metadata_mut(member: &mut MemberView) -> &mut Metadata {
     Arc::make_mut(member.metadata.as_mut().expect("metadata"))
 }
 
-fn view(snapshot: &Snapshot) -> View {
-    Views::default().latest(|| Arc::new(snapshot.clone()))
-}
-
 fn names<'a>(instances: impl Iterator<Item = Instance<'a>>) -> Vec<&'a str> {
     let name = |one: Instance<'a>| one.host.member.name.as_str();
     instances.map(name).collect()
@@ -136,7 +132,7 @@ fn names<'a>(instances: impl Iterator<Item = Instance<'a>>) -> Vec<&'a str> {
 #[test]
 fn only_alive_members_outside_maintenance_are_healthy() {
     let snapshot = offering();
-    let view = view(&snapshot);
+    let view = View::of(&snapshot);
     let catalog = Catalog::of(&view).expect("ready");
     let all = names(catalog.instances("WEB"));
     assert_eq!(all, ["n1", "n2", "n3", "n4", "n5", "n7"], "n6 has left");
@@ -154,7 +150,7 @@ fn only_alive_members_outside_maintenance_are_healthy() {
 #[test]
 fn names_that_differ_in_case_are_one_service_with_all_tags() {
     let snapshot = offering();
-    let view = view(&snapshot);
+    let view = View::of(&snapshot);
     let services = Catalog::of(&view).expect("ready").services(|_| true);
     let tags = ["green", "v=1", "v=2"];
     let expected = [("db", BTreeSet::new()), ("web", BTreeSet::from(tags))];
@@ -165,7 +161,7 @@ fn names_that_differ_in_case_are_one_service_with_all_tags() {
 fn a_member_without_an_address_or_metadata_offers_nothing() {
     let mut snapshot = snapshot();
     snapshot.members[0].metadata = None;
-    let view = view(&snapshot);
+    let view = View::of(&snapshot);
     let catalog = Catalog::of(&view).expect("ready");
     let hosts: Vec<_> = catalog.hosts().collect();
     assert_eq!(hosts.len(), 2, "n3 has no address");
@@ -178,7 +174,7 @@ fn ipv4_mapped_addresses_are_canonicalised() {
     let mut snapshot = offering();
     let mapped = "[::ffff:10.0.0.2]:7480".parse().expect("an address");
     snapshot.members[1].address = Some(mapped);
-    let view = view(&snapshot);
+    let view = View::of(&snapshot);
     let catalog = Catalog::of(&view).expect("ready");
     let host = catalog.host("n2").expect("listed");
     assert_eq!(host.ip.to_string(), "10.0.0.2");
@@ -197,7 +193,7 @@ fn the_catalog_requires_a_ready_node() {
         Readiness::Forgotten,
     ] {
         snapshot.node.readiness = readiness;
-        assert!(Catalog::of(&view(&snapshot)).is_none(), "{readiness:?}");
+        assert!(Catalog::of(&View::of(&snapshot)).is_none(), "{readiness:?}");
     }
 }
 
@@ -206,11 +202,11 @@ fn the_catalog_requires_a_ready_node() {
 fn there_is_no_catalog_while_reconnecting_after_a_restart() {
     let mut snapshot = offering();
     assert!(
-        Catalog::of(&view(&snapshot)).is_some(),
+        Catalog::of(&View::of(&snapshot)).is_some(),
         "it has found some, or never had any"
     );
     snapshot.node.returning = true;
-    assert!(Catalog::of(&view(&snapshot)).is_none());
+    assert!(Catalog::of(&View::of(&snapshot)).is_none());
 }
 
 #[test]
@@ -218,7 +214,7 @@ fn hosts_sort_by_round_trip_time() {
     let mut snapshot = offering();
     snapshot.members[1].rtt = None;
     snapshot.members[2].rtt = Some(Duration::from_micros(100));
-    let view = view(&snapshot);
+    let view = View::of(&snapshot);
     let catalog = Catalog::of(&view).expect("ready");
     let mut hosts: Vec<_> = catalog.hosts().collect();
     hosts.sort_by(Host::compare_distance);

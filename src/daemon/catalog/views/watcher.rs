@@ -5,35 +5,28 @@ use std::sync::Arc;
 use tokio::sync::watch;
 
 use super::{Topic, View, Views};
-use crate::node::{InterestGuard, Interests, Snapshot};
+use crate::node::{InterestGuard, Node};
 
 /// A subscription to the changes of one topic.
 pub(crate) struct Watcher<'a> {
     views: &'a Views,
     topic: Topic,
-    _interest: Option<InterestGuard<'a>>,
+    _interest: InterestGuard<'a>,
     /// `None` if the node had already stopped.
     changes: Option<watch::Receiver<()>>,
 }
 
 impl Views {
     /// Applies the changes from the first use of the directory until the node stops. This wakes
-    /// the watchers, and releases outdated metadata. `subscribe` serves a source without [`Interests`].
-    pub(crate) async fn follow(
-        &self,
-        load: impl Fn() -> Arc<Snapshot>,
-        subscribe: impl FnOnce() -> watch::Receiver<u64>,
-    ) {
+    /// the watchers, and releases outdated metadata.
+    pub(crate) async fn follow(self: Arc<Self>, node: Node) {
         self.used.notified().await;
-        let mut changes = self
-            .interests
-            .as_ref()
-            .map_or_else(subscribe, Interests::changes);
+        let mut changes = self.interests.changes();
         changes.mark_changed();
         while changes.changed().await.is_ok() {
-            self.latest(&load);
+            self.latest(&node);
         }
-        self.outlast_node().await;
+        Self::outlast(&node).await;
 
         let mut state = self.lock();
         state.has_stopped = true;
@@ -42,8 +35,8 @@ impl Views {
 
     /// Holds up the end of a blocking query after the node has stopped. An agent may serve a little longer,
     /// and its clients would repeat their queries without a pause. Its server ends them instead.
-    pub(crate) async fn outlast_node(&self) {
-        if self.authority.lasts_until_exit() {
+    pub(crate) async fn outlast(node: &Node) {
+        if node.snapshot().authority.awaits_exit {
             std::future::pending().await
         }
     }
@@ -51,19 +44,19 @@ impl Views {
     /// Waits while the clients that this agent's leave has woken may be reading the catalog again. Call
     /// it once the node has stopped. The wait ends a second after the last wake-up, or at `leave_timeout`.
     #[cfg(feature = "daemon")]
-    pub(crate) async fn await_rereads(&self, load: impl FnOnce() -> Arc<Snapshot>) {
+    pub(crate) async fn await_rereads(&self, node: &Node) {
         const REREAD_TIME: std::time::Duration = std::time::Duration::from_secs(1);
 
-        let Some(leave) = self.authority.leave_period() else {
+        let Some(leave) = node.snapshot().authority.leave.clone() else {
             return;
         };
         if !self.lock().watchers.is_empty() {
-            self.latest(load);
+            self.latest(node);
         }
 
-        let woken = self.lock().woken_at.filter(|&at| at >= leave.start);
+        let woken = self.lock().woken_at.filter(|&at| at >= leave.period.start);
         if let Some(woken) = woken {
-            tokio::time::sleep_until((woken + REREAD_TIME).min(leave.end)).await;
+            tokio::time::sleep_until((woken + REREAD_TIME).min(leave.period.end)).await;
         }
     }
 
@@ -75,10 +68,7 @@ impl Views {
         Watcher {
             views: self,
             topic,
-            _interest: self
-                .interests
-                .as_ref()
-                .map(|it| it.register(topic.interest())),
+            _interest: self.interests.register(topic.interest()),
             changes,
         }
     }

@@ -24,7 +24,7 @@ fn ask_agent(
         http: &http,
         ..Context::new(&zone, client)
     };
-    let view = Views::default().latest(|| Arc::new(snapshot.clone()));
+    let view = View::of(snapshot);
     let bytes = answer(&question(name, kind, None), cx, Catalog::of(&view), 1).bytes;
     Response(Message::from_octets(bytes.unwrap()).unwrap())
 }

@@ -70,9 +70,9 @@ impl Server {
 
 /// A responder without sockets, so that clients can have any address. It forwards for 172.17/16.
 fn responder(recursor: SocketAddr) -> Responder {
-    let (views, snapshot) = (Views::default(), Arc::new(snapshot()));
+    let view = View::of(&snapshot());
     let served = Served {
-        table: Arc::new(move || views.latest(|| Arc::clone(&snapshot))),
+        table: Arc::new(move || view.clone()),
         zone: "rumord".parse().unwrap(),
         policy: Policy::default(),
         metrics: Arc::new(Metrics::new()),

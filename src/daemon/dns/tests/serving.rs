@@ -12,7 +12,7 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use super::{Response, large_cluster, question};
-use crate::daemon::catalog::Views;
+use crate::daemon::catalog::View;
 use crate::daemon::catalog::tests::offering;
 use crate::daemon::dns::{Options, Policy, Served, Sockets, serve};
 use crate::daemon::listen::Endpoint;
@@ -55,9 +55,8 @@ pub(super) fn start_on(
     let snapshot = Arc::new(Mutex::new(Arc::new(snapshot)));
     let table = Arc::clone(&snapshot);
     let metrics = Arc::new(Metrics::new());
-    let views = Views::default();
     let served = Served {
-        table: Arc::new(move || views.latest(|| table.lock().expect("unpoisoned").clone())),
+        table: Arc::new(move || View::of(&table.lock().expect("unpoisoned"))),
         zone: zone.parse().expect("a zone"),
         policy: Policy::default(),
         metrics: Arc::clone(&metrics),

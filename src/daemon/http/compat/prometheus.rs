@@ -120,7 +120,7 @@ fn write(
             Selection::Routable => targets.extend(routable(candidates())),
         }
     }
-    let omits_services = view.awaits_restarts && filter.service().is_none();
+    let omits_services = view.snapshot.authority.awaits_restarts && filter.service().is_none();
     if (targets.is_empty() || omits_services) && !catalog.may_deny() {
         return Err(isolated());
     }

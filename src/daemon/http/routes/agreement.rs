@@ -106,7 +106,10 @@ async fn converge(
             .ok()
             .map(drop)
     };
-    let reached = async { Some(app.node.await_checkpoint(checkpoint?, wait).await) };
+    let reached = async {
+        let outcome = app.node.await_checkpoint(checkpoint?, wait).await;
+        Some(outcome.unwrap_or(Err(Vec::new())))
+    };
 
     let outcome = async {
         tokio::select! {

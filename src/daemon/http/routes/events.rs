@@ -152,9 +152,9 @@ pub(crate) async fn one(
     query.allow(&[])?;
     let id = path_id(path, "/v1/events")?;
     let log = app.node.events();
-    match app.store.lookup(&log, id).await? {
+    match app.store.lookup(log, id).await? {
         Lookup::Found(entry) => Ok(Json(one_json(&app, &entry).await).into_response()),
-        Lookup::Gone => Err(gone(id, app.store.oldest_id(&log))),
+        Lookup::Gone => Err(gone(id, app.store.oldest_id(log))),
         Lookup::Unknown => {
             let head = log.head();
             let detail = format!("no event {id} yet: the latest id is {head}");

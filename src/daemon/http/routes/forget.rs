@@ -42,12 +42,12 @@ pub(crate) async fn remove(
     let name = NodeName::shorten(given).map_err(|_| unknown())?;
     let was_listed = app.node.snapshot().member(name.as_str()).is_some();
 
-    let request = if force {
-        app.node.force_forget(name.clone())
+    let outcome = if force {
+        app.node.force_forget(name.clone()).await
     } else {
-        app.node.forget(name.clone())
+        app.node.forget(name.clone()).await
     };
-    let progress = request.await.map_err(stopped)?;
+    let progress = outcome.map_err(stopped)?;
     let Some(answer) = answer(name.as_str(), progress) else {
         let refused = refuse(name.as_str(), progress);
         return Ok((progress, Err(refused.unwrap_or_else(unknown))));
@@ -147,4 +147,35 @@ fn refuse(name: &str, progress: Forgetting) -> Option<Problem> {
         }
     };
     Some(Problem::new(status, detail))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_refusal_states_cause_and_remedy() {
+        let ago = Duration::from_secs(1);
+        for (progress, status, words) in [
+            (
+                Forgetting::Refused { ago },
+                409,
+                "it answered a probe 1 s ago",
+            ),
+            (Forgetting::Busy, 503, "retry"),
+            (
+                Forgetting::Isolated,
+                503,
+                "cannot tell whether n2 is running",
+            ),
+        ] {
+            let response = refuse("n2", progress).expect("a refusal").into_response();
+            assert_eq!(response.status(), status);
+            let body = axum::body::to_bytes(response.into_body(), usize::MAX).await;
+            let body = String::from_utf8(body.unwrap().into()).unwrap();
+            assert!(body.contains(words), "{body}");
+        }
+    }
 }

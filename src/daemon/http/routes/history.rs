@@ -71,7 +71,7 @@ async fn search(app: &App, filter: &mut Filter, after: u64) -> Result<Page, Prob
         // The end of the previous page may name a host whose status changes on this one.
         let log = app.node.events();
         let from = after.saturating_sub(CHUNK as u64);
-        let earlier = app.store.read_across_gaps(&log, from, CHUNK).await?;
+        let earlier = app.store.read_across_gaps(log, from, CHUNK).await?;
         for entry in earlier.entries.iter().filter(|entry| entry.id <= after) {
             service.examine(entry);
         }
@@ -95,7 +95,7 @@ async fn scan(app: &App, filter: &mut Filter, after: u64) -> Result<Page, Proble
     };
 
     for _ in 0..CHUNKS_MAX {
-        let chunk = app.store.read_across_gaps(&log, found.next, CHUNK).await?;
+        let chunk = app.store.read_across_gaps(log, found.next, CHUNK).await?;
         found.next = chunk.next;
         found.head = chunk.head;
 

@@ -103,7 +103,7 @@ pub(crate) async fn change(
     };
 
     // The record precedes the wait, which ends if the client disconnects.
-    let report = app.node.change_keys(change).await?;
+    let report = app.node.distribute_key_change(change).await?;
     audit.record(&detail);
 
     let is_saved = app.node.wait_for_saved_keyring().await;

@@ -99,7 +99,7 @@ pub(crate) async fn leave_cluster(app: &App, audit: &Audit) -> Result<LeaveRepor
 
     // The caller may start another agent on the same ports as soon as it has the response.
     tokio::select! {
-        () = app.views.await_rereads(|| app.node.snapshot()) => {}
+        () = app.views.await_rereads(&app.node) => {}
         () = app.stopping() => {}
     }
     Ok(report)
@@ -125,13 +125,12 @@ pub(crate) async fn reload(
 
 pub(crate) async fn reload_settings(agent: &Agent, audit: &Audit) -> Result<api::Reload, Problem> {
     let refuse = |detail: &str| Problem::new(StatusCode::CONFLICT, detail);
-    let Some(reloads) = &agent.reloads else {
-        return Err(refuse(
-            "this server is part of another program; reload that program",
-        ));
-    };
     audit.record("asked the agent to reload");
-    let result = reloads.request().await.ok_or_else(|| stopped(Stopped))?;
+    let result = agent
+        .reloads
+        .request()
+        .await
+        .ok_or_else(|| stopped(Stopped))?;
     match result.failure() {
         Some(failure) => Err(refuse(&failure)),
         None => Ok(result),
@@ -160,14 +159,13 @@ pub(crate) async fn restart(
 ) -> Result<Response, Problem> {
     query.allow(&[])?;
     let refuse = |detail: &str| Problem::new(StatusCode::CONFLICT, detail);
-    let Some(restarts) = &agent.restarts else {
-        return Err(refuse(
-            "this agent is part of another program; restart that program",
-        ));
-    };
     audit.record("asked the agent to restart");
     let (reply, answer) = oneshot::channel();
-    restarts.send(reply).await.map_err(|_| stopped(Stopped))?;
+    agent
+        .restarts
+        .send(reply)
+        .await
+        .map_err(|_| stopped(Stopped))?;
     let answer = answer.await.map_err(|_| stopped(Stopped))?;
     Ok(announced(&app, answer.map_err(|reason| refuse(&reason))?))
 }

@@ -10,6 +10,7 @@ use axum::response::{IntoResponse, Response};
 use serde_json::json;
 
 use crate::api::{self, schema};
+use crate::daemon::catalog::Views;
 use crate::daemon::http::caller::Caller;
 use crate::daemon::http::extract::etag::is_not_modified;
 use crate::daemon::http::extract::path::path_text;
@@ -20,7 +21,7 @@ use crate::daemon::http::render::Output;
 use crate::daemon::http::state::App;
 use crate::daemon::http::table::filter::Filter;
 use crate::member::NodeName;
-use crate::node::{Doubts, MemberView, ServiceCache, Snapshot};
+use crate::node::{MemberView, ServiceCache, Snapshot};
 
 /// The default `wait` of a blocking query.
 const WAIT_DEFAULT: Duration = Duration::from_secs(5 * 60);
@@ -77,25 +78,18 @@ async fn table(app: &App, filter: Filter) -> Result<(u64, Response), Problem> {
     if filter.service().is_some() {
         let read = app.read_view(&key, move |view, output| {
             let members = filter.select(view).map(|(member, ..)| member);
-            write(
-                &view.snapshot,
-                view.doubts(),
-                &cache,
-                &filter,
-                members,
-                output,
-            )
+            write(&view.snapshot, &cache, &filter, members, output)
         });
         return read.await;
     }
 
     let read = app.read_snapshot(&key, move |app, output| {
-        let (snapshot, doubts) = app.views.authority.read(|| app.node.snapshot());
+        let snapshot = app.node.snapshot();
         let members = snapshot
             .members
             .iter()
             .filter(|member| filter.matches(member));
-        write(&snapshot, &doubts, &cache, &filter, members, output)?;
+        write(&snapshot, &cache, &filter, members, output)?;
         Ok(snapshot.index)
     });
     read.await
@@ -103,7 +97,6 @@ async fn table(app: &App, filter: Filter) -> Result<(u64, Response), Problem> {
 
 fn write<'a>(
     snapshot: &'a Snapshot,
-    doubts: &Doubts,
     cache: &ServiceCache,
     filter: &Filter,
     members: impl Iterator<Item = &'a MemberView>,
@@ -112,7 +105,7 @@ fn write<'a>(
     let steps = snapshot.members.len() * (filter.steps() + STEPS_PER_MEMBER);
     output.meter.spend(steps)?;
     // The members are the last field, and are converted one at a time to save memory.
-    let head = serde_json::to_string(&api::Table::without_members(snapshot, doubts))?;
+    let head = serde_json::to_string(&api::Table::without_members(snapshot))?;
     output.text(head.trim_end_matches("[]}"))?;
     output.list(members.map(|member| Ok(api::Member::cached(member, Some(cache)))))?;
     output.text("}")
@@ -226,7 +219,7 @@ async fn wait_for_change(caller: &Caller, after: u64, wait: Duration) -> Result<
         let grown = async {
             while app.node.snapshot().index == after {
                 if changes.changed().await.is_err() {
-                    return app.views.outlast_node().await;
+                    return Views::outlast(&app.node).await;
                 }
             }
         };

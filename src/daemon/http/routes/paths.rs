@@ -33,7 +33,7 @@ pub(crate) async fn show(
     let head = [(header::CACHE_CONTROL, HeaderValue::from_static("no-store"))];
     let snapshot = app.node.snapshot();
     let mut paths = api::Paths::new(&snapshot, &report);
-    paths.rtt_max_ms = app.node.round_trip_max().await.map(ms);
+    paths.rtt_max_ms = app.node.round_trip_max().await.ok().map(ms);
     let lost = app.node.lost_segments().await.map_err(stopped)?;
     paths.segments_lost = lost.iter().map(ToString::to_string).collect();
 
@@ -94,7 +94,7 @@ impl api::Paths {
 }
 
 impl api::Path {
-    fn new(path: &PathReport) -> Self {
+    pub(in crate::daemon::http) fn new(path: &PathReport) -> Self {
         api::Path {
             member: path.member.to_string(),
             address: path.address,

@@ -112,8 +112,8 @@ pub(crate) async fn send(
 
     let (mut query, patterns) = body.into_query(key_of(&headers)?.is_some())?;
     if !patterns.is_empty() {
-        let node = app.node.clone();
-        let job = move |meter: &Meter| matching(&node.snapshot().members, &patterns, meter);
+        let owner = app.clone();
+        let job = move |meter: &Meter| matching(&owner.node.snapshot().members, &patterns, meter);
         let matched = app
             .renderer
             .workers

@@ -249,7 +249,7 @@ impl Selection {
     }
 
     fn check(&self, view: &View) -> Result<(), Problem> {
-        match self.is_for_routing() && !view.is_serving {
+        match self.is_for_routing() && !view.snapshot.may_answer() {
             true => Err(not_ready(&view.snapshot)),
             false => Ok(()),
         }
@@ -261,7 +261,7 @@ impl Selection {
             return Ok(());
         }
         output.text(r#""known_members":"#)?;
-        output.list(view.known_members().map(NodeName::as_str).map(Ok))?;
+        output.list(view.snapshot.known_members().map(NodeName::as_str).map(Ok))?;
         output.text(",")
     }
 

@@ -2,11 +2,12 @@
 
 use crate::api;
 use crate::member::Status;
-use crate::node::{Doubts, Snapshot};
+use crate::node::Snapshot;
 
 impl<'a> api::Table<'a> {
     /// The table without its members.
-    pub(crate) fn without_members(snapshot: &'a Snapshot, doubts: &Doubts) -> Self {
+    pub(crate) fn without_members(snapshot: &'a Snapshot) -> Self {
+        let doubts = &snapshot.authority.doubts;
         api::Table {
             cluster: snapshot.cluster.as_str().into(),
             local: snapshot.local.as_str().into(),

@@ -1,13 +1,28 @@
 //! The convergence route.
 
+use std::sync::Arc;
 use std::time::Duration;
 
-use serde_json::json;
+use axum::body::to_bytes;
+use axum::extract::FromRequestParts;
+use axum::http::Request;
+use serde_json::{Value, json};
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep};
 
-use super::api::{Api, SOON};
+use super::api::Api;
+use super::nodes::{join, n1, patient};
 use super::snapshot;
-use crate::node::Snapshot;
-use crate::protocol::Laggard;
+use crate::daemon::catalog::Views;
+use crate::daemon::embedded::EmbeddedAgent;
+use crate::daemon::http::budgets::Budgets;
+use crate::daemon::http::caller::Caller;
+use crate::daemon::http::extract::query::Parameters;
+use crate::daemon::http::routes::agreement::show;
+use crate::daemon::http::state::{App, Process};
+use crate::node::{Node, Snapshot, TestNetwork};
+use crate::protocol::{Direction, Laggard, Transport};
+use crate::wire::MessageKind;
 
 /// n2 is not known to hold the table.
 fn differing() -> Snapshot {
@@ -44,35 +59,96 @@ async fn agreement_has_the_promised_shape() {
     assert_eq!(api.get("/v1/self").await.json()["agreement"]["agree"], 1);
 }
 
-#[tokio::test]
+/// Calls the handler without a socket, so that it works in virtual time.
+async fn agreement(agent: &EmbeddedAgent, query: &str) -> Value {
+    let (_running, stop) = watch::channel(());
+    let app = App::new(
+        agent.node().clone(),
+        Arc::clone(&agent.store),
+        Arc::clone(&agent.metrics),
+        Process::default(),
+        Arc::new(Views::new(false, agent)),
+        Budgets::new(1, Arc::clone(&agent.metrics)),
+        stop,
+    );
+    let request = Request::get(format!("/v1/agreement?{query}"));
+    let (mut parts, ()) = request.body(()).unwrap().into_parts();
+    let caller = Caller::from_request_parts(&mut parts, &app).await.unwrap();
+
+    let response = show(caller, Parameters::of(&parts.uri).unwrap()).await;
+    let body = to_bytes(response.unwrap().into_body(), usize::MAX).await;
+    serde_json::from_slice(&body.unwrap()).unwrap()
+}
+
+async fn pair() -> (TestNetwork, EmbeddedAgent, Node) {
+    let network = TestNetwork::new(1);
+    let agent = EmbeddedAgent::in_memory(n1(&network)).await.unwrap();
+    let peer = join(&agent, patient(&network, "n2")).await;
+    (network, agent, peer)
+}
+
+/// Makes a change that n2 does not learn of, and waits until n1 no longer repeats it.
+async fn diverge(network: &TestNetwork, node: &Node) {
+    network.partition(&["n1"], &["n2"]);
+    node.set_tag("zone", "b").await.unwrap();
+    sleep(Duration::from_secs(10)).await;
+}
+
+/// The number of reports that `node` sends in the next ten seconds.
+async fn reports(node: &Node) -> u64 {
+    let label = (Direction::Sent, MessageKind::News, Transport::Datagram);
+    let sent = || node.snapshot().node.stats.messages.get(label);
+    let before = sent();
+    sleep(Duration::from_secs(10)).await;
+    sent() - before
+}
+
+#[tokio::test(start_paused = true)]
 async fn waiting_speeds_up_reports_and_ends_on_convergence() {
-    let api = Api::serve(differing()).await;
-    let read = api.get("/v1/agreement?wait=10m&pause=100ms");
-    let agreed = async {
-        while api.node.waits().is_empty() {
-            tokio::time::sleep(Duration::from_millis(2)).await;
-        }
-        api.node
-            .change(|shown| shown.agreement = snapshot().agreement);
+    let (network, agent, _peer) = pair().await;
+    // The request for reports that came with the join has ended by then.
+    sleep(Duration::from_secs(120)).await;
+    diverge(&network, &agent).await;
+
+    let started = Instant::now();
+    let heal = async {
+        let count = reports(&agent).await;
+        network.heal();
+        count
     };
-    let both = async { tokio::join!(read, agreed).0 };
-    let answer = tokio::time::timeout(SOON, both).await.expect("in time");
-    assert_eq!(answer.json()["converged"], true);
-    let asked = (Duration::from_secs(600), Duration::from_millis(100));
-    assert_eq!(api.node.waits(), [asked]);
+    let (body, count) = tokio::join!(agreement(&agent, "wait=10m&pause=100ms"), heal);
+    assert!((80..=120).contains(&count), "{count} reports");
+    assert_eq!(body["converged"], true);
+    assert!(started.elapsed() < Duration::from_secs(60));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_timed_out_wait_lists_the_laggards() {
+    let (network, agent, _peer) = pair().await;
+    diverge(&network, &agent).await;
+
+    let started = Instant::now();
+    let body = agreement(&agent, "wait=3s").await;
+    assert_eq!(body["laggards"], json!(["n2"]));
+    assert_eq!(started.elapsed().as_secs(), 3);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_wait_in_a_converged_cluster_speeds_up_nothing() {
+    let (network, agent, _peer) = pair().await;
+    sleep(Duration::from_secs(120)).await;
+
+    let started = Instant::now();
+    assert_eq!(agreement(&agent, "wait=10m").await["converged"], true);
+    assert_eq!(started.elapsed(), Duration::ZERO);
+
+    diverge(&network, &agent).await;
+    assert_eq!(reports(&agent).await, 0);
 }
 
 #[tokio::test]
-async fn a_timed_out_wait_lists_the_laggards() {
-    let api = Api::serve(differing()).await;
-    let answer = api.get("/v1/agreement?wait=20ms").await;
-    assert_eq!(
-        (answer.status, &answer.json()["laggards"]),
-        (200, &json!(["n2"]))
-    );
-    let agreeing = Api::serve(snapshot()).await;
-    assert_eq!(agreeing.get("/v1/agreement?wait=10m").await.status, 200);
-    assert_eq!(agreeing.node.waits(), [], "nobody has to hurry");
+async fn invalid_parameters_are_refused() {
+    let api = Api::serve(snapshot()).await;
     for wrong in ["pause=1ms", "pause=2s", "wait=soon", "patience=1"] {
         assert_eq!(
             api.get(&format!("/v1/agreement?{wrong}")).await.status,

@@ -1,41 +1,145 @@
 //! A test server, and a minimal HTTP client that can send invalid requests.
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use arc_swap::ArcSwap;
 use serde_json::Value;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{mpsc, oneshot};
-use tokio::task::JoinHandle;
+use tokio::sync::{mpsc, oneshot, watch};
+use tokio::task::{JoinHandle, JoinSet};
 
-use super::fake::FakeNode;
+use super::nodes::lone;
+use super::stage::Stage;
 use crate::daemon::catalog::Views;
 use crate::daemon::credentials::Credentials;
-use crate::daemon::http::serve::serve_on;
+use crate::daemon::embedded::EmbeddedAgent;
+use crate::daemon::history::History;
 use crate::daemon::http::server::connection::Listener;
-use crate::daemon::http::{Membership, State, Writes};
+use crate::daemon::http::{ConfigState, Reloads, Rules, Subsystems, Writes, serve};
+use crate::daemon::registry::{Registry, Restored};
 use crate::daemon::settings::HttpSecurity;
 use crate::daemon::store::SqliteStore;
 use crate::daemon::telemetry::Metrics;
 use crate::member::{Generation, NodeId};
-use crate::node::{Durable, Kept, Snapshot, Store};
+use crate::node::{Builder, Durable, Kept, Node, Snapshot, Store};
 
 /// A generous timeout for operations that should be immediate.
 pub(super) const SOON: Duration = Duration::from_secs(20);
 
-/// A server and the node it shows.
+/// A server and its node.
 pub(super) struct Api {
-    pub(super) node: Arc<FakeNode>,
-    /// The store's durability notifications. The fake node does not gossip them.
-    pub(super) durable: mpsc::UnboundedReceiver<Durable>,
+    pub(super) node: Node,
     pub(super) views: Arc<Views>,
     pub(super) credentials: Arc<Credentials>,
     pub(super) address: SocketAddr,
+    staged: Mutex<Option<Staged>>,
+    /// The number of the node's handles, each of which holds a receiver of the index.
+    handles: usize,
     stop: oneshot::Sender<()>,
     task: JoinHandle<()>,
+    _catalog: JoinSet<()>,
+}
+
+/// The state that a server shows.
+pub(super) enum Source {
+    Node(Box<Builder>),
+    /// Only [`Api::change`] changes it, so tests of writes need a node.
+    Snapshot(Box<Snapshot>),
+}
+
+impl From<Builder> for Source {
+    fn from(builder: Builder) -> Self {
+        Source::Node(builder.into())
+    }
+}
+
+impl From<Snapshot> for Source {
+    fn from(snapshot: Snapshot) -> Self {
+        Source::Snapshot(snapshot.into())
+    }
+}
+
+struct Staged {
+    stage: Stage,
+    /// The events that the store has accepted. Nobody gossips them.
+    _durable: mpsc::UnboundedReceiver<Durable>,
+}
+
+impl Source {
+    async fn start(self) -> (Subsystems, Option<Staged>) {
+        let snapshot = match self {
+            Source::Snapshot(snapshot) => *snapshot,
+            Source::Node(builder) => {
+                let agent = EmbeddedAgent::in_memory(*builder).await.expect("starts");
+                let node = agent.node().clone();
+                return (subsystems(node, agent.store, agent.metrics), None);
+            }
+        };
+        let (stage, node) = Stage::new(lone().spawn().await.expect("starts"), snapshot);
+
+        let generation = Generation(1_764_516_000);
+        let store = SqliteStore::in_memory("default", generation, NodeId(1)).expect("memory");
+        let (durable, _durable) = mpsc::unbounded_channel();
+        store.follow(Kept {
+            events: node.events().clone(),
+            local: node.snapshot().local.clone(),
+            snapshot: Arc::clone(&stage.slot),
+            generation,
+            durable,
+        });
+
+        let metrics = Arc::new(Metrics::new());
+        store.count_in(&metrics);
+        let staged = Staged { stage, _durable };
+        (subsystems(node, store.into(), metrics), Some(staged))
+    }
+}
+
+/// No process manages the node, so it saves nothing, and cannot reload or restart.
+fn subsystems(node: Node, store: Arc<SqliteStore>, metrics: Arc<Metrics>) -> Subsystems {
+    let owner = node.clone();
+    let registry = Registry::start(Restored::default(), move |changes, expected| {
+        let node = owner.clone();
+        Box::pin(async move { node.change_services(changes, expected).await })
+    });
+    Subsystems {
+        views: Arc::new(Views::new(false, &node)),
+        node,
+        store,
+        metrics,
+        registry,
+        history: History::default(),
+        reported: Vec::new(),
+        locks: None,
+        restarts: mpsc::channel(1).0,
+        reloads: Reloads {
+            requests: mpsc::channel(1).0,
+            state: watch::channel(ConfigState::default()).1,
+        },
+        key_file: None,
+        dns: Some(([127, 0, 0, 1], 8600).into()),
+        connections: None,
+        writes: Writes::On,
+        credentials: no_credentials().into(),
+        access: Rules::default(),
+    }
+}
+
+fn no_credentials() -> Credentials {
+    Credentials::load(&HttpSecurity::default()).expect("no files")
+}
+
+/// Waits until `condition` holds.
+pub(super) async fn until(mut condition: impl AsyncFnMut() -> bool) {
+    let poll = async {
+        while !condition().await {
+            tokio::time::sleep(Duration::from_millis(2)).await;
+        }
+    };
+    tokio::time::timeout(SOON, poll).await.expect("in time");
 }
 
 /// A parsed response.
@@ -47,59 +151,81 @@ pub(super) struct Answer {
 }
 
 impl Api {
-    /// Serves `snapshot`.
-    pub(super) async fn serve(snapshot: Snapshot) -> Self {
-        Self::serve_with(snapshot, Writes::On, |listener| listener).await
+    pub(super) async fn serve(source: impl Into<Source>) -> Self {
+        Self::serve_with(source, Writes::On, |listener| listener).await
     }
 
-    /// Serves `snapshot` with other rules or limits.
+    /// Serves `source` with other rules or limits.
     pub(super) async fn serve_with(
-        snapshot: Snapshot,
+        source: impl Into<Source>,
         writes: Writes,
         adjust: impl FnOnce(Listener) -> Listener,
     ) -> Self {
-        let credentials = Credentials::load(&HttpSecurity::default()).expect("no files");
-        Self::serve_authenticated(snapshot, (writes, credentials), adjust).await
+        Self::serve_authenticated(source, (writes, no_credentials()), adjust).await
     }
 
-    /// Serves `snapshot` with authentication.
+    /// Serves `source` with authentication.
     pub(super) async fn serve_authenticated(
-        snapshot: Snapshot,
+        source: impl Into<Source>,
         (writes, credentials): (Writes, Credentials),
         adjust: impl FnOnce(Listener) -> Listener,
     ) -> Self {
         support::watchdog::watch();
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("loopback");
         let address = listener.local_addr().expect("bound");
-        let node = FakeNode::new(snapshot);
-        let (store, durable) = store(&node);
-        let metrics = Arc::new(Metrics::new());
-        store.count_in(&metrics);
+
+        let (mut subsystems, staged) = source.into().start().await;
         let credentials = Arc::new(credentials);
-        let state = State {
-            node: node.clone(),
-            store,
-            metrics,
-            writes,
-            credentials: Arc::clone(&credentials),
-            dns: Some(([127, 0, 0, 1], 8600).into()),
-        };
+        subsystems.writes = writes;
+        subsystems.credentials = Arc::clone(&credentials);
+
+        let node = subsystems.node.clone();
+        let views = Arc::clone(&subsystems.views);
+        let mut catalog = JoinSet::new();
+        catalog.spawn(Arc::clone(&views).follow(node.clone()));
+
         let (stop, stopped) = oneshot::channel();
         let shutdown = async {
             let _ = stopped.await;
         };
         let bounded = adjust(Listener::new([listener], 8));
-        let views = Arc::default();
-        let task = tokio::spawn(serve_on(bounded, state, Arc::clone(&views), shutdown));
         Api {
             node,
-            durable,
             views,
             credentials,
             address,
+            handles: staged.as_ref().map_or(0, |staged| staged.stage.receivers()),
+            staged: Mutex::new(staged),
             stop,
-            task,
+            task: tokio::spawn(serve::run(bounded, subsystems, shutdown)),
+            _catalog: catalog,
         }
+    }
+
+    fn with_stage<T>(&self, action: impl FnOnce(&Stage) -> T) -> T {
+        let staged = self.staged.lock().expect("unpoisoned");
+        action(&staged.as_ref().expect("a built snapshot").stage)
+    }
+
+    /// Edits the built snapshot.
+    pub(super) fn change(&self, edit: impl FnOnce(&mut Snapshot)) {
+        self.with_stage(|stage| stage.change(edit));
+    }
+
+    /// Ends the changes of the built snapshot, like a node that stops.
+    pub(super) fn end_changes(&self) {
+        self.staged.lock().expect("unpoisoned").take();
+    }
+
+    /// The number of requests that await a change of the built snapshot's index.
+    pub(super) fn blocked_readers(&self) -> usize {
+        self.with_stage(Stage::receivers) - self.handles
+    }
+
+    /// The number of user events in the log.
+    pub(super) async fn user_events(&self) -> usize {
+        let page = self.get("/v1/events?kind=user").await.json();
+        page["events"].as_array().expect("a list").len()
     }
 
     /// Reads `target`.
@@ -157,22 +283,6 @@ impl Api {
     }
 }
 
-/// An in-memory store for the node's log.
-pub(super) fn store(node: &FakeNode) -> (Arc<SqliteStore>, mpsc::UnboundedReceiver<Durable>) {
-    let generation = Generation(1_764_516_000);
-    let store = SqliteStore::in_memory("default", generation, NodeId(1)).expect("memory");
-    let (sender, durable) = mpsc::unbounded_channel();
-    let snapshot = node.snapshot();
-    store.follow(Kept {
-        events: node.log.clone(),
-        local: snapshot.local.clone(),
-        snapshot: Arc::new(ArcSwap::new(snapshot)),
-        generation,
-        durable: sender,
-    });
-    (Arc::new(store), durable)
-}
-
 impl Answer {
     fn parse(text: &str) -> Self {
         let (head, body) = text.split_once("\r\n\r\n").unwrap_or((text, ""));
@@ -208,6 +318,16 @@ impl Answer {
         members
             .iter()
             .map(|member| member["name"].as_str().expect("name").to_owned())
+            .collect()
+    }
+
+    /// The results of a join by address. The response lists them as they arrive.
+    pub(super) fn join_results(&self) -> BTreeMap<String, Value> {
+        let json = self.json();
+        let results = json["results"].as_array().expect("results").iter();
+        let address = |result: &Value| result["address"].as_str().expect("address").to_owned();
+        results
+            .map(|result| (address(result), result.clone()))
             .collect()
     }
 

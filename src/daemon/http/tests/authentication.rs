@@ -5,7 +5,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
 use super::api::Api;
-use super::snapshot;
+use super::nodes::lone;
 use crate::daemon::credentials::Credentials;
 use crate::daemon::http::Writes;
 use crate::daemon::settings::HttpSecurity;
@@ -44,7 +44,7 @@ fn both() -> TokenFile {
 
 async fn guarded(file: &TokenFile) -> Api {
     let credentials = Credentials::load(&file.security()).expect("right");
-    Api::serve_authenticated(snapshot(), (Writes::On, credentials), |listener| listener).await
+    Api::serve_authenticated(lone(), (Writes::On, credentials), |listener| listener).await
 }
 
 /// This includes loopback, which other users of the host can reach.
@@ -52,9 +52,19 @@ async fn guarded(file: &TokenFile) -> Api {
 async fn every_change_needs_a_token_and_no_read_does() {
     let file = both();
     let api = guarded(&file).await;
+    for path in [
+        "/livez",
+        "/readyz",
+        "/metrics",
+        "/v1/members",
+        "/v1/self",
+        "/openapi.json",
+    ] {
+        assert_eq!(api.get(path).await.status, 200, "{path}");
+    }
     for (method, path, body) in [
         ("POST", "/v1/events", EVENT),
-        ("POST", "/v1/join", r#"{"addresses": ["joined"]}"#),
+        ("POST", "/v1/join", r#"{"addresses": ["n2"]}"#),
         ("POST", "/v1/leave", "{}"),
         ("POST", "/v1/maintenance", r#"{"for": "60s"}"#),
         ("DELETE", "/v1/maintenance", ""),
@@ -89,16 +99,6 @@ async fn every_change_needs_a_token_and_no_read_does() {
         }
     }
     assert!(changes >= 11, "{changes}");
-    for path in [
-        "/livez",
-        "/readyz",
-        "/metrics",
-        "/v1/members",
-        "/v1/self",
-        "/openapi.json",
-    ] {
-        assert_eq!(api.get(path).await.status, 200, "{path}");
-    }
 }
 
 #[tokio::test]
@@ -128,7 +128,7 @@ async fn a_wrong_token_is_refused_and_counted_and_has_no_effect() {
         .await;
     twice.problem(401);
     api.post("/v1/events", EVENT).await.problem(401);
-    assert_eq!(api.node.log.head(), 0, "nothing was sent");
+    assert_eq!(api.user_events().await, 0, "nothing was sent");
     let text = api.get("/metrics").await.body;
     for line in [
         "rumord_http_refused_total{reason=\"wrong-token\"} 7",
@@ -196,7 +196,7 @@ async fn two_principals_with_one_key_are_independent() {
     api.send("POST", "/v1/events", &[JSON, key], EVENT)
         .await
         .problem(401);
-    assert_eq!(api.node.log.head(), 2);
+    assert_eq!(api.user_events().await, 2);
 }
 
 #[tokio::test]

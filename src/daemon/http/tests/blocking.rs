@@ -1,21 +1,11 @@
 //! Blocking queries.
 
-use std::sync::atomic::Ordering;
-use std::time::Duration;
-
-use super::api::{Answer, Api, SOON};
+use super::api::{Answer, Api, until};
 use super::snapshot;
 
 /// Waits until `count` readers are blocked.
 async fn blocked(api: &Api, count: usize) {
-    let poll = async {
-        while api.node.followers() < count {
-            tokio::time::sleep(Duration::from_millis(2)).await;
-        }
-    };
-    tokio::time::timeout(SOON, poll)
-        .await
-        .expect("readers block");
+    until(async || api.blocked_readers() >= count).await;
 }
 
 /// Runs a blocked read of index 42 and `act` once it is blocked.
@@ -33,8 +23,8 @@ async fn a_query_blocks_until_the_index_changes() {
     let api = Api::serve(snapshot()).await;
     let answer = while_blocked(&api, || {
         // A newer sample without a change of the index does not end the wait.
-        api.node.change(|snapshot| snapshot.members[0].phi = 1.0);
-        api.node.change(|snapshot| snapshot.index = 43);
+        api.change(|snapshot| snapshot.members[0].phi = 1.0);
+        api.change(|snapshot| snapshot.index = 43);
     })
     .await;
     assert_eq!(answer.status, 200);
@@ -77,7 +67,7 @@ async fn a_timed_out_query_returns_the_current_table() {
 #[tokio::test]
 async fn a_stopped_node_ends_the_wait() {
     let api = Api::serve(snapshot()).await;
-    let answer = while_blocked(&api, || api.node.stop()).await;
+    let answer = while_blocked(&api, || api.end_changes()).await;
     assert_eq!(
         (answer.status, answer.json()["index"].as_u64()),
         (200, Some(42))
@@ -87,7 +77,6 @@ async fn a_stopped_node_ends_the_wait() {
 #[tokio::test]
 async fn a_stopping_server_ends_the_wait_and_delivers_the_answer() {
     let api = Api::serve(snapshot()).await;
-    let node = api.node.clone();
     let request = format!(
         "GET /v1/members?index=42&wait=10m HTTP/1.1\r\nHost: {}\r\n\r\n",
         api.address
@@ -105,7 +94,6 @@ async fn a_stopping_server_ends_the_wait_and_delivers_the_answer() {
     support::stream::closed(outcome).expect("answered");
     let text = String::from_utf8_lossy(&bytes);
     assert!(text.starts_with("HTTP/1.1 200 OK"), "{text}");
-    drop(node);
 }
 
 /// Blocking queries must leave connections free for health checks.
@@ -135,10 +123,12 @@ async fn the_blocking_query_limit_leaves_room_for_health_checks() {
 #[tokio::test]
 async fn samples_are_taken_only_when_a_response_shows_them() {
     let api = Api::serve(snapshot()).await;
-    let taken = || api.node.sampled.swap(0, Ordering::Relaxed);
+    let taken = || api.node.take_sample_requests();
+    // The node has asked for its own first samples.
+    taken();
     while_blocked(&api, || {
         assert_eq!(taken(), 0);
-        api.node.change(|snapshot| snapshot.index = 43);
+        api.change(|snapshot| snapshot.index = 43);
     })
     .await;
     assert_eq!(taken(), 1);

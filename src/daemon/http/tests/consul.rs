@@ -219,7 +219,7 @@ async fn a_marked_member_is_avoided_unless_it_is_needed_or_this_node_is_marked()
 
     let passing = "/v1/health/service/web?passing";
     let mark = |position: usize| {
-        api.node.change(|shown| {
+        api.change(|shown| {
             shown.index += 1;
             mark_link(&mut shown.members[position]);
         });
@@ -264,7 +264,7 @@ async fn a_filter_sees_the_checks_that_a_suspect_member_is_listed_with() {
 #[tokio::test]
 async fn filters_narrow_and_near_sorts() {
     let api = serve().await;
-    api.node.change(|shown| {
+    api.change(|shown| {
         shown.members[2].rtt = Some(Duration::from_micros(5));
         if let Some(metadata) = &mut shown.members[1].metadata {
             Arc::make_mut(metadata).tags = [("zone".to_owned(), "c".to_owned())].into();
@@ -309,8 +309,7 @@ async fn filters_narrow_and_near_sorts() {
 async fn an_unready_node_serves_no_catalog() {
     let api = serve().await;
     assert_eq!(api.get("/v1/status/leader").await.json(), "10.0.0.1:7480");
-    api.node
-        .change(|shown| shown.node.readiness = Readiness::Joining);
+    api.change(|shown| shown.node.readiness = Readiness::Joining);
     for path in [
         "/v1/catalog/services",
         "/v1/health/service/web",
@@ -370,8 +369,7 @@ async fn a_higher_foreign_index_gets_the_result_again_and_then_blocks() {
     assert!(raised > foreign && latest(&api).await < foreign);
     let change = async {
         blocked(&api).await;
-        api.node
-            .change(|shown| shown.members[1].status = Status::Dead);
+        api.change(|shown| shown.members[1].status = Status::Dead);
     };
     let target = path(raised);
     let (answer, ()) = tokio::join!(api.get(&target), change);
@@ -385,13 +383,13 @@ async fn a_blocking_query_returns_when_its_result_changes() {
     let known = latest(&api).await;
     let answer = while_blocked(&api, "/v1/health/service/web", || {
         // A change to another service does not affect this query.
-        api.node.change(|shown| {
+        api.change(|shown| {
             shown.index = 43;
             if let Some(metadata) = &mut shown.members[0].metadata {
                 Arc::make_mut(metadata).services.push(service("x", 1, &[]));
             }
         });
-        api.node.change(|shown| {
+        api.change(|shown| {
             shown.index = 44;
             shown.members[1].status = Status::Dead;
         });
@@ -411,7 +409,7 @@ async fn unrelated_changes_do_not_wake_a_blocking_query() {
     let acted = async {
         blocked(&api).await;
         for index in 43..60 {
-            api.node.change(|shown| {
+            api.change(|shown| {
                 shown.index = index;
                 shown.members[1].status = Status::Dead;
             });
@@ -430,8 +428,7 @@ async fn unrelated_changes_do_not_wake_a_blocking_query() {
 async fn a_later_index_from_another_route_blocks_too() {
     let api = serve().await;
     let own = index(&api.get("/v1/catalog/service/db").await);
-    api.node
-        .change(|shown| shown.members[1].status = Status::Dead);
+    api.change(|shown| shown.members[1].status = Status::Dead);
     let later = index(&api.get("/v1/health/state/any").await);
     let started = std::time::Instant::now();
     let answer = api
@@ -444,11 +441,11 @@ async fn a_later_index_from_another_route_blocks_too() {
 #[tokio::test]
 async fn a_node_that_stops_or_leaves_ends_blocking_queries() {
     let api = serve().await;
-    let answer = while_blocked(&api, "/v1/health/state/any", || api.node.stop()).await;
+    let answer = while_blocked(&api, "/v1/health/state/any", || api.end_changes()).await;
     assert_eq!(answer.status, 200);
     let api = serve().await;
     let left = while_blocked(&api, "/v1/health/state/any", || {
-        api.node.change(|shown| {
+        api.change(|shown| {
             shown.index = 43;
             shown.node.readiness = Readiness::Leaving;
         });
@@ -475,7 +472,7 @@ async fn one_blocking_query_too_many_is_refused() {
         let third = api.get(&targets[2]).await;
         let detail = third.problem(503);
         assert!(detail.contains("too many blocking queries"), "{detail}");
-        api.node.stop();
+        api.end_changes();
     };
     let all = async { tokio::join!(first, second, refused) };
     let (first, second, ()) = tokio::time::timeout(SOON, all).await.expect("in time");
@@ -485,7 +482,7 @@ async fn one_blocking_query_too_many_is_refused() {
 #[tokio::test]
 async fn an_isolated_node_returns_no_empty_list() {
     let api = serve().await;
-    api.node.change(|shown| {
+    api.change(|shown| {
         isolate(shown);
         shown.members[3].status = Status::Dead;
         shown.members[0].metadata = None;
@@ -510,10 +507,9 @@ async fn an_isolated_node_returns_no_empty_list() {
 #[tokio::test]
 async fn isolation_ends_a_blocking_query_with_an_error() {
     let api = serve().await;
-    api.node
-        .change(|shown| shown.members[3].status = Status::Dead);
+    api.change(|shown| shown.members[3].status = Status::Dead);
     let path = "/v1/health/service/web?passing";
-    let answer = while_blocked(&api, path, || api.node.change(isolate)).await;
+    let answer = while_blocked(&api, path, || api.change(isolate)).await;
     answer.problem(503);
     let local = api.get("/v1/health/service/db?passing").await.json();
     assert_eq!(each(&local, "/Node/Node"), ["n1"]);
@@ -538,7 +534,7 @@ async fn an_empty_list_is_an_error_only_while_metadata_is_overdue() {
     let api = serve().await;
     let path = "/v1/health/service/other";
     let announce = |address| {
-        api.node.change(|shown| {
+        api.change(|shown| {
             shown.node.queues[2] = (crate::protocol::Queue::MetadataPulls, 1);
             (shown.members[1].metadata, shown.members[1].address) = (None, address);
         });
@@ -546,7 +542,6 @@ async fn an_empty_list_is_an_error_only_while_metadata_is_overdue() {
     announce(None);
     let overdue = || announce("10.0.0.2:7480".parse().ok());
     while_blocked(&api, path, overdue).await.problem(503);
-    api.node
-        .change(|shown| shown.members[1].status = Status::Dead);
+    api.change(|shown| shown.members[1].status = Status::Dead);
     assert_eq!(api.get(path).await.body, "[]");
 }

@@ -1,43 +1,50 @@
 //! Join, leave and forget, and their access checks.
 
-use serde_json::{Value, json};
+use std::time::Duration;
 
-use super::api::Api;
-use super::snapshot;
+use serde_json::json;
+
+use super::api::{Api, until};
+use super::nodes::{join, lone, n1, patient};
 use crate::daemon::http::Writes;
+use crate::node::TestNetwork;
 
 #[tokio::test]
 async fn join_answers_for_every_address() {
-    let api = Api::serve(snapshot()).await;
-    let body = r#"{"addresses": ["joined", "refused", "elsewhere", "unresolvable", "itself"]}"#;
+    let network = TestNetwork::new(1);
+    let api = Api::serve(n1(&network)).await;
+    let n2 = network.node("n2").spawn().await.unwrap();
+    let _n3 = join(&n2, network.node("n3")).await;
+    let _foreign = network.node("x").cluster("other").spawn().await.unwrap();
+
+    let body = r#"{"addresses": ["n2", "x", "elsewhere", "_no._srv", "n1"]}"#;
     let answer = api.post("/v1/join", body).await;
     assert_eq!(answer.status, 200);
-    let json = answer.json();
-    let results = json["results"].as_array().expect("results");
-    let outcomes: Vec<&Value> = results.iter().map(|result| &result["outcome"]).collect();
+    let results = answer.join_results();
+    let outcomes = ["n2", "x", "elsewhere", "_no._srv", "n1"].map(|at| &results[at]["outcome"]);
     assert_eq!(
         outcomes,
         ["joined", "refused", "unreachable", "unresolvable", "itself"]
     );
     assert_eq!(
-        results[0],
-        json!({"address": "joined", "outcome": "joined", "members": 3})
+        results["n2"],
+        json!({"address": "n2", "outcome": "joined", "members": 3})
     );
-    let detail = results[1]["detail"].as_str().expect("detail");
+    let detail = results["x"]["detail"].as_str().expect("detail");
     assert!(detail.contains("--cluster"), "{detail}");
 }
 
 #[tokio::test]
 async fn a_failed_join_lists_each_result() {
-    let api = Api::serve(snapshot()).await;
+    let api = Api::serve(lone()).await;
     let answer = api
-        .post("/v1/join", r#"{"addresses": ["elsewhere", "itself"]}"#)
+        .post("/v1/join", r#"{"addresses": ["elsewhere", "n1"]}"#)
         .await;
     answer.problem(502);
-    assert_eq!(answer.json()["results"][0]["outcome"], "unreachable");
-    assert_eq!(answer.json()["results"][1]["outcome"], "itself");
+    assert_eq!(answer.join_results()["elsewhere"]["outcome"], "unreachable");
+    assert_eq!(answer.join_results()["n1"]["outcome"], "itself");
     assert_eq!(
-        api.post("/v1/join", r#"{"addresses": ["itself"]}"#)
+        api.post("/v1/join", r#"{"addresses": ["n1"]}"#)
             .await
             .status,
         200
@@ -46,7 +53,7 @@ async fn a_failed_join_lists_each_result() {
 
 #[tokio::test]
 async fn invalid_join_bodies_are_explained() {
-    let api = Api::serve(snapshot()).await;
+    let api = Api::serve(lone()).await;
     let many = format!("{{\"addresses\": [{}\"a\"]}}", "\"a\",".repeat(64));
     for (body, reason) in [
         ("", "missing field `addresses`"),
@@ -66,21 +73,27 @@ async fn invalid_join_bodies_are_explained() {
 
 #[tokio::test]
 async fn leave_reports_acks_and_fails_on_a_stopped_node() {
-    let api = Api::serve(snapshot()).await;
+    let network = TestNetwork::new(1);
+    let api = Api::serve(n1(&network).leave_timeout(Duration::from_secs(3))).await;
+    let _n2 = join(&api.node, patient(&network, "n2")).await;
+    let n3 = join(&api.node, patient(&network, "n3")).await;
+    network.crash(&n3).await;
+
+    api.post("/v1/leave", r#"{"now": true}"#).await.problem(400);
     let answer = api.send("POST", "/v1/leave", &[], "").await;
     assert_eq!(answer.status, 202);
     assert_eq!(answer.json(), json!({"acknowledged": 1, "expected": 2}));
-    assert_eq!(api.post("/v1/leave", "{}").await.status, 202);
-    api.post("/v1/leave", r#"{"now": true}"#).await.problem(400);
-    api.node.stop();
     api.post("/v1/leave", "{}").await.problem(503);
     assert_eq!(api.get("/v1/members").await.status, 200);
+
+    let other = Api::serve(lone()).await;
+    assert_eq!(other.post("/v1/leave", "{}").await.status, 202);
 }
 
 #[tokio::test]
 async fn content_type_and_body_size_are_checked() {
-    let api = Api::serve(snapshot()).await;
-    let body = r#"{"addresses": ["joined"]}"#;
+    let api = Api::serve(lone()).await;
+    let body = r#"{"addresses": ["n1"]}"#;
     for wrong in [
         "Accept: */*",
         "Content-Type: text/plain",
@@ -107,10 +120,10 @@ async fn content_type_and_body_size_are_checked() {
 
 #[tokio::test]
 async fn changes_can_be_off_while_reads_are_served() {
-    let api = Api::serve_with(snapshot(), Writes::Off, |listener| listener).await;
+    let api = Api::serve_with(lone(), Writes::Off, |listener| listener).await;
     for route in ["/v1/join", "/v1/leave"] {
         let detail = api
-            .post(route, r#"{"addresses": ["joined"]}"#)
+            .post(route, r#"{"addresses": ["n1"]}"#)
             .await
             .problem(403);
         assert!(detail.contains("--http-writes"), "{detail}");
@@ -121,7 +134,7 @@ async fn changes_can_be_off_while_reads_are_served() {
 
 #[tokio::test]
 async fn dns_rebinding_and_cross_origin_writes_are_refused() {
-    let api = Api::serve(snapshot()).await;
+    let api = Api::serve(lone()).await;
     for host in [
         "Host: evil.example",
         "Host: localhost.evil.example:80",
@@ -155,48 +168,54 @@ async fn dns_rebinding_and_cross_origin_writes_are_refused() {
 /// The state and progress of a removal.
 #[tokio::test]
 async fn forget_reports_its_progress() {
-    let api = Api::serve(snapshot()).await;
-    for (name, expected) in [
-        (
-            "n3",
-            json!({"name": "n3", "state": "spreading", "known": 1, "alive": 2, "complete": false}),
-        ),
-        (
-            "gone",
-            json!({"name": "gone", "state": "spreading", "known": 2, "alive": 2, "complete": true}),
-        ),
-        (
-            "n2",
-            json!({"name": "n2", "state": "asking", "answer_within_ms": 2000}),
-        ),
-    ] {
-        let answer = forget(&api, name).await;
-        assert_eq!((answer.status, answer.json()), (202, expected), "{name}");
-    }
+    let network = TestNetwork::new(1);
+    let api = Api::serve(n1(&network)).await;
+    let _n2 = join(&api.node, patient(&network, "n2")).await;
+    let n3 = join(&api.node, patient(&network, "n3")).await;
+    n3.leave().await.unwrap();
+    until(async || api.get("/v1/members/n3").await.json()["status"] == "left").await;
+
+    let answer = forget(&api, "n3").await;
+    let spreading =
+        json!({"name": "n3", "state": "spreading", "known": 1, "alive": 2, "complete": false});
+    assert_eq!((answer.status, answer.json()), (202, spreading));
+    let complete =
+        json!({"name": "n3", "state": "spreading", "known": 2, "alive": 2, "complete": true});
+    until(async || forget(&api, "n3").await.json() == complete).await;
+
+    let answer = forget(&api, "n2").await;
+    let mut asking = answer.json();
+    let within = asking["answer_within_ms"].take().as_u64().expect("a time");
+    // A member gets its pause tolerance and a second.
+    assert!((120_000..=121_000).contains(&within), "{within}");
+    let expected = json!({"name": "n2", "state": "asking", "answer_within_ms": null});
+    assert_eq!((answer.status, asking), (202, expected));
+
+    until(async || forget(&api, "n2").await.status != 202).await;
+    let refused = forget(&api, "n2").await;
+    assert!(refused.problem(409).contains("it answered a probe"));
+    assert_eq!(refused.json()["state"], "refused");
 }
 
 /// hashicorp/serf PR#504: removing a member that does not exist was a success.
 #[tokio::test]
 async fn forget_errors_state_cause_and_remedy() {
-    let api = Api::serve(snapshot()).await;
+    let api = Api::serve(lone()).await;
     let long = "a".repeat(64);
     for (name, status, words) in [
         ("nosuch", 404, "GET /v1/members, lists them"),
         ("no%20name", 404, "no member \"no name\""),
         (long.as_str(), 404, "no member"),
         ("n1", 400, "rumord leave"),
-        ("running", 409, "it answered a probe 1 s ago"),
-        ("busy", 503, "retry"),
-        ("cut-off", 503, "cannot tell whether cut-off is running"),
-        ("early", 503, "/readyz"),
+        ("n3?force=maybe", 400, "force"),
     ] {
         let detail = forget(&api, name).await.problem(status);
         assert!(detail.contains(words), "{name}: {detail}");
     }
-    let refused = forget(&api, "running").await.json();
-    assert_eq!(refused["state"], "refused");
-    let detail = forget(&api, "n3?force=maybe").await.problem(400);
-    assert!(detail.contains("force"), "{detail}");
+
+    let joining = Api::serve(lone().join(["nowhere"])).await;
+    let detail = forget(&joining, "n2").await.problem(503);
+    assert!(detail.contains("/readyz"), "{detail}");
 }
 
 async fn forget(api: &Api, name: &str) -> super::api::Answer {

@@ -14,7 +14,7 @@ use crate::node::EVENTS_MAX;
 
 pub(super) fn append(api: &Api, count: usize) {
     for _ in 0..count {
-        api.node.log.append(SystemTime::now(), death(1).what);
+        api.node.events().append(SystemTime::now(), death(1).what);
     }
 }
 
@@ -169,7 +169,7 @@ async fn a_stalled_reader_is_disconnected() {
     // Overfill the socket buffers of a client that no longer reads. The server shares this thread, so
     // an append that waited for it would never return.
     append(&api, EVENTS_MAX);
-    assert_eq!(api.node.log.head(), EVENTS_MAX as u64);
+    assert_eq!(api.node.events().head(), EVENTS_MAX as u64);
     let cut = async {
         loop {
             append(&api, 100);

@@ -10,7 +10,6 @@ use serde_json::Value;
 
 use super::api::{Answer, Api};
 use crate::daemon::catalog::tests::offering;
-use crate::daemon::http::Membership;
 use crate::member::{Check, Health, ServiceChange, ServiceInstance, Status};
 use crate::node::{MemberView, Snapshot};
 
@@ -159,7 +158,7 @@ async fn slow_results_equal_a_rebuild_and_their_indexes_advance_only_with_them()
         let api = Api::serve(start).await;
         let mut previous = read_all(&api).await;
         for step in 0..80 {
-            api.node.change(|snapshot| change(&mut rng, snapshot));
+            api.change(|snapshot| change(&mut rng, snapshot));
             let rebuilt = Api::serve(Snapshot::clone(&api.node.snapshot())).await;
             let (current, expected) = (read_all(&api).await, read_all(&rebuilt).await);
             rebuilt.stop().await;
@@ -194,14 +193,14 @@ async fn a_query_blocks_with_its_previous_index_until_the_first_change_of_its_re
         let known = api.get(&path).await;
         let blocking = format!("{path}&index={}&wait=10m", index(&known));
         // This change falls between the client's requests.
-        api.node.change(|snapshot| change(&mut rng, snapshot));
+        api.change(|snapshot| change(&mut rng, snapshot));
         let until_changed = async {
             loop {
                 let current = api.get(&path).await;
                 if current.body != known.body || index(&current) != index(&known) {
                     return current;
                 }
-                api.node.change(|snapshot| change(&mut rng, snapshot));
+                api.change(|snapshot| change(&mut rng, snapshot));
             }
         };
         let (woken, expected) = tokio::join!(api.get(&blocking), until_changed);

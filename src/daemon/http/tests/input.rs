@@ -1,8 +1,11 @@
 //! Requests in the forms that people ordinarily type.
 
+use std::sync::Arc;
+
 use serde_json::json;
 
 use super::api::{Answer, Api};
+use super::nodes::lone;
 use super::snapshot;
 use crate::daemon::catalog::tests::{LONG_NAME, give_long_name, offering};
 
@@ -39,7 +42,10 @@ async fn every_tag_filter_accepts_both_separators() {
 #[tokio::test]
 async fn member_filters_accept_common_spellings() {
     let api = Api::serve(snapshot()).await;
-    put(&api, "/v1/self/tags", r#"{"url": "h:1?a=b,c"}"#).await;
+    api.change(|shown| {
+        let own = Arc::make_mut(shown.members[0].metadata.as_mut().unwrap());
+        own.tags = [("url".into(), "h:1?a=b,c".into())].into();
+    });
     for (query, names) in [
         ("status=ALIVE", &["n1", "n2"][..]),
         ("status=failed", &["n3"]),
@@ -56,7 +62,7 @@ async fn member_filters_accept_common_spellings() {
 
 #[tokio::test]
 async fn numbers_and_booleans_become_tag_values_as_written() {
-    let api = Api::serve(snapshot()).await;
+    let api = Api::serve(lone()).await;
     let expected = json!({"rack": "7", "v": "1.10", "ssd": "true"});
     for byte_order_mark in ["", "\u{feff}"] {
         let body = format!(r#"{byte_order_mark}{{"rack":7, "v": 1.10 , "ssd": true}}"#);
@@ -67,7 +73,7 @@ async fn numbers_and_booleans_become_tag_values_as_written() {
 
 #[tokio::test]
 async fn a_service_accepts_a_quoted_port_and_a_tag_list() {
-    let api = Api::serve(snapshot()).await;
+    let api = Api::serve(lone()).await;
     for (tags, expected) in [
         (r#"["primary", "v=2"]"#, json!({"primary": "", "v": "2"})),
         (r#"{"v": 2}"#, json!({"v": "2"})),
@@ -81,7 +87,9 @@ async fn a_service_accepts_a_quoted_port_and_a_tag_list() {
 
 #[tokio::test]
 async fn put_accepts_the_body_that_get_returned() {
-    let api = Api::serve(snapshot()).await;
+    let api = Api::serve(lone()).await;
+    let tagged = r#"{"port": 8080, "tags": {"v": "2"}}"#;
+    put(&api, "/v1/self/services/web", tagged).await;
     for path in ["/v1/self/tags", "/v1/self/services/web"] {
         let body = api.get(path).await.body;
         let answer = put(&api, path, &body).await;
@@ -96,7 +104,7 @@ async fn put_accepts_the_body_that_get_returned() {
 
 #[tokio::test]
 async fn a_json_payload_is_delivered_as_written() {
-    let api = Api::serve(snapshot()).await;
+    let api = Api::serve(lone()).await;
     let object = r#"{"z": 1.10, "a": [123456789012345678901234567890]}"#;
     for (fields, payload) in [
         (format!(r#""payload": {object}"#).as_str(), object),
@@ -115,16 +123,16 @@ async fn a_json_payload_is_delivered_as_written() {
 
 #[tokio::test]
 async fn join_addresses_may_be_one_string() {
-    let api = Api::serve(snapshot()).await;
+    let api = Api::serve(lone()).await;
     let list = api.post("/v1/join", r#"{"addresses": ["a", "b"]}"#).await;
     let string = api.post("/v1/join", r#"{"addresses": "a, b"}"#).await;
-    assert_eq!(string.json()["results"][1]["address"], "b");
-    assert_eq!(string.body, list.body);
+    assert!(string.join_results().keys().eq(["a", "b"]), "{string:?}");
+    assert_eq!(string.join_results(), list.join_results());
 }
 
 #[tokio::test]
 async fn a_duration_without_a_unit_gets_an_example() {
-    let api = Api::serve(snapshot()).await;
+    let api = Api::serve(lone()).await;
     let answer = api.post("/v1/maintenance", r#"{"for": 60}"#).await;
     assert!(answer.problem(400).contains("60s"));
 }

@@ -6,6 +6,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 use super::api::{Api, SOON};
+use super::nodes::lone;
 use super::snapshot;
 use crate::daemon::http::Writes;
 use crate::daemon::http::server::connection::Listener;
@@ -75,7 +76,7 @@ async fn blocked_and_idle_connections_outlast_the_timeout() {
 
 #[tokio::test]
 async fn a_client_that_closes_its_sending_side_gets_its_response() {
-    let api = Api::serve(snapshot()).await;
+    let api = Api::serve(lone()).await;
     let large = format!(r#"{{"large": "{}"}}"#, "x".repeat(50_000));
     let json = ["Content-Type: application/json"];
     assert_eq!(
@@ -182,7 +183,7 @@ async fn blocking_queries_are_not_evicted() {
     let read = api.get("/v1/members?index=42&wait=60s");
     let crowd = async {
         let blocked = async {
-            while api.node.followers() == 0 {
+            while api.blocked_readers() == 0 {
                 tokio::task::yield_now().await;
             }
         };
@@ -194,7 +195,7 @@ async fn blocking_queries_are_not_evicted() {
             silent.push(TcpStream::connect(api.address).await.expect("connects"));
         }
         assert_eq!(api.get("/livez").await.status, 200);
-        api.node.change(|snapshot| snapshot.index = 43);
+        api.change(|snapshot| snapshot.index = 43);
         silent
     };
     let (answer, _silent) = tokio::join!(read, crowd);

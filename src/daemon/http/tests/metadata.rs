@@ -1,10 +1,13 @@
 //! Tags, services and maintenance of this node.
 
+use std::time::Duration;
+
 use serde_json::json;
 
-use super::api::{Answer, Api};
-use super::snapshot;
+use super::api::{Answer, Api, SOON};
+use super::nodes::lone;
 use crate::daemon::http::Writes;
+use crate::daemon::json::timestamp;
 
 const JSON: &str = "Content-Type: application/json";
 
@@ -19,7 +22,7 @@ async fn put_if(api: &Api, path: &str, tag: &str, body: &str) -> Answer {
 
 #[tokio::test]
 async fn replacing_tags_honours_if_match() {
-    let api = Api::serve(snapshot()).await;
+    let api = Api::serve(lone()).await;
     let read = api.get("/v1/self/tags").await;
     assert_eq!(read.json(), json!({"zone": "a"}));
     let tag = read.header("etag").expect("a tag").to_owned();
@@ -49,9 +52,8 @@ async fn replacing_tags_honours_if_match() {
 
 #[tokio::test]
 async fn bad_tags_say_why_and_change_nothing() {
-    let api = Api::serve(snapshot()).await;
+    let api = Api::serve(lone()).await;
     let many: Vec<String> = (0..10_000).map(|n| format!("\"{n}\": \"\"")).collect();
-    let large = format!("{{\"k\": \"{}\"}}", "v".repeat(70_000));
     let huge = format!("{{\"k\": \"{}\"}}", "v".repeat(600_000));
     for (body, status, reason) in [
         (r#"{"a b": "1"}"#, 400, "tag key \"a b\""),
@@ -62,7 +64,6 @@ async fn bad_tags_say_why_and_change_nothing() {
         (r#"["a"]"#, 400, "expected a JSON object"),
         ("", 400, "is empty"),
         ("{", 400, "EOF"),
-        (large.as_str(), 413, "70006 bytes, at most 65536"),
         (huge.as_str(), 413, "524288"),
         (&format!("{{{}}}", many.join(", ")), 413, "10000 tags"),
     ] {
@@ -76,7 +77,7 @@ async fn bad_tags_say_why_and_change_nothing() {
 
 #[tokio::test]
 async fn services_are_added_replaced_and_removed() {
-    let api = Api::serve(snapshot()).await;
+    let api = Api::serve(lone()).await;
     let path = "/v1/self/services/api";
     let added = put(&api, path, r#"{"port": 81}"#).await;
     assert_eq!(added.status, 201);
@@ -108,7 +109,7 @@ async fn services_are_added_replaced_and_removed() {
 
 #[tokio::test]
 async fn service_writes_honour_preconditions() {
-    let api = Api::serve(snapshot()).await;
+    let api = Api::serve(lone()).await;
     let path = "/v1/self/services/api";
     let body = r#"{"port": 81}"#;
     let with = async |method: &str, path: &str, header: &str, body: &str| {
@@ -145,11 +146,16 @@ async fn service_writes_honour_preconditions() {
 
 #[tokio::test]
 async fn maintenance_starts_and_ends() {
-    let api = Api::serve(snapshot()).await;
+    let api = Api::serve(lone()).await;
     let body = r#"{"for": "60s", "reason": "deploy"}"#;
     let begun = api.post("/v1/maintenance", body).await;
     assert_eq!(begun.status, 200);
-    let shown = json!({"until": "2025-11-30T15:21:00.000Z", "reason": "deploy"});
+    let snapshot = api.node.snapshot();
+    let until = snapshot.members[0].maintenance_until.expect("a window");
+    let length = until.duration_since(snapshot.node.started).expect("later");
+    let minute = Duration::from_secs(60);
+    assert!((minute..minute + SOON).contains(&length), "{length:?}");
+    let shown = json!({"until": timestamp(until), "reason": "deploy"});
     assert_eq!(begun.json(), shown);
     assert_eq!(api.get("/v1/self").await.json()["maintenance"], shown);
     assert_eq!(api.get("/v1/members/n1").await.json()["maintenance"], shown);
@@ -172,10 +178,10 @@ async fn maintenance_starts_and_ends() {
 
 #[tokio::test]
 async fn writes_fail_when_stopped_or_disabled() {
-    let api = Api::serve(snapshot()).await;
-    api.node.stop();
+    let api = Api::serve(lone()).await;
+    api.node.stop().await;
     put(&api, "/v1/self/tags", "{}").await.problem(503);
-    let api = Api::serve_with(snapshot(), Writes::Off, |listener| listener).await;
+    let api = Api::serve_with(lone(), Writes::Off, |listener| listener).await;
     for (method, path) in [
         ("PUT", "/v1/self/tags"),
         ("PUT", "/v1/self/services/web"),

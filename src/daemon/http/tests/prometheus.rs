@@ -57,19 +57,18 @@ async fn the_ready_instances_are_targets_with_all_labels_as_text() {
 async fn an_unready_node_returns_an_error() {
     let api = Api::serve(offering()).await;
     for readiness in [Readiness::Joining, Readiness::Leaving, Readiness::Forgotten] {
-        api.node.change(|shown| shown.node.readiness = readiness);
+        api.change(|shown| shown.node.readiness = readiness);
         let answer = api.get("/v1/sd/prometheus?service=web").await;
         assert!(!answer.problem(503).is_empty(), "{readiness:?}");
     }
-    api.node
-        .change(|shown| shown.node.readiness = Readiness::Ready);
+    api.change(|shown| shown.node.readiness = Readiness::Ready);
     assert_eq!(api.get("/v1/sd/prometheus?service=web").await.status, 200);
 }
 
 #[tokio::test]
 async fn an_isolated_node_removes_no_targets() {
     let api = Api::serve(offering()).await;
-    api.node.change(|shown| {
+    api.change(|shown| {
         shown.node.isolated = true;
         shown.members[1].status = Status::Dead;
         shown.members[1].isolated_verdict = true;
@@ -79,8 +78,7 @@ async fn an_isolated_node_removes_no_targets() {
     // Purely local services are unaffected.
     assert_eq!(api.get("/v1/sd/prometheus?service=db").await.status, 200);
     // A death confirmed by peers still removes the target.
-    api.node
-        .change(|shown| shown.members[1].isolated_verdict = false);
+    api.change(|shown| shown.members[1].isolated_verdict = false);
     let list = api.get("/v1/sd/prometheus?service=web").await.json();
     assert_eq!(targets(&list).len(), 2);
 }
@@ -97,19 +95,18 @@ async fn all_keeps_the_targets_of_members_that_have_not_left() {
     };
     assert_eq!(health_of_second().await, Some("passing".into()));
 
-    api.node
-        .change(|shown| shown.members[1].status = Status::Dead);
+    api.change(|shown| shown.members[1].status = Status::Dead);
     assert_eq!(health_of_second().await, Some("critical".into()));
     assert!(!targets(&api.get(PATH).await.json()).contains(&SECOND));
 
     // An isolated node loses no target from this list, so it need not refuse it.
-    api.node.change(|shown| {
+    api.change(|shown| {
         shown.node.isolated = true;
         shown.members[1].isolated_verdict = true;
     });
     assert_eq!(health_of_second().await, Some("critical".into()));
 
-    api.node.change(|shown| {
+    api.change(|shown| {
         shown.node.isolated = false;
         shown.members[1].isolated_verdict = false;
         shown.members[1].status = Status::Left;

@@ -1,35 +1,49 @@
 //! Sending user events.
 
-use serde_json::{Value, json};
+use std::collections::BTreeSet;
 
-use super::api::Api;
+use serde_json::{Value, json};
+use tokio::time::timeout;
+
+use super::api::{Api, SOON, until};
+use super::nodes::{join, lone, n1, patient};
 use super::snapshot;
-use crate::node::{BACKLOG_EVENTS_MAX, Durable, Readiness};
-use crate::protocol::DeliveryState;
+use crate::node::{BACKLOG_EVENTS_MAX, Logged, Notice, TestNetwork};
 
 const PATH: &str = "/v1/events";
 
 #[tokio::test]
 async fn an_event_is_answered_once_it_is_in_the_log() {
-    let mut api = Api::serve(snapshot()).await;
+    let network = TestNetwork::new(1);
+    let api = Api::serve(n1(&network)).await;
+    let n2 = join(&api.node, patient(&network, "n2")).await;
+    let mut received = n2.subscribe();
+    let head = api.node.events().head();
+
     let answer = api
         .post(PATH, r#"{"name": "deploy", "payload": "v1"}"#)
         .await;
     assert_eq!(answer.status, 201);
-    assert_eq!(answer.header("location"), Some("/v1/events/1"));
-    let expected = concat!(
-        r#"{"uid":"n1/1764516000/1","id":1,"origin":"n1","#,
-        r#""origin_generation":1764516000,"sequence":1}"#
+    let id = head + 1;
+    assert_eq!(answer.header("location"), Some(&*format!("{PATH}/{id}")));
+    let expected = format!(
+        r#"{{"uid":"n1/1764516000/1","id":{id},"origin":"n1","origin_generation":1764516000,"sequence":1}}"#
     );
     assert_eq!(answer.body, expected);
     let bytes = r#"{"name": "bin", "payload_base64": "AJ+Slg==", "delivery": "at-most-once"}"#;
     let most = api.post(PATH, bytes).await.json();
     // Each delivery mode has its own sequence.
-    assert_eq!((&most["id"], &most["sequence"]), (&json!(2), &json!(1)));
+    assert_eq!(
+        (&most["id"], &most["sequence"]),
+        (&json!(id + 1), &json!(1))
+    );
     assert_eq!(most["uid"], "n1/1764516000/m1");
     let empty = api.post(PATH, r#"{"name": "tick"}"#).await.json();
-    assert_eq!((&empty["id"], &empty["sequence"]), (&json!(3), &json!(2)));
-    let page = api.get("/v1/events?after=0").await.json();
+    assert_eq!(
+        (&empty["id"], &empty["sequence"]),
+        (&json!(id + 2), &json!(2))
+    );
+    let page = api.get(&format!("{PATH}?after={head}")).await.json();
     let event = &page["events"][0];
     assert_eq!(event["kind"], "user");
     assert_eq!(
@@ -38,16 +52,22 @@ async fn an_event_is_answered_once_it_is_in_the_log() {
     );
     assert_eq!(page["events"][1]["payload_base64"], "AJ+Slg==");
     assert_eq!(page["events"][2]["payload"], "");
-    let mut told = Vec::new();
-    while let Ok(Durable::Own(events)) = api.durable.try_recv() {
-        told.extend(events.iter().map(|(event, _)| event.name.to_string()));
+
+    let mut names = BTreeSet::new();
+    while names.len() < 3 {
+        let notice = timeout(SOON, received.next()).await.expect("in time");
+        if let Notice::Event(entry) = notice.expect("n2 runs")
+            && let Logged::User(event) = &entry.what
+        {
+            names.insert(event.name.to_string());
+        }
     }
-    assert_eq!(told, ["deploy", "bin", "tick"]);
+    assert!(names.iter().eq(["bin", "deploy", "tick"]), "{names:?}");
 }
 
 #[tokio::test]
 async fn invalid_events_are_explained() {
-    let api = Api::serve(snapshot()).await;
+    let api = Api::serve(lone()).await;
     let long = format!(r#"{{"name": "{}"}}"#, "n".repeat(129));
     let large = format!(r#"{{"name": "a", "payload": "{}"}}"#, "x".repeat(65_537));
     let huge = format!(r#"{{"name": "a", "payload": "{}"}}"#, "x".repeat(600_000));
@@ -92,7 +112,7 @@ async fn invalid_events_are_explained() {
         .await
         .problem(400);
     assert!(detail.contains("\"x\""), "{detail}");
-    assert_eq!(api.node.log.head(), 0, "nothing of it is in the log");
+    assert_eq!(api.user_events().await, 0, "nothing of it is in the log");
     // JSON escaping can make a payload six times longer.
     let spelt = format!(
         r#"{{"name": "a", "payload": "{}"}}"#,
@@ -103,43 +123,45 @@ async fn invalid_events_are_explained() {
 
 #[tokio::test]
 async fn an_unready_or_overloaded_node_stores_nothing() {
-    let api = Api::serve(snapshot()).await;
-    api.node
-        .change(|snapshot| snapshot.node.readiness = Readiness::Joining);
-    let detail = api.post(PATH, r#"{"name": "a"}"#).await.problem(503);
+    let joining = Api::serve(lone().join(["nowhere"])).await;
+    let detail = joining.post(PATH, r#"{"name": "a"}"#).await.problem(503);
     assert!(detail.contains("/readyz"), "{detail}");
-    api.node
-        .change(|snapshot| snapshot.node.readiness = Readiness::Ready);
+    assert_eq!(joining.user_events().await, 0);
+
+    let api = Api::serve(lone()).await;
     let places: Vec<_> = (0..BACKLOG_EVENTS_MAX)
-        .map(|_| api.node.backlog.enter(1))
+        .map(|_| api.node.backlog().enter(1))
         .collect();
     let answer = api.post(PATH, r#"{"name": "a"}"#).await;
     answer.problem(429);
     assert_eq!(answer.header("retry-after"), Some("1"));
-    assert_eq!(api.node.log.head(), 0);
+    assert_eq!(api.user_events().await, 0);
     drop(places);
     assert_eq!(api.post(PATH, r#"{"name": "a"}"#).await.status, 201);
 }
 
 #[tokio::test]
 async fn an_event_shows_its_delivery_state() {
-    let api = Api::serve(snapshot()).await;
-    api.post(PATH, r#"{"name": "a"}"#).await;
-    let one = api.get("/v1/events/1").await.json();
-    assert!(one.get("delivered").is_none(), "the node does not know");
-    let name = |text: &str| text.parse().expect("valid");
-    let state = DeliveryState {
-        delivered: vec![name("n2"), name("n1")],
-        owed: vec![name("n3")],
-    };
-    *api.node.delivery.lock().expect("unpoisoned") = Some(state);
-    let one = api.get("/v1/events/1").await.json();
-    assert_eq!(one["delivered"], json!(["n1", "n2"]));
+    let network = TestNetwork::new(1);
+    let api = Api::serve(n1(&network)).await;
+    let _n2 = join(&api.node, patient(&network, "n2")).await;
+    let n3 = join(&api.node, patient(&network, "n3")).await;
+    network.crash(&n3).await;
+
+    let created = api.post(PATH, r#"{"name": "a"}"#).await;
+    let read = async || api.get(created.header("location").unwrap()).await.json();
+    until(async || read().await["delivered"] == json!(["n1", "n2"])).await;
+    let one = read().await;
     assert_eq!(
         (&one["owed"], &one["complete"]),
         (&json!(["n3"]), &json!(false))
     );
     assert_eq!(one["name"], "a");
+
+    api.node.stop().await;
+    let one = read().await;
+    assert_eq!(one["name"], "a");
+    assert!(one.get("delivered").is_none(), "the node does not know");
 }
 
 #[tokio::test]

@@ -5,9 +5,10 @@ use std::time::{Duration, SystemTime};
 use serde_json::json;
 
 use super::api::Api;
+use super::nodes::join;
 use super::snapshot;
-use crate::node::{Snapshot, UnreachedView};
-use crate::protocol::{Reach, ReachCause};
+use crate::node::{Node, Snapshot, UnreachedView};
+use crate::protocol::{PathReport, Reach, ReachCause};
 
 /// n1 and n2 do not reach each other by datagram.
 fn blocked() -> Snapshot {
@@ -51,25 +52,44 @@ async fn an_isolated_node_reports_its_isolation() {
 
 #[tokio::test]
 async fn paths_have_the_promised_shape() {
-    let api = Api::serve(snapshot()).await;
+    let api = Api::serve(Node::builder().name("n1")).await;
+    let n2 = join(&api.node, Node::builder().name("n2")).await;
+
     let body = api.get("/v1/paths").await.json();
-    let advertised = body["advertised"].as_str().expect("an address");
-    assert!(advertised.starts_with("127.0.0.1:"), "{body}");
-    assert_eq!(
-        (
-            &body["others"],
-            &body["advertised_here"],
-            &body["datagram_bytes"]
-        ),
-        (&json!(1), &json!(true), &json!(1359))
-    );
-    assert_eq!(
-        body["paths"],
-        json!([{"member": "n2", "address": "127.0.0.1:7490", "datagram_ms": 0.31,
-            "largest_bytes": 1359, "largest_answered": true, "stream_ms": null, "back": true,
-            "back_by_stream": false, "heard": true, "clock_ahead_s": -1}])
-    );
+    let own = api.node.snapshot().node.bound;
+    assert_eq!(body["advertised"], own.to_string());
+    assert_eq!(body["advertised_here"], true);
+    assert_eq!(body["others"], 1);
+
+    let path = &body["paths"][0];
+    assert_eq!(path["member"], "n2");
+    assert_eq!(path["address"], n2.snapshot().node.bound.to_string());
+    assert!(path["largest_bytes"].is_u64(), "{body}");
+    assert_eq!(path["largest_bytes"], body["datagram_bytes"]);
     assert_eq!(api.get("/v1/paths?x=1").await.status, 400);
+}
+
+/// n2 is reachable over UDP but not TCP.
+#[test]
+fn a_path_shows_each_result() {
+    let report = PathReport {
+        member: "n2".parse().expect("valid"),
+        address: ([127, 0, 0, 1], 7490).into(),
+        datagram: Some(Duration::from_micros(310)),
+        largest_bytes: 1359,
+        largest_answered: true,
+        stream: None,
+        back: true,
+        back_by_stream: Some(false),
+        heard: true,
+        clock_ahead: Some(-1),
+    };
+    assert_eq!(
+        json!(crate::api::Path::new(&report)),
+        json!({"member": "n2", "address": "127.0.0.1:7490", "datagram_ms": 0.31,
+            "largest_bytes": 1359, "largest_answered": true, "stream_ms": null, "back": true,
+            "back_by_stream": false, "heard": true, "clock_ahead_s": -1})
+    );
 }
 
 #[tokio::test]

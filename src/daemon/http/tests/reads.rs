@@ -99,7 +99,7 @@ async fn an_unchanged_table_is_not_sent_again() {
     );
     assert_eq!(again("/v1/members", "*").await.status, 304);
     assert_eq!(again("/v1/members?status=alive", &tag).await.status, 200);
-    api.node.change(|snapshot| snapshot.index += 1);
+    api.change(|snapshot| snapshot.index += 1);
     assert_eq!(
         again("/v1/members?status=alive&tag=zone", &tag)
             .await
@@ -163,8 +163,7 @@ async fn readiness_is_a_status_code_and_verbose_names_the_cause() {
         (Readiness::Leaving, "[-]serving "),
         (Readiness::Forgotten, "[-]membership this node was removed"),
     ] {
-        api.node
-            .change(|snapshot| snapshot.node.readiness = readiness);
+        api.change(|snapshot| snapshot.node.readiness = readiness);
         let detail = api.get("/readyz").await.problem(503);
         let verbose = api.get("/readyz?verbose").await;
         assert_eq!(verbose.status, 503);

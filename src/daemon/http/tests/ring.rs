@@ -81,13 +81,13 @@ async fn a_node_that_has_not_joined_returns_an_error() {
 async fn isolation_moves_no_keys() {
     let api = Api::serve(offering()).await;
     let before = api.get("/v1/ring/k").await.json();
-    api.node.change(isolate);
+    api.change(isolate);
     assert_eq!(names(&api.get("/v1/ring/k").await.json()), names(&before));
 }
 
 #[tokio::test]
 async fn a_restarted_node_names_no_owners_while_it_reconnects() {
     let api = Api::serve(snapshot()).await;
-    api.node.change(|shown| shown.node.returning = true);
+    api.change(|shown| shown.node.returning = true);
     api.get("/v1/ring/k").await.problem(503);
 }

@@ -1,4 +1,4 @@
-//! The scope of every route. `tests/it` covers the names of services, which need a real node.
+//! The scope of every route. `tests/it` covers the names of services.
 
 use serde_json::json;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -6,7 +6,7 @@ use tokio::net::TcpStream;
 
 use super::api::{Answer, Api, SOON};
 use super::authentication::TokenFile;
-use super::snapshot;
+use super::nodes::lone;
 use crate::daemon::credentials::Credentials;
 use crate::daemon::credentials::scope::Scope;
 use crate::daemon::http::Writes;
@@ -15,7 +15,7 @@ use crate::daemon::http::router::routes;
 async fn serve(file: &TokenFile) -> Api {
     let credentials = Credentials::load(&file.security()).unwrap();
     let access = (Writes::On, credentials.protecting_reads(true));
-    Api::serve_authenticated(snapshot(), access, |listener| listener).await
+    Api::serve_authenticated(lone(), access, |listener| listener).await
 }
 
 async fn send(api: &Api, method: &str, target: &str, token: &str) -> Answer {

@@ -16,7 +16,7 @@ fn members(answer: &Answer) -> String {
 }
 
 fn change(api: &Api, member: usize, edit: impl FnOnce(&mut MemberView)) {
-    api.node.change(|snapshot| {
+    api.change(|snapshot| {
         snapshot.index += 1;
         edit(&mut snapshot.members[member]);
     });
@@ -67,13 +67,13 @@ async fn a_step_is_skipped_if_the_agent_lacks_its_tag() {
 #[tokio::test]
 async fn an_agent_with_an_incomplete_view_denies_nothing() {
     let api = Api::serve(in_sites()).await;
-    api.node.change(isolate);
+    api.change(isolate);
     for query in ["nearby", "service=web&nearby", "service=mail&nearby"] {
         api.get(&format!("/v1/services?{query}")).await.problem(503);
     }
     let own = "/v1/services?service=db&nearby=3";
     assert_eq!(members(&api.get(own).await), "n1");
-    api.node.change(|it| it.node.readiness = Readiness::Joining);
+    api.change(|it| it.node.readiness = Readiness::Joining);
     api.get(own).await.problem(503);
 }
 

@@ -5,9 +5,13 @@
 
 use tokio::sync::watch;
 
-/// Holds whether the latest snapshot has current samples. Each receiver is a reader.
 #[derive(Clone, Default)]
-pub(in crate::node) struct Sampling(watch::Sender<bool>);
+pub(in crate::node) struct Sampling {
+    /// Holds whether the latest snapshot has current samples. Each receiver is a reader.
+    current: watch::Sender<bool>,
+    #[cfg(test)]
+    requests: watch::Sender<usize>,
+}
 
 /// Keeps the sampled values in a node's snapshots current until it is dropped.
 #[derive(Debug)]
@@ -15,20 +19,28 @@ pub struct SampleGuard(watch::Receiver<bool>);
 
 impl Sampling {
     pub(in crate::node) fn guard(&self) -> SampleGuard {
-        SampleGuard(self.0.subscribe())
+        #[cfg(test)]
+        self.requests.send_modify(|count| *count += 1);
+        SampleGuard(self.current.subscribe())
+    }
+
+    /// The number of guards given out since the last call.
+    #[cfg(all(test, feature = "daemon"))]
+    pub(in crate::node) fn take_requests(&self) -> usize {
+        self.requests.send_replace(0)
     }
 
     /// Whether a reader is waiting for samples.
     pub(super) fn is_awaited(&self) -> bool {
-        self.0.receiver_count() > 0 && !*self.0.borrow()
+        self.current.receiver_count() > 0 && !*self.current.borrow()
     }
 
     /// Decides whether the next snapshot gets samples.
     pub(super) fn begin(&self) -> bool {
         let mut wanted = false;
         // Decide under the lock, so that a new reader is either counted or made to wait.
-        self.0.send_if_modified(|current| {
-            wanted = self.0.receiver_count() > 0;
+        self.current.send_if_modified(|current| {
+            wanted = self.current.receiver_count() > 0;
             *current &= wanted;
             false
         });
@@ -37,7 +49,7 @@ impl Sampling {
 
     /// Reports that a snapshot with samples has been published.
     pub(super) fn finish(&self) {
-        self.0.send_replace(true);
+        self.current.send_replace(true);
     }
 }
 

@@ -276,7 +276,7 @@ impl Request {
     /// Fails while the node answers no discovery requests.
     fn view(&self) -> Result<View, Problem> {
         let view = self.caller.app.view();
-        match view.is_serving {
+        match view.snapshot.may_answer() {
             true => Ok(view),
             false => Err(not_ready(&view.snapshot)),
         }
@@ -290,7 +290,7 @@ impl Request {
     ) -> Result<Reading<'a>, Problem> {
         Ok(Reading {
             catalog: Catalog::partial(view),
-            awaits_restarts: view.awaits_restarts,
+            awaits_restarts: view.snapshot.authority.awaits_restarts,
             query: &self.query,
             filter: self.query.selector(meter)?,
             coordinates,

@@ -28,7 +28,7 @@ impl HeldPage {
         after: u64,
         read: impl Future<Output = Result<Page, Unreadable>>,
     ) -> Result<Self, Problem> {
-        let permit = match app.store.needs_database(&app.node.events(), after) {
+        let permit = match app.store.needs_database(app.node.events(), after) {
             true => Some(app.budgets.wait(&app.store_reads, 1).await?),
             false => None,
         };
@@ -129,8 +129,8 @@ impl EventFilter {
         };
         let (store, log) = (&app.store, app.node.events());
         let mut page = match self.may_match_routine() {
-            true => store.read_log(&log, after, chunk).await?,
-            false => store.read_log_ignoring_trimmed(&log, after, chunk).await?,
+            true => store.read_log(log, after, chunk).await?,
+            false => store.read_log_ignoring_trimmed(log, after, chunk).await?,
         };
         page.entries.retain(|entry| self.matches(entry));
         if page.entries.len() >= limit {
