@@ -112,7 +112,7 @@ struct Task {
 
 #[derive(Debug)]
 struct Shared {
-    table: ArcSwap<table::Table>,
+    view: ArcSwap<View>,
     current: AtomicBool,
     error: ArcSwapOption<AgentError>,
 }
@@ -155,7 +155,7 @@ impl Follower {
         let runtime = tokio::runtime::Handle::try_current().map_err(|_| FollowError::NoRuntime)?;
 
         let shared = Arc::new(Shared {
-            table: ArcSwap::default(),
+            view: ArcSwap::default(),
             current: AtomicBool::new(false),
             error: ArcSwapOption::empty(),
         });
@@ -171,7 +171,7 @@ impl Follower {
     /// The latest table. Never blocks.
     #[must_use]
     pub fn view(&self) -> Arc<View> {
-        Arc::clone(&self.0.shared.table.load().view)
+        self.0.shared.view.load_full()
     }
 
     /// Whether the follower is connected to an agent. If not, the view may be stale.
@@ -233,7 +233,7 @@ impl Follower {
     ) -> crate::node::Endpoints<M> {
         let shared = Arc::clone(&self.0.shared);
         let selection = selection.for_endpoints();
-        let shown = move || crate::node::Endpoint::keyed(&shared.table.load().offered(&selection));
+        let shown = move || crate::node::Endpoint::keyed(&shared.view.load().offered(&selection));
         crate::node::Endpoints::new(Box::new(shown), self.changes(), make)
     }
 }
@@ -248,10 +248,10 @@ async fn run(agents: Vec<Agent>, access: Access, shared: Arc<Shared>, changed: w
         let mut received = false;
         // An isolated agent reports all other members as dead, so its table is the last resort.
         let is_last_resort = failed >= agents.len() || agents.len() == 1;
-        let publish = |table: table::Table| {
-            let isolated = table.view.is_of_an_isolated_agent();
+        let publish = |view: View| {
+            let isolated = view.is_of_an_isolated_agent();
             if !isolated || is_last_resort {
-                shared.table.store(Arc::new(table));
+                shared.view.store(Arc::new(view));
                 changed.send_modify(|count| *count += 1);
             }
             if isolated {

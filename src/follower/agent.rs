@@ -11,7 +11,7 @@ use thiserror::Error;
 
 use super::FollowError;
 use super::credentials::Access;
-use super::table::{Table, read};
+use super::table::{View, read};
 use crate::connector::{self, Connection, Encryption, Endpoint, within};
 
 /// Long-poll timeout.
@@ -136,7 +136,7 @@ impl Agent {
     pub(super) async fn follow(
         &self,
         access: &Access,
-        mut publish: impl FnMut(Table) -> Result<(), AgentError>,
+        mut publish: impl FnMut(View) -> Result<(), AgentError>,
     ) -> AgentError {
         let mut connection = match self.connect(access).await {
             Ok(connection) => connection,
@@ -148,7 +148,7 @@ impl Agent {
                 Ok(table) => table,
                 Err(error) => return error,
             };
-            let index = received.view.index;
+            let index = received.index;
             // The wait may end without a change.
             if index != shown
                 && let Err(error) = publish(received)
@@ -165,7 +165,7 @@ impl Agent {
         connection: &mut Connection,
         access: &Access,
         shown: u64,
-    ) -> Result<Table, AgentError> {
+    ) -> Result<View, AgentError> {
         let path = format!("/v1/members?index={shown}&wait={}s", WAIT.as_secs());
         let response = self
             .exchange(connection, access, Request::get(path), Bytes::new(), WAIT)

@@ -362,21 +362,16 @@ impl Registrant {
         let checks = Vec::from_iter([check].into_iter().chain(others));
 
         let instance = &self.instance;
-        let mut definition = json!({
+        json!({
             "name": instance.name,
             "address": instance.address,
             "port": instance.port,
             "weight": instance.weight,
+            "warning_weight": instance.warning_weight,
             "tags": instance.tags,
             "meta": instance.meta,
             "checks": checks,
-        });
-
-        // Older agents refuse this field.
-        if instance.warning_weight != 1 {
-            definition["warning_weight"] = instance.warning_weight.into();
-        }
-        definition
+        })
     }
 }
 

@@ -5,10 +5,9 @@
 
 use std::collections::BTreeSet;
 use std::convert::Infallible;
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::IpAddr;
 use std::time::Duration;
 
-use hyper::StatusCode;
 use tokio::time::{Instant, sleep};
 
 use super::client::{RETRY_PAUSE, escape, random};
@@ -37,14 +36,6 @@ impl AgentClient {
     /// Keep the handle, since each one holds a connection. Changes of other services cause no traffic on it.
     /// If the agent hangs, the list counts as current for up to 35 s. The agent's `keep_suspects` setting
     /// applies in addition to the selection's.
-    ///
-    /// # Older agents
-    /// Agents from 0.4.0 to 0.6.0 work with these limits:
-    ///
-    /// - [`nearby`](Selection::nearby) has no effect, and a warning says so.
-    /// - Each `generation` is 0. `member_ip` is the instance's IP address, or else unspecified.
-    /// - During an isolation, the agent's last own instance stays listed after it is deregistered, and a
-    ///   new handle gets no remote instances.
     #[must_use]
     pub fn follow_service(&self, selection: &Selection) -> FollowedService {
         let feed = Feed::new(selection, random());
@@ -54,7 +45,7 @@ impl AgentClient {
             return handle;
         };
 
-        let mut path = format!("/v1/services?service={}", escape(service));
+        let mut path = format!("/v1/services?details&service={}", escape(service));
         for (key, value) in &selection.tags {
             path += &format!("&tag={}%3D{}", escape(key), escape(value));
         }
@@ -108,24 +99,8 @@ impl Poller {
     /// Updates the feed over one connection, until that fails.
     async fn follow(&mut self) -> Result<Infallible, AgentError> {
         let mut connection = self.client.connect().await?;
-        let mut path = format!("{}&details", self.path);
-        let mut first = self.client.poll(&mut connection, &path, STALE_WAIT).await;
-
-        // Agents before 0.7.0 refuse `details`.
-        if first
-            .as_ref()
-            .is_err_and(|error| error.has_status(StatusCode::BAD_REQUEST))
-        {
-            path.clone_from(&self.path);
-            first = self.client.poll(&mut connection, &path, STALE_WAIT).await;
-            if first.is_ok() && self.feed.selection().nearby.is_some() {
-                tracing::warn!(
-                    "using the instances of all zones; upgrade the agent to prefer nearby ones"
-                );
-            }
-        }
-
-        let mut listing: api::ServiceInstances<'_> = first?;
+        let first = self.client.poll(&mut connection, &self.path, STALE_WAIT);
+        let mut listing: api::ServiceInstances<'_> = first.await?;
         if std::mem::take(&mut self.has_warned) {
             tracing::info!(
                 service = self.feed.selection().service(),
@@ -135,7 +110,7 @@ impl Poller {
 
         let mut recovery_end = self.had_instances.then(|| Instant::now() + RECOVERY_TIME);
         loop {
-            let next = format!("{path}&index={}", listing.index);
+            let next = format!("{}&index={}", self.path, listing.index);
             let mut observation = observe(listing).map_err(AgentError::Response)?;
 
             let selection = self.feed.selection();
@@ -177,22 +152,8 @@ fn coverage(listing: &api::ServiceInstances<'_>) -> Result<Coverage, String> {
     if listing.complete {
         return Ok(Coverage::All);
     }
-    let known: Result<_, _> = match &listing.known_members {
-        Some(members) => members.iter().map(|member| name(member)).collect(),
-        // An older agent shows a member that is out of sight by an instance that is critical without a cause.
-        None => {
-            let is_out_of_sight = |listed: &&api::ServiceInstance<'_>| {
-                let has_cause = listed.drained || check_health(listed) == Health::Critical;
-                health(&listed.health) == Health::Critical && !has_cause
-            };
-            let instances = listing.instances.iter();
-            let mut members = BTreeSet::from_iter(instances.clone().map(|listed| &listed.member));
-            for listed in instances.filter(is_out_of_sight) {
-                members.remove(&listed.member);
-            }
-            members.into_iter().map(|member| name(member)).collect()
-        }
-    };
+    let known = listing.known_members.iter().flatten();
+    let known: Result<_, _> = known.map(|member| name(member)).collect();
     known.map(Coverage::Only)
 }
 
@@ -225,16 +186,7 @@ fn check_health(listed: &api::ServiceInstance<'_>) -> Health {
 fn candidate(listed: api::ServiceInstance<'_>, tier: Tier) -> Result<Candidate, String> {
     let health = check_health(&listed);
     let ip: Option<IpAddr> = listed.address.parse().ok();
-    let details = listed.details.unwrap_or(api::InstanceDetails {
-        member_ip: ip.unwrap_or(Ipv4Addr::UNSPECIFIED.into()),
-        generation: 0,
-        same_zone: false,
-        same_region: false,
-        passing_weight: listed.weight,
-        warning_weight: listed.weight,
-        hidden_by_isolation: false,
-        prefer_others: false,
-    });
+    let details = listed.details.ok_or("an instance has no details")?;
 
     let own_checks = listed
         .checks

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::Arc;
 
 use super::AgentError;
 use crate::api;
@@ -14,6 +13,7 @@ use crate::node::{
 
 /// A snapshot of one agent's member table.
 #[derive(Clone, Debug, Default, PartialEq)]
+#[non_exhaustive]
 pub struct View {
     /// The cluster's name; empty before the first agent has answered.
     pub cluster: String,
@@ -27,6 +27,8 @@ pub struct View {
     pub fingerprint: u64,
     /// All listed members, sorted by name.
     pub members: Vec<FollowedMember>,
+    /// The lost members that may still be running, by name.
+    doubts: BTreeMap<String, Doubt>,
 }
 
 /// One member.
@@ -148,21 +150,13 @@ impl View {
     }
 }
 
-/// An agent's response. [`View`] is public and exhaustive, so the doubts are kept beside it.
-#[derive(Debug, Default)]
-pub(super) struct Table {
-    pub(super) view: Arc<View>,
-    #[cfg_attr(not(feature = "tower"), expect(dead_code))]
-    doubts: BTreeMap<String, Doubt>,
-}
-
 #[cfg(feature = "tower")]
-impl Table {
+impl View {
     /// The instances that should receive traffic, which may be in doubt.
     pub(super) fn offered<'a>(&'a self, selection: &Selection) -> Vec<DiscoveredInstance> {
-        let is_isolated = self.view.is_of_an_isolated_agent();
+        let is_isolated = self.is_of_an_isolated_agent();
         let state = |member: &'a FollowedMember| {
-            let is_peer = self.view.agent.as_ref() != Some(&member.name);
+            let is_peer = self.agent.as_ref() != Some(&member.name);
             let awaits_verdict = is_isolated && is_peer && member.status.is_active();
             MemberState {
                 doubt: self.doubts.get(member.name.as_str()),
@@ -170,19 +164,23 @@ impl Table {
                 ..member.state()
             }
         };
-        selection.choose(self.view.candidates(selection, state))
+        selection.choose(self.candidates(selection, state))
     }
 }
 
 /// Parses a response from the agent at `source`.
-pub(super) fn read(body: &[u8], source: &str) -> Result<Table, AgentError> {
-    let mut received: api::Table<'_> =
+pub(super) fn read(body: &[u8], source: &str) -> Result<View, AgentError> {
+    let received: api::Table<'_> =
         serde_json::from_slice(body).map_err(|error| AgentError::Table(error.to_string()))?;
     if received.incomplete {
         return Err(AgentError::Incomplete);
     }
 
-    let doubts = received.in_doubt.drain(..).map(|member| {
+    view(received, source).map_err(AgentError::Table)
+}
+
+fn view(mut received: api::Table<'_>, source: &str) -> Result<View, String> {
+    let doubts = received.in_doubt.into_iter().map(|member| {
         let unreachable = received.unreachable_addresses.remove(&member);
         let doubt = Doubt {
             unreachable: unreachable.unwrap_or_default(),
@@ -190,13 +188,6 @@ pub(super) fn read(body: &[u8], source: &str) -> Result<Table, AgentError> {
         };
         (member, doubt)
     });
-    Ok(Table {
-        doubts: doubts.collect(),
-        view: view(received, source).map_err(AgentError::Table)?.into(),
-    })
-}
-
-fn view(received: api::Table<'_>, source: &str) -> Result<View, String> {
     let members = received.members.into_iter().map(member);
     Ok(View {
         cluster: received.cluster.into_owned(),
@@ -206,6 +197,7 @@ fn view(received: api::Table<'_>, source: &str) -> Result<View, String> {
         fingerprint: u64::from_str_radix(&received.fingerprint, 16)
             .map_err(|error| format!("fingerprint {:?}: {error}", received.fingerprint))?,
         members: members.collect::<Result<_, _>>()?,
+        doubts: doubts.collect(),
     })
 }
 
@@ -256,14 +248,14 @@ mod tests {
     fn an_unreachable_agent_is_not_on_its_own_ring() {
         let attributes = r#""attributes": {"_rumord.unreachable": ""}, "phi""#;
         for (body, size) in [(BODY.into(), 1), (BODY.replace(r#""phi""#, attributes), 0)] {
-            let view = read(body.as_bytes(), "here").expect("a table").view;
+            let view = read(body.as_bytes(), "here").expect("a table");
             assert_eq!(view.ring(&Selection::all()).len(), size);
         }
     }
 
     #[test]
     fn unknown_fields_are_ignored() {
-        let view = read(BODY.as_bytes(), "here").expect("a table").view;
+        let view = read(BODY.as_bytes(), "here").expect("a table");
         assert_eq!((view.index, view.fingerprint), (42, 0x9f86_d081_884c));
         let web = Selection::all().with_service("WEB").with_tag("zone", "a");
         let found: Vec<_> = view
@@ -282,7 +274,7 @@ mod tests {
     fn an_isolated_agent_keeps_a_member_in_the_ring_if_it_has_its_metadata() {
         for (address, members) in [("null", 1), ("\"127.0.0.2:7480\"", 2)] {
             let body = BODY.replace("\"address\": null", &format!("\"address\": {address}"));
-            let view = read(body.as_bytes(), "here").expect("a table").view;
+            let view = read(body.as_bytes(), "here").expect("a table");
             assert_eq!(view.ring(&Selection::all()).len(), members);
         }
     }
@@ -291,13 +283,13 @@ mod tests {
     #[test]
     fn endpoints_ignore_only_the_verdicts_of_an_isolated_agent() {
         let web = Selection::all().with_service("web");
-        let mut table = read(BODY.as_bytes(), "here").unwrap();
-        Arc::make_mut(&mut table.view).members[0].status = Status::Dead;
+        let mut view = read(BODY.as_bytes(), "here").unwrap();
+        view.members[0].status = Status::Dead;
 
         for (is_isolated, count) in [(true, 1), (false, 0)] {
-            Arc::make_mut(&mut table.view).members[0].isolated_verdict = is_isolated;
-            assert_eq!(table.offered(&web).len(), count);
-            assert_eq!(table.view.instances(&web), []);
+            view.members[0].isolated_verdict = is_isolated;
+            assert_eq!(view.offered(&web).len(), count);
+            assert_eq!(view.instances(&web), []);
         }
     }
 
@@ -305,12 +297,12 @@ mod tests {
     #[test]
     fn endpoints_drop_a_member_that_an_isolated_agent_has_forgotten() {
         let web = Selection::all().with_service("web");
-        let mut table = read(BODY.as_bytes(), "here").unwrap();
-        assert_eq!(table.offered(&web).len(), 1);
+        let mut view = read(BODY.as_bytes(), "here").unwrap();
+        assert_eq!(view.offered(&web).len(), 1);
 
-        Arc::make_mut(&mut table.view).members.remove(0);
-        assert!(table.view.is_of_an_isolated_agent());
-        assert_eq!(table.offered(&web), []);
+        view.members.remove(0);
+        assert!(view.is_of_an_isolated_agent());
+        assert_eq!(view.offered(&web), []);
     }
 
     #[test]

@@ -1,9 +1,9 @@
 //! Instance addresses that are neither IP addresses nor host names, such as `http://localhost`.
 //! Consul accepts any text.
 //!
-//! Released agents reject all of a member's instances if one has such an address. The text
-//! therefore travels in the instance's meta, and its address is a name that never resolves
-//! (RFC 6761). Without an address, they would send its traffic to the member.
+//! The wire format does not allow such an address, and peers would reject all of the member's instances.
+//! The text therefore travels in the instance's meta, and its address is a name that never resolves
+//! (RFC 6761). Without an address, its traffic would go to the member.
 
 use crate::member::InstanceRef;
 #[cfg(feature = "daemon")]

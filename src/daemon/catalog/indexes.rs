@@ -19,7 +19,7 @@ use super::directory::Topic;
 use super::views::View;
 use crate::daemon::mutex::locked;
 
-/// The index of the Unix epoch. It puts the scale above the indexes of 0.4.0.
+/// The index of the Unix epoch. It must never decrease, because watchers keep their indexes.
 const EPOCH: u64 = 50_000_000_000_000;
 /// The highest index that is raised. Lua prints only 14 digits exactly, which last until 2128.
 const RAISED_MAX: u64 = 99_999_999_000_000;

@@ -49,7 +49,7 @@ pub(crate) async fn retire(
     for reply in replies {
         match reply.outcome {
             QueryOutcome::Response(response) => retired_by += usize::from(response == RETIRED),
-            // Older agents and plain nodes list no such services.
+            // A node without an HTTP API lists no such services.
             QueryOutcome::NoHandler => {}
             _ => silent.push(reply.member.to_string()),
         }

@@ -296,8 +296,7 @@ impl Selection {
             let routable = BTreeSet::from_iter(routable.iter().map(Instance::key));
             let avoided = avoided(table.instances(name));
             let traffic = |one: &Instance<'_>| Traffic {
-                // The library of 0.7.0 would take a withdrawn instance that is not routable for a suspect one.
-                is_routable: one.is_withdrawn() || routable.contains(&one.key()),
+                is_routable: !one.is_withdrawn() && routable.contains(&one.key()),
                 is_avoided: avoided.contains(&one.key()),
             };
 

@@ -76,10 +76,15 @@ async fn the_index_is_a_time_with_14_digits_whatever_the_tables_index() {
         })
         .await;
         let found = index(&api.get("/v1/catalog/services").await);
-        // The highest index that 0.4.0 could issue now.
-        let now = std::time::UNIX_EPOCH.elapsed().unwrap().as_secs();
-        let released = ((now + (1 << 32)) << 20) / 100;
-        assert!(released.max(previous) < found && found < 10_u64.pow(14));
+        // Watchers keep their indexes across an upgrade, so the scale must not move.
+        let second = (found - 50_000_000_000_000) / 10_000;
+        let age = std::time::UNIX_EPOCH
+            .elapsed()
+            .unwrap()
+            .as_secs()
+            .abs_diff(second);
+        assert!(age < SOON.as_secs(), "{found}");
+        assert!(previous < found && found < 10_u64.pow(14));
         previous = found;
     }
 }

@@ -13,7 +13,7 @@ use support::{Agent, BOUND, Cluster, all_alive, member, poll};
 
 /// Lookups that would be empty but for the instances that n1 has withdrawn, each with a part of its answer.
 const KEPT: [(&str, &str); 13] = [
-    ("services?details&service=db", r#""routable":true"#),
+    ("services?details&service=db", r#""routable":false"#),
     ("services?passing", r#""doubt":"leaving""#),
     ("services?passing&service=db", r#""doubt":"leaving""#),
     ("services?details&service=db", r#""doubt":"leaving""#),
