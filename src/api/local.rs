@@ -237,7 +237,7 @@ pub(crate) struct Counters {
 
 schemas! {
     JoinProgress = one_of(["pending", "joined", "itself", "refused", "unreachable", "unresolvable"]);
-    Readiness = one_of(["joining", "clock-ahead", "conflict", "ready", "leaving", "forgotten"]);
+    Readiness = one_of(["joining", "clock-ahead", "conflict", "ready", "leaving"]);
     EncryptionState = one_of(["off", "accept", "send", "require"]);
     KeySource = one_of(["key-file", "ring"]);
     RejectionReason = one_of(["key", "plain", "no-key"]);

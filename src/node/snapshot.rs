@@ -319,8 +319,6 @@ pub enum Readiness {
     Ready,
     /// The node is leaving, or has [stopped](crate::node::Node::stop_cause) for any reason.
     Leaving,
-    /// Never occurs: a running node that is forgotten takes a new generation and stays ready.
-    Forgotten,
 }
 
 /// A cached peer: a former member, or one loaded from the store.

@@ -70,8 +70,6 @@ pub struct NodeState {
     pub returning: bool,
     /// Whether the node is leaving or has left.
     pub leaving: bool,
-    /// Always false, because a node that is forgotten while it runs returns by itself.
-    pub forgotten: bool,
     /// Whether join addresses refuse its generation as ahead of their clocks.
     pub clock_ahead: bool,
     /// Whether the node has lost contact with all members.
@@ -247,7 +245,6 @@ impl Node {
                 && !self.subsystems.lifecycle.is_handing_over(),
             returning: self.subsystems.lifecycle.is_returning(&self.cx),
             leaving: self.cx.life == Life::Leaving || self.subsystems.lifecycle.is_handing_over(),
-            forgotten: false,
             clock_ahead: self.subsystems.lifecycle.is_clock_ahead(&self.cx),
             isolated,
             quarantine_ends: self.subsystems.membership.quarantine_ends(),

@@ -139,7 +139,7 @@ fn role(problem: &Finding, facts: &Facts) -> Option<Role> {
 fn is_refusal(problem: &Finding, facts: &Facts) -> bool {
     let kind = match &*facts.own.readiness {
         "conflict" => Kind::NameConflict,
-        "clock-ahead" | "forgotten" => Kind::NotJoined,
+        "clock-ahead" => Kind::NotJoined,
         _ => return false,
     };
     facts

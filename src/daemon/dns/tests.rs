@@ -411,7 +411,7 @@ fn queries_outside_the_zone_are_refused() {
 #[test]
 fn an_unready_node_returns_servfail() {
     let mut snapshot = offering();
-    for readiness in [Readiness::Joining, Readiness::Leaving, Readiness::Forgotten] {
+    for readiness in [Readiness::Joining, Readiness::Leaving] {
         snapshot.node.readiness = readiness;
         for name in ["web.service.rumord.", "other.service.rumord.", "rumord."] {
             let (response, outcome) = ask(&snapshot, name, Rtype::A);

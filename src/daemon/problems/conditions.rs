@@ -16,8 +16,6 @@ const CLOCK_AHEAD: &str = "this node's generation is more than a day ahead of it
                            so the join was refused; set the clock that is wrong. If it was this \
                            host's, restart the agent with an empty data directory";
 const LEAVING: &str = "this node is leaving or has left; start the agent again to rejoin";
-const FORGOTTEN: &str = "this node was removed from the cluster (rumord forget); to rejoin, \
-                         restart the agent or run rumord join ADDRESS";
 const ISOLATED: &str = "no contact with the rest of the cluster; check this host's network (UDP and \
                         TCP), or run `rumord forget --force NAME` for each member that \
                         is gone for good";
@@ -32,7 +30,6 @@ pub(crate) enum Condition {
     Clock,
     Name,
     Serving,
-    Membership,
     Cluster,
     Contact,
     Network,
@@ -40,12 +37,11 @@ pub(crate) enum Condition {
 }
 
 impl Condition {
-    pub(crate) const ALL: [Self; 9] = [
+    pub(crate) const ALL: [Self; 8] = [
         Self::Join,
         Self::Clock,
         Self::Name,
         Self::Serving,
-        Self::Membership,
         Self::Cluster,
         Self::Contact,
         Self::Network,
@@ -58,7 +54,6 @@ impl Condition {
             Self::Clock => "clock",
             Self::Name => "name",
             Self::Serving => "serving",
-            Self::Membership => "membership",
             Self::Cluster => "cluster",
             Self::Contact => "contact",
             Self::Network => "network",
@@ -74,7 +69,6 @@ impl Condition {
             Readiness::ClockAhead => Some(Self::Clock),
             Readiness::Conflict => Some(Self::Name),
             Readiness::Leaving => Some(Self::Serving),
-            Readiness::Forgotten => Some(Self::Membership),
         }
     }
 
@@ -98,7 +92,6 @@ impl Condition {
             Self::Clock => clock_ahead(snapshot),
             Self::Name => conflict(snapshot),
             Self::Serving => LEAVING.into(),
-            Self::Membership => FORGOTTEN.into(),
             Self::Cluster => SEARCHING.into(),
             Self::Contact => ISOLATED.into(),
             Self::Network => EVICTED.into(),
@@ -113,9 +106,7 @@ impl Condition {
     /// The problem of a failure with this `message`. Leaving is planned, and so has none.
     pub(crate) fn finding(self, message: &str) -> Option<Finding> {
         let (kind, title) = match self {
-            Self::Join | Self::Clock | Self::Membership => {
-                (Kind::NotJoined, "This node has not joined a cluster")
-            }
+            Self::Join | Self::Clock => (Kind::NotJoined, "This node has not joined a cluster"),
             Self::Cluster => (Kind::NotJoined, "This node is waiting for the member table"),
             Self::Name => (Kind::NameConflict, "Another process has this node's name"),
             Self::Contact => (

@@ -152,7 +152,6 @@ fn seeds_with_one_outcome_share_a_line() {
 fn a_refusal_explains_everything_but_a_fault_of_the_host() {
     for (readiness, condition) in [
         ("clock-ahead", Condition::Clock),
-        ("forgotten", Condition::Membership),
         ("conflict", Condition::Name),
     ] {
         let mut facts = returning(readiness);

@@ -190,7 +190,6 @@ fn the_catalog_requires_a_ready_node() {
         Readiness::ClockAhead,
         Readiness::Conflict,
         Readiness::Leaving,
-        Readiness::Forgotten,
     ] {
         snapshot.node.readiness = readiness;
         assert!(Catalog::of(&View::of(&snapshot)).is_none(), "{readiness:?}");

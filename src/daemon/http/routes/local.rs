@@ -268,7 +268,6 @@ pub(crate) const fn readiness_word(readiness: Readiness) -> &'static str {
         Readiness::Conflict => "conflict",
         Readiness::Ready => "ready",
         Readiness::Leaving => "leaving",
-        Readiness::Forgotten => "forgotten",
     }
 }
 

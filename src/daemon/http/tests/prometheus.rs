@@ -56,7 +56,7 @@ async fn the_ready_instances_are_targets_with_all_labels_as_text() {
 #[tokio::test]
 async fn an_unready_node_returns_an_error() {
     let api = Api::serve(offering()).await;
-    for readiness in [Readiness::Joining, Readiness::Leaving, Readiness::Forgotten] {
+    for readiness in [Readiness::Joining, Readiness::Leaving] {
         api.change(|shown| shown.node.readiness = readiness);
         let answer = api.get("/v1/sd/prometheus?service=web").await;
         assert!(!answer.problem(503).is_empty(), "{readiness:?}");

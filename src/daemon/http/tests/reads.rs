@@ -161,7 +161,6 @@ async fn readiness_is_a_status_code_and_verbose_names_the_cause() {
             "[-]clock this node's generation is more than a day ahead",
         ),
         (Readiness::Leaving, "[-]serving "),
-        (Readiness::Forgotten, "[-]membership this node was removed"),
     ] {
         api.change(|snapshot| snapshot.node.readiness = readiness);
         let detail = api.get("/readyz").await.problem(503);

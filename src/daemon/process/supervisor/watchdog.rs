@@ -52,7 +52,6 @@ fn status(snapshot: &Snapshot) -> String {
         Readiness::ClockAhead => "join refused (clock skew)",
         Readiness::Conflict => "join refused (name in use)",
         Readiness::Leaving => "leaving the cluster",
-        Readiness::Forgotten => "forgotten",
     };
     let counts = Status::ALL.map(|status| {
         let count = snapshot.count(status);
