@@ -77,6 +77,7 @@ impl Cluster {
                 );
             }
         }
+        cluster.world.keep_output();
         cluster.register(if path == Path::Tree { 40 } else { 1 });
         let metadata = cluster
             .world

@@ -362,7 +362,12 @@ fn the_size_limit_applies_to_a_redefinition_of_the_same_length() {
     let (fitting, excessive) = (web("x".repeat(160_000)), web(noise(10_000)));
     let mut fleet = Fleet::new(12, 2, 0);
     fleet.change(ServiceChange::Put(fitting.clone()));
-    fleet.change(ServiceChange::Put(excessive));
+    assert!(
+        fleet
+            .world
+            .change_services(fleet.owner, &[ServiceChange::Put(excessive)])
+            .is_err()
+    );
     assert!(fleet.own().service_set().instances() == [fitting]);
 }
 
@@ -390,8 +395,10 @@ fn a_first_health_report_fits_at_every_limit() {
         let mut size = 0;
         for bit in (0..20).rev() {
             let instance = filler(size | 1 << bit);
-            fleet.change(ServiceChange::Put(instance.clone()));
-            size |= u64::from(fleet.own().service_set().instances() == [instance]) << bit;
+            let outcome = fleet
+                .world
+                .change_services(fleet.owner, &[ServiceChange::Put(instance)]);
+            size |= u64::from(outcome.is_ok()) << bit;
         }
         let (id, output) = ("web".into(), "down".into());
         fleet.change(ServiceChange::SetHealth {
