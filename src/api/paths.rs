@@ -50,9 +50,8 @@ pub(crate) struct Path {
     pub(crate) stream_ms: Option<f64>,
     /// Whether the member reached this node's advertised address over UDP.
     pub(crate) back: bool,
-    /// Whether it did so over TCP. Null if unknown.
-    #[schema(required)]
-    pub(crate) back_by_stream: Option<bool>,
+    /// Whether it did so over TCP.
+    pub(crate) back_by_stream: bool,
     /// Whether any UDP packet arrived from the member during the test.
     pub(crate) heard: bool,
     /// Seconds by which the member's clock is ahead of this node's. Null if unknown.

@@ -31,7 +31,7 @@ impl Run {
         let payload = vec![7; bytes];
         world
             .start_query(nodes[0], "echo", &payload, &members, TIMEOUT)
-            .unwrap();
+            .expect("a valid query");
         Run {
             payload,
             ..Run::default()

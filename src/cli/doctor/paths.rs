@@ -211,7 +211,7 @@ fn with_datagrams(path: &Path, facts: &Facts) -> Vec<Check> {
     let mut all = Vec::new();
     if !path.back {
         all.push(not_reached_back(path, facts));
-    } else if path.back_by_stream == Some(false) {
+    } else if !path.back_by_stream {
         let (peer, own) = (&path.member, &facts.own.name);
         let port = facts.paths.advertised.map_or(0, |address| address.port());
         let detail = format!("TCP connections from {peer} to {own} fail, but UDP works");

@@ -48,7 +48,7 @@ impl Node {
     }
 
     /// The cluster-wide settings of this node, and of the members that stated theirs in the last
-    /// [`examine`](Self::examine). Releases before 0.4 do not.
+    /// [`examine`](Self::examine).
     ///
     /// # Errors
     /// [`Stopped`] if the node has stopped.

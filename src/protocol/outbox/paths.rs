@@ -41,8 +41,8 @@ pub struct PathReport {
     pub stream: Option<Duration>,
     /// Whether the member reaches this node's advertised address over UDP.
     pub back: bool,
-    /// Whether it does over TCP, or `None` if its version cannot test that.
-    pub back_by_stream: Option<bool>,
+    /// Whether it does over TCP.
+    pub back_by_stream: bool,
     /// Whether any datagram from the member arrived during the diagnosis.
     pub heard: bool,
     /// The seconds by which its wall clock is ahead of the local one, if known.

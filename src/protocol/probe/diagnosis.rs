@@ -151,11 +151,11 @@ impl Prober {
         self.close_probe(cx, ack.seq);
         cx.observe_sender(&ack.sender);
 
-        let by_stream = ack.extensions.has(Extension::BY_STREAM);
         if let Some(findings) = self.diagnosis.of(ack.sender.member) {
-            match (asked, by_stream) {
-                (Inquiry::BackByStream, true) => findings.back_by_stream = true,
-                (Inquiry::BackByStream, false) => findings.streams_unknown = true,
+            match asked {
+                Inquiry::BackByStream => {
+                    findings.back_by_stream |= ack.extensions.has(Extension::BY_STREAM)
+                }
                 _ => findings.back = true,
             }
         }
@@ -281,7 +281,7 @@ impl Prober {
             largest_answered: findings.largest_answered,
             stream: findings.stream,
             back: findings.back,
-            back_by_stream: (!findings.streams_unknown).then_some(findings.back_by_stream),
+            back_by_stream: findings.back_by_stream,
             heard: findings.heard,
             clock_ahead: findings.clock_ahead.or_else(|| self.skew.ahead(member)),
         })

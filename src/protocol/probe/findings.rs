@@ -38,8 +38,6 @@ pub struct Findings {
     pub full_stream: bool,
     pub back: bool,
     pub back_by_stream: bool,
-    /// Whether the member's version does not support TCP call-backs.
-    pub streams_unknown: bool,
     pub heard: bool,
     pub clock_ahead: Option<i32>,
     pub settings: Option<SharedSettings>,
@@ -72,7 +70,7 @@ impl Findings {
             && self.stream.is_some()
             && self.full_stream
             && self.back
-            && (self.back_by_stream || self.streams_unknown)
+            && self.back_by_stream
     }
 
     /// The tests for this round, given the maximum datagram size `largest`.
@@ -241,7 +239,7 @@ mod tests {
             stream: Some(ROUND),
             full_stream: true,
             back: true,
-            streams_unknown: true,
+            back_by_stream: true,
             ..Findings::default()
         };
         assert!(diagnosis.of(who(2)).is_none());

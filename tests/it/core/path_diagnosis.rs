@@ -176,7 +176,7 @@ fn every_transport_is_probed_and_success_is_reported_immediately() {
         assert_eq!(path.address, address(n));
         assert!(path.datagram.is_some() && path.stream.is_some() && path.heard);
         assert!(path.back && path.largest_answered);
-        assert_eq!(path.back_by_stream, Some(true));
+        assert!(path.back_by_stream);
         assert_eq!(path.largest_bytes, report.datagram_bytes);
     }
 }
@@ -192,7 +192,7 @@ fn a_silent_member_is_reported_after_bounded_retries() {
             (path.datagram, path.stream, path.largest_bytes),
             (None, None, 0)
         );
-        assert!(!path.back && !path.heard && path.back_by_stream == Some(false));
+        assert!(!path.back && !path.heard && !path.back_by_stream);
     }
     let (datagrams, streams) = sent(&outbox, address(2));
     let asked_back = |it: &&(Message, usize)| match &it.0 {

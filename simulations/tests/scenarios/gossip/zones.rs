@@ -119,7 +119,9 @@ impl Cluster {
         };
         let changes = Vec::from_iter((1..=count).map(|it| put(self.changes + it)));
         self.changes += count;
-        self.world.change_services(self.origin, &changes).unwrap();
+        self.world
+            .change_services(self.origin, &changes)
+            .expect("valid instances");
     }
 
     /// Makes a change, and returns a test of whether a member has it.

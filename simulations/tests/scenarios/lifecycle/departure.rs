@@ -14,7 +14,7 @@ fn register(world: &mut World, id: ProcessId, count: u16) {
     let put = |port| ServiceChange::Put(ServiceInstance::new(format!("web{port}"), port));
     world
         .change_services(id, &Vec::from_iter((1..=count).map(put)))
-        .unwrap();
+        .expect("valid instances");
 }
 
 /// Three members, of which the first has `count` instances.

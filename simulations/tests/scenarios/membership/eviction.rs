@@ -132,8 +132,7 @@ fn eviction_time(seed: u64, count: usize, load: Load) -> f64 {
     elapsed
 }
 
-/// The lossy member tests its own link meanwhile. The limits are the medians of 0.8.0, which has no such test,
-/// plus a second.
+/// The lossy member tests its own link meanwhile. The limits are the medians without such a test, plus a second.
 #[test]
 fn link_tests_do_not_delay_an_eviction_on_idle_or_busy_hosts() {
     for (count, load, median_max) in [

@@ -47,7 +47,9 @@ impl Fleet {
     fn new(seed: u64, members: usize, instances: u16) -> Self {
         let (mut world, nodes) = quiet_cluster(seed, members);
         let (owner, changes) = (nodes[0], Vec::from_iter((0..instances).map(register)));
-        world.change_services(owner, &changes).unwrap();
+        world
+            .change_services(owner, &changes)
+            .expect("valid instances");
         world.run_for(seconds(5.0));
         world.take_events();
         assert!(world.everyone_reads(owner));
@@ -59,7 +61,9 @@ impl Fleet {
     }
 
     fn change(&mut self, change: ServiceChange) {
-        self.world.change_services(self.owner, &[change]).unwrap();
+        self.world
+            .change_services(self.owner, &[change])
+            .expect("valid instances");
     }
 
     fn own(&self) -> &Metadata {

@@ -80,7 +80,7 @@ fn a_path_shows_each_result() {
         largest_answered: true,
         stream: None,
         back: true,
-        back_by_stream: Some(false),
+        back_by_stream: false,
         heard: true,
         clock_ahead: Some(-1),
     };

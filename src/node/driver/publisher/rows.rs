@@ -76,10 +76,7 @@ pub(super) fn replaced(
 /// The old and new addresses of the members that were added or removed, or have changed in more than
 /// their tags and services. Both lists are sorted by name.
 pub(super) fn changed_addresses(old: &[MemberView], new: &[MemberView]) -> BTreeSet<SocketAddr> {
-    let process = |row: &MemberView| {
-        let wire = row.metadata.as_ref().map(|metadata| metadata.wire);
-        (row.address, row.status.is_active(), row.generation, wire)
-    };
+    let process = |row: &MemberView| (row.address, row.status.is_active(), row.generation);
     let pairs = outer_join(old, new, |one, other| one.name.cmp(&other.name));
     let changed = pairs.filter(|[old, new]| old.map(process) != new.map(process));
     changed.flatten().filter_map(|row| row?.address).collect()
