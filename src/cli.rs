@@ -228,22 +228,17 @@ impl From<RunError> for Failure {
     }
 }
 
-/// Like [`run`], for a build of `commit`, which `--version` and the agent then report.
-#[must_use]
-pub fn run_build(commit: &'static str) -> ExitCode {
-    build::set_commit(commit);
-    run()
-}
-
 /// The version, followed by the commit if it is known.
 fn long_version() -> String {
     let commit = build::commit().map(|commit| format!(" ({commit})"));
     env!("CARGO_PKG_VERSION").to_owned() + &commit.unwrap_or_default()
 }
 
-/// Parses the process arguments, runs the command and returns its exit code.
+/// Parses the process arguments, runs the command and returns its exit code. `--version` and the agent report
+/// `commit` as that of the build.
 #[must_use]
-pub fn run() -> ExitCode {
+pub fn run(commit: &'static str) -> ExitCode {
+    build::set_commit(commit);
     let matches = command().try_get_matches();
     let outcome = match matches.and_then(|matches| Cli::from_arg_matches(&matches)) {
         Ok(cli) => dispatch(cli.command),

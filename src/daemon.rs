@@ -16,13 +16,13 @@ mod choice;
 #[cfg(feature = "daemon")]
 mod consul_format;
 #[cfg(feature = "store")]
-pub mod credentials;
+pub(crate) mod credentials;
 #[cfg(feature = "daemon")]
 mod descriptors;
 #[cfg(feature = "store")]
 mod digest;
 #[cfg(feature = "daemon")]
-pub mod dns;
+pub(crate) mod dns;
 #[cfg(feature = "locks")]
 pub mod election;
 #[cfg(feature = "store")]
@@ -30,14 +30,14 @@ mod embedded;
 #[cfg(feature = "store")]
 mod files;
 #[cfg(feature = "store")]
-pub mod handlers;
+pub(crate) mod handlers;
 #[cfg(feature = "daemon")]
 mod history;
 #[cfg(feature = "status")]
-pub mod http;
+pub(crate) mod http;
 mod json;
 #[cfg(feature = "store")]
-pub mod keyring;
+pub(crate) mod keyring;
 #[cfg(feature = "daemon")]
 mod listen;
 #[cfg(feature = "locks")]
@@ -57,11 +57,11 @@ mod registry;
 #[cfg(feature = "daemon")]
 mod seeds;
 #[cfg(feature = "daemon")]
-pub mod settings;
+pub(crate) mod settings;
 #[cfg(feature = "daemon")]
 mod startup;
 #[cfg(feature = "store")]
-pub mod store;
+pub(crate) mod store;
 #[cfg(feature = "daemon")]
 pub(crate) mod subprocess;
 #[cfg(feature = "metrics")]
@@ -73,8 +73,6 @@ mod wal;
 
 #[cfg(feature = "store")]
 pub use self::embedded::{EmbeddedAgent, OpenError};
-#[cfg(feature = "locks")]
-pub use self::locks::check_lock_messages;
 #[cfg(feature = "daemon")]
 pub(crate) use self::{
     agent::{Ending, run},

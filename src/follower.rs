@@ -51,6 +51,7 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::sleep;
 
+pub use crate::node::Stopped;
 pub use agent::{Agent, AgentError};
 pub use checks::AgentCheck;
 pub use client::AgentClient;
@@ -93,11 +94,6 @@ pub enum FollowError {
     #[error("{0}")]
     Credentials(String),
 }
-
-/// The follower's task has stopped because its runtime shut down.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
-#[error("the follower has stopped")]
-pub struct Stopped;
 
 /// Follows a cluster. Cheap to clone; its task ends when the last clone is dropped.
 #[derive(Clone, Debug)]

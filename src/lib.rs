@@ -22,7 +22,7 @@
 //! | `sorted` | small maps and sets as sorted vectors |
 //! | `value` | parsers for durations, sizes, numbers and words in settings and requests |
 //! | [`member`] | names, generations, statuses, records and their merge order |
-//! | [`wire`] | frames, messages, bounded decoding and encryption |
+//! | `wire` | frames, messages, bounded decoding and encryption |
 //! | [`protocol`] | the sans-IO state machine: inputs in, messages and events out |
 //! | `api` | the JSON responses of the HTTP API, for the agent and its clients |
 //! | `system` | the calls that differ between operating systems |
@@ -57,15 +57,14 @@
 //!    Packets and deadlines are [`protocol::Input`]s, which convert into commands.
 //! 3. Drain the [`protocol::Effects`]: act on the notifications and events, and send the messages.
 //!
-//! Prefer `handle_command` to [`protocol::Node::handle`], which takes only inputs and discards the
-//! notifications. `examples/core.rs` is a minimal driver for membership on threads and channels. It
-//! has no sockets, encryption or storage.
+//! `examples/core.rs` is a minimal driver for membership on threads and channels. It has no sockets,
+//! encryption or storage.
 //!
 //! # Features
 //!
 //! | Feature | Adds |
 //! |---|---|
-//! | none | the core: `time`, `member`, `wire`, `protocol` |
+//! | none | the core: `time`, `member` and `protocol` |
 //! | `runtime` | `node`: run a member inside a tokio program, and test it in virtual time |
 //! | `srv` | joining through DNS SRV records |
 //! | `tower` | `node::Endpoints`: a service's members as a `tower::discover::Discover` |
@@ -84,15 +83,13 @@
 //!
 //! # Versions
 //!
-//! A program written against any release keeps working with every later one, before 1.0 as well.
-//! Public Rust items, commands, flags, settings, routes, JSON fields and metrics are only added,
-//! or renamed with an alias. Exhaustive types gain no fields or variants. Old and new nodes work
-//! in one cluster, and stored data opens in every later release. The wording of messages and logs
-//! may change, and a wrong result may be corrected.
+//! A program that follows the last release's manual and examples keeps working, unless the changelog gives an
+//! upgrade step. What this documentation does not show may change in any release. Nodes of this release and the
+//! last one work in one cluster, and stored data opens in every later release.
 //!
-//! One break is known. Since 0.2.0, the default feature `locks` has depended on `byte-unit` through
-//! openraft. That crate adds comparisons to `u64` and `u128`, so `n < x.into()` becomes ambiguous.
-//! Write `u64::from(x)`, or select the feature `daemon` in place of the defaults.
+//! The default feature `locks` depends on `byte-unit` through openraft. That crate adds comparisons to `u64`
+//! and `u128`, so `n < x.into()` becomes ambiguous. Write `u64::from(x)`, or select the feature `daemon` in
+//! place of the defaults.
 //!
 //! The minimum supported Rust version is 1.89. It is raised only in minor versions.
 
@@ -110,13 +107,15 @@ compile_error!(
 #[cfg(any(feature = "follower", feature = "serde"))]
 mod api;
 #[cfg(all(feature = "daemon", unix))]
-pub mod cli;
+mod cli;
 #[cfg(any(feature = "daemon", feature = "follower"))]
 mod connector;
 #[cfg(all(feature = "serde", any(unix, not(feature = "store"))))]
 pub mod daemon;
 #[cfg(feature = "follower")]
 pub mod follower;
+#[doc(hidden)]
+pub mod internals;
 #[deny(clippy::disallowed_methods, clippy::disallowed_types)]
 pub mod member;
 #[cfg(feature = "runtime")]
@@ -126,8 +125,7 @@ pub mod node;
 pub mod protocol;
 #[doc = include_str!("security.md")]
 pub mod security {}
-#[doc(hidden)]
-pub mod situation;
+mod situation;
 #[deny(clippy::disallowed_methods, clippy::disallowed_types)]
 mod sorted;
 #[cfg(feature = "runtime")]
@@ -138,15 +136,15 @@ pub mod time;
 #[deny(clippy::disallowed_methods, clippy::disallowed_types)]
 mod value;
 #[deny(clippy::disallowed_methods, clippy::disallowed_types)]
-pub mod wire;
+mod wire;
 
 #[cfg(feature = "runtime")]
-#[doc(inline)]
+#[doc(no_inline)]
 pub use crate::node::{
     Builder, FollowedService, Logged, MemberView, Node, Notice, Query, Readiness, RingChange,
     Selection, Snapshot, TestNetwork,
 };
-#[doc(inline)]
+#[doc(no_inline)]
 pub use crate::{
     member::{Health, Key, NodeName, ServiceInstance, Status, ring::Ring},
     protocol::{Config, EventKind},

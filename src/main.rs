@@ -11,5 +11,5 @@ const COMMIT: &str = git_version::git_version!(
 );
 
 fn main() -> ExitCode {
-    rumord::cli::run_build(COMMIT)
+    rumord::internals::run(COMMIT)
 }

@@ -7,6 +7,7 @@ mod attribute;
 mod changed_key;
 mod coordinate;
 mod event_range;
+mod hash;
 mod health;
 mod instance;
 mod keyring;
@@ -25,27 +26,16 @@ mod tag_tracker;
 pub(crate) mod tags;
 mod user_event;
 
-pub use attribute::Attribute;
-pub use changed_key::ChangedKey;
-pub use coordinate::Coordinate;
 pub use event_range::EventRange;
-pub use health::{Availability, Health, ParseHealthError};
-pub use instance::{CHECKS_MAX, Check, INSTANCES_MAX, ServiceError, ServiceInstance};
-pub use keyring::{
-    KEY_BYTES, KEYRING_ENTRIES_MAX, KEYS_MAX, Key, KeyId, Keyring, KeyringChange, KeyringEntry,
-    KeyringError, MalformedKeyring, Stamp,
-};
-pub use metadata::{
-    LEASE_MAX, LEASE_REASON_BYTES_MAX, Lease, METADATA_BYTES_MAX, METADATA_ENTRIES_MAX,
-    METADATA_ENTRIES_TOTAL_MAX, METADATA_INLINE_BYTES_MAX, Metadata, MetadataError, Service,
-    TAG_BYTES_MAX, TAG_KEY_BYTES_MAX, TAGS_MAX, Tags, WireRange, is_advertisable,
-};
-pub use name::{NAME_BYTES_MAX, NameError, NameHash, NodeName};
+pub use health::Health;
+pub use instance::{Check, ServiceError, ServiceInstance};
+pub use keyring::Key;
+pub use metadata::{Lease, Metadata, MetadataError, Service, Tags};
+pub use name::{NameError, NodeName};
 #[cfg(feature = "runtime")]
 pub(crate) use nearby::Nearby;
-pub use query::{QUERY_BYTES_MAX, QUERY_TIMEOUT_MAX, QueryError, QueryOutcome, QueryReply};
-pub use record::{HeartbeatState, Record};
-pub use remembered::Remembered;
+pub use query::{QueryError, QueryOutcome, QueryReply};
+pub use record::HeartbeatState;
 pub(crate) use services::compression::Compression;
 #[cfg(any(feature = "serde", test))]
 pub(crate) use services::compression::compress as compress_definitions;
@@ -60,23 +50,38 @@ pub(crate) use services::index::{IndexedInstance, ServiceIndex};
 pub(crate) use services::initial_metadata;
 #[cfg(any(feature = "runtime", test))]
 pub(crate) use services::summary::serves;
-pub use services::{ServiceChange, ServiceSet};
 pub(crate) use site::{Distance, Site};
-pub use standing::{Generation, Incarnation, NodeId, Standing, Status, Version};
-pub use tag_tracker::{TagChange, TagTracker};
-pub use user_event::{
-    Delivery, EVENT_NAME_BYTES_MAX, EVENT_PAYLOAD_BYTES_MAX, EventError, EventKey, EventName,
-    EventRef, KeyContest, Precedence, Uid, UserEvent,
-};
+pub use standing::{Generation, Incarnation, NodeId, Status, Version};
+pub use tag_tracker::TagChange;
+pub use user_event::{Delivery, EventError, EventKey, EventName, EventRef, Uid, UserEvent};
 
-/// Keyed 64-bit hash used for name hashes, fingerprints and the hash ring.
-///
-/// SipHash-2-4 with fixed keys: the value goes over the wire, so it must be the same on every
-/// machine and in every release. `domain` keeps the uses apart.
-#[must_use]
-pub fn keyed_hash(domain: u64, bytes: &[u8]) -> u64 {
-    use std::hash::Hasher;
-    let mut hasher = siphasher::sip::SipHasher24::new_with_keys(0x7275_6d6f_7264_0001, domain);
-    hasher.write(bytes);
-    hasher.finish()
+pub(crate) use internals::*;
+
+/// The items that the rest of the crate uses, and [`crate::internals`] exports.
+pub(crate) mod internals {
+    pub use super::attribute::Attribute;
+    pub use super::changed_key::ChangedKey;
+    pub use super::coordinate::Coordinate;
+    pub use super::hash::keyed_hash;
+    pub use super::health::{Availability, ParseHealthError};
+    pub use super::instance::{CHECKS_MAX, INSTANCES_MAX};
+    pub use super::keyring::{
+        KEY_BYTES, KEYRING_ENTRIES_MAX, KEYS_MAX, KeyId, Keyring, KeyringChange, KeyringEntry,
+        KeyringError, MalformedKeyring, Stamp,
+    };
+    pub use super::metadata::{
+        LEASE_MAX, LEASE_REASON_BYTES_MAX, METADATA_BYTES_MAX, METADATA_ENTRIES_MAX,
+        METADATA_ENTRIES_TOTAL_MAX, METADATA_INLINE_BYTES_MAX, TAG_BYTES_MAX, TAG_KEY_BYTES_MAX,
+        TAGS_MAX, WireRange, is_advertisable,
+    };
+    pub use super::name::{NAME_BYTES_MAX, NameHash};
+    pub use super::query::{QUERY_BYTES_MAX, QUERY_TIMEOUT_MAX};
+    pub use super::record::Record;
+    pub use super::remembered::Remembered;
+    pub use super::services::{ServiceChange, ServiceSet};
+    pub use super::standing::Standing;
+    pub use super::tag_tracker::TagTracker;
+    pub use super::user_event::{
+        EVENT_NAME_BYTES_MAX, EVENT_PAYLOAD_BYTES_MAX, KeyContest, Precedence,
+    };
 }

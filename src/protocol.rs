@@ -67,32 +67,45 @@ pub use config::{Config, ConfigError, Schedule, Spreading};
 pub(crate) use context::GENERATION_AHEAD_MAX;
 #[cfg(feature = "runtime")]
 pub(crate) use context::TRANSFER_TIME_MAX;
-pub use context::{Life, PeriodStart, RELEASE_UNIX_SECONDS};
 pub use coordinates::Coordinates;
-pub use events::{DeliveryState, EventBacklog};
-pub use gossip::{AgreementState, Laggard, Reach, ReachCause, UnreachedPair};
-pub use heartbeat_phi::{ArrivalWindow, PHI_MAX, phi_loss_aware, phi_normal};
-pub use input::{Input, TrafficTally};
-pub use lifecycle::{ClusterView, Forgetting, Rival};
+pub use input::Input;
+pub use lifecycle::{ClusterView, Forgetting};
 pub use outbox::{
-    Accusation, Allowance, AllowanceBasis, CasePhase, CaseReport, Decision, Effects, Event,
-    EventKind, EventStall, Evidence, ExchangeId, Explanation, HeartbeatReport, JoinOutcome,
-    KeyringReport, KeysHeld, MemberEvent, MetadataOutcome, Notification, Outbox, OwnReport,
-    PathReport, PathsReport, PhiSample, ProbeReport, ProbeWay, QueryToken, ReceivedQuery,
-    RefusalReason, Refutation, RefutationReport, Renumbering, StreamId, Thresholds, TrafficReport,
-    Transmit, VerdictReport, WatchAction, WatchEnd, WitnessReport,
+    Effects, Event, EventKind, Evidence, ExchangeId, JoinOutcome, MemberEvent, MetadataOutcome,
+    Notification, Outbox, QueryToken, ReceivedQuery, RefusalReason, StreamId, Transmit,
+    WatchAction, WatchEnd,
 };
-pub use probe::SharedSettings;
 #[cfg(feature = "store")]
 pub(crate) use saved::SEEN_PERIOD;
-pub use saved::{EventMark, LastRun, LastView, Peers, SavedState, StoredAges};
+pub use saved::SavedState;
 pub use startup::{Identity, JoinEntry, NodeError, Startup};
-pub use stats::{
-    Counts, Direction, EventCount, ProbeKind, ProbeLoad, ProbeOutcome, Queue, Rejection, Stats,
-    SuspicionOutcome, Transport,
-};
-pub use table::{MEMBERS_MAX, Roster};
-pub use view::{MemberState, NodeState, TableCursor};
+pub use view::NodeState;
+
+pub(crate) use internals::*;
+
+/// The items that the rest of the crate uses, and [`crate::internals`] exports.
+pub(crate) mod internals {
+    pub use super::context::{Life, PeriodStart, RELEASE_UNIX_SECONDS};
+    pub use super::events::{DeliveryState, EventBacklog};
+    pub use super::gossip::{AgreementState, Laggard, Reach, ReachCause, UnreachedPair};
+    pub use super::heartbeat_phi::{ArrivalWindow, PHI_MAX, phi_loss_aware, phi_normal};
+    pub use super::input::TrafficTally;
+    pub use super::lifecycle::Rival;
+    pub use super::outbox::{
+        Accusation, Allowance, AllowanceBasis, CasePhase, CaseReport, Decision, EventStall,
+        Explanation, HeartbeatReport, KeyringReport, KeysHeld, OwnReport, PathReport, PathsReport,
+        PhiSample, ProbeReport, ProbeWay, Refutation, RefutationReport, Renumbering, Thresholds,
+        TrafficReport, VerdictReport, WitnessReport,
+    };
+    pub use super::probe::SharedSettings;
+    pub use super::saved::{EventMark, LastRun, LastView, Peers, StoredAges};
+    pub use super::stats::{
+        Counts, Direction, EventCount, ProbeKind, ProbeLoad, ProbeOutcome, Queue, Rejection, Stats,
+        SuspicionOutcome, Transport,
+    };
+    pub use super::table::{MEMBERS_MAX, Roster};
+    pub use super::view::{MemberState, TableCursor};
+}
 
 // With its 12 bytes in the index, a member costs 60 bytes in addition to its record.
 const _: () = assert!(size_of::<Entry<ArrivalWindow>>() <= 48);
@@ -200,6 +213,7 @@ impl Node {
     ///
     /// # Errors
     /// A change is invalid or exceeds a limit. Nothing is changed.
+    #[doc(hidden)]
     pub fn change_services(
         &mut self,
         now: Instant,
@@ -286,18 +300,21 @@ impl Node {
 
     /// The known network coordinates. [`Command::RefreshCoordinates`] fetches the others.
     #[must_use]
+    #[doc(hidden)]
     pub fn coordinates(&self) -> &Coordinates {
         self.subsystems.locator.coordinates()
     }
 
     /// Fixes the number of peers in the first push round, which otherwise depends on the cluster
     /// size and the packet loss. Simulators use this to study the effect of fanout.
+    #[doc(hidden)]
     pub fn set_push_fanout(&mut self, peers: std::num::NonZeroU8) {
         self.cx.push_fanout = Some(peers);
     }
 
     /// Replaces the node's copy of the metadata of `member` by `metadata` if the two are equal, and
     /// returns whether they are. Simulators use this to keep one copy for all nodes.
+    #[doc(hidden)]
     pub fn share_metadata(&mut self, member: NameHash, metadata: &Arc<Metadata>) -> bool {
         self.cx.table.share_metadata(member, metadata)
     }
@@ -310,6 +327,7 @@ impl Node {
     ///
     /// # Panics
     /// The node already knows another member.
+    #[doc(hidden)]
     pub fn preload(
         &mut self,
         roster: &Roster,

@@ -1,7 +1,6 @@
 //! Lets a test assert that the rare situation which it was written for has arisen.
 //!
-//! The protocol only writes here, so recording cannot change a run. This module is for rumord's
-//! simulator, and is not part of the stable API.
+//! The protocol only writes here, so recording cannot change a run.
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;

@@ -21,8 +21,8 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
 
-use rumord::daemon::keyring;
-use rumord::member::Keyring;
+use rumord::internals::daemon::keyring;
+use rumord::internals::member::Keyring;
 use support::flags::Flags;
 use support::flood::Flood;
 use support::{Agent, Cluster, Dir, count, key_file};

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use rumord::member::{
+use rumord::internals::member::{
     Generation, Keyring, Metadata, NodeId, NodeName, Record, Standing, Tags, Version, WireRange,
 };
-use rumord::wire::{
+use rumord::internals::wire::{
     self, Age, Carrier, Centiseconds, ClusterTag, Gossip, List, Message, MissRate, NONCE_BYTES,
     Nack, News, PeriodPhase, Ping, PingReq, ProbeSeq, RecordUpdate, RelayedAck, Sealer,
     SealingMode, Sender, Target, Update,

@@ -4,10 +4,10 @@ use std::net::UdpSocket;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use rumord::member::{Generation, NodeName, Version};
-use rumord::wire::{
+use rumord::internals::wire::{
     self, Carrier, ClusterTag, Gossip, Message, PeriodPhase, Ping, ProbeSeq, Sender, Target,
 };
+use rumord::member::{Generation, NodeName, Version};
 use support::{Agent, BOUND};
 
 /// The pause between pings, which keeps them within the rate limit for non-members.

@@ -119,7 +119,7 @@ fn saturate(plan: &Plan, agent: &Agent) {
 
 /// Suspicions that any member has raised.
 fn suspicions(agent: &Agent, nodes: &[Node]) -> u64 {
-    let raised = rumord::protocol::SuspicionOutcome::Raised;
+    let raised = rumord::internals::protocol::SuspicionOutcome::Raised;
     let others = nodes.iter().map(|node| {
         let snapshot = node.snapshot();
         snapshot.node.stats.suspicions.get(raised)

@@ -12,16 +12,16 @@ use std::net::SocketAddr;
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
-use rumord::member::{
+use rumord::internals::member::{
     Delivery, EventName, Generation, KEY_BYTES, Key, Keyring, NodeId, NodeName, ServiceChange,
     Tags, UserEvent,
 };
-use rumord::protocol::{
+use rumord::internals::protocol::{
     Command, Config, Effects, Event, ExchangeId, Identity, Input, Node, Notification, QueryAnswer,
     RELEASE_UNIX_SECONDS, SavedState, Startup, StreamId, Transmit, WatchAction, WatchEnd,
 };
+use rumord::internals::wire::ClusterTag;
 use rumord::time::Instant;
-use rumord::wire::ClusterTag;
 
 use super::commands::{self, Call, Opcode};
 use super::cursor::Cursor;

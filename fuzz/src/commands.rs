@@ -6,8 +6,10 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use rumord::member::{Attribute, Health, ServiceChange, ServiceInstance};
-use rumord::protocol::{Command, Effects, ExchangeId, Input, MetadataChange, Node, WatchEnd};
+use rumord::internals::member::{Attribute, Health, ServiceChange, ServiceInstance};
+use rumord::internals::protocol::{
+    Command, Effects, ExchangeId, Input, MetadataChange, Node, WatchEnd,
+};
 use rumord::time::Instant;
 
 use super::cluster::{address, event, name};

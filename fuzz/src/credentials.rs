@@ -4,8 +4,8 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 
-use rumord::daemon::credentials::Credentials;
-use rumord::daemon::settings::HttpSecurity;
+use rumord::internals::daemon::credentials::Credentials;
+use rumord::internals::daemon::settings::HttpSecurity;
 
 use super::cursor::Cursor;
 use super::temp_dir::TempDir;

@@ -2,7 +2,7 @@
 
 use std::sync::LazyLock;
 
-use rumord::wire::{
+use rumord::internals::wire::{
     self, Carrier, HEADER_BYTES, Message, MessageKind, NONCE_BYTES, Sealer, SealingMode,
 };
 

@@ -8,12 +8,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 
-use rumord::protocol::{
+use rumord::internals::protocol::{
     Command, Config, Effects, Input, MEMBERS_MAX, Node, Notification, Outbox, SavedState, Transmit,
     WatchAction,
 };
+use rumord::internals::wire::{
+    self, Carrier, Gossip, Message, RecordUpdate, STREAM_FRAME_BYTES_MAX, Update,
+};
 use rumord::time::Instant;
-use rumord::wire::{self, Carrier, Gossip, Message, RecordUpdate, STREAM_FRAME_BYTES_MAX, Update};
 
 use super::cluster::tag;
 use super::commands::Call;
@@ -410,7 +412,7 @@ fn kind_name(message: &Message) -> &'static str {
 
 /// The advertised addresses of the members in the node's table.
 pub fn addresses(node: &Node, now: Instant) -> BTreeSet<SocketAddr> {
-    let address = |member: rumord::protocol::MemberState| Some(member.metadata?.address);
+    let address = |member: rumord::internals::protocol::MemberState| Some(member.metadata?.address);
     node.members(now).filter_map(address).collect()
 }
 

@@ -5,8 +5,8 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
-use rumord::daemon::keyring::{self, RingFile, key_text, read_key};
-use rumord::member::KEYS_MAX;
+use rumord::internals::daemon::keyring::{self, RingFile, key_text, read_key};
+use rumord::internals::member::KEYS_MAX;
 
 use super::cursor::Cursor;
 use super::temp_dir::TempDir;

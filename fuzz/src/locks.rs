@@ -45,7 +45,7 @@ const REPLIES: [&str; 6] = [
 
 /// Reads one message per line.
 pub fn run(bytes: &[u8]) {
-    rumord::daemon::check_lock_messages(bytes);
+    rumord::internals::daemon::check_lock_messages(bytes);
 }
 
 /// Each request between two competing claims, with low and with nearly exhausted tokens.

@@ -8,19 +8,19 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use rumord::member::{
+use rumord::internals::member::{
     EventRef, Lease, NodeId, Record, ServiceChange, ServiceInstance, Standing, Tags, Version,
     WireRange,
 };
-use rumord::member::{Metadata, NodeName};
-use rumord::protocol::{
+use rumord::internals::protocol::{
     Command, Event, ExchangeId, Input, MetadataChange, Node, Outbox, SavedState, StreamId,
     TrafficTally, Transmit,
 };
-use rumord::time::Instant;
-use rumord::wire::{
+use rumord::internals::wire::{
     self, Ack, Age, Carrier, Gossip, Message, News, Ping, RecordUpdate, Sender, Update,
 };
+use rumord::member::{Metadata, NodeName};
+use rumord::time::Instant;
 
 use super::cluster::{
     Bootstrap, GENERATION, START, address, echo, event, name, restarted_node, tag,

@@ -3,7 +3,7 @@
 
 use std::ops::Range;
 
-use rumord::daemon::dns::{answer_untrusted, relay_untrusted};
+use rumord::internals::daemon::dns::{answer_untrusted, relay_untrusted};
 
 /// The largest answer to a datagram without EDNS.
 const PLAIN_BYTES_MAX: usize = 512;

@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use rumord::wire::{self, Carrier, Extension, Message, News};
+use rumord::internals::wire::{self, Carrier, Extension, Message, News};
 
 use super::cluster::{Arrival, Cluster, MEMBERS, OWNER, name, tag};
 use super::commands::Opcode;

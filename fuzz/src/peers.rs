@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use rumord::wire::HEADER_BYTES;
+use rumord::internals::wire::HEADER_BYTES;
 
 use super::cluster::{Arrival, Cluster, MEMBERS, OWNER};
 use super::commands::{self, OPCODES, Opcode};

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use rumord::member::{NodeId, Remembered};
-use rumord::protocol::{LastView, Peers, SavedState};
+use rumord::internals::member::{NodeId, Remembered};
+use rumord::internals::protocol::{LastView, Peers, SavedState};
 
 use super::cluster::{GENERATION, address, event, name};
 

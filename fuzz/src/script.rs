@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use rumord::wire::HEADER_BYTES;
+use rumord::internals::wire::HEADER_BYTES;
 
 use super::cluster::Bootstrap;
 use super::cluster::address;
@@ -127,7 +127,10 @@ fn step(machine: &mut Machine, script: &mut Cursor<'_>) {
         Step::CloseStream => machine.close_stream(script.byte()),
         Step::AnswerPing => {
             let ping = script.byte();
-            let news = framed(rumord::wire::MessageKind::News as u8, script.chunk());
+            let news = framed(
+                rumord::internals::wire::MessageKind::News as u8,
+                script.chunk(),
+            );
             let from = (ping >= FORGED_ACK_MIN).then(|| source(ping));
             machine.answer_ping(ping, from, &news);
         }

@@ -5,9 +5,9 @@
 
 use std::collections::BTreeMap;
 
-use rumord::daemon::keyring::{RingFile, key_text};
-use rumord::daemon::settings::default_file;
-use rumord::wire::HEADER_BYTES;
+use rumord::internals::daemon::keyring::{RingFile, key_text};
+use rumord::internals::daemon::settings::default_file;
+use rumord::internals::wire::HEADER_BYTES;
 
 use super::cluster::{Channel, SentFrame, recorded_traffic};
 use super::commands::{self, OPCODES, Opcode};

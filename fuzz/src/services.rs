@@ -6,12 +6,12 @@
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD_NO_PAD as BASE64;
 use miniz_oxide::{deflate, inflate};
-use rumord::member::{
+use rumord::internals::member::{
     Attribute, CHECKS_MAX, Check, Health, INSTANCES_MAX, Metadata, MetadataError, ServiceChange,
     ServiceError, ServiceInstance, ServiceSet, Tags,
 };
+use rumord::internals::wire::{self, Carrier, Message};
 use rumord::protocol::{Effects, Input, Transmit};
-use rumord::wire::{self, Carrier, Message};
 
 use super::cluster::{Bootstrap, START, address, node, tag};
 use super::commands::instance;

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use rumord::daemon::settings::check_text_as;
+use rumord::internals::daemon::settings::check_text_as;
 
 /// The exit code for a bad configuration.
 const BAD_CONFIGURATION: u8 = 78;
@@ -21,7 +21,7 @@ fn check(path: &Path, text: &str) {
     match check_text_as(path, text) {
         Ok(settings) => {
             assert_eq!(settings.protocol.check(), Ok(()));
-            assert!(settings.tags.len() <= rumord::member::TAGS_MAX);
+            assert!(settings.tags.len() <= rumord::internals::member::TAGS_MAX);
         }
         Err(error) => {
             let message = error.to_string();

@@ -3,8 +3,8 @@
 use std::pin::pin;
 use std::task::{Context, Poll, Waker};
 
-use rumord::node::read_stream_frame;
-use rumord::wire::STREAM_FRAME_BYTES_MAX;
+use rumord::internals::node::read_stream_frame;
+use rumord::internals::wire::STREAM_FRAME_BYTES_MAX;
 
 use super::cluster::Bootstrap;
 use super::machine::{JOIN, LATEST, Machine};

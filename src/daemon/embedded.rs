@@ -24,9 +24,11 @@ pub enum OpenError {
     Start(#[from] StartError),
     /// The data directory cannot be used.
     #[error(transparent)]
+    #[doc(hidden)]
     Store(#[from] StoreError),
     /// The saved keyring cannot be read.
     #[error(transparent)]
+    #[doc(hidden)]
     Keyring(#[from] KeyringError),
     /// The saved keyring has never had the builder's first key.
     #[error(
@@ -34,6 +36,7 @@ pub enum OpenError {
          primary key, or move the saved keyring away",
         path.display()
     )]
+    #[doc(hidden)]
     KeyConflict {
         /// The saved keyring.
         path: PathBuf,

@@ -68,11 +68,11 @@ use super::keyring::RingFile;
 use super::mutex::locked;
 use super::telemetry::Metrics;
 use crate::member::{EventRange, EventRef, Generation, Keyring, NodeId, NodeName, UserEvent};
-use crate::node::storage::LastRun;
 use crate::node::{
     AcceptError, Arrival, EventLog, FirstSecond, Kept, Marks, Offer, Restored, Store,
     StoreCondition,
 };
+use crate::protocol::LastRun;
 use crate::protocol::Renumbering;
 
 pub use error::StoreError;

@@ -20,7 +20,7 @@ use std::time::Duration;
 
 pub(in crate::daemon) use self::convergence::measure_convergence;
 #[cfg(feature = "daemon")]
-pub use self::logging::{LogGuard, LogLevel, LoggingError, init as init_logging};
+pub(crate) use self::logging::{LogLevel, LoggingError, init as init_logging};
 pub use self::metrics::Metrics;
 
 use self::journal::Journal;
@@ -34,6 +34,7 @@ const UPKEEP_PERIOD: Duration = Duration::from_secs(5);
 /// An [`Observer`] that records a node's events as metrics and log lines.
 ///
 /// It runs on the protocol task, so it only counts and queues. A separate thread does the logging.
+#[doc(hidden)]
 pub struct Telemetry {
     metrics: Arc<Metrics>,
     journal: Journal,
@@ -74,6 +75,7 @@ impl Observer for Telemetry {
 }
 
 /// Aggregates histogram samples periodically. Spawn it alongside the agent; it never returns.
+#[doc(hidden)]
 pub async fn upkeep(metrics: Arc<Metrics>) {
     let mut ticks = tokio::time::interval(UPKEEP_PERIOD);
     loop {

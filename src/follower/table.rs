@@ -61,6 +61,7 @@ impl FollowedMember {
 
     /// Decodes all of the member's service instances and checks.
     #[must_use]
+    #[doc(hidden)]
     pub fn service_set(&self) -> ServiceSet {
         ServiceSet::decode(&self.tags, &self.services)
     }

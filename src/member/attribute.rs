@@ -70,6 +70,7 @@ impl Attribute {
 impl Metadata {
     /// The value of `attribute`, if the member has set it.
     #[must_use]
+    #[doc(hidden)]
     pub fn attribute(&self, attribute: Attribute) -> Option<&str> {
         self.tags.get(attribute.key()).map(String::as_str)
     }

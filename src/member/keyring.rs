@@ -83,6 +83,7 @@ impl Key {
 
     /// The key's identifier.
     #[must_use]
+    #[doc(hidden)]
     pub fn id(&self) -> KeyId {
         self.id
     }

@@ -98,6 +98,7 @@ pub struct Metadata {
     /// read [`service_set`](Self::service_set) instead.
     pub services: Vec<Service>,
     /// Wire versions it understands.
+    #[doc(hidden)]
     pub wire: WireRange,
     /// The announced maintenance window, which may have expired.
     pub maintenance: Option<Lease>,

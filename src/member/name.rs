@@ -92,6 +92,7 @@ impl NodeName {
 
     /// The hash that stands for this name on the wire. Names that differ only in case share it.
     #[must_use]
+    #[doc(hidden)]
     pub fn hash(&self) -> NameHash {
         self.hash
     }

@@ -32,12 +32,16 @@ use super::{NodeName, keyed_hash};
 use crate::sorted::SortedSet;
 
 /// The tag that holds a member's zone.
+#[doc(hidden)]
 pub const ZONE_TAG: &str = "zone";
 /// The tag that holds a member's relative share of keys.
+#[doc(hidden)]
 pub const WEIGHT_TAG: &str = "weight";
 /// The weight of a member without a weight tag.
+#[doc(hidden)]
 pub const WEIGHT_DEFAULT: u32 = 1;
 /// The largest weight.
+#[doc(hidden)]
 pub const WEIGHT_MAX: u32 = 1_000_000;
 
 /// Domain separators for key hashes and scores.
@@ -86,6 +90,7 @@ impl RingMember {
 /// Parses a weight tag, 0 to [`WEIGHT_MAX`]. Any other value gives the default, so that a typo does
 /// not remove a member from the ring.
 #[must_use]
+#[doc(hidden)]
 pub fn weight_of(tag: Option<&str>) -> u32 {
     tag.and_then(|text| text.parse().ok())
         .filter(|&weight| weight <= WEIGHT_MAX)

@@ -212,6 +212,7 @@ fn compare_folded(a: &str, b: &str) -> Ordering {
 impl Metadata {
     /// Decodes the member's service instances and checks. Keep the result if you need it often.
     #[must_use]
+    #[doc(hidden)]
     pub fn service_set(&self) -> ServiceSet {
         ServiceSet::decode(&self.tags, &self.services)
     }

@@ -123,7 +123,7 @@ impl fmt::Display for Status {
 /// incarnation; and finally status.
 ///
 /// ```
-/// use rumord::member::{Generation, Incarnation, Standing, Status};
+/// use rumord::internals::member::{Generation, Incarnation, Standing, Status};
 /// let alive = Standing::alive(Generation(7), Default::default());
 /// let suspect = Standing { status: Status::Suspect, ..alive };
 /// let refuted = Standing { incarnation: Incarnation(1), ..alive };

@@ -41,6 +41,7 @@ impl Delivery {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct EventRef {
     /// The member that published the event.
+    #[doc(hidden)]
     pub origin: NameHash,
     /// The origin's generation.
     pub generation: Generation,
@@ -255,6 +256,7 @@ impl UserEvent {
 
     /// The event's rank among events with the same idempotency key.
     #[must_use]
+    #[doc(hidden)]
     pub fn precedence(&self) -> Precedence {
         Precedence {
             unix_ms: self.unix_ms,

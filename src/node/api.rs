@@ -25,7 +25,7 @@ mod queries;
 
 mod coordinates;
 
-pub(super) mod peer;
+mod peer;
 
 mod convergence;
 

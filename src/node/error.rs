@@ -116,6 +116,7 @@ pub enum StartError {
 impl StartError {
     /// The party that can fix this error.
     #[must_use]
+    #[doc(hidden)]
     pub fn fault(&self) -> Fault {
         match self {
             StartError::Name {

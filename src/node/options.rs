@@ -113,6 +113,7 @@ pub trait Observer: Send + Sync {
     fn service_health(&self, _event: &HealthEvent) {}
 
     /// Called every few seconds while the kernel refuses UDP sends. Does nothing by default.
+    #[doc(hidden)]
     fn send_failures(&self, _failures: &SendFailures) {}
 }
 

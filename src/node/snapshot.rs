@@ -46,8 +46,10 @@ pub struct Snapshot {
     /// Equal on two nodes exactly when their tables are equal (suspect counted as alive).
     pub fingerprint: u64,
     /// The progress of convergence on this table.
+    #[doc(hidden)]
     pub agreement: AgreementState,
     /// Reported broken paths, sorted by observer and subject.
+    #[doc(hidden)]
     pub unreached: Vec<UnreachedView>,
     /// The monotonic time at which the snapshot was taken.
     pub made: std::time::Instant,
@@ -55,9 +57,11 @@ pub struct Snapshot {
     pub members: Vec<MemberView>,
     /// Cached peers that are not in the table but are still contacted, sorted by name. Those loaded
     /// from the store also appear in `members`, marked `stored`.
+    #[doc(hidden)]
     pub remembered: Vec<Remembered>,
     /// Detector evidence about members that this node monitors, recently suspected or declared
     /// dead, or whose status recently changed by gossip.
+    #[doc(hidden)]
     pub explanations: Arc<BTreeMap<NameHash, Arc<Explained>>>,
     /// This node itself.
     pub node: NodeView,
@@ -144,6 +148,7 @@ impl Snapshot {
 
     /// The evidence about `member`, if any is retained.
     #[must_use]
+    #[doc(hidden)]
     pub fn explanation(&self, member: &NodeName) -> Option<&Arc<Explained>> {
         self.explanations.get(&member.hash())
     }
@@ -277,6 +282,7 @@ pub struct NodeView {
     /// leaving.
     pub returning: bool,
     /// Another process that is known to run under this node's name.
+    #[doc(hidden)]
     pub rival: Option<Rival>,
     /// Seconds by which the wall clock is ahead of the cluster's median; negative if behind.
     pub clock_skew: i32,
@@ -293,16 +299,22 @@ pub struct NodeView {
     /// Updates waiting to be pushed.
     pub queued_updates: usize,
     /// Lengths of the core's other queues.
+    #[doc(hidden)]
     pub queues: [(Queue, usize); 8],
     /// Sampled backlog of user events awaiting delivery.
+    #[doc(hidden)]
     pub backlog: EventBacklog,
     /// Sampled health of the store.
+    #[doc(hidden)]
     pub store: StoreCondition,
     /// The state of gossip encryption.
+    #[doc(hidden)]
     pub sealing: SealingView,
     /// Failure detector statistics.
+    #[doc(hidden)]
     pub quality: Quality,
     /// Counters.
+    #[doc(hidden)]
     pub stats: Stats,
 }
 

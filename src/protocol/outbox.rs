@@ -229,6 +229,7 @@ pub enum Event {
     /// Peers knew a later state of this node, as after a revert to a snapshot. It publishes again the
     /// events whose numbers may have been used before. Persist their new numbers together with the
     /// [generation](Event::GenerationRaised) that follows.
+    #[doc(hidden)]
     Reverted(Renumbering),
     /// The local generation was raised past one that the cluster remembers. Persist it before
     /// sending anything from this outbox.
@@ -312,6 +313,7 @@ pub enum Event {
     #[doc(hidden)]
     ProbeLoad(ProbeLoad),
     /// The local coordinate was updated from a probe.
+    #[doc(hidden)]
     CoordinateMoved(Coordinate),
     /// A member's metadata was updated from a gossiped patch.
     MetadataPatched,

@@ -16,22 +16,30 @@ pub(crate) const SEEN_PERIOD: Duration = Duration::from_secs(10);
 #[non_exhaustive]
 pub struct SavedState {
     /// The members that had not left. They are probed, and shown as dead until they reappear.
+    #[doc(hidden)]
     pub members: Vec<Remembered>,
     /// The node's place in its cluster.
+    #[doc(hidden)]
     pub last_run: LastRun,
     /// Whether any earlier run knew another member. Until then, every start counts as the first.
     pub has_known_others: bool,
     /// The most recent retained events, in sequence order.
+    #[doc(hidden)]
     pub events: Vec<Arc<UserEvent>>,
     /// The high-water mark of each origin.
+    #[doc(hidden)]
     pub marks: Vec<EventMark>,
     /// The events that were reported as lost or rejected.
+    #[doc(hidden)]
     pub gaps: Vec<EventRange>,
     /// The origins of all unexpired events in the store.
+    #[doc(hidden)]
     pub origins: Vec<NodeName>,
     /// The local event up to which nothing remains to be handed over.
+    #[doc(hidden)]
     pub handed_over: Option<EventRef>,
     /// The ages of the member, its events and its peers.
+    #[doc(hidden)]
     pub ages: StoredAges,
 }
 

@@ -79,6 +79,7 @@ pub struct Startup {
     /// The state of earlier runs.
     pub saved: SavedState,
     /// The keys to distribute.
+    #[doc(hidden)]
     pub keyring: Option<Arc<Keyring>>,
     /// A maintenance window that is in force before the first gossip.
     pub maintenance: Option<Lease>,

@@ -110,6 +110,7 @@ pub struct NodeState {
     /// being forgotten.
     pub generation: Generation,
     /// Another process that is known to run under its name.
+    #[doc(hidden)]
     pub rival: Option<Rival>,
     /// The seconds by which the wall clock is ahead of the median of the known clocks.
     pub clock_skew: i32,
@@ -118,6 +119,7 @@ pub struct NodeState {
 impl NodeState {
     /// The current size of each bounded queue.
     #[must_use]
+    #[doc(hidden)]
     pub fn queues(&self) -> [(Queue, usize); 8] {
         [
             (Queue::EventToldOn, self.queued_events),
@@ -132,6 +134,54 @@ impl NodeState {
     }
 }
 
+impl Node {
+    /// The status shown for `name`, or `None` if the member is not listed.
+    #[must_use]
+    pub fn status_of(&self, name: &NodeName) -> Option<Status> {
+        let entry = self
+            .cx
+            .table
+            .get(name.hash())
+            .filter(|entry| entry.is_shown())?;
+        Some(entry.shown_status())
+    }
+
+    /// The condition of this node.
+    #[must_use]
+    pub fn state(&self) -> NodeState {
+        let isolated = self.view() == ClusterView::Alone;
+        NodeState {
+            ready: (self.cx.life == Life::Ready || isolated)
+                && self.view() != ClusterView::Outsider
+                && !self.subsystems.lifecycle.is_handing_over(),
+            returning: self.subsystems.lifecycle.is_returning(&self.cx),
+            leaving: self.cx.life == Life::Leaving || self.subsystems.lifecycle.is_handing_over(),
+            clock_ahead: self.subsystems.lifecycle.is_clock_ahead(&self.cx),
+            isolated,
+            quarantine_ends: self.subsystems.membership.quarantine_ends(),
+            local_health: self.cx.health.score(),
+            miss_rate: self.cx.loss.share(),
+            stream_answered_at: self.subsystems.prober.stream_answered_at(),
+            queued_updates: self.subsystems.piggyback.gossip.queued_updates(),
+            queued_events: self.subsystems.piggyback.events.queued_count(),
+            kept_events: self.subsystems.piggyback.events.retained_count(),
+            held_events: self.subsystems.piggyback.events.held_count(),
+            owed_members: self.subsystems.piggyback.events.retrying_count(),
+            held_verdicts: self.subsystems.membership.deferred_count(),
+            cases: self.subsystems.membership.suspicion_count(),
+            relaying: self.subsystems.prober.relay_count(),
+            open_probes: self.subsystems.prober.pending_count(),
+            streams: self.cx.exchange_count(),
+            wanted_metadata: self.cx.announced.len(),
+            wanted_events: self.subsystems.piggyback.events.gap_count(),
+            generation: self.cx.local.generation,
+            rival: self.subsystems.lifecycle.rival(&self.cx),
+            clock_skew: self.subsystems.prober.clock_skew(),
+        }
+    }
+}
+
+#[doc(hidden)]
 impl Node {
     /// All listed members including this node, ordered by name hash.
     pub fn members(&self, now: Instant) -> impl Iterator<Item = MemberState> + '_ {
@@ -215,57 +265,12 @@ impl Node {
         Some(&entry.record)
     }
 
-    /// The status shown for `name`, or `None` if the member is not listed.
-    #[must_use]
-    pub fn status_of(&self, name: &NodeName) -> Option<Status> {
-        let entry = self
-            .cx
-            .table
-            .get(name.hash())
-            .filter(|entry| entry.is_shown())?;
-        Some(entry.shown_status())
-    }
-
     /// The start of this node's first probe period, by its own clock.
     #[must_use]
     pub fn first_period(&self) -> PeriodStart {
         PeriodStart {
             at: self.cx.local.first_period,
             number: 0,
-        }
-    }
-
-    /// The condition of this node.
-    #[must_use]
-    pub fn state(&self) -> NodeState {
-        let isolated = self.view() == ClusterView::Alone;
-        NodeState {
-            ready: (self.cx.life == Life::Ready || isolated)
-                && self.view() != ClusterView::Outsider
-                && !self.subsystems.lifecycle.is_handing_over(),
-            returning: self.subsystems.lifecycle.is_returning(&self.cx),
-            leaving: self.cx.life == Life::Leaving || self.subsystems.lifecycle.is_handing_over(),
-            clock_ahead: self.subsystems.lifecycle.is_clock_ahead(&self.cx),
-            isolated,
-            quarantine_ends: self.subsystems.membership.quarantine_ends(),
-            local_health: self.cx.health.score(),
-            miss_rate: self.cx.loss.share(),
-            stream_answered_at: self.subsystems.prober.stream_answered_at(),
-            queued_updates: self.subsystems.piggyback.gossip.queued_updates(),
-            queued_events: self.subsystems.piggyback.events.queued_count(),
-            kept_events: self.subsystems.piggyback.events.retained_count(),
-            held_events: self.subsystems.piggyback.events.held_count(),
-            owed_members: self.subsystems.piggyback.events.retrying_count(),
-            held_verdicts: self.subsystems.membership.deferred_count(),
-            cases: self.subsystems.membership.suspicion_count(),
-            relaying: self.subsystems.prober.relay_count(),
-            open_probes: self.subsystems.prober.pending_count(),
-            streams: self.cx.exchange_count(),
-            wanted_metadata: self.cx.announced.len(),
-            wanted_events: self.subsystems.piggyback.events.gap_count(),
-            generation: self.cx.local.generation,
-            rival: self.subsystems.lifecycle.rival(&self.cx),
-            clock_skew: self.subsystems.prober.clock_skew(),
         }
     }
 

@@ -12,19 +12,19 @@ mod sync_limits;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use rumord::member::{
+use rumord::internals::member::{
     Generation, Incarnation, Metadata, NodeId, NodeName, Record, Standing, Status, Tags, Version,
     WireRange,
 };
-use rumord::protocol::{
+use rumord::internals::protocol::{
     Command, Config, Effects, Identity, Input, Node, Outbox, RELEASE_UNIX_SECONDS, Rejection,
     Startup, Transmit,
 };
-use rumord::time::Instant;
-use rumord::wire::{
+use rumord::internals::wire::{
     self, Age, Announcement, Carrier, ClusterTag, Gossip, Message, MetadataDigest, News,
     PeriodPhase, Ping, ProbeSeq, RecordUpdate, Sender, StatusUpdate, Target, Update,
 };
+use rumord::time::Instant;
 
 pub const NOW: Instant = Instant::from_nanos(1_000_000_000);
 pub const GENERATION: Generation = Generation(RELEASE_UNIX_SECONDS);

@@ -7,9 +7,9 @@ mod cluster;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use rumord::internals::protocol::{Direction, Transport};
+use rumord::internals::wire::MessageKind;
 use rumord::node::Node;
-use rumord::protocol::{Direction, Transport};
-use rumord::wire::MessageKind;
 use support::usage;
 use tokio::runtime::Handle;
 use tokio::time::sleep;

@@ -3,10 +3,10 @@
 use std::net::{TcpStream, UdpSocket};
 use std::time::Duration;
 
-use rumord::member::{Generation, NodeName, Version};
-use rumord::wire::{
+use rumord::internals::wire::{
     self, ClusterTag, Gossip, Message, PeriodPhase, Ping, ProbeSeq, Sender, Target,
 };
+use rumord::member::{Generation, NodeName, Version};
 use serde_json::Value;
 use support::netns::{Host, Lab, v4, v6};
 use support::{Run, binary, member, poll};

@@ -9,7 +9,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 use std::time::UNIX_EPOCH;
 
-use rumord::wire::{self, Ack, Gossip, Message, RecordUpdate, Update};
+use rumord::internals::wire::{self, Ack, Gossip, Message, RecordUpdate, Update};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream, UdpSocket};

@@ -9,10 +9,14 @@ use std::time::{Duration, UNIX_EPOCH};
 use rand::SeedableRng;
 use rand::rngs::Xoshiro256PlusPlus;
 use rand::seq::index;
-use rumord::member::{Generation, Health, NodeId, ServiceChange};
-use rumord::protocol::{Config, Effects, ExchangeId, Identity, Input, Node, Startup, Transmit};
+use rumord::internals::member::{Generation, Health, NodeId, ServiceChange};
+use rumord::internals::protocol::{
+    Config, Effects, ExchangeId, Identity, Input, Node, Startup, Transmit,
+};
+use rumord::internals::wire::{
+    self, Carrier, ClusterTag, Extension, Message, RecordUpdate, Sender, Table,
+};
 use rumord::time::Instant;
-use rumord::wire::{self, Carrier, ClusterTag, Extension, Message, RecordUpdate, Sender, Table};
 
 use crate::instance::{INSTANCES_PER_SERVICE, Instance};
 

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::str::FromStr;
 
 use clap::Args;
-use rumord::protocol::MEMBERS_MAX;
+use rumord::internals::protocol::MEMBERS_MAX;
 use serde::{Deserialize, Serialize};
 
 use super::CommandError;

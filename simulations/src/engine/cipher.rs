@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use rumord::member::{KeyId, Keyring};
+use rumord::internals::member::{KeyId, Keyring};
+use rumord::internals::wire::{Carrier, Sealer, SealingMode};
 use rumord::protocol::StreamId;
-use rumord::wire::{Carrier, Sealer, SealingMode};
 
 /// Encrypts and decrypts the process's frames.
 #[derive(Debug)]
@@ -45,7 +45,7 @@ impl Cipher {
         from: Option<SocketAddr>,
         mut bytes: Vec<u8>,
     ) -> Option<(Vec<u8>, Option<KeyId>)> {
-        use rumord::wire::DecodeError::{Plain, Sealed};
+        use rumord::internals::wire::DecodeError::{Plain, Sealed};
         match self.sealer.open(carrier, from, &mut bytes) {
             Ok(opened) => Some((bytes[opened.frame].to_vec(), opened.key)),
             Err(Plain | Sealed) => {

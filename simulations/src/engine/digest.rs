@@ -6,8 +6,8 @@
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 
-use rumord::member::keyed_hash;
-use rumord::protocol::{Event, Node, Outbox, Transmit};
+use rumord::internals::member::keyed_hash;
+use rumord::internals::protocol::{Event, Node, Outbox, Transmit};
 use rumord::time::Instant;
 
 /// The number of members per node whose explanations enter the digest.

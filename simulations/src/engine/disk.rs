@@ -6,8 +6,8 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use rumord::internals::protocol::{Event, EventMark};
 use rumord::member::{EventRef, Generation};
-use rumord::protocol::{Event, EventMark};
 use rumord::time::Instant;
 
 use crate::engine::store::sequence;

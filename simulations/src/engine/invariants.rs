@@ -13,13 +13,13 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 use std::time::Duration;
 
-use rumord::member::{Generation, NameHash, NodeId, Record, Standing, Status};
-use rumord::protocol::{Config, Direction, Event, EventKind, MemberEvent, Transport};
-use rumord::time::Instant;
-use rumord::wire::{
+use rumord::internals::member::{Generation, NameHash, NodeId, Record, Standing, Status};
+use rumord::internals::protocol::{Config, Direction, Event, EventKind, MemberEvent, Transport};
+use rumord::internals::wire::{
     self, Ack, Carrier, ClusterTag, Message, MessageKind, News, Ping, PingReq, SEALING_BYTES,
     STREAM_FRAME_BYTES_MAX,
 };
+use rumord::time::Instant;
 
 use crate::engine::process::{Process, ProcessId};
 use crate::net::network::Tally;

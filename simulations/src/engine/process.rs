@@ -9,8 +9,8 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use rand::rngs::Xoshiro256PlusPlus;
+use rumord::internals::protocol::{Config, Event, ExchangeId, Node, StreamId, Transmit};
 use rumord::member::{Delivery, Generation, NodeId, NodeName};
-use rumord::protocol::{Config, Event, ExchangeId, Node, StreamId, Transmit};
 use rumord::time::Instant;
 
 use crate::engine::cipher::Cipher;

@@ -11,12 +11,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use rumord::member::{
+use rumord::internals::member::{
     Delivery, EventKey, EventRange, EventRef, Generation, KeyContest, NameHash, NodeName,
     Precedence, UserEvent,
 };
-use rumord::protocol::{Event, Renumbering};
-use rumord::situation;
+use rumord::internals::protocol::{Event, Renumbering};
+use rumord::internals::situation;
 
 use crate::engine::process_id::ProcessId;
 

@@ -33,12 +33,12 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use rand::rngs::Xoshiro256PlusPlus;
-use rumord::member::EventRef;
-use rumord::protocol::{
+use rumord::internals::protocol::{
     Command, Config, Effects, Event, EventCount, Input, Node, Notification, RELEASE_UNIX_SECONDS,
 };
+use rumord::internals::wire::SealingMode;
+use rumord::member::EventRef;
 use rumord::time::Instant;
-use rumord::wire::SealingMode;
 
 pub use copies::Snapshot;
 pub use cpu::CpuId;

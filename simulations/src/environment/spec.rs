@@ -6,7 +6,7 @@ use std::num::NonZeroU8;
 use std::str::FromStr;
 use std::time::Duration;
 
-use rumord::protocol::MEMBERS_MAX;
+use rumord::internals::protocol::MEMBERS_MAX;
 use serde::{Deserialize, Serialize};
 
 /// Maximum number of zones.

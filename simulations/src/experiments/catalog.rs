@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use rand::rngs::Xoshiro256PlusPlus;
-use rumord::member::{Metadata, ServiceChange, ServiceInstance};
+use rumord::internals::member::{Metadata, ServiceChange, ServiceInstance};
 
 use crate::engine::instances::{instance, toggle};
 use crate::engine::process::ProcessId;

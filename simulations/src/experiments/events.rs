@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use rand::RngExt;
+use rumord::internals::protocol::{Direction, EventCount, Stats, Transport};
 use rumord::member::Delivery;
-use rumord::protocol::{Direction, EventCount, Stats, Transport};
 use serde::{Deserialize, Serialize};
 
 use crate::engine::process::ProcessId;

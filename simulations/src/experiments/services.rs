@@ -5,8 +5,8 @@ use std::time::Duration;
 use rand::RngExt;
 use rand::rngs::Xoshiro256PlusPlus;
 use rand::seq::SliceRandom;
-use rumord::protocol::{Direction, Transport};
-use rumord::wire::MessageKind;
+use rumord::internals::protocol::{Direction, Transport};
+use rumord::internals::wire::MessageKind;
 use serde::{Deserialize, Serialize};
 
 use super::catalog::{health_change, preload};

@@ -7,17 +7,17 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use rumord::member::{
+use rumord::internals::member::{
     Generation, Incarnation, Metadata, NodeId, NodeName, Record, Standing, Status, Tags, Version,
     WireRange,
 };
-use rumord::protocol::{
+use rumord::internals::protocol::{
     Config, Effects, ExchangeId, Identity, Input, Node, Startup, StreamId, Transmit,
 };
-use rumord::time::Instant;
-use rumord::wire::{
+use rumord::internals::wire::{
     self, Age, Carrier, ClusterTag, Message, MessageKind, RecordUpdate, Sender, Table,
 };
+use rumord::time::Instant;
 
 const ONE_WAY_LATENCY: Duration = Duration::from_micros(250);
 const CLUSTER: &str = "default";

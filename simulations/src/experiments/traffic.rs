@@ -2,8 +2,8 @@
 //!
 //! The traffic always includes the checksum by which members compare their keyrings.
 
-use rumord::protocol::{Direction, Stats, Transport};
-use rumord::wire::{MessageKind, SEALING_BYTES};
+use rumord::internals::protocol::{Direction, Stats, Transport};
+use rumord::internals::wire::{MessageKind, SEALING_BYTES};
 
 use crate::engine::world::World;
 

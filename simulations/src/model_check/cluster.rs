@@ -11,11 +11,11 @@ use std::net::SocketAddr;
 use std::rc::Rc;
 use std::time::Duration;
 
-use rumord::member::{Generation, NodeId, NodeName, Status};
-use rumord::protocol::{
+use rumord::internals::protocol::{
     Command, Config, Effects, Event, Identity, Input, MetadataChange, Node, RELEASE_UNIX_SECONDS,
     SavedState, Startup,
 };
+use rumord::member::{Generation, NodeId, NodeName, Status};
 use rumord::time::Instant;
 
 use super::in_flight::{Connection, InFlight};

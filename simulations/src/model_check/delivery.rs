@@ -4,8 +4,8 @@
 
 use std::net::SocketAddr;
 
+use rumord::internals::wire::Carrier;
 use rumord::protocol::{Input, StreamId, Transmit};
-use rumord::wire::Carrier;
 
 use super::cluster::{CLUSTER, Cluster};
 use super::in_flight::{Connection, Content, InFlightMessage};

@@ -357,13 +357,15 @@ mod tests {
 
     /// Gossip from the first node to the second with a forged refutation by the third.
     fn forged_refutation(cluster: &Cluster) -> InFlightMessage {
+        use rumord::internals::wire::{
+            self, Age, ClusterTag, Gossip, Message, News, Sender, StatusUpdate,
+        };
         use rumord::member::Incarnation;
-        use rumord::wire::{self, Age, ClusterTag, Gossip, Message, News, Sender, StatusUpdate};
 
         let [first, second, third] = [0, 1, 2].map(|index| &cluster.seats[index]);
         let node = first.node.as_deref().expect("runs");
         let stored = |name| node.record_of(name).expect("listed").standing;
-        let claim = rumord::member::Standing {
+        let claim = rumord::internals::member::Standing {
             incarnation: Incarnation(3),
             ..stored(&third.name)
         };

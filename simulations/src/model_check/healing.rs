@@ -7,8 +7,8 @@
 
 use std::time::Duration;
 
+use rumord::internals::protocol::Node;
 use rumord::member::Status;
-use rumord::protocol::Node;
 use rumord::time::Instant;
 
 use super::cluster::{Cluster, NodeSlot};

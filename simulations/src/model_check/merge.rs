@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use rumord::member::{
+use rumord::internals::member::{
     Generation, Incarnation, Metadata, NodeId, Record, Standing, Status, Tags, WireRange,
 };
 

@@ -4,9 +4,9 @@
 //! A claim is a [`Standing`] in a message, and an accusation is one that calls its receiver suspect
 //! or dead. A node refutes it by raising its incarnation just past the accusation's.
 
-use rumord::member::{NameHash, Standing, Status};
+use rumord::internals::member::{NameHash, Standing, Status};
+use rumord::internals::wire::{self, Carrier, ClusterTag, Gossip, Message, RecordUpdate, Update};
 use rumord::protocol::Input;
-use rumord::wire::{self, Carrier, ClusterTag, Gossip, Message, RecordUpdate, Update};
 
 use super::snapshot::{CLUSTER, NodeSnapshot, Own, rank};
 use super::violation::Violation;

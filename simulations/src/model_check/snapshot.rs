@@ -9,10 +9,10 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use rumord::member::{
+use rumord::internals::member::{
     Generation, Incarnation, NameHash, NodeId, NodeName, Standing, Status, Version,
 };
-use rumord::protocol::Node;
+use rumord::internals::protocol::Node;
 use rumord::time::Instant;
 
 use crate::engine::invariants::digest;

@@ -7,9 +7,9 @@
 
 use std::fmt;
 
+use rumord::internals::wire::{self, Carrier, ClusterTag, SEALING_BYTES, STREAM_FRAME_BYTES_MAX};
 use rumord::member::{NodeName, Status};
 use rumord::protocol::{Event, EventKind, Input};
-use rumord::wire::{self, Carrier, ClusterTag, SEALING_BYTES, STREAM_FRAME_BYTES_MAX};
 
 use super::refutation;
 use super::snapshot::{

@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
+use rumord::internals::protocol::{Config, Direction, EventCount, MetadataChange, Transport};
 use rumord::member::{Delivery, Tags};
-use rumord::protocol::{Config, Direction, EventCount, MetadataChange, Transport};
 
 use super::Scenario;
 use super::stage::{Stage, milliseconds, seconds};

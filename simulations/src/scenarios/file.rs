@@ -16,8 +16,8 @@ mod run;
 mod spec;
 mod verdicts;
 
+use rumord::internals::protocol::MEMBERS_MAX;
 use rumord::member::Status;
-use rumord::protocol::MEMBERS_MAX;
 use rumord_scenario::{File, Input, Names, Runner, Timeline};
 
 use super::stage::Stage;

@@ -5,9 +5,9 @@
 
 use std::time::Duration;
 
-use rumord::member::{KeyId, KeyringChange, NodeName, Status};
-use rumord::protocol::{Event, EventKind, KeyringReport};
-use rumord::wire::SealingMode;
+use rumord::internals::member::{KeyId, KeyringChange, NodeName, Status};
+use rumord::internals::protocol::{Event, EventKind, KeyringReport};
+use rumord::internals::wire::SealingMode;
 
 use super::Scenario;
 use super::stage::{Stage, seconds};

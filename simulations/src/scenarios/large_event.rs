@@ -1,7 +1,7 @@
 //! Events of the maximum size do not fit in a datagram, so gossip only announces them and members
 //! pull their bodies. Each member must pull each event about once.
 
-use rumord::protocol::EventCount;
+use rumord::internals::protocol::EventCount;
 
 use super::Scenario;
 use super::stage::{Stage, seconds};

@@ -1,7 +1,7 @@
 //! One-way cuts drop the acks of an event on one of their two paths to the sender. The other path
 //! must deliver them, so that few retries are needed.
 
-use rumord::protocol::EventCount;
+use rumord::internals::protocol::EventCount;
 
 use super::Scenario;
 use super::stage::{Stage, milliseconds};

@@ -1,8 +1,10 @@
 //! Old event datagrams are replayed, also to a member that has restarted. No event may be delivered
 //! twice.
 
+use rumord::internals::wire::{
+    self, ClusterTag, Events, List, Message, Sender, ToldEvent, ToldWhat,
+};
 use rumord::member::Delivery;
-use rumord::wire::{self, ClusterTag, Events, List, Message, Sender, ToldEvent, ToldWhat};
 
 use super::Scenario;
 use super::stage::{Stage, seconds};

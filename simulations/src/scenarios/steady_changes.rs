@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use rumord::protocol::{Config, Direction, Transport};
+use rumord::internals::protocol::{Config, Direction, Transport};
 
 use super::Scenario;
 use super::large_cluster::{

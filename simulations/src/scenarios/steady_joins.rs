@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use rumord::protocol::{Direction, Transport};
+use rumord::internals::protocol::{Direction, Transport};
 
 use super::Scenario;
 use super::large_cluster::{describe_divergence, fast_world, loss_label, run_until_tables_equal};

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use rumord::internals::protocol::EventCount;
 use rumord::member::{Delivery, EventRef};
-use rumord::protocol::EventCount;
 
 use super::stage::Stage;
 use crate::engine::process::ProcessId;

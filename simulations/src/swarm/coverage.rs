@@ -6,10 +6,10 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use rumord::protocol::{
+use rumord::internals::protocol::{
     Direction, Event, EventKind, JoinOutcome, ProbeKind, ProbeOutcome, SuspicionOutcome,
 };
-use rumord::wire::MessageKind;
+use rumord::internals::wire::MessageKind;
 use serde::{Deserialize, Serialize};
 
 use super::plan::events::PlannedEvents;

@@ -1,7 +1,7 @@
 //! The accuracy and cost of network coordinates.
 
-use rumord::protocol::{Command, Config, Coordinates, Direction, Transport};
-use rumord::wire::MessageKind;
+use rumord::internals::protocol::{Command, Config, Coordinates, Direction, Transport};
+use rumord::internals::wire::MessageKind;
 use rumord_sim::engine::world::{Checking, Recording};
 use rumord_sim::{Hosts, Latency, Link, Options, ProcessId, World};
 

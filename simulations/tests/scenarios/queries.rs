@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use rumord::member::{NodeName, QUERY_BYTES_MAX, QueryOutcome, QueryReply};
+use rumord::internals::member::{NodeName, QUERY_BYTES_MAX, QueryOutcome, QueryReply};
 use rumord::protocol::{Command, Event, QueryAnswer, QueryToken};
 use rumord_sim::net::network::Dropped;
 use rumord_sim::{Link, ProcessId, Restart, TransportFilter, World};

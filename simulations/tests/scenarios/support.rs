@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::Parser;
+use rumord::internals::protocol::{Config, Direction, EventKind, Transport};
 use rumord::member::Status;
-use rumord::protocol::{Config, Direction, EventKind, Transport};
 use rumord::time::Instant;
 use rumord_sim::commands::{CommandLine, run};
 use rumord_sim::engine::world::{Checking, Recording};

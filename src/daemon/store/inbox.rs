@@ -153,7 +153,7 @@ pub(super) struct Shared {
     retention: Mutex<Retention>,
     #[cfg(feature = "status")]
     pub(super) notes: Mutex<super::notes::Notes>,
-    pub(super) last_run: Mutex<crate::node::storage::LastRun>,
+    pub(super) last_run: Mutex<crate::protocol::LastRun>,
     pub(super) metrics: OnceLock<Arc<Metrics>>,
     /// The keyring file, if any.
     pub(super) ring: OnceLock<Arc<KeyringWriter>>,

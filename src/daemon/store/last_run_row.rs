@@ -9,7 +9,7 @@ use rusqlite::{Connection, OptionalExtension, Transaction, params};
 
 use super::rows::has_table;
 use crate::member::{Generation, NodeId, NodeName, Remembered};
-use crate::node::storage::LastRun;
+use crate::protocol::LastRun;
 use crate::protocol::{LastView, Peers};
 
 const PEERS: [(Peers, &str); 3] = [

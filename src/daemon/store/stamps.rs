@@ -11,7 +11,8 @@ use rusqlite::{Connection, Transaction};
 
 use super::{event_rows, rows};
 use crate::member::{Delivery, EventRef, Generation, keyed_hash};
-use crate::node::{EVENTS_MAX, IDS_PER_GENERATION, LogEntry, StoredAges};
+use crate::node::{EVENTS_MAX, IDS_PER_GENERATION, LogEntry};
+use crate::protocol::StoredAges;
 use crate::system::clock::uptime;
 use crate::system::host::boot_id;
 

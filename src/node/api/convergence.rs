@@ -59,6 +59,7 @@ impl Node {
     ///
     /// To wait for convergence, use [`wait_converged`](Self::wait_converged).
     #[must_use]
+    #[doc(hidden)]
     pub fn agreement(&self) -> AgreementState {
         self.snapshot().agreement.clone()
     }
@@ -80,6 +81,7 @@ impl Node {
     ///
     /// # Errors
     /// [`Stopped`] when the node has stopped.
+    #[doc(hidden)]
     pub async fn await_agreement(
         &self,
         length: Duration,

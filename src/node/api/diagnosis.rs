@@ -14,6 +14,7 @@ impl Node {
     /// The evidence for a member's status: probes, confirmations, suspect messages and rules.
     /// `None` if no evidence is retained.
     #[must_use]
+    #[doc(hidden)]
     pub fn explain(&self, name: &NodeName) -> Option<Arc<Explained>> {
         self.snapshot().explanation(name).cloned()
     }
@@ -23,6 +24,7 @@ impl Node {
     ///
     /// # Errors
     /// The node has stopped.
+    #[doc(hidden)]
     pub async fn decision(&self, name: NodeName) -> Result<Option<Decision>, Stopped> {
         self.call(move |driver| driver.core().decision(&name)).await
     }
@@ -33,6 +35,7 @@ impl Node {
     ///
     /// # Errors
     /// [`Stopped`] when the node has stopped.
+    #[doc(hidden)]
     pub async fn examine(&self) -> Result<PathsReport, Stopped> {
         self.request(Driver::examine).await
     }
@@ -42,6 +45,7 @@ impl Node {
     ///
     /// # Errors
     /// [`Stopped`] if the node has stopped.
+    #[doc(hidden)]
     pub async fn lost_segments(&self) -> Result<Vec<NodeName>, Stopped> {
         self.call(|driver| driver.core().lost_segments().to_vec())
             .await
@@ -52,6 +56,7 @@ impl Node {
     ///
     /// # Errors
     /// [`Stopped`] if the node has stopped.
+    #[doc(hidden)]
     pub async fn shared_settings(&self) -> Result<Vec<(NodeName, SharedSettings)>, Stopped> {
         self.call(|driver| driver.core().shared_settings().to_vec())
             .await

@@ -75,6 +75,7 @@ impl Node {
     ///
     /// # Errors
     /// [`Stopped`] when the node has stopped.
+    #[doc(hidden)]
     pub async fn delivery(&self, event: EventRef) -> Result<Option<DeliveryState>, Stopped> {
         self.call(move |driver| driver.core().delivery(&event))
             .await
@@ -84,12 +85,14 @@ impl Node {
     ///
     /// To receive events as they arrive, use [`subscribe`](Self::subscribe).
     #[must_use]
+    #[doc(hidden)]
     pub fn events(&self) -> &EventLog {
         &self.events
     }
 
     /// The events awaiting delivery.
     #[must_use]
+    #[doc(hidden)]
     pub fn backlog(&self) -> &Backlog {
         &self.backlog
     }
@@ -98,6 +101,7 @@ impl Node {
     ///
     /// # Errors
     /// [`Stopped`] if the node has stopped.
+    #[doc(hidden)]
     pub async fn reported_gaps(&self) -> Result<Vec<(NodeName, EventRange)>, Stopped> {
         self.call(|driver| driver.core().reported_gaps()).await
     }
@@ -106,6 +110,7 @@ impl Node {
     ///
     /// # Errors
     /// [`Stopped`] if the node has stopped.
+    #[doc(hidden)]
     pub async fn event_stalls(&self) -> Result<Vec<EventStall>, Stopped> {
         self.call(|driver| driver.core().event_stalls().to_vec())
             .await

@@ -215,6 +215,7 @@ impl Node {
 
     /// Why the node has stopped, or `None` while it runs.
     #[must_use]
+    #[doc(hidden)]
     pub fn stop_cause(&self) -> Option<StopCause> {
         self.published.borrow().clone()
     }

@@ -105,6 +105,7 @@ impl Node {
     ///
     /// # Errors
     /// The node has stopped, or has no keys.
+    #[doc(hidden)]
     pub async fn keys(&self) -> Result<KeyringReport, KeysError> {
         if self.snapshot().node.sealing.mode.is_none() {
             return Err(KeysError::Unsealed);
@@ -121,6 +122,7 @@ impl Node {
     ///
     /// # Errors
     /// The keyring is unchanged.
+    #[doc(hidden)]
     pub async fn change_keys(&self, change: KeyringChange) -> Result<KeyringReport, KeysError> {
         let report = self.distribute_key_change(change).await?;
         self.wait_for_saved_keyring().await;

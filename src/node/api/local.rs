@@ -119,6 +119,7 @@ impl Node {
     ///
     /// # Errors
     /// The node has stopped, the precondition failed or the change is invalid. Nothing is changed.
+    #[doc(hidden)]
     pub async fn describe(
         &self,
         change: MetadataChange,

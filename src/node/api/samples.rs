@@ -14,6 +14,7 @@ impl Node {
     /// Saves CPU time in large clusters by refreshing phi, round trips, heartbeats, laggards and
     /// explanations only while a guard from [`samples`](Self::samples) exists. By default they are
     /// refreshed every second. The rest of a snapshot is always current.
+    #[doc(hidden)]
     pub async fn sample_on_demand(&self) {
         // A stopped node takes no samples anyway.
         let _ = self.submit(Driver::sample_on_demand).await;
@@ -21,6 +22,7 @@ impl Node {
 
     /// Waits up to a second for a snapshot with current samples, and keeps them current while the
     /// guard exists. Needed only after [`sample_on_demand`](Self::sample_on_demand).
+    #[doc(hidden)]
     pub async fn samples(&self) -> SampleGuard {
         let mut guard = self.sampling.guard();
         if !guard.is_current() {

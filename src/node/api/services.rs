@@ -66,6 +66,7 @@ impl Node {
     /// # Errors
     /// The node has stopped, the precondition does not hold or the result would be invalid.
     /// Nothing is changed.
+    #[doc(hidden)]
     pub async fn change_services(
         &self,
         changes: Vec<ServiceChange>,

@@ -70,6 +70,7 @@ impl Node {
 
     /// From now on, logs changes of tags and services as [`Logged::Update`](crate::node::Logged::Update),
     /// which names their keys.
+    #[doc(hidden)]
     pub async fn log_changed_keys(&self) {
         // A stopped node logs nothing anyway.
         let _ = self.call(Driver::log_changed_keys).await;

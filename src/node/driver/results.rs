@@ -34,6 +34,7 @@ pub struct Described {
     /// The effect of the change.
     pub outcome: MetadataOutcome,
     /// The version after the change.
+    #[doc(hidden)]
     pub version: MetadataVersion,
 }
 

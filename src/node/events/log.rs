@@ -53,6 +53,7 @@ pub enum Logged {
     Health(HealthEvent),
     /// A member's tags or services have changed. Only after
     /// [`log_changed_keys`](crate::node::Node::log_changed_keys) does this replace [`Self::Member`].
+    #[doc(hidden)]
     Update(Box<MemberUpdate>),
     /// Two different events share an idempotency key, and this node logged the winning one first.
     Rejected(RejectedEvent),

@@ -82,6 +82,7 @@ impl AddressSpec {
     ///
     /// # Errors
     /// No interface or host has the name, or this host has no address in the network.
+    #[doc(hidden)]
     pub fn listen_address(&self, default_port: u16) -> Result<SocketAddr, AddressError> {
         self.resolve(default_port, |_| true)
     }

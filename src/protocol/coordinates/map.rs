@@ -13,6 +13,7 @@ pub struct Coordinates(Arc<SortedMap<NameHash, Coordinate>>);
 impl Coordinates {
     /// The latest known coordinate of `member`.
     #[must_use]
+    #[doc(hidden)]
     pub fn get(&self, member: &NodeName) -> Option<Coordinate> {
         self.by_hash(member.hash())
     }

@@ -54,6 +54,7 @@ pub struct Evidence {
     /// The node that reached a received verdict, or its sender if it arrived without evidence.
     pub told_by: Option<NodeName>,
     /// The full report, if this node decided.
+    #[doc(hidden)]
     pub report: Option<Arc<CaseReport>>,
 }
 

@@ -28,7 +28,10 @@ impl Node {
             ..SavedState::default()
         }
     }
+}
 
+#[doc(hidden)]
+impl Node {
     /// The listed members that have not left, and the cached peers.
     fn members_to_save(&self, now: Instant) -> Vec<Remembered> {
         let others = self

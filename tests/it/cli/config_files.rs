@@ -4,7 +4,7 @@ use std::fs;
 use std::path::PathBuf;
 use std::process::Output;
 
-use rumord::daemon::settings::{self, Kind, Profile, check_file, default_file};
+use rumord::internals::daemon::settings::{self, Kind, Profile, check_file, default_file};
 use support::tools::repository;
 use support::{Agent, Dir, binary};
 

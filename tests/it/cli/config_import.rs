@@ -2,7 +2,7 @@
 
 use std::process::Output;
 
-use rumord::daemon::settings::{Profile, check_text};
+use rumord::internals::daemon::settings::{Profile, check_text};
 use support::tools::{clean, run};
 use support::{Dir, binary};
 

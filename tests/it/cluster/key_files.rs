@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use rumord::daemon::keyring::read_key;
+use rumord::internals::daemon::keyring::read_key;
 use rustix::process::Signal;
 use support::problems::await_absence;
 use support::tools::clean;

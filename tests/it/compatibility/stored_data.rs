@@ -6,8 +6,8 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::time::{Duration, UNIX_EPOCH};
 
-use rumord::daemon::store::SqliteStore;
-use rumord::protocol::Peers;
+use rumord::internals::daemon::store::SqliteStore;
+use rumord::internals::protocol::Peers;
 use serde_json::{Value, json};
 use support::event_log::user_events;
 use support::http::JSON;

@@ -9,9 +9,9 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use proptest::prelude::*;
-use rumord::member::{Generation, NameHash};
+use rumord::internals::member::{Generation, NameHash};
+use rumord::internals::wire::{self, Carrier, Gossip, Message, PingReq, ProbeSeq, Target};
 use rumord::protocol::Transmit;
-use rumord::wire::{self, Carrier, Gossip, Message, PingReq, ProbeSeq, Target};
 use support::cpu;
 
 use crate::cases::cluster::{Bootstrap, GENERATION, address, name, recorded_traffic, tag};

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use rumord::member::{Generation, Incarnation, Record, Status, Tags, Version};
-use rumord::protocol::{Input, Node, Rejection};
-use rumord::wire::{
+use rumord::internals::member::{Generation, Incarnation, Record, Status, Tags, Version};
+use rumord::internals::protocol::{Input, Node, Rejection};
+use rumord::internals::wire::{
     self, Age, Carrier, Fingerprint, Gossip, HolderMap, HolderPlaces, Holders, Message, News,
     RecordUpdate, StatusUpdate, Update, Wish,
 };

@@ -2,9 +2,11 @@
 
 use std::sync::Arc;
 
-use rumord::member::{Delivery, EventName, EventRef, Generation, NameHash, NodeName, UserEvent};
-use rumord::protocol::{Command, Event, EventCount, Input, Node, Rejection, Transmit};
-use rumord::wire::{
+use rumord::internals::member::{
+    Delivery, EventName, EventRef, Generation, NameHash, NodeName, UserEvent,
+};
+use rumord::internals::protocol::{Command, Event, EventCount, Input, Node, Rejection, Transmit};
+use rumord::internals::wire::{
     self, AckHolders, AckSet, EventAcks, EventHead, EventHeads, EventPull, EventSpan, Events,
     Fingerprint, HolderMap, HolderPlaces, Holders, List, Message, Sender, ToldEvent, ToldWhat,
     Wish,

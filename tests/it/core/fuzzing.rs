@@ -5,9 +5,9 @@
 
 use std::collections::BTreeSet;
 
-use rumord::daemon::http::read_untrusted;
+use rumord::internals::daemon::http::read_untrusted;
+use rumord::internals::wire::{self, Carrier, HEADER_BYTES};
 use rumord::protocol::{Event, Notification, WatchAction};
-use rumord::wire::{self, Carrier, HEADER_BYTES};
 use support::cpu;
 
 use crate::cases::mutation::{Rng, mutated};
@@ -95,7 +95,7 @@ fn slow_service_attributes() {
 fn lock_messages() {
     let seeds = crate::cases::locks::seeds();
     for seed in &seeds {
-        let malformed = rumord::daemon::check_lock_messages(seed);
+        let malformed = rumord::internals::daemon::check_lock_messages(seed);
         assert_eq!(malformed, 0, "{}", String::from_utf8_lossy(seed));
     }
     play(crate::cases::locks::run, &seeds, 20_000);

@@ -6,9 +6,9 @@
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
 
-use rumord::daemon::settings::check_text;
+use rumord::internals::daemon::settings::check_text;
+use rumord::internals::wire::{self, Carrier};
 use rumord::member::NodeName;
-use rumord::wire::{self, Carrier};
 use support::{Agent, Run, binary};
 
 use crate::core::{GENERATION, cluster, listed, news, node, record};

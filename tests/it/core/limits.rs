@@ -4,10 +4,12 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use rumord::internals::protocol::{Input, MEMBERS_MAX, Node, Queue, Rejection, Roster, Transmit};
+use rumord::internals::wire::{
+    self, Carrier, Gossip, Message, PingReq, ProbeSeq, StatusUpdate, Target,
+};
 use rumord::member::{Generation, Status};
-use rumord::protocol::{Input, MEMBERS_MAX, Node, Queue, Rejection, Roster, Transmit};
 use rumord::time::Instant;
-use rumord::wire::{self, Carrier, Gossip, Message, PingReq, ProbeSeq, StatusUpdate, Target};
 
 use super::{
     Feed, GENERATION, NOW, address, cluster, hand, name, news, node, record, rejected, sender,

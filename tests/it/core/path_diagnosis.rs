@@ -3,14 +3,14 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use rumord::protocol::{
+use rumord::internals::protocol::{
     Command, Event, ExchangeId, Input, Node, Outbox, PathsReport, Queue, Transmit,
 };
-use rumord::time::Instant;
-use rumord::wire::{
+use rumord::internals::wire::{
     self, Ack, Carrier, Extension, Gossip, List, Message, PeriodPhase, PingReq, ProbeSeq,
     RelayedAck, Target,
 };
+use rumord::time::Instant;
 
 use super::{Feed, GENERATION, NOW, address, cluster, hand, name, news, node, record, sender};
 

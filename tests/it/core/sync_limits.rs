@@ -3,12 +3,12 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use rumord::member::Version;
-use rumord::protocol::{Input, Node, Queue, StreamId, Transmit};
-use rumord::wire::{
+use rumord::internals::protocol::{Input, Node, Queue, StreamId, Transmit};
+use rumord::internals::wire::{
     self, Advice, Age, Ask, BucketSum, Carrier, Cookie, Delta, Difference, Digest, Join, List,
     Message, RecordUpdate, Salt, ShortId, Summary,
 };
+use rumord::member::Version;
 
 use crate::core::{
     Feed, GENERATION, NOW, address, cluster, hand, name, news, node, record, sender,

@@ -150,7 +150,7 @@ async fn a_forgotten_member_is_removed_while_the_isolation_lasts() {
     network.partition(&["client"], &BACKENDS);
     sleep(MINUTE).await;
 
-    client.peer("n2").unwrap().force_forget().await.unwrap();
+    client.force_forget("n2".parse().unwrap()).await.unwrap();
     await_ports(&service, &[1, 3]).await;
     assert!(!service.is_current());
 }

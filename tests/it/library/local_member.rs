@@ -68,7 +68,6 @@ async fn names_are_accepted_as_text_or_as_node_names() {
     let second = builder("n2").join([first.snapshot().node.bound.to_string()]);
     let second = second.spawn().await.unwrap();
     let name = second.snapshot().local.clone();
-    assert!(first.peer("n 2").is_err());
     let forgotten = async {
         first.wait_for(2).await?;
         second.wait_for(2).await?;
@@ -76,7 +75,7 @@ async fn names_are_accepted_as_text_or_as_node_names() {
         first
             .wait_until(|snapshot| snapshot.count(Status::Left) == 1)
             .await?;
-        first.peer("N2").unwrap().forget().await?;
+        first.forget("N2".parse().unwrap()).await?;
         first
             .wait_until(|snapshot| snapshot.member(&name).is_none())
             .await

@@ -3,7 +3,9 @@
 use std::net::{Ipv6Addr, SocketAddr};
 use std::time::Duration;
 
-use rumord::member::{Delivery, EVENT_PAYLOAD_BYTES_MAX, EventKey, EventName, EventRef, Status};
+use rumord::internals::member::{
+    Delivery, EVENT_PAYLOAD_BYTES_MAX, EventKey, EventName, EventRef, Status,
+};
 use rumord::node::{AcceptError, Draft, Logged, Node, PublishError, TestNetwork};
 use rumord::protocol::JoinOutcome;
 use support::{BOUND, NOBODY};

@@ -1,6 +1,6 @@
 //! Queries and coordinates between embedded nodes.
 
-use rumord::member::{QUERY_BYTES_MAX, Status};
+use rumord::internals::member::{QUERY_BYTES_MAX, Status};
 use rumord::node::{Node, Query, QueryError, QueryOutcome, Selection};
 use support::BOUND;
 

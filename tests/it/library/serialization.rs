@@ -1,6 +1,6 @@
 //! Serde support for configuration, members and events.
 
-use rumord::daemon::settings::{Profile, check_text, keys};
+use rumord::internals::daemon::settings::{Profile, check_text, keys};
 use rumord::node::{Builder, LogEntry};
 use rumord::protocol::Config;
 use serde::Deserialize;

@@ -4,12 +4,12 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use rumord::internals::wire::{
+    self, Ask, Carrier, ClusterTag, Digest, List, Message, MessageKind, Salt, Sender, Summary,
+};
 use rumord::member::{Generation, Status, Version};
 use rumord::node::{Logged, Node};
 use rumord::protocol::{EventKind, JoinOutcome};
-use rumord::wire::{
-    self, Ask, Carrier, ClusterTag, Digest, List, Message, MessageKind, Salt, Sender, Summary,
-};
 use support::BOUND;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
@@ -154,8 +154,8 @@ async fn ask_and_never_read(to: SocketAddr) {
 /// The number of probes by `node` that were acknowledged.
 fn answered(node: &Node) -> u64 {
     let probes = &node.snapshot().node.stats.probes;
-    let acked = |&((_, outcome), _): &((_, rumord::protocol::ProbeOutcome), u64)| {
-        outcome == rumord::protocol::ProbeOutcome::Acked
+    let acked = |&((_, outcome), _): &((_, rumord::internals::protocol::ProbeOutcome), u64)| {
+        outcome == rumord::internals::protocol::ProbeOutcome::Acked
     };
     probes.iter().filter(acked).map(|(_, count)| count).sum()
 }

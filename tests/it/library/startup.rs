@@ -4,12 +4,12 @@ use std::net::{SocketAddr, UdpSocket};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use rumord::member::{Generation, NodeId, Status};
-use rumord::node::{Node, StartError};
-use rumord::protocol::Rejection;
-use rumord::wire::{
+use rumord::internals::protocol::Rejection;
+use rumord::internals::wire::{
     self, ClusterTag, Gossip, Message, News, PeriodPhase, Ping, ProbeSeq, Sender, Target,
 };
+use rumord::member::{Generation, NodeId, Status};
+use rumord::node::{Node, StartError};
 use support::BOUND;
 use tokio::time::{Instant, sleep, timeout};
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use rumord::node::{Observer, StopCause};
+use rumord::internals::node::{Observer, StopCause};
 use rumord::protocol::Event;
 use rumord::{Node, Readiness, Selection, TestNetwork};
 use tokio::time::timeout;

@@ -14,18 +14,18 @@ type Layers = &'static [(&'static str, &'static str)];
 const LAYERS: Layers = &[
     (
         "crate",
-        "situation time sorted value member wire protocol api system node connector follower daemon cli",
+        "situation time sorted value member wire protocol api system node connector follower daemon cli \
+         internals",
     ),
     (
         "crate::protocol",
         "limits config stats heartbeat_phi table common outbox input command saved startup context \
          coordinates queries keyring events gossip metadata probe watch membership sync lifecycle \
-         dispatch view",
+         dispatch view internals",
     ),
     (
         "crate::node",
-        "error clock net crypto discovery snapshot events queries options last_run driver api \
-         diagnostics storage",
+        "error clock net crypto discovery snapshot events queries options last_run driver api internals",
     ),
     (
         "crate::daemon",
@@ -123,7 +123,9 @@ impl Imports {
         };
         let name = name.as_deref().or(target.rsplit("::").next());
         let alias = format!("{}::{}", self.current.join("::"), name.unwrap_or_default());
-        self.aliases.insert(alias, target);
+        // A module imports everything from its child `internals`.
+        self.aliases
+            .insert(alias.replace("::internals::", "::"), target);
     }
 
     /// Follows imports and re-exports from `path`, as written in `module`, to its definition.

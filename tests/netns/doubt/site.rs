@@ -139,8 +139,8 @@ impl Site {
     pub fn forget(&self, name: &str) {
         match &self.node {
             Some(node) => {
-                let peer = node.peer(name).unwrap();
-                self.runtime.block_on(peer.force_forget()).unwrap();
+                let forgetting = node.force_forget(name.parse().unwrap());
+                self.runtime.block_on(forgetting).unwrap();
             }
             None => self.command(1, &format!("forget --force {name}")),
         }

@@ -5,7 +5,7 @@
 
 use std::io::Write;
 
-use rumord::wire::SEALING_BYTES;
+use rumord::internals::wire::SEALING_BYTES;
 
 use super::cell::{Cell, MistakeStats, Traffic};
 use crate::commands::CommandError;

@@ -4,8 +4,8 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use rumord::member::{MetadataError, NodeName, QueryError, ServiceChange, ServiceError};
-use rumord::protocol::{
+use rumord::internals::member::{MetadataError, NodeName, QueryError, ServiceChange, ServiceError};
+use rumord::internals::protocol::{
     Command, Event, Input, MetadataChange, MetadataOutcome, ReceivedQuery, TrafficTally,
 };
 

@@ -4,7 +4,7 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use rumord::situation;
+use rumord::internals::situation;
 use rumord::time::Instant;
 
 use super::{AddressChoice, Restart, World};

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
-use rumord::protocol::Transport;
+use rumord::internals::protocol::Transport;
 
 use super::{Scheduled, World};
 use crate::engine::process::{Condition, Process, ProcessId};

@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
+use rumord::internals::situation;
 use rumord::protocol::SavedState;
-use rumord::situation;
 
 use super::{AddressChoice, World};
 use crate::engine::process::ProcessId;

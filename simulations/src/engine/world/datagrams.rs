@@ -6,8 +6,8 @@
 
 use std::net::SocketAddr;
 
+use rumord::internals::wire::{Carrier, MessageKind};
 use rumord::protocol::{Input, Transmit};
-use rumord::wire::{Carrier, MessageKind};
 
 use super::{Checking, Scheduled, World};
 use crate::engine::process::{Arrival, Condition, Process, ProcessId, SOCKET_PACKETS_MAX};
@@ -223,7 +223,7 @@ impl World {
 pub(crate) fn kind_of(payload: &[u8]) -> &'static str {
     let kind = payload
         // The kind is the last byte of the header.
-        .get(rumord::wire::HEADER_BYTES - 1)
+        .get(rumord::internals::wire::HEADER_BYTES - 1)
         .and_then(|&byte| MessageKind::from_wire(byte));
     kind.map_or("unknown", MessageKind::as_str)
 }

@@ -5,9 +5,9 @@ use std::borrow::Cow;
 use std::net::SocketAddr;
 
 use rand::Rng;
-use rumord::member::{KEY_BYTES, Key, KeyId, KeyringChange};
+use rumord::internals::member::{KEY_BYTES, Key, KeyId, KeyringChange};
+use rumord::internals::wire::{Carrier, NONCE_BYTES, SealingMode};
 use rumord::protocol::{Command, StreamId};
-use rumord::wire::{Carrier, NONCE_BYTES, SealingMode};
 use zeroize::Zeroizing;
 
 use super::World;

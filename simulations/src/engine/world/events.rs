@@ -5,9 +5,9 @@
 
 use std::sync::Arc;
 
+use rumord::internals::protocol::{Command, Input, Renumbering, StreamId};
+use rumord::internals::situation;
 use rumord::member::{Delivery, EventKey, EventName, EventRange, EventRef, Status, UserEvent};
-use rumord::protocol::{Command, Input, Renumbering, StreamId};
-use rumord::situation;
 
 use super::World;
 use crate::engine::process::{Process, ProcessId};

@@ -6,9 +6,9 @@
 
 use std::sync::Arc;
 
-use rumord::member::{Incarnation, NameHash, Record, Standing, Status};
-use rumord::protocol::Node;
-use rumord::wire::{
+use rumord::internals::member::{Incarnation, NameHash, Record, Standing, Status};
+use rumord::internals::protocol::Node;
+use rumord::internals::wire::{
     self, Age, Carrier, ClusterTag, Gossip, HeartbeatEntry, List, Message, NameHashHigh,
     RecordUpdate, Sender, StatusUpdate, Update,
 };

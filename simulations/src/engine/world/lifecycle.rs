@@ -8,8 +8,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use rand::{Rng, RngExt};
-use rumord::member::{Generation, Keyring, NameHash, NodeId, NodeName};
-use rumord::protocol::{Command, Effects, Identity, Input, Node, PeriodStart, Roster, Startup};
+use rumord::internals::member::{Generation, Keyring, NameHash, NodeId, NodeName};
+use rumord::internals::protocol::{
+    Command, Effects, Identity, Input, Node, PeriodStart, Roster, Startup,
+};
 use rumord::time::Instant;
 
 use super::data_dir::DataDir;

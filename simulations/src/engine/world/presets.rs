@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroU8;
 use std::sync::Arc;
 
-use rumord::member::ring::ZONE_TAG;
+use rumord::internals::member::ring::ZONE_TAG;
 use rumord::member::{Metadata, NodeName, Service, Tags};
 use rumord::protocol::Config;
 

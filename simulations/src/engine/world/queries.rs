@@ -3,8 +3,8 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use rumord::member::{NodeName, Record, Status};
-use rumord::protocol::{Event, EventKind, MemberEvent, Stats};
+use rumord::internals::member::{NodeName, Record, Status};
+use rumord::internals::protocol::{Event, EventKind, MemberEvent, Stats};
 use rumord::time::Instant;
 
 use super::World;

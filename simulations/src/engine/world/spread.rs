@@ -11,12 +11,12 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use rumord::member::{NodeName, Record, Standing, Status};
-use rumord::protocol::{Command, Input, Node};
-use rumord::time::Instant;
-use rumord::wire::{
+use rumord::internals::member::{NodeName, Record, Standing, Status};
+use rumord::internals::protocol::{Command, Input, Node};
+use rumord::internals::wire::{
     self, Age, Carrier, ClusterTag, Gossip, Message, News, Sender, StatusUpdate, Update,
 };
+use rumord::time::Instant;
 
 use super::World;
 use crate::engine::process::ProcessId;

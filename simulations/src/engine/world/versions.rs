@@ -10,8 +10,8 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use rumord::member::{Metadata, NameHash, NodeName, Status};
-use rumord::protocol::{Node, TableCursor};
+use rumord::internals::member::{Metadata, NameHash, NodeName, Status};
+use rumord::internals::protocol::{Node, TableCursor};
 use rumord::time::Instant;
 
 use super::World;

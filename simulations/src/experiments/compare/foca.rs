@@ -27,7 +27,7 @@ use crate::rng::{Consumer, fork};
 use host::{FocaNode, Host, Identity, Scheduled, SimRuntime, Timer};
 
 /// The [`Identity::bump`] at the start of the simulation. foca's example uses the Unix time.
-const EPOCH_SECONDS: u64 = rumord::protocol::RELEASE_UNIX_SECONDS;
+const EPOCH_SECONDS: u64 = rumord::internals::protocol::RELEASE_UNIX_SECONDS;
 /// The number of peers to which a restarted member announces itself.
 const RESTART_CONTACTS: usize = 3;
 /// The retry interval of a member without peers.

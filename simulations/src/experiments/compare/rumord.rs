@@ -2,8 +2,10 @@
 
 use std::time::Duration;
 
+use rumord::internals::protocol::{
+    Config, Direction, EventKind, Evidence, MemberEvent, Schedule, Transport,
+};
 use rumord::member::{NodeName, Status};
-use rumord::protocol::{Config, Direction, EventKind, Evidence, MemberEvent, Schedule, Transport};
 use rumord::time::Instant;
 
 use super::implementation::{Change, Implementation, Member, Sent, Setting, View};

@@ -11,8 +11,8 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use rumord::protocol::SuspicionOutcome;
-use rumord::wire::SealingMode;
+use rumord::internals::protocol::SuspicionOutcome;
+use rumord::internals::wire::SealingMode;
 use rumord_scenario::{Check, Expected, Kind, Timeline};
 
 use super::cluster::{CHECKED_MAX, Cluster, EventTotals, LEAVE_TIME};

@@ -8,8 +8,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use rumord::internals::protocol::{ClusterView, Event, MemberState, Peers};
 use rumord::member::Status;
-use rumord::protocol::{ClusterView, Event, MemberState, Peers};
 use rumord::time::Instant;
 
 use super::history::FaultHistory;

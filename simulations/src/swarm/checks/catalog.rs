@@ -9,12 +9,12 @@ use std::sync::Arc;
 
 use rand::seq::IteratorRandom;
 use rand::{Rng, RngExt};
-use rumord::member::ring::ZONE_TAG;
-use rumord::member::{
+use rumord::internals::member::ring::ZONE_TAG;
+use rumord::internals::member::{
     Generation, Metadata, MetadataError, NodeId, ServiceChange, ServiceError, ServiceInstance, Tags,
 };
+use rumord::internals::situation;
 use rumord::protocol::MetadataChange;
-use rumord::situation;
 
 use crate::engine::instances::{hex, instance, toggle};
 use crate::engine::process::ProcessId;

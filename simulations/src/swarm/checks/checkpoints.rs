@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use rumord::member::{Metadata, Record};
+use rumord::internals::member::{Metadata, Record};
 use rumord::protocol::Command;
 
 use crate::engine::process::{Process, ProcessId};

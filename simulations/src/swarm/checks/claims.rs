@@ -10,9 +10,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use rumord::member::{EventRange, EventRef, NodeName, Record, Standing, Status};
-use rumord::protocol::{Event, EventCount};
-use rumord::situation;
+use rumord::internals::member::{EventRange, EventRef, NodeName, Record, Standing, Status};
+use rumord::internals::protocol::{Event, EventCount};
+use rumord::internals::situation;
 use rumord::time::Instant;
 
 use super::delivery::PublishedBatch;

@@ -9,9 +9,9 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use rumord::internals::situation;
 use rumord::member::{Delivery, EventRef, NodeId};
 use rumord::protocol::Event;
-use rumord::situation;
 use rumord::time::Instant;
 
 use super::liveness::latest_accepted_generation;

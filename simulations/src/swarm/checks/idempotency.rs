@@ -5,8 +5,8 @@
 
 use std::collections::BTreeMap;
 
+use rumord::internals::situation;
 use rumord::member::{NodeName, UserEvent};
-use rumord::situation;
 
 use crate::engine::process::ProcessId;
 use crate::engine::world::World;

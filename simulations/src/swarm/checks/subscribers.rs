@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use rumord::member::{Metadata, NodeName, TagTracker, Tags};
+use rumord::internals::member::{Metadata, NodeName, TagTracker, Tags};
 
 use crate::engine::process::{Process, ProcessId};
 use crate::engine::world::World;

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 
 use rand::seq::IndexedRandom;
 use rand::{Rng, RngExt};
-use rumord::member::{Attribute, Status};
+use rumord::internals::member::{Attribute, Status};
 use rumord::protocol::MetadataChange;
 
 use super::run::{Action, Run};

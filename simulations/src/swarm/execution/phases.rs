@@ -6,7 +6,7 @@
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
 
-use rumord::situation;
+use rumord::internals::situation;
 use rumord::time::Instant;
 
 use super::run::{Action, POLL_INTERVAL, Run, RunOptions};

@@ -6,9 +6,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use rumord::internals::wire::SealingMode;
 use rumord::member::NodeId;
 use rumord::time::Instant;
-use rumord::wire::SealingMode;
 
 use crate::engine::process::{Condition, ProcessId};
 use crate::engine::trace::Tracing;

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use rand::RngExt;
 use rand::seq::IndexedRandom;
-use rumord::member::Attribute;
+use rumord::internals::member::Attribute;
 use rumord::protocol::EventKind;
 use rumord::time::Instant;
 

@@ -4,7 +4,7 @@ use std::fmt;
 use std::time::Duration;
 
 use rand::{Rng, RngExt};
-use rumord::member::{Delivery, EVENT_PAYLOAD_BYTES_MAX};
+use rumord::internals::member::{Delivery, EVENT_PAYLOAD_BYTES_MAX};
 
 use super::fault::{Slot, name};
 use crate::rng::{Consumer, fork};

@@ -7,7 +7,7 @@ use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
 
-use rumord::member::{Delivery, EVENT_PAYLOAD_BYTES_MAX, Generation, TAG_BYTES_MAX};
+use rumord::internals::member::{Delivery, EVENT_PAYLOAD_BYTES_MAX, Generation, TAG_BYTES_MAX};
 use rumord::protocol::Schedule;
 
 use super::events::Batch;

@@ -7,7 +7,7 @@ use std::fmt;
 use std::time::Duration;
 
 use rand::RngExt;
-use rumord::member::KeyringChange;
+use rumord::internals::member::KeyringChange;
 
 use super::fault::{Slot, name};
 use crate::engine::world::ring_key;

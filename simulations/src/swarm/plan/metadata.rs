@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use rand::RngExt;
 use rand::distr::Alphanumeric;
-use rumord::member::{Lease, METADATA_BYTES_MAX, Tags};
+use rumord::internals::member::{Lease, METADATA_BYTES_MAX, Tags};
 use rumord::protocol::MetadataChange;
 
 use super::fault::{Slot, name};

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use rand::RngExt;
 use rand::rngs::Xoshiro256PlusPlus;
+use rumord::internals::protocol::RELEASE_UNIX_SECONDS;
 use rumord::member::Generation;
-use rumord::protocol::RELEASE_UNIX_SECONDS;
 
 use super::fault::{Fault, Planned, Slot};
 use crate::engine::process::Lateness;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use rand::RngExt;
 use rand::rngs::Xoshiro256PlusPlus;
-use rumord::member::{Delivery, EVENT_PAYLOAD_BYTES_MAX};
+use rumord::internals::member::{Delivery, EVENT_PAYLOAD_BYTES_MAX};
 
 use super::events::{Batch, draw_small_or_large};
 use super::fault::{Fault, Slot};

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
+use rumord::internals::protocol::{Config, EventCount};
+use rumord::internals::wire::MessageKind;
 use rumord::member::{Delivery, EventRef};
-use rumord::protocol::{Config, EventCount};
-use rumord::wire::MessageKind;
 use rumord_sim::{Link, Options, ProcessId, Restart, World};
 
 use crate::support::{cluster, seconds};

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
+use rumord::internals::protocol::{Direction, EventKind, Transport};
+use rumord::internals::wire::MessageKind;
 use rumord::member::Status;
-use rumord::protocol::{Direction, EventKind, Transport};
-use rumord::wire::MessageKind;
 use rumord_sim::{
     Effect, Hosts, Link, Options, ProcessId, Restart, Rule, Start, TransportFilter, World,
 };

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use rumord::protocol::Rejection;
+use rumord::internals::protocol::Rejection;
 use rumord_sim::engine::world::{Checking, Recording};
 use rumord_sim::{Link, Options, ProcessId, Start, World};
 

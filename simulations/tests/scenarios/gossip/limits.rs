@@ -2,8 +2,10 @@
 
 use rand::rngs::Xoshiro256PlusPlus;
 use rand::{Rng, RngExt, SeedableRng};
-use rumord::member::{Delivery, EVENT_PAYLOAD_BYTES_MAX, EventRef, METADATA_BYTES_MAX, Tags};
-use rumord::protocol::{EventCount, MetadataChange};
+use rumord::internals::member::{
+    Delivery, EVENT_PAYLOAD_BYTES_MAX, EventRef, METADATA_BYTES_MAX, Tags,
+};
+use rumord::internals::protocol::{EventCount, MetadataChange};
 use rumord_sim::engine::world::Recording;
 use rumord_sim::{Link, Options, ProcessId, Start, World};
 

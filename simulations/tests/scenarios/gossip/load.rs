@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use rumord::protocol::{Config, Direction, Transport};
-use rumord::wire::MessageKind;
+use rumord::internals::protocol::{Config, Direction, Transport};
+use rumord::internals::wire::MessageKind;
 use rumord_sim::engine::world::{Checking, Recording};
 use rumord_sim::{Options, World};
 

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use rand::RngExt;
 use rand::seq::SliceRandom;
+use rumord::internals::protocol::{Direction, MetadataChange, Transport};
+use rumord::internals::wire::MessageKind;
 use rumord::member::Lease;
-use rumord::protocol::{Direction, MetadataChange, Transport};
-use rumord::wire::MessageKind;
 use rumord_sim::engine::world::{Checking, Recording};
 use rumord_sim::net::rules::Hosts;
 use rumord_sim::rng::{Consumer, fork};

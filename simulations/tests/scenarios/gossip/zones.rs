@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use rumord::member::{Delivery, ServiceChange, ServiceInstance, Status, keyed_hash};
-use rumord::protocol::{Config, Direction, Event, MetadataChange, Transport};
-use rumord::wire::MessageKind;
+use rumord::internals::member::{Delivery, ServiceChange, ServiceInstance, Status, keyed_hash};
+use rumord::internals::protocol::{Config, Direction, Event, MetadataChange, Transport};
+use rumord::internals::wire::MessageKind;
 use rumord_sim::net::rules::{Effect, Hosts, Rule, TransportFilter};
 use rumord_sim::{Latency, Link, Options, ProcessId, World};
 

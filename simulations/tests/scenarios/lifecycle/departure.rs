@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use rumord::member::{Delivery, ServiceChange, ServiceInstance, Status};
+use rumord::internals::member::{Delivery, ServiceChange, ServiceInstance, Status};
 use rumord::protocol::ClusterView;
 use rumord_sim::{ProcessId, Start, World};
 

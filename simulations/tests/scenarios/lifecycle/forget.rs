@@ -1,6 +1,6 @@
 //! Removal of members.
 
-use rumord::member::{Attribute, Generation, NodeName, Status};
+use rumord::internals::member::{Attribute, Generation, NodeName, Status};
 use rumord::protocol::{Command, EventKind, Forgetting, Input, MetadataChange};
 use rumord_sim::engine::trace::Tracing;
 use rumord_sim::{Options, ProcessId, Restart, Start, World};

@@ -2,10 +2,12 @@
 
 use std::time::Duration;
 
-use rumord::member::{Generation, NameHash, Status};
+use rumord::internals::member::{Generation, NameHash, Status};
+use rumord::internals::wire::{
+    self, Age, ClusterTag, Gossip, Message, News, RecordUpdate, Sender, Update,
+};
 use rumord::protocol::{Event, EventKind};
 use rumord::time::Instant;
-use rumord::wire::{self, Age, ClusterTag, Gossip, Message, News, RecordUpdate, Sender, Update};
 use rumord_sim::engine::world::{AddressChoice, GenerationChoice, NodeIdChoice};
 use rumord_sim::{Link, Options, ProcessId, Restart, Start, TransportFilter, World};
 

@@ -1,6 +1,6 @@
 //! The cache of previously known peers.
 
-use rumord::member::{Remembered, Status};
+use rumord::internals::member::{Remembered, Status};
 use rumord::protocol::{Command, Config, EventKind};
 use rumord_sim::engine::world::{AddressChoice, NodeIdChoice};
 use rumord_sim::{Options, ProcessId, Restart, World};

@@ -2,8 +2,10 @@
 
 use std::time::Duration;
 
+use rumord::internals::protocol::{
+    Event, EventKind, JoinOutcome, RELEASE_UNIX_SECONDS, RefusalReason,
+};
 use rumord::member::{Generation, Status};
-use rumord::protocol::{Event, EventKind, JoinOutcome, RELEASE_UNIX_SECONDS, RefusalReason};
 use rumord::time::Instant;
 use rumord_sim::engine::world::{AddressChoice, GenerationChoice, NodeIdChoice};
 use rumord_sim::{Options, ProcessId, Restart, Start, TransportFilter, World};

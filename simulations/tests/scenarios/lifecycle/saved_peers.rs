@@ -1,6 +1,6 @@
 //! The time for which a restarted node waits for its saved peers.
 
-use rumord::member::{Attribute, Status};
+use rumord::internals::member::{Attribute, Status};
 use rumord::protocol::ClusterView::{Alone, Searching, Whole};
 use rumord::protocol::MetadataChange;
 use rumord_sim::{ProcessId, Start, World};

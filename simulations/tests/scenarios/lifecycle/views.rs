@@ -1,6 +1,6 @@
 //! Tests of the cluster view of restarted and isolated nodes.
 
-use rumord::member::{Attribute, Status};
+use rumord::internals::member::{Attribute, Status};
 use rumord::protocol::ClusterView::{self, Alone, Outsider, Searching, Whole};
 use rumord::protocol::{Command, Config, EventKind, Forgetting, MetadataChange};
 use rumord_sim::engine::world::NodeIdChoice;

@@ -1,7 +1,7 @@
 //! The phi shown to readers is calibrated and agrees with the status.
 
+use rumord::internals::protocol::{Config, MemberState};
 use rumord::member::Status;
-use rumord::protocol::{Config, MemberState};
 use rumord_sim::engine::world::{Checking, Recording};
 use rumord_sim::{Link, Loss, Options, World};
 

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use rumord::internals::protocol::{Config, EventKind, Schedule, SuspicionOutcome};
 use rumord::member::Status;
-use rumord::protocol::{Config, EventKind, Schedule, SuspicionOutcome};
 use rumord::time::Instant;
 use rumord_sim::experiments::compare::measure::Protocol;
 use rumord_sim::experiments::interval::{Anomaly, Experiment, interval};

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use rumord::member::Status;
-use rumord::protocol::{
+use rumord::internals::protocol::{
     CasePhase, CaseReport, Config, Event, EventKind, Evidence, Explanation, PHI_MAX, ProbeOutcome,
     ProbeReport, ProbeWay, Refutation,
 };
+use rumord::member::Status;
 use rumord_sim::{ProcessId, Restart, World};
 
 use crate::support::{cluster, seconds, settled};

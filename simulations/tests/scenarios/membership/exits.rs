@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
+use rumord::internals::protocol::{Config, Direction, EventKind, MetadataChange, Transport};
+use rumord::internals::wire::SealingMode;
 use rumord::member::{Lease, Status};
-use rumord::protocol::{Config, Direction, EventKind, MetadataChange, Transport};
 use rumord::time::Instant;
-use rumord::wire::SealingMode;
 use rumord_sim::engine::world::AddressChoice;
 use rumord_sim::scenarios::{SCENARIOS, Stage};
 use rumord_sim::{Link, Options, ProcessId, Restart, TransportFilter, World};

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use rumord::member::{Attribute, Status};
+use rumord::internals::member::{Attribute, Status};
 use rumord::protocol::EventKind;
 use rumord_sim::net::link::{Bursts, Loss};
 use rumord_sim::net::rules::{Effect, Hosts, Rule, RuleId, TransportFilter};
@@ -473,7 +473,7 @@ fn one_bad_path_blames_neither_end() {
 
 #[test]
 fn an_overloaded_host_starts_no_test() {
-    let ((), situations) = rumord::situation::record(|| {
+    let ((), situations) = rumord::internals::situation::record(|| {
         let (mut world, nodes) = settled(1, 6);
         world.starve(nodes[0], seconds(300.0));
         world.run_for(seconds(10.0));
@@ -491,7 +491,7 @@ fn an_overloaded_host_starts_no_test() {
 
 #[test]
 fn stalls_and_failures_start_no_test() {
-    let ((), situations) = rumord::situation::record(|| {
+    let ((), situations) = rumord::internals::situation::record(|| {
         let (mut world, nodes) = settled(1, 8);
         for length in [0.3, 1.5, 4.0, 20.0].repeat(5) {
             nodes[4..]

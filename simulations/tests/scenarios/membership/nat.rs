@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use rumord::member::{Attribute, Delivery, Status};
+use rumord::internals::member::{Attribute, Delivery, Status};
 use rumord::protocol::{EventKind, MetadataChange};
 use rumord_sim::{Options, ProcessId, Start, World};
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use rumord::protocol::{EventKind, SuspicionOutcome};
+use rumord::internals::protocol::{EventKind, SuspicionOutcome};
 use rumord::time::Instant;
 use rumord_sim::{ProcessId, World};
 

@@ -3,8 +3,8 @@
 use std::ops::Range;
 use std::time::Duration;
 
+use rumord::internals::protocol::{AllowanceBasis, Config, EventKind, SuspicionOutcome};
 use rumord::member::Status;
-use rumord::protocol::{AllowanceBasis, Config, EventKind, SuspicionOutcome};
 use rumord_sim::{Latency, Link, Options, ProcessId, Restart, Start, World};
 
 use crate::support::{configured, quiet_cluster, seconds, settled, settled_with_watches};

@@ -1,8 +1,8 @@
 //! Failure detection behind firewalls that pass only TCP.
 
-use rumord::protocol::{Direction, EventKind, SuspicionOutcome, Transport};
+use rumord::internals::protocol::{Direction, EventKind, SuspicionOutcome, Transport};
+use rumord::internals::wire::MessageKind;
 use rumord::time::Instant;
-use rumord::wire::MessageKind;
 use rumord_sim::net::rules::TransportFilter;
 use rumord_sim::{ProcessId, Restart, World};
 

@@ -2,8 +2,12 @@
 
 use std::time::Duration;
 
-use rumord::member::{Health, Lease, Metadata, ServiceChange, ServiceInstance, Tags, keyed_hash};
-use rumord::protocol::{Command, Direction, Event, MetadataChange, Rejection, Transport};
+use rumord::internals::member::{
+    Health, Lease, Metadata, ServiceChange, ServiceInstance, Tags, keyed_hash,
+};
+use rumord::internals::protocol::{
+    Command, Direction, Event, MetadataChange, Rejection, Transport,
+};
 use rumord_sim::{Link, ProcessId, Start, TransportFilter, World};
 
 use crate::support::{quiet_cluster, seconds, sent};

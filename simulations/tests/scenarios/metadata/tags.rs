@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use rumord::member::{METADATA_BYTES_MAX, Status, Tags};
-use rumord::protocol::{Direction, EventKind, MetadataChange, Transport};
-use rumord::wire::MessageKind;
+use rumord::internals::member::{METADATA_BYTES_MAX, Status, Tags};
+use rumord::internals::protocol::{Direction, EventKind, MetadataChange, Transport};
+use rumord::internals::wire::MessageKind;
 use rumord_sim::{Link, ProcessId, Restart, World};
 
 use crate::support::{quiet_cluster, seconds, settled, summary};

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use rumord::protocol::{Rejection, SuspicionOutcome};
+use rumord::internals::protocol::{Rejection, SuspicionOutcome};
 use rumord::time::Instant;
 use rumord_sim::engine::trace::Tracing;
 use rumord_sim::{Lateness, Options, ProcessId, World};

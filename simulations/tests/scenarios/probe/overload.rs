@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use rumord::protocol::{Config, Direction, EventKind, Transport};
-use rumord::situation;
+use rumord::internals::protocol::{Config, Direction, EventKind, Transport};
+use rumord::internals::situation;
+use rumord::internals::wire::MessageKind;
 use rumord::time::Instant;
-use rumord::wire::MessageKind;
 use rumord_sim::engine::world::CpuId;
 use rumord_sim::net::bottleneck::Bottleneck;
 use rumord_sim::{Hosts, Latency, Lateness, Link, Options, ProcessId, Start, World};

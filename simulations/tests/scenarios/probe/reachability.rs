@@ -1,8 +1,8 @@
 //! Every node reports exactly the unreachable pairs and their cause.
 
-use rumord::protocol::{Reach, ReachCause, UnreachedPair};
+use rumord::internals::protocol::{Reach, ReachCause, UnreachedPair};
+use rumord::internals::wire::{self, ClusterTag, Extension, Message};
 use rumord::time::Instant;
-use rumord::wire::{self, ClusterTag, Extension, Message};
 use rumord_sim::{Hosts, Link, Options, ProcessId, TransportFilter, World};
 
 use crate::support::{cluster, deaths, seconds, settled};

@@ -1,6 +1,6 @@
 //! Two clusters on one network.
 
-use rumord::protocol::{Event, JoinOutcome, RefusalReason, Rejection};
+use rumord::internals::protocol::{Event, JoinOutcome, RefusalReason, Rejection};
 use rumord::time::Instant;
 use rumord_sim::Start;
 

@@ -3,8 +3,8 @@
 use rand::RngExt;
 use rand::rngs::Xoshiro256PlusPlus;
 use rand::{Rng, SeedableRng};
-use rumord::protocol::Rejection;
-use rumord::wire::{self, Carrier, ClusterTag};
+use rumord::internals::protocol::Rejection;
+use rumord::internals::wire::{self, Carrier, ClusterTag};
 use rumord_sim::{ProcessId, World};
 
 use crate::support::{seconds, settled};

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use rumord::member::KeyringChange;
-use rumord::wire::SealingMode;
+use rumord::internals::member::KeyringChange;
+use rumord::internals::wire::SealingMode;
 use rumord_sim::engine::world::{Options, World, ring_key};
 
 use crate::support::printed;

@@ -9,7 +9,7 @@ use super::{Medium, Writer};
 use crate::daemon::mutex::locked;
 use crate::member::{NodeName, Status};
 use crate::node::Snapshot;
-use crate::node::storage::LastRun;
+use crate::protocol::LastRun;
 use crate::protocol::SEEN_PERIOD;
 
 /// The member rows as last written.

@@ -2,8 +2,8 @@
 
 use std::thread;
 
+use rumord::internals::wire::{self, ClusterTag, Extension, Gossip, Message, News, Sender};
 use rumord::member::{Generation, NodeName, Version};
-use rumord::wire::{self, ClusterTag, Extension, Gossip, Message, News, Sender};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use support::event_log::user_events;

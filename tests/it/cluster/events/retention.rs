@@ -229,7 +229,7 @@ fn a_cursor_or_index_from_another_node_is_recognised() {
 
 /// Logs more health changes than fit in memory or in a stored log of 1 MiB.
 fn flood_with_health_changes(agent: &Agent) {
-    let end = head(agent) + rumord::node::EVENTS_MAX as u64 + 1000;
+    let end = head(agent) + rumord::internals::node::EVENTS_MAX as u64 + 1000;
     for status in ["passing", "critical"].iter().cycle() {
         let before = head(agent);
         if before > end {
