@@ -11,8 +11,6 @@ pub enum Life {
     Silent,
     /// The node is announcing a leave or a restart, or has done so.
     Leaving,
-    /// Never occurs: a running node that is forgotten takes a new generation and stays ready.
-    Forgotten,
 }
 
 impl Life {

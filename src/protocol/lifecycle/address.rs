@@ -44,7 +44,7 @@ impl Lifecycle {
                 self.seeds.resume(cx.now);
                 self.try_seeds(cx);
             }
-            Life::Silent | Life::Leaving | Life::Forgotten => {}
+            Life::Silent | Life::Leaving => {}
         }
         Ok(MetadataOutcome::Changed)
     }

@@ -119,7 +119,7 @@ impl Lifecycle {
         match cx.life {
             Life::Ready => self.is_clock_ahead(cx),
             Life::Joining => !self.answers_before_admission(cx),
-            Life::Silent | Life::Leaving | Life::Forgotten => true,
+            Life::Silent | Life::Leaving => true,
         }
     }
 

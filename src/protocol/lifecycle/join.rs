@@ -45,7 +45,7 @@ impl Lifecycle {
     pub fn join(&mut self, cx: &mut Context, addresses: &[SocketAddr]) {
         let origin = match cx.life {
             Life::Joining => Origin::Listed,
-            Life::Ready | Life::Silent | Life::Leaving | Life::Forgotten => Origin::Requested,
+            Life::Ready | Life::Silent | Life::Leaving => Origin::Requested,
         };
 
         for &address in addresses {
