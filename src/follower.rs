@@ -52,7 +52,8 @@ use tokio::task::JoinHandle;
 use tokio::time::sleep;
 
 pub use crate::node::Stopped;
-pub use agent::{Agent, AgentError};
+use agent::Agent;
+pub use agent::AgentError;
 pub use checks::AgentCheck;
 pub use client::AgentClient;
 pub use credentials::Credentials;
@@ -67,7 +68,7 @@ use crate::node::Selection;
 const BACKOFF: Duration = Duration::from_millis(100);
 const BACKOFF_MAX: Duration = Duration::from_secs(5);
 /// Maximum number of agent addresses.
-pub const AGENTS_MAX: usize = 256;
+const AGENTS_MAX: usize = 256;
 
 /// An error from [`Follower::start`] or [`AgentClient::new`].
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
@@ -76,7 +77,7 @@ pub enum FollowError {
     /// The list of agents is empty.
     #[error("no agents given; pass at least one HTTP address")]
     NoAgent,
-    /// More than [`AGENTS_MAX`].
+    /// More than 256 agents were given.
     #[error("{0} agents given, but the limit is {AGENTS_MAX}; remove some")]
     TooManyAgents(usize),
     /// An invalid address.

@@ -23,7 +23,7 @@ const ANSWER_BYTES_MAX: usize = 256 * 1024 * 1024;
 
 /// The HTTP interface of an agent.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Agent {
+pub(super) struct Agent {
     address: String,
     endpoint: Endpoint,
     pub(super) is_https: bool,
@@ -128,7 +128,7 @@ impl Agent {
 
     /// Its `host:port`.
     #[must_use]
-    pub fn address(&self) -> &str {
+    pub(super) fn address(&self) -> &str {
         &self.address
     }
 
