@@ -67,9 +67,11 @@ impl Patch {
         self
     }
 
-    /// Whether the patch can start from `version`.
+    /// Whether the patch has all changes since `version`.
     pub fn applies_to(&self, version: u32) -> bool {
-        self.steps.iter().any(|step| step.base == version)
+        let steps = self.steps.iter().skip_while(|step| step.base != version);
+        let mut steps = steps.peekable();
+        steps.peek().is_some() && steps.all(|step| step.edits.is_complete())
     }
 
     /// Patches `base`. Returns `None` unless the result is the one that has `digest`.

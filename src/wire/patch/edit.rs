@@ -33,6 +33,8 @@ enum ServicesEdit {
     Keep,
     /// The services to remove, and those to add.
     Replace(List<NodeName, EDITS_MAX>, List<Service, EDITS_MAX>),
+    /// A change that the patch does not spell out, so the receiver fetches the metadata. The numbers are ignored.
+    Omitted(u64, u64),
 }
 
 impl Edits {
@@ -60,6 +62,11 @@ impl Edits {
         })
     }
 
+    /// Whether the edits describe the whole change.
+    pub(super) fn is_complete(&self) -> bool {
+        !matches!(self.services, ServicesEdit::Omitted(..))
+    }
+
     /// After `None`, the metadata must be discarded.
     pub(super) fn apply(&self, metadata: &mut Metadata) -> Option<()> {
         for (key, value) in self.tags.iter() {
@@ -83,6 +90,7 @@ impl Edits {
                 metadata.services.extend_from_slice(added);
                 metadata.services.sort();
             }
+            ServicesEdit::Omitted(..) => return None,
         }
         Some(())
     }
