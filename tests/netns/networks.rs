@@ -113,39 +113,97 @@ fn await_address(lab: &Lab, number: usize, network: &str) {
     lab.hosts[number - 1].wait_for(&address, |table| member(table, &name)["address"] == address);
 }
 
-pub fn a_host_returns_to_its_tunnel_after_a_restart_of_the_interface() {
+pub fn a_host_returns_to_its_network_after_a_restart_of_the_interface() {
     let mut lab = Lab::new(3);
+    lab.add_segment("eth1");
     lab.on_all(|host| host.ip("route add default via 10.77.0.254\n"));
-    let mut tunnels = Vec::from_iter((1..=3).map(|number| Some(Tunnel::up(&lab, number))));
+    let change = |lab: &Lab, verb: &str, number: usize| {
+        lab.hosts[number - 1].ip(&format!("address {verb} 100.64.0.{number}/24 dev eth1\n"));
+    };
+    (1..=3).for_each(|number| change(&lab, "add", number));
     (1..=3).for_each(|number| start(&mut lab, number, "--join 100.64.0.1"));
 
     for restarted in [3..=3, 1..=1, 1..=3] {
         all_alive(&lab);
         restarted
             .clone()
-            .for_each(|number| tunnels[number - 1] = None);
+            .for_each(|number| change(&lab, "delete", number));
         restarted
             .clone()
             .for_each(|number| await_address(&lab, number, "10.77.0"));
         thread::sleep(Duration::from_secs(3));
 
-        restarted.for_each(|number| tunnels[number - 1] = Some(Tunnel::up(&lab, number)));
+        restarted.for_each(|number| change(&lab, "add", number));
         (1..=3).for_each(|number| await_address(&lab, number, "100.64.0"));
     }
     all_alive(&lab);
 }
 
-pub fn an_advertised_tunnel_is_never_left() {
+/// Takes the tunnel of n2 away until n1 has declared it dead, and then renumbers it.
+fn assert_stays_in_its_tunnel(first_flags: &str, second_flags: &str) {
     let mut lab = Lab::new(2);
     lab.on_all(|host| host.ip("route add default via 10.77.0.254\n"));
     let [_first, second] = [1, 2].map(|number| Tunnel::up(&lab, number));
-    (1..=2).for_each(|number| start(&mut lab, number, "--join 100.64.0.1 --advertise wg0"));
+    start(&mut lab, 1, first_flags);
+    start(&mut lab, 2, second_flags);
     all_alive(&lab);
 
     drop(second);
     await_status(&lab.hosts[..1], "n2", "dead");
+    await_status(&lab.hosts[1..], "n1", "dead");
     await_address(&lab, 2, "100.64.0");
     let _second = Tunnel::up(&lab, 2);
+    all_alive(&lab);
+
+    lab.hosts[1].ip("address flush dev wg0\naddress add 100.64.1.2/16 dev wg0\n");
+    await_address(&lab, 2, "100.64.1");
+}
+
+pub fn an_advertised_tunnel_is_never_left() {
+    let flags = "--join 100.64.0.1 --advertise wg0";
+    assert_stays_in_its_tunnel(flags, flags);
+}
+
+pub fn a_detected_tunnel_is_never_left() {
+    assert_stays_in_its_tunnel("--join 100.64.0.1", "--join 100.64.0.1");
+}
+
+/// The seed has no join address, so it advertises its outside address, and can answer n2 from there.
+pub fn a_detected_tunnel_is_kept_while_a_peer_answers_outside() {
+    let mut lab = Lab::new(2);
+    lab.on_all(|host| host.ip("route add default via 10.77.0.254\n"));
+    let [_first, second] = [1, 2].map(|number| Tunnel::up(&lab, number));
+    start(&mut lab, 1, "");
+    start(&mut lab, 2, "--join 100.64.0.1");
+    all_alive(&lab);
+    let probes = |lab: &Lab| {
+        let labels = ["direction=\"received\"", "kind=\"ping\""];
+        lab.hosts[1].ask(|agent| agent.metric("rumord_messages_total", &labels))
+    };
+    poll("a probe through the tunnel", || {
+        (probes(&lab) > 1.0).then_some(())
+    });
+
+    drop(second);
+    // An ordinary address is given up after ten probe periods.
+    thread::sleep(Duration::from_secs(15));
+    await_address(&lab, 2, "100.64.0");
+}
+
+/// The VPN of the seed holds its default route, but the cluster is on the LAN.
+pub fn a_detected_tunnel_is_left_only_for_an_address_that_peers_reach() {
+    let mut lab = Lab::new(2);
+    let vpn = Tunnel::up(&lab, 1);
+    lab.hosts[0].ip("route add default via 10.77.0.254 metric 9\nroute add default dev wg0\n");
+    start(&mut lab, 1, "");
+    await_address(&lab, 1, "100.64.0");
+
+    drop(vpn);
+    thread::sleep(Duration::from_secs(3));
+    await_address(&lab, 1, "100.64.0");
+
+    start(&mut lab, 2, "--join 10.77.0.1");
+    await_address(&lab, 1, "10.77.0");
     all_alive(&lab);
 }
 

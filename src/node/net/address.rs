@@ -61,6 +61,14 @@ impl AddressSpec {
         }
     }
 
+    /// The address of the interface `name`.
+    pub(super) fn interface(name: String) -> Self {
+        AddressSpec {
+            host: Host::Name(name),
+            port: None,
+        }
+    }
+
     /// The port, if one was given.
     #[must_use]
     pub fn port(&self) -> Option<u16> {

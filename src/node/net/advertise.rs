@@ -4,10 +4,10 @@
 //! the address is detected: the source of the route to the join targets, else of the default route,
 //! else the best interface address. A detected address follows the routes until a peer has used it.
 //! After that it changes only when the host loses it, or when peers reach the node exclusively at
-//! other addresses. The node returns to such a former address once it works again and the routes use it,
-//! so that the restart of a tunnel does not move the cluster's traffic out of the tunnel for good.
-//! If the tunnel was down on all hosts, the first host to get it back is suspect for about two seconds. It then
-//! stays outside the tunnel until a second host has it back.
+//! other addresses. The node returns to such a former address once it works again and the routes use it.
+//!
+//! The routes never move the node off a tunnel that has gone away, because the cluster's traffic would bypass the
+//! tunnel. Once a peer has used a tunnel's address, the node follows that interface as if it were configured.
 //!
 //! Among interface addresses, private ones come before public ones, and container bridges and loopback come last.
 //! A configured interface or network is followed only within one address family. The node warns if the host loses a
@@ -45,6 +45,7 @@ pub(in crate::node) enum Reason {
     DefaultRoute,
     BestInterface,
     ReachedThere,
+    Renumbered,
     Restored,
 }
 
@@ -57,6 +58,7 @@ impl fmt::Display for Reason {
             Reason::DefaultRoute => "source address of the default route",
             Reason::BestInterface => "best interface address; there is no default route",
             Reason::ReachedThere => "peers reach this address but not the previous one",
+            Reason::Renumbered => "the interface has a new address",
             Reason::Restored => "the route to the cluster uses this former address again",
         })
     }
@@ -70,6 +72,8 @@ pub(in crate::node) struct Advertised {
     policy: Policy,
     /// Whether the host had the address at the last check.
     is_local: bool,
+    /// The interface of a detected address, if that is a tunnel.
+    tunnel: Option<AddressSpec>,
     /// Whether the address was chosen without any route.
     is_guess: bool,
     /// Peers whose routes decide a detected address.
@@ -97,6 +101,16 @@ enum Policy {
     /// Follows an interface or network.
     Interface(AddressSpec),
     Detect,
+}
+
+impl Policy {
+    /// The tunnel that has `address`, if this policy has detected it.
+    fn tunnel_of(&self, address: SocketAddr) -> Option<AddressSpec> {
+        if *self != Policy::Detect {
+            return None;
+        }
+        interfaces::tunnel_with(address.ip()).map(AddressSpec::interface)
+    }
 }
 
 impl Advertised {
@@ -152,6 +166,7 @@ impl Advertised {
         Ok(Advertised {
             address,
             listening,
+            tunnel: policy.tunnel_of(address),
             policy,
             is_local: true,
             is_guess: reason == Reason::BestInterface,
@@ -226,16 +241,26 @@ impl Advertised {
             return None;
         }
         self.check_still_local();
+        // Until a peer has used it, the tunnel may be a VPN that only holds the default route.
+        if self.traffic.is_in_use()
+            && let Some(tunnel) = self.tunnel.take()
+        {
+            self.policy = Policy::Interface(tunnel);
+        }
+
         let (ip, reason) = match &self.policy {
             Policy::Detect => self.detect_again(members, probe_period, now)?,
-            Policy::Interface(spec) if !self.is_local => {
-                // The interface's other family would cut off peers that lack it.
-                let same_family = |ip: IpAddr| ip.is_ipv4() == self.address.is_ipv4();
-                (spec.interface_address(same_family)?, Reason::Configured)
-            }
+            Policy::Interface(spec) if !self.is_local => self.renumbered(spec)?,
             Policy::Interface(_) | Policy::Fixed | Policy::Forwarded => return None,
         };
         (ip != self.address.ip()).then(|| (SocketAddr::new(ip, self.address.port()), reason))
+    }
+
+    /// The present address of an interface or network that has lost the advertised one.
+    fn renumbered(&self, spec: &AddressSpec) -> Option<(IpAddr, Reason)> {
+        // The interface's other family would cut off peers that lack it.
+        let same_family = |ip: IpAddr| ip.is_ipv4() == self.address.is_ipv4();
+        Some((spec.interface_address(same_family)?, Reason::Renumbered))
     }
 
     /// Records that the node now advertises an address proposed by [`review`](Self::review).
@@ -264,6 +289,7 @@ impl Advertised {
         }
 
         self.is_local = true;
+        self.tunnel = self.policy.tunnel_of(address);
         self.is_guess = reason == Reason::BestInterface;
         self.traffic = match reason {
             Reason::ReachedThere => InboundTraffic::confirmed(),
@@ -300,6 +326,10 @@ impl Advertised {
         if let Some(ip) = alternative.filter(|ip| is_of_this_host(*ip) == Some(true)) {
             return Some((ip, Reason::ReachedThere));
         }
+        if let Some(tunnel) = self.tunnel.as_ref().filter(|_| !self.is_local) {
+            return self.renumbered(tunnel);
+        }
+
         let is_settled = self.is_local && self.traffic.is_confirmed;
         if is_settled && self.former.is_empty() {
             return None;
@@ -347,7 +377,7 @@ impl Advertised {
 struct InboundTraffic {
     /// Whether another host has ever used the advertised address.
     is_confirmed: bool,
-    /// Whether none has used it since it was restored. The other ends of a tunnel may still be down.
+    /// Whether none has used it since it was restored. The peers may not have their addresses back yet.
     is_on_trial: bool,
     /// First and latest arrival at each other address since the advertised one was last used.
     elsewhere: BTreeMap<IpAddr, (Instant, Instant)>,
@@ -361,6 +391,11 @@ impl InboundTraffic {
         }
     }
 
+    /// Whether another host has used the address since the node took it.
+    fn is_in_use(&self) -> bool {
+        self.is_confirmed && !self.is_on_trial
+    }
+
     fn note_elsewhere(&mut self, ip: IpAddr, now: Instant) {
         if self.elsewhere.len() < CANDIDATES_MAX || self.elsewhere.contains_key(&ip) {
             self.elsewhere.entry(ip).or_insert((now, now)).1 = now;
@@ -371,7 +406,7 @@ impl InboundTraffic {
     /// about once per period, so that silence means that probes do not arrive. The decision does
     /// not wait for another datagram, because the peers' pause tolerance is already running.
     fn alternative(&self, probe_period: Duration, now: Instant) -> Option<IpAddr> {
-        let periods = if self.is_confirmed && !self.is_on_trial {
+        let periods = if self.is_in_use() {
             CONFIRMED_PERIODS
         } else {
             UNCONFIRMED_PERIODS

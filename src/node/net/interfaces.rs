@@ -75,6 +75,14 @@ pub fn is_of_this_host(ip: IpAddr) -> Option<bool> {
     Some(list().ok()?.iter().any(|interface| interface.ip == ip))
 }
 
+/// The name of the point-to-point interface that has the address `ip`. WireGuard, Tailscale and other `tun`
+/// devices are such interfaces.
+pub(super) fn tunnel_with(ip: IpAddr) -> Option<String> {
+    let mut interfaces = list().ok()?.into_iter();
+    let tunnel = interfaces.find(|interface| interface.ip == ip && interface.is_tunnel)?;
+    Some(tunnel.name)
+}
+
 /// The source address of the route to `target`, if there is a route. Connecting a UDP socket only
 /// consults the routing table; no packet is sent.
 pub(in crate::node) fn route_source(target: SocketAddr) -> Option<IpAddr> {
