@@ -22,12 +22,25 @@ pub(crate) use self::slots::{CheckSlots, Demand, History};
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use super::credentials::redact::without_url_secrets;
 use crate::connector::within;
 
 /// Sent with every request of an HTTP check, so that an agent does not take it for a local client's.
 pub(crate) const MARKER_HEADER: &str = "rumord-check";
 /// A command holds only two descriptors, but its processes take memory.
 const COMMAND_COST: u32 = 8;
+
+impl Check {
+    /// The form of `output` that may leave this host, by gossip or in a log.
+    pub(crate) fn public_output(&self, output: &str) -> String {
+        // A TTL report is the service's own text, which no definition can have leaked into.
+        if matches!(self.kind, Kind::Ttl(_)) {
+            return output.to_owned();
+        }
+        let arguments = self.spec.command.iter().flatten();
+        without_url_secrets(output, arguments.chain(&self.spec.http))
+    }
+}
 
 impl Target {
     /// The number of [`CheckSlots`] that a run takes. Two addresses of a host name are tried at once.

@@ -6,6 +6,7 @@ use hyper::header::{ACCEPT, CONTENT_TYPE, HOST, USER_AGENT};
 use percent_encoding::percent_decode_str;
 
 use crate::connector::request::Request;
+use crate::connector::url::Url;
 
 const HIDDEN: &str = "[hidden]";
 /// The shortest part of a secret that is masked. Shorter ones are likely to be ordinary text.
@@ -44,6 +45,74 @@ fn redact_url(word: &str) -> String {
     }
 }
 
+/// Cleans the output of a program or server that was given `arguments`. Every URL in the output loses its path,
+/// credentials and query. Those of the URLs in `arguments` are also masked where they appear alone.
+pub(crate) fn without_url_secrets<'a>(
+    output: &str,
+    arguments: impl IntoIterator<Item = &'a String>,
+) -> String {
+    let mut echoes = Echoes(HashSet::new());
+    for argument in arguments {
+        for word in argument.split_whitespace() {
+            echoes.add_url(word);
+        }
+    }
+
+    let shortened = String::from_iter(output.split_inclusive(ends_word).map(shorten_url));
+    let mut bytes = shortened.into_bytes();
+    echoes.mask(&mut bytes);
+    String::from_utf8_lossy(&bytes).into_owned()
+}
+
+/// Reduces the URL in `word`, if there is one, to its scheme and host.
+fn shorten_url(word: &str) -> String {
+    let is_punctuation = |character| ends_word(character) || ":,.;)'>".contains(character);
+    let (trimmed, end) = word.split_at(word.trim_end_matches(is_punctuation).len());
+    let Some((scheme, rest)) = trimmed
+        .split_once("://")
+        .filter(|(_, rest)| !rest.is_empty())
+    else {
+        return word.to_owned();
+    };
+
+    let parts = UrlParts::of(rest);
+    let mut shown = format!("{scheme}://");
+    match (parts.credentials, parts.host) {
+        (_, "") => shown += HIDDEN,
+        ("", host) => shown += host,
+        (_, host) => shown += &format!("{HIDDEN}@{host}"),
+    }
+    if parts.target.contains('?') {
+        shown += &format!("?{HIDDEN}");
+    }
+    shown + end
+}
+
+/// What follows the `://` of a URL, which may have any scheme and need not be valid.
+struct UrlParts<'a> {
+    credentials: &'a str,
+    /// With the port. It is empty if it cannot be told from a secret.
+    host: &'a str,
+    /// The path, query and fragment.
+    target: &'a str,
+}
+
+impl<'a> UrlParts<'a> {
+    fn of(text: &'a str) -> Self {
+        let (authority, target) = text.split_at(text.find(['/', '?', '#']).unwrap_or(text.len()));
+        // The slash could be part of a password, or the @ part of a token.
+        let (credentials, host) = match target.contains('@') {
+            true => (authority, ""),
+            false => authority.rsplit_once('@').unwrap_or(("", authority)),
+        };
+        UrlParts {
+            credentials,
+            host,
+            target,
+        }
+    }
+}
+
 /// The part of an invalid header name that can be shown. The rest may be a misplaced value.
 pub(crate) fn header_name(text: &str) -> &str {
     text.split([':', '=', ' ']).next().unwrap_or_default()
@@ -70,8 +139,27 @@ impl Echoes {
     /// Adds the words of `text`, both as written and percent-decoded.
     pub(crate) fn add(&mut self, text: &str) {
         for word in text.split([' ', '/', ':', ';', ',', '=']) {
-            let decoded: Vec<u8> = percent_decode_str(word).collect();
-            self.0.extend(runs(word.as_bytes()).chain(runs(&decoded)));
+            self.add_whole(word);
+        }
+    }
+
+    fn add_whole(&mut self, text: &str) {
+        let decoded: Vec<u8> = percent_decode_str(text).collect();
+        self.0.extend(runs(text.as_bytes()).chain(runs(&decoded)));
+    }
+
+    /// Adds all but the scheme and host of the URL in `word`, if there is one.
+    fn add_url(&mut self, word: &str) {
+        let Some((_, rest)) = word.split_once("://") else {
+            return;
+        };
+        let parts = UrlParts::of(rest);
+        self.add_whole(parts.credentials);
+        self.add_whole(parts.target);
+
+        // A verbose client prints the credentials as it sends them.
+        if let Some(url) = Url::parse(&format!("http://{}@localhost/", parts.credentials)) {
+            url.secrets().for_each(|secret| self.add(&secret));
         }
     }
 
@@ -115,6 +203,35 @@ mod tests {
             ("did you mean a@b?", "did you mean a@b?"),
         ] {
             assert_eq!(redact(message), expected);
+        }
+    }
+
+    #[test]
+    fn urls_in_an_output_keep_only_their_scheme_and_host() {
+        for (output, expected) in [
+            ("GET http://h:1/t/k: 503", "GET http://h:1: 503"),
+            ("at 'pg://u:p@h/db?a=b'.", "at 'pg://[hidden]@h?[hidden]'."),
+            (r#"{"u":"http://h/k","n":1}"#, r#"{"u":"http://h","n":1}"#),
+            ("<http://[::1]:1#k>\n", "<http://[::1]:1>\n"),
+            ("pg://u:p/w@h http://h/a@k", "pg://[hidden] http://[hidden]"),
+            ("/var is 97% full: ask a@b", "/var is 97% full: ask a@b"),
+            ("é :// http://", "é :// http://"),
+        ] {
+            assert_eq!(without_url_secrets(output, []), expected);
+        }
+    }
+
+    #[test]
+    fn the_secrets_of_an_argument_are_masked_wherever_they_appear() {
+        let arguments = ["curl -v 'https://ops:pa%24%24word@db.example/t/abcde?k=12345678'".into()];
+        for (output, expected) in [
+            ("Cannot GET /t/abcde", "Cannot GET ********"),
+            ("wrong key 12345678", "wrong key ********"),
+            ("rejected pa$$word", "rejected ********"),
+            ("Basic b3BzOnBhJCR3b3Jk", "Basic ****************"),
+            ("curl: db.example is down", "curl: db.example is down"),
+        ] {
+            assert_eq!(without_url_secrets(output, &arguments), expected);
         }
     }
 }

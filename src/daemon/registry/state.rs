@@ -74,8 +74,8 @@ pub(super) struct LocalCheck {
     pub(super) status: Health,
     /// The latest output.
     pub(super) output: String,
-    /// The first output in the current state. Only this is gossiped, since outputs may differ on
-    /// every run.
+    /// The first output in the current state, without its secrets. Only this is gossiped, since
+    /// outputs may differ on every run.
     reason: String,
     /// The start of the current state, or the latest registration if that is later.
     since: Instant,
@@ -558,11 +558,12 @@ impl LocalCheck {
             self.since = Instant::now();
         }
         if changed {
+            self.reason = self.definition.public_output(&output);
+            let output = &self.reason;
             match status {
                 Health::Passing => tracing::info!(check = id, "health check is passing"),
                 _ => tracing::warn!(check = id, %status, output, "health check is failing"),
             }
-            self.reason.clone_from(&output);
         }
         (self.status, self.output) = (status, output);
         changed

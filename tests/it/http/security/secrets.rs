@@ -6,6 +6,7 @@ use std::{fs, thread};
 
 use rustix::process::Signal;
 use serde_json::json;
+use support::problems::{await_problem, history};
 use support::{Agent, Dir, Starting, poll};
 
 use super::files::{failed, program, refused};
@@ -101,6 +102,53 @@ fn echo_server(count: usize) -> String {
 }
 
 #[test]
+fn the_urls_of_failing_checks_stay_on_their_host() {
+    let dir = Dir::new();
+    let page = format!("http://{}/ping/{SECRET}", echo_server(1));
+    let argument = format!("https://ops:{SECRET}a@db.example/{SECRET}b?key={SECRET}c");
+    let text = format!(
+        "[[check]]\nname = 'page'\nhttp = '{page}'\ninterval = '1h'\n\
+         [[check]]\nname = 'script'\ninterval = '1h'\n\
+         command = ['sh', '-c', 'echo \"no answer from $0 for ${{0##*=}}\"; exit 2', '{argument}']\n"
+    );
+    let config = dir.write("rumord.toml", &text);
+    let start = |name: &str, flags: &[&str]| {
+        let redirect = format!("exec \"$@\" 2>{}", dir.path(name));
+        let flags = [flags, &["--log-level", "debug"]].concat();
+        Starting::spawn_by(&["sh", "-c", &redirect, "sh"], name, &flags).ready()
+    };
+    let peer = start("n2", &[]);
+    let owner = start("n1", &["--config", &config, "--join", &peer.gossip]);
+
+    let (origin, _) = page.split_once("/ping").unwrap();
+    let reasons = [
+        format!("HTTP GET {origin}: 404 Not Found Output: GET ***"),
+        "no answer from https://[hidden]@db.example?[hidden] for ***".to_owned(),
+    ];
+    for agent in [&owner, &peer] {
+        for reason in &reasons {
+            let health = poll(reason, || {
+                let body = agent.get("/v1/health/node/n1")?.body;
+                body.contains(reason).then_some(body)
+            });
+            assert_discreet(&health, reason);
+            let past = poll(reason, || {
+                Some(history(agent, "")).filter(|text| text.contains(reason))
+            });
+            assert_discreet(&past, reason);
+        }
+        let problem = await_problem(agent, "member-unhealthy", "");
+        assert_discreet(&problem.to_string(), "n1");
+    }
+    for name in ["n1", "n2"] {
+        assert_discreet(&fs::read_to_string(dir.path(name)).unwrap(), "n1");
+    }
+
+    let own = owner.get("/v1/self/checks").unwrap().body;
+    assert!(own.contains(&page) && own.contains(&argument), "{own}");
+}
+
+#[test]
 fn logs_and_responses_omit_the_secrets_of_webhooks_checks_and_requests() {
     let dir = Dir::new();
     let (hook, check) = (echo_server(1), echo_server(1));
@@ -125,7 +173,7 @@ fn logs_and_responses_omit_the_secrets_of_webhooks_checks_and_requests() {
         body.contains("HTTP 404").then_some(body)
     });
     assert_discreet(&outbox, "POST /hooks/***");
-    logged("GET /health?key=***");
+    logged("Output: GET ***");
 
     let native = json!({"port": 1, "checks": [{"headers": {"X": SECRET}}]});
     let consul = json!({"Name": "a", "Check": {"Header": {"X": SECRET}}});
