@@ -219,7 +219,7 @@ groups:
         annotations:
           summary: "The key files of {{ $value }} agents of {{ $labels.job }} are out of date"
           description: "The agents use their saved keyrings, and may be unable to rejoin without them."
-          runbook: "`rumord doctor` on a host with the problem key-file-stale names the key to put first."
+          runbook: "`rumord doctor` on a host with the problem key-file-stale names the edit or command that resolves it."
 
       - alert: RumordDataDiscarded
         expr: max by (job, instance) (rumord_problems{kind="data-discarded"}) > 0

@@ -544,7 +544,7 @@ tests:
             exp_annotations:
               summary: "The key files of 1 agents of rumord are out of date"
               description: "The agents use their saved keyrings, and may be unable to rejoin without them."
-              runbook: "`rumord doctor` on a host with the problem key-file-stale names the key to put first."
+              runbook: "`rumord doctor` on a host with the problem key-file-stale names the edit or command that resolves it."
 
   - name: a discarded database
     interval: 1m

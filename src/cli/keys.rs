@@ -25,7 +25,8 @@ const STDIN_BYTES_MAX: u64 = 4096;
 #[derive(Subcommand, Debug)]
 #[command(after_help = "\
 Changes apply to the whole cluster. To rotate keys, install the new key, use it, then remove the \
-old one. The agent refuses any step that would leave a member unable to decrypt gossip.")]
+old one. The agent refuses any step that would leave a member unable to decrypt gossip. After the \
+first change, edits of a key file no longer rotate keys.")]
 pub(super) enum Command {
     /// List keys and the number of members that have and use each
     List(ListArguments),

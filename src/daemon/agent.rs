@@ -57,7 +57,7 @@ pub(crate) async fn run(
     let credentials = startup::load_credentials(&settings)?;
     let store = startup::open_store(&settings)?;
     let (restored, metadata) = startup::restore_services(&settings, &store)?;
-    let (keyring, file_keys) = startup::load_keys(&settings)?;
+    let keyring = startup::load_keys(&settings)?;
     let listeners = Listeners::bind(&settings)?;
     let bound = listeners.addresses;
 
@@ -125,7 +125,7 @@ pub(crate) async fn run(
         leave_timeout: settings.leave_timeout,
         on_sigterm: OnSigterm::of(&settings),
     };
-    reloading.spawn(reloader.serve(settings, file_keys, inbox));
+    reloading.spawn(reloader.serve(settings, inbox));
     let outcome = serving.until_shutdown(&node, &mut requests).await;
     locks.stop().await;
     outcome

@@ -1,8 +1,10 @@
 //! Loads gossip encryption keys from the operator's key file and from the saved keyring.
 //! Needs the feature `store`.
+//!
+//! A member uses exactly the keys of its own file, until a command changes the cluster's keys. From then on
+//! it uses the replicated keyring, and the file only lets it join. No file is ever turned into a change of that
+//! keyring, because a file may be stale, reverted or meant for another cluster.
 
-#[cfg(feature = "daemon")]
-pub(super) mod edits;
 pub(crate) mod key_file;
 mod ring_file;
 
@@ -68,8 +70,9 @@ pub enum KeyringError {
     /// The saved keyring has never had the first key of the key file. An agent accepts that if they share
     /// another key.
     #[error(
-        "{}: the first key is {given}, but the primary key in {} is {kept}; put that key first, \
-         or move the saved keyring away to start from the key file",
+        "{}: the first key is {given}, but the primary key in {} is {kept}; put that key first \
+         and add new keys with `rumord keys install`, or move the saved keyring away to start from \
+         the key file",
         path.display(), ring.display()
     )]
     Conflict {
@@ -93,7 +96,6 @@ pub fn load(
     key_file: Option<&Path>,
     ring_file: Option<&RingFile>,
 ) -> Result<Option<Keyring>, KeyringError> {
-    // Only an agent goes on to install a new first key.
     let accepts = |saved: &Keyring, given: &Keyring| knows(saved, given.primary().0);
     Ok(read(key_file, ring_file, accepts)?.map(Loaded::announce))
 }
@@ -106,39 +108,11 @@ pub(super) struct Loaded {
     given: Option<Keyring>,
 }
 
-/// The key file as an agent found it at its start.
-#[cfg(feature = "daemon")]
-pub(super) struct FileKeys {
-    pub(super) given: Keyring,
-    /// The first key, unless that is newer than the primary key. A reload rotates to any other first key, so
-    /// it can finish an interrupted rotation but does not undo one.
-    pub(super) settled: KeyId,
-    /// Whether the agent started with a saved keyring instead of these keys.
-    pub(super) is_superseded: bool,
-}
-
 impl Loaded {
     /// Whether the key file starts with another key than the primary one.
-    #[cfg(feature = "daemon")]
     pub(super) fn has_stale_file(&self) -> bool {
         let first = self.given.as_ref().map(|given| given.primary().0);
         first.is_some_and(|first| first != self.ring.primary().0)
-    }
-
-    /// The state of the key file at this start, if there is one.
-    #[cfg(feature = "daemon")]
-    pub(super) fn file_keys(&self) -> Option<FileKeys> {
-        let given = self.given.clone()?;
-        let first = given.primary().0;
-        let settled = match edits::is_newer_than_primary(&self.ring, first) {
-            true => self.ring.primary().0,
-            false => first,
-        };
-        Some(FileKeys {
-            given,
-            settled,
-            is_superseded: !self.ring.is_of_file(),
-        })
     }
 
     /// Logs that the keyring is taken into use.
@@ -146,9 +120,7 @@ impl Loaded {
         let (keys, primary) = (self.ring.keys().count(), self.ring.primary().0);
         tracing::info!(source = %self.source.display(), keys, %primary, "loaded the gossip encryption keys");
 
-        // A file that still lists the primary key may be starting a rotation.
-        let lacks_primary = |given: &Keyring| given.key(primary).is_none();
-        if self.given.as_ref().is_some_and(lacks_primary) {
+        if self.has_stale_file() {
             tracing::warn!(
                 "the key file does not start with the saved primary key; run `rumord doctor`"
             );
@@ -202,7 +174,7 @@ pub(super) fn knows(ring: &Keyring, id: KeyId) -> bool {
 }
 
 /// Whether an agent starts with the `saved` keyring and a key file with the `given` keys. The file may have
-/// missed a rotation, or begin one.
+/// missed a rotation, or have edits that the keyring ignores.
 #[cfg(feature = "daemon")]
 pub(super) fn is_related(saved: &Keyring, given: &Keyring) -> bool {
     knows(saved, given.primary().0) || given.keys().any(|key| saved.key(key.id()).is_some())

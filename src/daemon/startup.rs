@@ -15,7 +15,7 @@ pub use self::error::RunError;
 pub(super) use self::listeners::{Addresses, Listeners};
 use super::credentials::Credentials;
 use super::http::Writes;
-use super::keyring::{self, FileKeys, KeyringError, Loaded, RingFile};
+use super::keyring::{self, KeyringError, Loaded, RingFile};
 use super::registry::{self, DataDir, Restored};
 use super::settings::AgentConfig;
 use super::store::{SqliteStore, StoreError};
@@ -96,10 +96,8 @@ fn choose_keys(settings: &AgentConfig) -> Result<(Option<Loaded>, Option<RingFil
     Ok((loaded?, None))
 }
 
-/// Returns the keyring, and the keys in the key file.
-pub(super) fn load_keys(
-    settings: &AgentConfig,
-) -> Result<(Option<Keyring>, Option<FileKeys>), RunError> {
+/// The keyring of this start. An obsolete saved one is moved aside.
+pub(super) fn load_keys(settings: &AgentConfig) -> Result<Option<Keyring>, RunError> {
     let (ring, obsolete) = choose_keys(settings)?;
     if let Some(file) = obsolete {
         let aside = file.path().with_extension("json.unused");
@@ -109,8 +107,7 @@ pub(super) fn load_keys(
             "the key file replaces the saved keyring, which no known member uses"
         );
     }
-    let file_keys = ring.as_ref().and_then(Loaded::file_keys);
-    Ok((ring.map(Loaded::announce), file_keys))
+    Ok(ring.map(Loaded::announce))
 }
 
 /// The store in the data directory. Without one it is in memory, the generation comes from the

@@ -78,7 +78,7 @@ pub enum Command<'a> {
         length: Duration,
     },
 
-    /// Continues as if the node had started with this keyring. It must not have met a member.
+    /// Replaces the keys of the key file with these, on this node only. Its keyring must not be replicated yet.
     #[doc(hidden)]
     ReplaceKeyring(&'a Arc<Keyring>),
     /// Sends the keyring to every alive member and asks which keys it holds. The result is reported

@@ -7,8 +7,6 @@ use super::{KeyringError, read_key};
 use crate::daemon::credentials::file::{Access, read};
 #[cfg(feature = "daemon")]
 use crate::daemon::files::is_special;
-#[cfg(feature = "daemon")]
-use crate::member::KeyId;
 use crate::member::{Key, Keyring};
 
 /// Largest file that is read.
@@ -19,16 +17,19 @@ pub(in crate::daemon) fn read_keys(path: &Path) -> Result<Keyring, KeyringError>
     with_text(path, |text| parse(path, text))
 }
 
-/// The problem with the file at `path`, if it is unusable or does not start with `primary`.
+/// The problem with the file at `path`, if it is unusable or disagrees with the agent's `ring`.
 #[cfg(feature = "daemon")]
-pub(in crate::daemon) fn start_problem(path: &Path, primary: KeyId) -> Option<String> {
+pub(in crate::daemon) fn start_problem(path: &Path, ring: &Keyring) -> Option<Mismatch> {
     // Reading a pipe could block, and says nothing about the next start.
     if is_special(path) {
         return None;
     }
     match read_keys(path) {
-        Ok(given) => outdated(path, &given, primary),
-        Err(error) => Some(error.to_string()),
+        Ok(given) => mismatch(path, &given, ring),
+        Err(error) => Some(Mismatch {
+            message: error.to_string(),
+            has_primary_first: false,
+        }),
     }
 }
 
@@ -45,7 +46,7 @@ pub(crate) fn foreign_start_problem(path: &Path, data_dir: Option<&Path>) -> Opt
         Err(error) => return Some(error.to_string()),
     };
     let kept = super::RingFile::of(data_dir?).read().ok()??;
-    let advice = outdated(path, &given, kept.primary().0)?;
+    let advice = mismatch(path, &given, &kept)?.message;
     match super::is_related(&kept, &given) {
         true => Some(advice),
         false => Some(format!(
@@ -54,24 +55,72 @@ pub(crate) fn foreign_start_problem(path: &Path, data_dir: Option<&Path>) -> Opt
     }
 }
 
-/// Advice for a file whose first key is not `primary`.
+/// A difference between a key file and the keyring that the operator must resolve.
 #[cfg(feature = "daemon")]
-pub(in crate::daemon) fn outdated(path: &Path, given: &Keyring, primary: KeyId) -> Option<String> {
+pub(in crate::daemon) struct Mismatch {
+    /// In the form `cause; remedy`.
+    pub(in crate::daemon) message: String,
+    /// Whether an agent that starts with only this file encrypts with the present primary key.
+    pub(in crate::daemon) has_primary_first: bool,
+}
+
+/// Compares the `given` keys of the file at `path` with the agent's `ring`.
+///
+/// A key that only the keyring has is no mismatch, because every rotation by commands passes through that state.
+#[cfg(feature = "daemon")]
+pub(in crate::daemon) fn mismatch(
+    path: &Path,
+    given: &Keyring,
+    ring: &Keyring,
+) -> Option<Mismatch> {
     let first = given.primary().0;
+    let primary = ring.primary().0;
+    let place = place_to_edit(path);
+
+    let message = if ring.is_of_file() {
+        // Each step of a rotation by file keeps the primary key, and starts with a key that the agent has.
+        if given.key(primary).is_some() && ring.key(first).is_some() {
+            return None;
+        }
+        format!(
+            "the first key is {first}, but the primary key is {primary}, so one of them is out of \
+             date; if the other members use {first}, restart the agent, and otherwise put {primary} \
+             first in {place}"
+        )
+    } else if first != primary {
+        let rotation = match (ring.key(first), ring.has_removed(first)) {
+            (_, true) => "",
+            (Some(_), _) => ", or switch the cluster with `rumord keys use`",
+            (None, _) => ", or switch the cluster with `rumord keys install` and `rumord keys use`",
+        };
+        format!(
+            "the first key is {first}, but the primary key is {primary}, so one of them is out of \
+             date; if the other members use {first}, restart without the saved keyring.json, and \
+             otherwise put {primary} first in {place}{rotation}"
+        )
+    } else {
+        let mut ids = given.keys().map(Key::id);
+        let unknown = ids.find(|&id| !super::knows(ring, id))?;
+        format!(
+            "key {unknown} is ignored, because the cluster's keyring has superseded the key files; \
+             run `rumord keys install` if that key is new, and otherwise delete it from {place}"
+        )
+    };
+
+    Some(Mismatch {
+        message: format!("{}: {message}", path.display()),
+        has_primary_first: first == primary,
+    })
+}
+
+#[cfg(feature = "daemon")]
+fn place_to_edit(path: &Path) -> &'static str {
     let is_credential = std::env::var_os("CREDENTIALS_DIRECTORY")
         .is_some_and(|directory| path.starts_with(directory));
-    let place = match is_credential {
+    match is_credential {
         true => "the file that LoadCredential= names, which systemd copies again only at a restart",
         false => "the file",
-    };
-    (first != primary).then(|| {
-        format!(
-            "{}: the first key is {first}, but the primary key is {primary}, so one of them is out \
-             of date; if the other members use {first}, restart without the saved keyring.json, and \
-             otherwise put {primary} first in {place}",
-            path.display()
-        )
-    })
+    }
 }
 
 /// Passes the contents of a private file to `use_text`, then zeroes them.

@@ -11,14 +11,12 @@ use std::time::{Duration, SystemTime};
 
 use tokio::sync::{Notify, mpsc, oneshot, watch};
 
-use self::keys::KeyFile;
 use super::supervisor::Supervisor;
 use crate::api;
 use crate::daemon::credentials::Credentials;
 use crate::daemon::handlers::{Callers, Recipient};
 use crate::daemon::http::{ConfigState, Reloads};
 use crate::daemon::json::timestamp;
-use crate::daemon::keyring::FileKeys;
 use crate::daemon::registry::Registry;
 use crate::daemon::seeds;
 use crate::daemon::settings::{AgentConfig, without_value};
@@ -92,26 +90,15 @@ pub(in crate::daemon) struct Reloader {
 }
 
 impl Reloader {
-    /// Reloads whenever `inbox` has a request, starting from the current `settings`. Between reloads,
-    /// it applies the edits that the key file had at the start.
-    pub(in crate::daemon) async fn serve(
-        mut self,
-        mut settings: AgentConfig,
-        file_keys: Option<FileKeys>,
-        mut inbox: Inbox,
-    ) {
-        let mut keys = KeyFile::of(&settings, file_keys);
+    /// Reloads whenever `inbox` has a request, starting from the current `settings`.
+    pub(in crate::daemon) async fn serve(mut self, mut settings: AgentConfig, mut inbox: Inbox) {
         loop {
             let reply = tokio::select! {
                 () = inbox.hangups.notified() => None,
                 Some(reply) = inbox.requests.recv() => Some(reply),
-                () = keys.wait_for_attempt(&self.node) => {
-                    keys.apply_edits(&self.node).await;
-                    continue;
-                }
             };
             self.supervisor.reloading();
-            let result = self.reload(&mut settings, &mut keys).await;
+            let result = self.reload(&mut settings).await;
             self.metrics.reloaded(result.errors.is_empty());
             let public = without_values(&result);
             self.supervisor.set_problem(public.failure());
@@ -126,13 +113,15 @@ impl Reloader {
         }
     }
 
-    async fn reload(&mut self, settings: &mut AgentConfig, keys: &mut KeyFile) -> api::Reload {
+    async fn reload(&mut self, settings: &mut AgentConfig) -> api::Reload {
         let mut report = Report::default();
         match self.read_checked(settings).await {
             Ok(read) => {
                 self.apply(settings, read, &mut report).await;
                 self.reread_credentials(&mut report).await;
-                keys.reread(&self.node, settings, &mut report).await;
+                if let Some(path) = &settings.key_file {
+                    keys::reread(&self.node, path, &mut report).await;
+                }
                 if !report.0.needs_restart.is_empty()
                     && let Err(error) = self.running.next_start().await
                 {

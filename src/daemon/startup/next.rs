@@ -17,7 +17,7 @@ use crate::daemon::http::{Findings, ProblemSource};
 use crate::daemon::keyring::{RingFile, key_file};
 use crate::daemon::mutex::locked;
 use crate::daemon::settings::{AgentConfig, without_value};
-use crate::member::KeyId;
+use crate::member::Keyring;
 use crate::node::Node;
 
 /// The longest wait of a reader. After that, it gets the previous result.
@@ -59,9 +59,13 @@ impl NextStart {
         if began < *due {
             return;
         }
+
+        let ring = match parts.node.snapshot().node.sealing.primary {
+            Some(_) => parts.node.keyring().await.ok(),
+            None => None,
+        };
         let check = move || {
-            let primary = parts.node.snapshot().node.sealing.primary;
-            *locked(&parts.latest) = parts.find(primary);
+            *locked(&parts.latest) = parts.find(ring.as_deref());
             *due = Instant::now() + PAUSE_MAX.min(began.elapsed() * PAUSE_FACTOR);
         };
         // A panic has already been printed by its thread.
@@ -80,13 +84,13 @@ impl ProblemSource for NextStart {
 }
 
 impl Parts {
-    fn find(&self, primary: Option<KeyId>) -> Vec<Finding> {
+    fn find(&self, ring: Option<&Keyring>) -> Vec<Finding> {
         let mut all = Vec::new();
         let obstacle = match self.read_next() {
             Ok(None) => None,
             Ok(Some(next)) => {
                 all.extend(self.settings.link.outdated_import(&next.link.found));
-                self.obstacle(&next, primary)
+                self.obstacle(&next, ring)
             }
             Err(error) => Some((FindingKind::StartBlocked, error)),
         };
@@ -128,31 +132,33 @@ impl Parts {
     fn obstacle(
         &self,
         next: &AgentConfig,
-        primary: Option<KeyId>,
+        ring: Option<&Keyring>,
     ) -> Option<(FindingKind, String)> {
         let check = match next.has_resources_of(&self.settings) {
             true => super::check::of_files(next),
             false => self.running.check(next),
         };
+        if let Err(error) = check {
+            return Some((FindingKind::StartBlocked, error.to_string()));
+        }
 
-        let keys = next.key_file.as_deref().zip(primary);
-        let outdated = || keys.and_then(|(file, id)| key_file::start_problem(file, id));
+        let mismatch = key_file::start_problem(next.key_file.as_deref()?, ring?)?;
         let is_saved = next
             .data_dir
             .as_ref()
             .is_some_and(|dir| RingFile::of(dir).path().exists());
-        Some(match check {
-            Err(error) => (FindingKind::StartBlocked, error.to_string()),
-            // Without a saved keyring, an old key does not stop the process, but keeps it from joining.
-            Ok(()) if !is_saved => (FindingKind::StartBlocked, outdated()?),
-            Ok(()) => (FindingKind::KeyFileStale, outdated()?),
-        })
+        // Without a saved keyring, an old key does not stop the process, but keeps it from joining.
+        let kind = match is_saved || mismatch.has_primary_first {
+            true => FindingKind::KeyFileStale,
+            false => FindingKind::StartBlocked,
+        };
+        Some((kind, mismatch.message))
     }
 }
 
 fn describe(kind: FindingKind, cause: String) -> Finding {
     let title = match kind {
-        FindingKind::KeyFileStale => "The key file does not start with the primary key",
+        FindingKind::KeyFileStale => "The key file disagrees with the cluster's keyring",
         _ => "The agent's next start would fail",
     };
     let mut message = without_value(cause);

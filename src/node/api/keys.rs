@@ -7,18 +7,24 @@
 //!
 //! The first change replicates this node's key file, including its primary key. It is therefore refused if a
 //! member lacks that key.
+//!
+//! Before that change, a node may replace its own keys with those of an edited key file, under the same checks.
 
+#[cfg(feature = "daemon")]
+use std::sync::Arc;
 use std::time::Duration;
 
 use thiserror::Error;
 use tokio::sync::oneshot::{self, error::TryRecvError};
 
 use super::handle::Node;
-use crate::member::{KeyId, Keyring, KeyringChange, KeyringError, NodeName};
+#[cfg(feature = "daemon")]
+use crate::member::Keyring;
+use crate::member::{KeyId, KeyringChange, KeyringError, NodeName};
 use crate::node::driver::Driver;
 use crate::node::error::Stopped;
 use crate::node::snapshot::Readiness;
-use crate::protocol::KeyringReport;
+use crate::protocol::{KeyringReport, KeysHeld};
 use crate::wire::SealingMode;
 
 /// Maximum time for which a key change waits for the local store.
@@ -59,6 +65,26 @@ pub enum KeysError {
         /// Those members, sorted. It is empty if this node is not part of its cluster.
         members: Vec<NodeName>,
     },
+}
+
+/// The reason why a node keeps its keys instead of those of an edited key file.
+#[cfg(feature = "daemon")]
+#[derive(Debug, PartialEq, Eq, Error)]
+pub(crate) enum KeyFileError {
+    #[error(transparent)]
+    Keys(#[from] KeysError),
+    #[error(
+        "its first key {key} is not held by {}; add that key to the files there first, or restart \
+         the agent if the present key is wrong",
+        names(.members)
+    )]
+    Lacking { key: KeyId, members: Vec<NodeName> },
+    #[error(
+        "it lacks key {key}, which is the primary key on {}; put another key first in the files \
+         there, before you delete this one",
+        names(.members)
+    )]
+    InUse { key: KeyId, members: Vec<NodeName> },
 }
 
 /// Maximum number of members named in an error.
@@ -134,15 +160,6 @@ impl Node {
         &self,
         change: KeyringChange,
     ) -> Result<KeyringReport, KeysError> {
-        self.distribute_key_change_if(change, |_| true).await
-    }
-
-    /// Skips the change unless `is_wanted` accepts the keyring, which the members' answers may have updated.
-    pub(crate) async fn distribute_key_change_if(
-        &self,
-        change: KeyringChange,
-        is_wanted: impl FnOnce(&Keyring) -> bool + Send + Sync + 'static,
-    ) -> Result<KeyringReport, KeysError> {
         let has_joined = self.snapshot().node.readiness == Readiness::Ready;
         let before = self.keys().await?;
         check(&change, &before, has_joined)?;
@@ -151,10 +168,7 @@ impl Node {
             self.check_rejected_peers(key.id(), &before).await?;
         }
 
-        let changed = self.call(move |driver| match driver.encryption().ring() {
-            Some(ring) if !is_wanted(ring) => Some(Ok(false)),
-            _ => driver.change_keyring(&change),
-        });
+        let changed = self.call(move |driver| driver.change_keyring(&change));
         if changed.await?.ok_or(KeysError::Unsealed)?? {
             self.keys().await
         } else {
@@ -193,7 +207,7 @@ impl Node {
 
     /// This node's own keyring. Unlike [`keys`](Self::keys), it asks no member.
     #[cfg(feature = "daemon")]
-    pub(crate) async fn keyring(&self) -> Result<std::sync::Arc<Keyring>, KeysError> {
+    pub(crate) async fn keyring(&self) -> Result<Arc<Keyring>, KeysError> {
         let ring = self
             .call(|driver| driver.encryption().ring().cloned())
             .await?;
@@ -214,12 +228,39 @@ impl Node {
         matches!(self.runtime.spawn(wait).await, Ok(Ok(Ok(()))))
     }
 
-    /// Continues as if the node had started with `ring`, unless it has met a member.
-    /// Returns whether it did.
+    /// Gives this node, and no other, the keys of its edited key file, unless the keyring has superseded that
+    /// file. Returns the keyring that is in use afterwards.
     #[cfg(feature = "daemon")]
-    pub(crate) async fn replace_unshared_keyring(&self, ring: Keyring) -> bool {
-        let replaced = self.call(move |driver| driver.replace_unshared_keyring(ring));
-        replaced.await.unwrap_or(false)
+    pub(crate) async fn use_key_file(&self, given: &Keyring) -> Result<Arc<Keyring>, KeyFileError> {
+        let ring = self.keyring().await?;
+        if !ring.is_of_file() || *ring == *given {
+            return Ok(ring);
+        }
+
+        let snapshot = self.snapshot();
+        let only_adds = ring.primary() == given.primary()
+            && ring.keys().all(|key| given.key(key.id()).is_some());
+        // A node that has met no member has nobody to lose, and its present key may be wrong.
+        let needs_members = !only_adds && snapshot.has_met_members();
+        if needs_members {
+            let mut report = self.keys().await?;
+            // The answers may have brought the replicated keyring.
+            if !report.ring.is_of_file() {
+                return Ok(report.ring);
+            }
+            report.held.retain(|(name, _)| *name != snapshot.local);
+            check_key_file(given, &report, snapshot.node.readiness == Readiness::Ready)?;
+        }
+
+        let given = Arc::new(given.clone());
+        let replaced = self.call(move |driver| driver.replace_file_keyring(&given));
+        replaced.await.map_err(KeysError::from)?;
+
+        // A member keeps writing to this node with the key that it last got from it. The poll ends that.
+        if needs_members {
+            self.keys().await?;
+        }
+        Ok(self.keyring().await?)
     }
 
     /// Sets the encryption mode. The change is not persisted.
@@ -237,11 +278,6 @@ fn check(
     report: &KeyringReport,
     has_joined: bool,
 ) -> Result<(), KeysError> {
-    let members_where = |fits: &dyn Fn(&crate::protocol::KeysHeld) -> bool| -> Vec<NodeName> {
-        let fitting = report.held.iter().filter(|(_, held)| fits(held));
-        fitting.map(|(name, _)| name.clone()).collect()
-    };
-
     let ring = &report.ring;
     let key = match *change {
         KeyringChange::Install(_) => return Ok(()),
@@ -255,24 +291,57 @@ fn check(
         Some(_) => {}
     }
 
-    if !has_joined || !report.silent.is_empty() {
-        let members = report.silent.clone();
-        return Err(KeysError::Silent { members });
-    }
-
+    check_answers(report, has_joined)?;
     if is_use {
-        let members = members_where(&|held| !held.keys.contains(&key));
+        let members = members_where(report, |held| !held.keys.contains(&key));
         match members.is_empty() {
             true => Ok(()),
             false => Err(KeysError::Lacking { key, members }),
         }
     } else {
-        let members = members_where(&|held| held.primary == key);
+        let members = members_where(report, |held| held.primary == key);
         match members.is_empty() {
             true => Ok(()),
             false => Err(KeysError::InUse { key, members }),
         }
     }
+}
+
+/// Checks that a node with the `given` keys can still communicate with the other members in `report`.
+#[cfg(feature = "daemon")]
+fn check_key_file(
+    given: &Keyring,
+    report: &KeyringReport,
+    has_joined: bool,
+) -> Result<(), KeyFileError> {
+    let key = given.primary().0;
+    let members = members_where(report, |held| !held.keys.contains(&key));
+    if key != report.ring.primary().0 && !members.is_empty() {
+        return Err(KeyFileError::Lacking { key, members });
+    }
+
+    let present = report.ring.keys().map(|key| key.id());
+    for key in present.filter(|&key| given.key(key).is_none()) {
+        let members = members_where(report, |held| held.primary == key);
+        if !members.is_empty() {
+            return Err(KeyFileError::InUse { key, members });
+        }
+    }
+    Ok(check_answers(report, has_joined)?)
+}
+
+/// Fails unless `report` covers the whole cluster.
+fn check_answers(report: &KeyringReport, has_joined: bool) -> Result<(), KeysError> {
+    if !has_joined || !report.silent.is_empty() {
+        let members = report.silent.clone();
+        return Err(KeysError::Silent { members });
+    }
+    Ok(())
+}
+
+fn members_where(report: &KeyringReport, fits: impl Fn(&KeysHeld) -> bool) -> Vec<NodeName> {
+    let fitting = report.held.iter().filter(|(_, held)| fits(held));
+    fitting.map(|(name, _)| name.clone()).collect()
 }
 
 /// Fails if `change` would replicate a key file whose first key a member in `report` lacks.
@@ -300,8 +369,7 @@ mod tests {
     use zeroize::Zeroizing;
 
     use super::*;
-    use crate::member::{Key, NameHash};
-    use crate::protocol::KeysHeld;
+    use crate::member::{Key, Keyring, NameHash};
 
     fn key(n: u8) -> Key {
         Key::new(Zeroizing::new([n; 32]))
@@ -355,6 +423,35 @@ mod tests {
         }
         assert_eq!(check(&KeyringChange::Install(key(4)), &quiet, true), Ok(()));
         assert_eq!(check(&KeyringChange::Use(id(1)), &quiet, true), Ok(()));
+    }
+
+    #[cfg(feature = "daemon")]
+    #[test]
+    fn a_key_file_is_refused_only_for_the_members_that_it_would_lose() {
+        let check = |keys: &[u8], held: (&[u8], u8)| {
+            let given = Keyring::of_file(&Vec::from_iter(keys.iter().copied().map(key))).unwrap();
+            check_key_file(&given, &report(&[("n2", held.0, held.1)], &[]), true)
+        };
+        let members = vec!["n2".parse().unwrap()];
+
+        // This node has the keys 1 and 2, and uses the first.
+        assert_eq!(check(&[2, 1], (&[1, 2], 1)), Ok(()));
+        assert_eq!(check(&[2], (&[1, 2], 2)), Ok(()));
+        let lacking = KeyFileError::Lacking {
+            key: id(2),
+            members: members.clone(),
+        };
+        assert_eq!(check(&[2, 1], (&[1], 1)), Err(lacking));
+        assert_eq!(
+            check(&[2], (&[1, 2], 1)),
+            Err(KeyFileError::InUse {
+                key: id(1),
+                members
+            })
+        );
+
+        // A member's wrong first key is no reason to refuse the next step.
+        assert_eq!(check(&[2, 1], (&[9, 1, 2], 9)), Ok(()));
     }
 
     #[test]

@@ -164,18 +164,19 @@ impl Driver {
         self.call(|core, effects| core.change_keyring(now, change, effects))
     }
 
+    /// Replaces the keys of the key file, unless a replicated keyring has superseded them.
     #[cfg(feature = "daemon")]
-    pub(in crate::node) fn replace_unshared_keyring(
+    pub(in crate::node) fn replace_file_keyring(
         &mut self,
-        ring: crate::member::Keyring,
-    ) -> bool {
-        let is_alone = !self.publisher.slot().load().has_met_members();
-        if is_alone {
-            let ring = &ring.into();
+        ring: &std::sync::Arc<crate::member::Keyring>,
+    ) {
+        if self.core().keyring().is_some_and(|held| held.is_of_file()) {
             self.execute(Command::ReplaceKeyring(ring));
             self.transport.set_ring(ring);
+
+            let primary = ring.primary().0;
+            tracing::info!(keys = ring.keys().count(), %primary, "reloaded the gossip encryption keys");
         }
-        is_alone
     }
 
     pub(in crate::node) fn set_sealing(&mut self, mode: SealingMode) {

@@ -3,7 +3,6 @@
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 
-use rustix::process::Signal;
 use serde_json::Value;
 use support::event_log::kinds;
 use support::problems::await_problem;
@@ -205,31 +204,6 @@ fn a_key_file_from_before_a_rotation_stops_no_start_and_undoes_nothing() {
     assert!(unstartable(&flags).contains("contains 0 keys"));
 }
 
-#[test]
-fn a_reload_finishes_a_rotation_that_a_restart_has_interrupted() {
-    let cluster = Cluster::new(&[]).persistent().encrypted();
-    let mut agents: [Agent; 2] = cluster.start();
-    let new = keygen();
-    clean(&agents[0].command(&["keys", "install", &new]));
-    let before = primary(&agents[0]);
-
-    agents[0].signal(Signal::TERM);
-    agents[0].wait_for_end();
-    key_file(&cluster.dir, "keys", &[&new]);
-    cluster.restart(&mut agents, 0);
-    all_alive(&agents);
-    let problem = await_problem(&agents[0], "key-file-stale", "key file");
-    assert!(
-        problem["remedy"].to_string().contains("keyring.json"),
-        "{problem}"
-    );
-
-    poll("the rotation", || {
-        agents[0].command(&["reload"]);
-        (primary(&agents[1]) != before).then_some(())
-    });
-}
-
 /// hashicorp/serf#194, hashicorp/memberlist#11: a member that was down during a rotation could not
 /// decrypt afterwards. It gets the new key if its own is still in the keyring, and is reported
 /// otherwise.
@@ -322,6 +296,34 @@ fn sealing_is_switched_on_in_three_steps() {
     for event in ["member-dead", "member-left"] {
         let seen = kinds(&n1, 0, "n2");
         assert!(!seen.iter().any(|kind| kind == event), "{seen:?}");
+    }
+}
+
+/// The manual's steps: one restart, and then two reloads.
+#[test]
+fn a_plaintext_cluster_is_encrypted_by_a_restart_and_two_reloads() {
+    let dir = Dir::new();
+    let config = dir.write("rumord.toml", "# plaintext");
+    let cluster = Cluster::within(dir, &["--config", &config]).persistent();
+    let mut agents: [Agent; 3] = cluster.start();
+    let file = key_file(&cluster.dir, "keys", &[&keygen()]);
+
+    for mode in ["accept", "send", "require"] {
+        fs::write(&config, format!("key_file = '{file}'\nsealing = '{mode}'")).unwrap();
+        for index in 0..agents.len() {
+            if mode == "accept" {
+                agents[index].kill();
+                cluster.restart(&mut agents, index);
+            } else {
+                clean(&agents[index].command(&["reload"]));
+            }
+            assert_eq!(info(&agents[index])["sealing"]["mode"], mode);
+            all_alive(&agents);
+        }
+    }
+    for agent in &agents {
+        assert_eq!(keys(agent)["keys"][0]["used_by"], 3);
+        no_strangers(agent);
     }
 }
 

@@ -1,250 +1,371 @@
-//! Keys are rotated by editing the key file and restarting, also after a rotation by commands.
+//! A key file changes only its own host, and nothing once a command has changed the cluster's keys.
 
 use std::fs;
 
 use rumord::internals::daemon::keyring::read_key;
 use rustix::process::Signal;
-use support::problems::await_absence;
-use support::tools::clean;
-use support::{Agent, Cluster, Release, all_alive, key_file, keygen, poll};
+use support::event_log::kinds;
+use support::problems::{await_absence, await_problem, has_problem};
+use support::tools::{clean, failed};
+use support::{Agent, Cluster, all_alive, key_file, keygen, member, poll};
 
 fn id(key: &str) -> String {
     read_key(key).unwrap().id().to_string()
 }
 
-/// Waits until all agents have exactly these `keys`, and use the first.
-fn await_keys(agents: &[Agent], keys: &[&str]) {
-    let mut expected = Vec::from_iter(keys.iter().map(|key| id(key)));
-    expected.sort();
-    for agent in agents {
-        poll("the keys of the file", || {
-            let ring = agent.json("/v1/keys");
-            let held = ring["keys"].as_array()?.iter().map(|key| &key["id"]);
-            (held.eq(&expected) && ring["primary"] == id(keys[0])).then_some(())
+/// A cluster in which each member has a key file of its own.
+struct Hosts {
+    cluster: Cluster,
+    agents: Vec<Agent>,
+}
+
+impl Hosts {
+    fn start(has_data_dirs: bool, size: usize, keys: &[&str]) -> Self {
+        let cluster = match has_data_dirs {
+            true => Cluster::new(&[]).persistent(),
+            false => Cluster::new(&[]),
+        };
+        let mut hosts = Hosts {
+            cluster,
+            agents: Vec::new(),
+        };
+        for _ in 0..size {
+            hosts.add(keys);
+        }
+        hosts
+    }
+
+    fn add(&mut self, keys: &[&str]) {
+        let index = self.agents.len();
+        self.write(index, keys);
+        let agent = self.launch(index, &[]);
+        self.agents.push(agent);
+        self.await_all();
+    }
+
+    /// Starts a member that joins all others.
+    fn launch(&self, index: usize, extra: &[&str]) -> Agent {
+        let file = self.cluster.dir.path(&format!("keys-{index}"));
+        let mut flags = vec!["--key-file", &file];
+        for (_, other) in self
+            .agents
+            .iter()
+            .enumerate()
+            .filter(|&(other, _)| other != index)
+        {
+            flags.extend(["--join", &other.gossip]);
+        }
+        self.cluster.launch(index, &[&flags, extra].concat())
+    }
+
+    fn write(&self, index: usize, keys: &[&str]) {
+        key_file(&self.cluster.dir, &format!("keys-{index}"), keys);
+    }
+
+    fn write_all(&self, keys: &[&str]) {
+        (0..self.agents.len()).for_each(|index| self.write(index, keys));
+    }
+
+    fn stop(&mut self, index: usize) {
+        self.agents[index].signal(Signal::TERM);
+        self.agents[index].wait_for_end();
+    }
+
+    fn resume(&mut self, index: usize) {
+        self.agents[index] = self.launch(index, &["--bind", &self.agents[index].gossip]);
+    }
+
+    fn restart(&mut self, index: usize) {
+        self.stop(index);
+        self.resume(index);
+        self.await_all();
+    }
+
+    fn reload(&mut self, index: usize) {
+        clean(&self.agents[index].command(&["reload"]));
+    }
+
+    fn await_all(&self) {
+        all_alive(&self.agents);
+        for agent in &self.agents {
+            agent.wait_for_status("/readyz", 200);
+        }
+    }
+
+    fn command(&self, step: &str, key: &str) {
+        clean(&self.agents[0].command(&["keys", step, key]));
+    }
+
+    /// Replaces the key as the manual describes, and returns the new one.
+    fn rotate_by_commands(&self, old: &str) -> String {
+        let new = keygen();
+        self.command("install", &new);
+        self.command("use", &new);
+        self.write_all(&[&new]);
+        self.command("remove", old);
+        new
+    }
+
+    /// Asserts that a member has exactly these `keys`, and uses the first. The listing sends the member's
+    /// keyring to all others, so a keyring that could spread has done so afterwards.
+    #[track_caller]
+    fn assert_keys(&self, index: usize, keys: &[&str]) {
+        let ring = self.agents[index].json("/v1/keys");
+        assert_eq!(ring["primary"], id(keys[0]), "{ring}");
+
+        let mut expected = Vec::from_iter(keys.iter().map(|key| id(key)));
+        expected.sort();
+        let listed = ring["keys"].as_array().unwrap().iter();
+        let own = format!("n{}", index + 1).into();
+        let held = listed.filter(|key| !key["missing_at"].as_array().unwrap().contains(&own));
+        assert!(held.map(|key| &key["id"]).eq(&expected), "{ring}");
+    }
+
+    #[track_caller]
+    fn assert_all_keys(&self, keys: &[&str]) {
+        (0..self.agents.len()).for_each(|index| self.assert_keys(index, keys));
+    }
+
+    #[track_caller]
+    fn assert_refused(&self, index: usize, keys: &[&str], reason: &str) {
+        self.write(index, keys);
+        let error = failed(&self.agents[index].command(&["reload"]), 1);
+        assert!(error.contains(reason), "{error}");
+    }
+}
+
+/// Takes the three steps on one host after the other.
+fn rotate_by_file(has_data_dirs: bool, apply: fn(&mut Hosts, usize)) -> Hosts {
+    let [old, new] = [keygen(), keygen()];
+    let mut hosts = Hosts::start(has_data_dirs, 3, &[&old]);
+
+    let steps: [&[&str]; 4] = [&[&old], &[&old, &new], &[&new, &old], &[&new]];
+    for (before, after) in steps.iter().zip(&steps[1..]) {
+        for index in 0..3 {
+            hosts.assert_keys(index, before);
+            hosts.write(index, after);
+            assert!(!has_problem(&hosts.agents[index], "start-blocked"));
+            apply(&mut hosts, index);
+            hosts.assert_keys(index, after);
+        }
+    }
+
+    assert_eq!(hosts.agents[0].json("/v1/keys")["keys"][0]["used_by"], 3);
+    assert!(!fs::exists(hosts.cluster.dir.path("n1/keyring.json")).unwrap());
+    hosts
+}
+
+#[test]
+fn keys_are_rotated_by_file_and_restarts() {
+    for has_data_dirs in [true, false] {
+        rotate_by_file(has_data_dirs, Hosts::restart);
+    }
+}
+
+#[test]
+fn keys_are_rotated_by_file_and_reloads() {
+    for has_data_dirs in [true, false] {
+        let mut hosts = rotate_by_file(has_data_dirs, Hosts::reload);
+        for agent in &hosts.agents {
+            for name in ["n1", "n2", "n3"] {
+                assert!(!kinds(agent, 0, name).contains(&"member-dead".into()));
+            }
+        }
+        hosts.restart(0);
+    }
+}
+
+#[test]
+fn a_reload_with_the_key_file_of_another_cluster_is_refused() {
+    for is_superseded in [false, true] {
+        let [mut own, foreign] = [keygen(), keygen()];
+        let hosts = Hosts::start(true, 3, &[&own]);
+        if is_superseded {
+            own = hosts.rotate_by_commands(&own);
+        }
+
+        hosts.assert_refused(0, &[&foreign], &id(&foreign));
+        hosts.assert_all_keys(&[&own]);
+        await_problem(&hosts.agents[0], "start-blocked", "next start");
+        hosts.await_all();
+    }
+}
+
+#[test]
+fn a_reload_that_is_a_step_ahead_of_another_host_is_refused() {
+    let [old, new] = [keygen(), keygen()];
+    let mut hosts = Hosts::start(false, 2, &[&old]);
+
+    hosts.assert_refused(0, &[&new, &old], "is not held by n2");
+    hosts.assert_all_keys(&[&old]);
+
+    hosts.write_all(&[&old, &new]);
+    (0..2).for_each(|index| hosts.reload(index));
+    hosts.assert_refused(0, &[&new], "is the primary key on n2");
+
+    hosts.agents[1].signal(Signal::STOP);
+    hosts.write(0, &[&new, &old]);
+    failed(&hosts.agents[0].command(&["reload"]), 1);
+    hosts.agents[1].signal(Signal::CONT);
+    hosts.await_all();
+    hosts.assert_all_keys(&[&old, &new]);
+}
+
+#[test]
+fn a_host_that_was_off_during_a_rotation_by_file_needs_only_a_reload() {
+    let [old, new] = [keygen(), keygen()];
+    let mut hosts = Hosts::start(true, 3, &[&old]);
+    hosts.stop(2);
+    await_departure(&hosts, "n3");
+    for keys in [&[&*old, &new][..], &[&new, &old], &[&new]] {
+        for index in 0..2 {
+            hosts.write(index, keys);
+            hosts.reload(index);
+        }
+    }
+
+    hosts.resume(2);
+    await_problem(&hosts.agents[2], "key-mismatch", "rejected");
+    hosts.write(2, &[&new]);
+    hosts.reload(2);
+    hosts.await_all();
+}
+
+/// Waits until the first two members know that `name` has left.
+fn await_departure(hosts: &Hosts, name: &str) {
+    for agent in &hosts.agents[..2] {
+        agent.wait_for("the departure", |table| {
+            member(table, name)["status"] == "left"
         });
     }
 }
 
-/// Waits until a member has applied a key file with these `keys`.
-fn await_applied(cluster: &Cluster, index: usize, keys: &[&str]) {
-    let path = cluster.dir.path(&format!("n{}/key-file.ids", index + 1));
-    poll("the applied key file", || {
-        let ids = fs::read_to_string(&path).ok()?;
-        (ids.starts_with(&id(keys[0])) && ids.lines().count() == keys.len()).then_some(())
-    });
+#[test]
+fn overwritten_files_and_a_restart_do_not_lock_out_a_host_that_missed_the_switch() {
+    let [old, new] = [keygen(), keygen()];
+    let mut hosts = Hosts::start(true, 3, &[&old, &new]);
+    hosts.command("install", &new);
+    hosts.stop(2);
+    await_departure(&hosts, "n3");
+
+    hosts.command("use", &new);
+    (0..2).for_each(|index| hosts.write(index, &[&new]));
+    hosts.stop(1);
+    hosts.resume(1);
+    all_alive(&hosts.agents[..2]);
+    hosts.reload(1);
+    (0..2).for_each(|index| hosts.assert_keys(index, &[&new, &old]));
+
+    hosts.resume(2);
+    hosts.await_all();
+    hosts.assert_all_keys(&[&new, &old]);
 }
 
-fn stop(agent: &mut Agent) {
-    agent.signal(Signal::TERM);
-    agent.wait_for_end();
-}
+#[test]
+fn a_retired_key_in_the_file_of_a_new_host_stays_retired() {
+    for has_data_dirs in [false, true] {
+        // The keyring has no record of a key that was dropped before the first command.
+        let [forgotten, removed] = [keygen(), keygen()];
+        let mut hosts = Hosts::start(has_data_dirs, 2, &[&removed]);
+        let current = hosts.rotate_by_commands(&removed);
 
-fn restart_in_turn(cluster: &Cluster, agents: &mut [Agent]) {
-    for index in 0..agents.len() {
-        stop(&mut agents[index]);
-        cluster.restart(agents, index);
-        all_alive(&*agents);
-    }
-}
-
-fn restart_together(cluster: &Cluster, agents: &mut [Agent]) {
-    agents.iter_mut().for_each(Agent::kill);
-    for index in 0..agents.len() {
-        cluster.restart(agents, index);
-    }
-    all_alive(&*agents);
-}
-
-/// Replaces the key of an encrypted cluster as the manual describes, and returns the new one.
-fn rotate_by_commands(cluster: &Cluster, agent: &Agent) -> String {
-    let old = fs::read_to_string(cluster.dir.path("keys")).unwrap();
-    let new = keygen();
-    for (step, key) in [("install", &*new), ("use", &new), ("remove", old.trim())] {
-        clean(&agent.command(&["keys", step, key]));
-    }
-    key_file(&cluster.dir, "keys", &[&new]);
-    new
-}
-
-fn rotate_by_file(
-    cluster: &Cluster,
-    agents: &mut [Agent],
-    old: &str,
-    restart: impl Fn(&Cluster, &mut [Agent]),
-) {
-    let new = keygen();
-    for keys in [&[old, &new][..], &[&new, old], &[&new]] {
-        key_file(&cluster.dir, "keys", keys);
-        restart(cluster, agents);
-        await_keys(agents, keys);
-        await_applied(cluster, 0, keys);
+        hosts.add(&[&current, &forgotten, &removed]);
+        await_problem(&hosts.agents[2], "key-file-stale", "key file");
+        assert!(hosts.agents[2].command(&["reload"]).status.success());
+        hosts.assert_all_keys(&[&current]);
     }
 }
 
 #[test]
-fn a_rotation_by_file_works_after_one_by_commands() {
-    for restart in [restart_in_turn, restart_together] {
-        let cluster = Cluster::new(&["--restart-on-sigterm=on"])
-            .persistent()
-            .encrypted();
-        let mut agents: [Agent; 3] = cluster.start();
-        let old = rotate_by_commands(&cluster, &agents[0]);
+fn the_first_edit_after_a_command_is_a_problem_that_names_the_command() {
+    for has_data_dirs in [true, false] {
+        let [old, new] = [keygen(), keygen()];
+        let mut hosts = Hosts::start(has_data_dirs, 2, &[&old]);
+        let current = hosts.rotate_by_commands(&old);
+        await_absence(&hosts.agents, "key-file-stale");
+        let await_remedy = |hosts: &Hosts, kind: &str, command: &str| {
+            poll(command, || {
+                let problem = await_problem(&hosts.agents[1], kind, "");
+                problem["remedy"].as_str()?.contains(command).then_some(())
+            });
+        };
 
-        rotate_by_file(&cluster, &mut agents, &old, restart);
-        await_absence(&agents, "key-file-stale");
+        hosts.write(1, &[&current, &new]);
+        await_remedy(&hosts, "key-file-stale", "`rumord keys install`");
+        let reloaded = hosts.agents[1].command(&["reload"]);
+        assert!(String::from_utf8_lossy(&reloaded.stderr).contains("`rumord keys install`"));
+        hosts.restart(1);
+        await_remedy(&hosts, "key-file-stale", "`rumord keys install`");
+        hosts.assert_all_keys(&[&current]);
+
+        hosts.command("install", &new);
+        await_absence(&hosts.agents, "key-file-stale");
+
+        hosts.write(1, &[&new, &current]);
+        let kind = if has_data_dirs {
+            "key-file-stale"
+        } else {
+            "start-blocked"
+        };
+        await_remedy(&hosts, kind, "`rumord keys use`");
+        assert!(hosts.agents[1].command(&["reload"]).status.success());
+        hosts.restart(1);
+        hosts.assert_all_keys(&[&current, &new]);
     }
 }
 
 #[test]
-fn a_rotation_by_file_saves_no_keyring_before_any_command() {
-    let cluster = Cluster::new(&[]).persistent().encrypted();
-    let mut agents: [Agent; 2] = cluster.start();
-    let old = fs::read_to_string(cluster.dir.path("keys")).unwrap();
+fn an_agent_with_a_saved_keyring_starts_with_any_file_of_its_cluster() {
+    let [removed, spare, unknown] = [keygen(), keygen(), keygen()];
+    let mut hosts = Hosts::start(true, 2, &[&removed]);
+    let current = hosts.rotate_by_commands(&removed);
+    hosts.command("install", &spare);
 
-    rotate_by_file(&cluster, &mut agents, old.trim(), restart_in_turn);
-    assert!(!fs::exists(cluster.dir.path("n1/keyring.json")).unwrap());
-}
-
-#[test]
-#[ignore = "needs released binaries"]
-fn a_rotation_by_file_reaches_a_released_member_and_survives_a_rollback() {
-    let released = Release::LATEST.program();
-    let cluster = Cluster::new(&[]).persistent().encrypted();
-    let n1 = cluster.launch_program(&released, 0, &[]);
-    let n2 = cluster.launch_program(&released, 1, &["--join", &n1.gossip]);
-    let mut agents = [n1, n2];
-    all_alive(&agents);
-    let old = rotate_by_commands(&cluster, &agents[0]);
-
-    rotate_by_file(&cluster, &mut agents, &old, |cluster, agents| {
-        stop(&mut agents[0]);
-        cluster.restart(agents, 0);
-        all_alive(&*agents);
-    });
-
-    stop(&mut agents[0]);
-    agents[0] = cluster.launch_program(&released, 0, &["--join", &agents[1].gossip]);
-    all_alive(&agents);
-}
-
-#[test]
-fn a_new_first_key_is_installed_before_it_is_used() {
-    let cluster = Cluster::new(&[]).persistent().encrypted();
-    let mut agents: [Agent; 2] = cluster.start();
-    let old = rotate_by_commands(&cluster, &agents[0]);
-
-    let new = keygen();
-    key_file(&cluster.dir, "keys", &[&new, &old]);
-    stop(&mut agents[0]);
-    cluster.restart(&mut agents, 0);
-    all_alive(&agents);
-    await_keys(&agents, &[&new, &old]);
-}
-
-#[test]
-fn a_member_without_a_data_directory_installs_and_uses_the_keys_of_its_file() {
-    let cluster = Cluster::new(&[]).encrypted();
-    let mut agents: [Agent; 2] = cluster.start();
-    let old = rotate_by_commands(&cluster, &agents[0]);
-
-    let new = keygen();
-    for keys in [[&*old, &new], [&new, &old]] {
-        key_file(&cluster.dir, "keys", &keys);
-        restart_in_turn(&cluster, &mut agents);
-        await_keys(&agents, &keys);
+    for keys in [
+        &[&*removed][..],
+        &[&removed, &current],
+        &[&current, &removed],
+        &[&spare],
+        &[&unknown, &current],
+    ] {
+        hosts.write(1, keys);
+        hosts.restart(1);
+        hosts.assert_all_keys(&[&current, &spare]);
     }
 }
 
 #[test]
-fn the_file_of_a_new_host_installs_no_key() {
-    let cluster = Cluster::new(&[]).persistent().encrypted();
-    let [n1] = cluster.start();
-    let current = rotate_by_commands(&cluster, &n1);
+fn an_agent_without_a_data_directory_joins_with_any_first_key_that_is_installed() {
+    let [old, new] = [keygen(), keygen()];
+    let mut hosts = Hosts::start(false, 2, &[&old]);
+    hosts.command("install", &new);
+    hosts.command("use", &new);
 
-    // The keyring has no record of a key that a rotation by file dropped before the first command.
-    let retired = keygen();
-    key_file(&cluster.dir, "keys", &[&current, &retired]);
-    let n2 = cluster.launch(1, &["--join", &n1.gossip]);
-    await_applied(&cluster, 1, &[&current, &retired]);
-    await_keys(&[n1, n2], &[&current]);
-}
-
-/// Starts a member whose file has the cluster's key after a wrong one. The cluster must accept
-/// plaintext, so that the member joins at once instead of when a peer contacts it.
-fn start_with_a_wrong_first_key(cluster: &Cluster) -> ([Agent; 2], [String; 2]) {
-    let [n1] = cluster.start();
-    let right = rotate_by_commands(cluster, &n1);
-    let wrong = keygen();
-    key_file(&cluster.dir, "keys", &[&wrong, &right]);
-
-    let n2 = cluster.launch(1, &["--join", &n1.gossip]);
-    all_alive([&n1, &n2]);
-    ([n1, n2], [wrong, right])
-}
-
-#[test]
-fn a_wrong_first_key_does_not_become_primary_at_a_start_or_reload() {
-    let cluster = Cluster::new(&["--sealing=accept"]).persistent().encrypted();
-    let (mut agents, [wrong, right]) = start_with_a_wrong_first_key(&cluster);
-    await_applied(&cluster, 1, &[&wrong, &right]);
-    await_keys(&agents, &[&right]);
-
-    // The added key shows when the start has applied the file.
-    let spare = keygen();
-    key_file(&cluster.dir, "keys", &[&wrong, &right, &spare]);
-    stop(&mut agents[1]);
-    cluster.restart(&mut agents, 1);
-    await_applied(&cluster, 1, &[&wrong, &right, &spare]);
-    await_keys(&agents, &[&right, &spare]);
-
-    assert!(agents[1].command(&["reload"]).status.success());
-    assert_eq!(agents[0].json("/v1/keys")["primary"], id(&right));
-}
-
-#[test]
-fn a_wrong_first_key_does_not_become_primary_without_a_data_directory() {
-    let cluster = Cluster::new(&["--sealing=accept"]).encrypted();
-    let (agents, [_, right]) = start_with_a_wrong_first_key(&cluster);
-
-    // A reload waits for the start's changes, and removes no key that those have installed.
-    key_file(&cluster.dir, "keys", &[&right]);
-    agents[1].wait_for_status("/readyz", 200);
-    assert!(agents[1].command(&["reload"]).status.success());
-    await_keys(&agents, &[&right]);
-}
-
-#[test]
-fn a_returning_member_does_not_revive_a_key_that_came_and_went() {
-    let cluster = Cluster::new(&[]).persistent().encrypted();
-    let mut agents: [Agent; 2] = cluster.start();
-    let current = rotate_by_commands(&cluster, &agents[0]);
-    stop(&mut agents[1]);
-
-    let revoked = keygen();
-    for step in ["install", "remove"] {
-        clean(&agents[0].command(&["keys", step, &revoked]));
+    for keys in [&[&*old][..], &[&old, &new], &[&new]] {
+        hosts.write(1, keys);
+        hosts.restart(1);
+        hosts.assert_all_keys(&[&new, &old]);
     }
-    key_file(&cluster.dir, "keys", &[&current, &revoked]);
-    cluster.restart(&mut agents, 1);
-    await_applied(&cluster, 1, &[&current, &revoked]);
-    await_keys(&agents, &[&current]);
 }
 
 #[test]
-fn a_restart_does_not_repeat_an_edit_that_a_command_has_undone() {
-    let cluster = Cluster::new(&[]).persistent().encrypted();
-    let mut agents: [Agent; 1] = cluster.start();
-    let old = rotate_by_commands(&cluster, &agents[0]);
+fn a_wrong_first_key_does_not_spread_from_a_host_that_has_joined() {
+    for cluster in [
+        Cluster::new(&["--sealing=accept"]),
+        Cluster::new(&["--sealing=accept"]).persistent(),
+    ] {
+        // Plaintext lets the host join at once, instead of when a peer contacts it.
+        let mut hosts = Hosts {
+            cluster,
+            agents: Vec::new(),
+        };
+        let old = keygen();
+        hosts.add(&[&old]);
+        let right = hosts.rotate_by_commands(&old);
 
-    let new = keygen();
-    key_file(&cluster.dir, "keys", &[&new, &old]);
-    clean(&agents[0].command(&["reload"]));
-    clean(&agents[0].command(&["keys", "use", &old]));
-
-    // The added key shows when the start has applied the file.
-    let spare = keygen();
-    key_file(&cluster.dir, "keys", &[&new, &old, &spare]);
-    restart_in_turn(&cluster, &mut agents);
-    await_applied(&cluster, 0, &[&new, &old, &spare]);
-    await_keys(&agents, &[&old, &new, &spare]);
+        hosts.add(&[&keygen(), &right]);
+        assert!(hosts.agents[1].command(&["reload"]).status.success());
+        hosts.restart(1);
+        hosts.assert_all_keys(&[&right]);
+    }
 }

@@ -348,58 +348,28 @@ fn ring(agent: &Agent) -> Vec<String> {
 }
 
 #[test]
-fn new_first_key_is_installed_and_used_cluster_wide() {
+fn a_reload_reports_the_keys_that_only_the_file_or_the_keyring_has() {
     let dir = Dir::new();
-    let (one, two) = (keygen(), keygen());
-    let (keys, others) = (dir.path("keys"), dir.path("others"));
-    write_keys(&keys, &[&one]);
-    write_keys(&others, &[&one]);
-    let node = Configured::start(&dir, "n1", &format!("key_file = \"{keys}\"\n"));
-    let join = node.agent.gossip.as_str();
-    let other = Agent::start("n2", &["--key-file", &others, "--join", join]);
-    other.wait_for("two alive", |table| count(table, "alive") == 2);
-    let old = ring(&node.agent);
-    write_keys(&keys, &[&one, &two]);
-    node.agent.signal(Signal::HUP);
-    poll("both keys on the peer", || {
-        let ring = ring(&other);
-        (ring.len() == 2 && ring[0] == old[0]).then_some(())
-    });
-    write_keys(&keys, &[&two, &one]);
-    node.agent.signal(Signal::HUP);
-    poll("the new primary key", || {
-        let ring = ring(&other);
-        (ring.len() == 2 && ring[0] != old[0]).then_some(())
-    });
-    // An unchanged file does not undo a rotation made over the API.
-    let back = node.agent.command(&["keys", "use", &old[0]]);
-    assert!(back.status.success());
-    node.agent.signal(Signal::HUP);
-    let read = "reloaded the configuration";
-    poll("the third reload", || {
-        (node.log().matches(read).count() == 3).then_some(())
-    });
-    assert!(
-        !node.log().contains("not in the key file"),
-        "{}",
-        node.log()
-    );
-    write_keys(&keys, &[&two]);
-    node.agent.signal(Signal::HUP);
-    node.wait_for_log(&format!("put {} first", old[0]));
-    assert!(!node.log().contains("keys remove"), "{}", node.log());
-    let primary = poll("the rotation back to the second key", || {
-        let output = node.agent.command(&["keys", "use", &two]);
-        output.status.success().then(|| ring(&node.agent).remove(0))
-    });
-    node.agent.signal(Signal::HUP);
-    // Deleting a key from the file does not remove it, because members may still use it.
-    node.wait_for_log(&format!("`rumord keys remove {}`", old[0]));
-    write_keys(&keys, &["nonsense"]);
-    node.agent.signal(Signal::HUP);
-    node.wait_for_log("keeping the current keys");
-    assert_eq!(ring(&node.agent)[0], primary);
-    assert_eq!(ring(&node.agent).len(), 2);
+    let [old, new] = [keygen(), keygen()];
+    let keys = dir.path("keys");
+    write_keys(&keys, &[&old]);
+    let node = Configured::start(&dir, "n1", &format!("key_file = '{keys}'"));
+    let old_id = ring(&node.agent).remove(0);
+    for step in ["install", "use"] {
+        clean(&node.agent.command(&["keys", step, &new]));
+    }
+    let reload = |file: &[&str], expected: i32, message: &str| {
+        let before = ring(&node.agent);
+        write_keys(&keys, file);
+        let (code, text) = node.run(&["reload"]);
+        assert!(code == expected && text.contains(message), "{text}");
+        assert_eq!(ring(&node.agent), before);
+    };
+
+    reload(&[&new], 0, &format!("`rumord keys remove {old_id}`"));
+    reload(&["nonsense"], 1, "keeping the current keys");
+    clean(&node.agent.command(&["keys", "remove", &old]));
+    reload(&[&new, &old], 0, &format!("ignored key {old_id}"));
 }
 
 #[test]

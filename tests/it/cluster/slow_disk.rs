@@ -8,7 +8,7 @@ use serde_json::json;
 use support::http::Client;
 use support::problems::{await_problem, failed_checks, has_problem};
 use support::tools::clean;
-use support::{Agent, disk, key_file, keygen, poll, write_keys};
+use support::{Agent, disk, key_file, keygen, poll};
 
 const EVENT: &str = r#"{"name": "keyed"}"#;
 
@@ -225,14 +225,12 @@ fn a_failing_disk_prevents_no_key_rotation() {
         for (step, key) in [("install", &new), ("use", &new), ("remove", &old)] {
             assert!(warns_of_unsaved_keyring(&agent, &["keys", step, key]));
         }
-        assert!(warns_of_unsaved_keyring(&agent, &["reload"]));
         let rotated = agent.json("/v1/keys")["keys"].take();
         await_problem(&agent, "store-failing", "data directory");
 
         fs::remove_file(fault).unwrap();
         await_recovery(&agent);
         assert!(!warns_of_unsaved_keyring(&agent, &["keys", "remove", &old]));
-        assert!(!warns_of_unsaved_keyring(&agent, &["reload"]));
         agent.kill();
 
         let restarted = disk::start_on(&dir, &flags);
@@ -266,7 +264,7 @@ fn a_key_change_is_audited_before_its_write_and_warns_if_the_agent_stops() {
 /// The rotation needs two writes of six seconds each.
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
-fn a_reload_rotates_ahead_of_a_slow_disk_and_makes_no_write_overdue() {
+fn a_rotation_runs_ahead_of_a_slow_disk_and_makes_no_write_overdue() {
     let dir = disk::faulty();
     let [old, new] = [keygen(), keygen()];
     let file = key_file(&dir, "keys", &[&old]);
@@ -279,9 +277,13 @@ fn a_reload_rotates_ahead_of_a_slow_disk_and_makes_no_write_overdue() {
     let before = primary();
 
     dir.write("slow-keyring", "");
-    write_keys(&file, &[&new, &old]);
-    agent.signal(Signal::HUP);
-    poll("the rotation", || (primary() != before).then_some(()));
+    let hasty = Client::with_timeout(&agent.http, Duration::from_secs(1));
+    let request = |op: &str| hasty.post("/v1/keys", &json!({"op": op, "key": new}).to_string());
+    poll("the rotation", || {
+        request("install");
+        request("use");
+        (primary() != before).then_some(())
+    });
     assert!(!log().contains("writable again"), "{}", log());
 
     poll("the saved keyring", || {

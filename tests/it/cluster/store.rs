@@ -90,13 +90,6 @@ fn a_restarted_agent_changes_no_primary_key_before_it_has_found_its_peers() {
     assert!(first.command(&["keys", "install", &key]).status.success());
     assert!(refusal(&first, &["keys", "use", &key]).contains("n2 did not answer"));
 
-    let file = cluster.dir.path("keys");
-    let old = std::fs::read_to_string(&file).unwrap();
-    support::write_keys(&file, &[&key, old.trim()]);
-    let error = refusal(&first, &["reload"]);
-    assert!(error.contains("is out of date"), "{error}");
-    support::write_keys(&file, &[old.trim()]);
-
     // A new member is no proof that the former ones are gone.
     let newcomer = cluster.launch(2, &["--join", &first.gossip]);
     all_alive([&first, &newcomer]);

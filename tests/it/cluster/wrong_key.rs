@@ -63,8 +63,7 @@ fn a_start_overrules_a_wrong_key_that_was_saved() {
     let file = key_file(&cluster.dir, "own", &[&wrong]);
     let flags = ["--key-file", &file, "--join", &n1.gossip];
     let n2 = cluster.launch(1, &flags[..2]);
-    write_keys(&file, &[&wrong, &right]);
-    clean(&n2.command(&["reload"]));
+    clean(&n2.command(&["keys", "install", &right]));
     drop(n2);
     write_keys(&file, &[&right]);
     assert_one_key([&n1, &cluster.launch(1, &flags)]);
@@ -72,18 +71,30 @@ fn a_start_overrules_a_wrong_key_that_was_saved() {
 }
 
 #[test]
-fn a_former_member_does_not_rotate_without_its_peers() {
-    let (cluster, old) = (Cluster::new(&[]).persistent(), keygen());
-    let file = key_file(&cluster.dir, "keys", &[&old]);
-    let mut n1 = cluster.launch(0, &["--key-file", &file]);
-    let n2 = cluster.launch(1, &["--key-file", &file, "--join", &n1.gossip]);
-    all_alive([&n1, &n2]);
-    clean(&n1.command(&["leave"]));
-    n1.wait_for_end();
-    drop(n2);
-    let n1 = cluster.launch(0, &["--key-file", &file]);
-    write_keys(&file, &[&keygen(), &old]);
-    assert!(failed(&n1.command(&["reload"]), 1).contains("n2 did not answer"));
+fn two_agents_with_a_wrong_key_join_after_a_reload_and_a_restart_with_two_keys() {
+    // Both orders of the keys' ids are covered.
+    for [current, previous] in [[RIGHT, NEXT], [NEXT, RIGHT]] {
+        let cluster = Cluster::new(&[]).persistent();
+        let n1 = launch(&cluster, 0, current, &[]);
+        let file = key_file(&cluster.dir, "own", &[WRONG]);
+        let flags = ["--key-file", &file, "--join", &n1.gossip];
+        let n2 = cluster.launch(1, &flags);
+        let n3 = cluster.launch(2, &[&flags[..], &["--join", &n2.gossip]].concat());
+        all_alive([&n2, &n3]);
+        let right = primary(&n1);
+
+        write_keys(&file, &[current, previous]);
+        for agent in [&n2, &n3] {
+            await_problem(agent, "key-mismatch", "rejected");
+            assert!(failed(&agent.command(&["reload"]), 1).contains("restart the agent"));
+        }
+        drop((n2, n3));
+
+        let [n2, n3] = [1, 2].map(|index| cluster.launch(index, &flags));
+        all_alive([&n1, &n2, &n3]);
+        assert!([&n1, &n2, &n3].iter().all(|agent| primary(agent) == right));
+        assert_eq!(n1.json("/v1/self")["sealing"]["keys"], 1);
+    }
 }
 
 #[test]
@@ -115,19 +126,16 @@ fn a_seed_with_a_wrong_key_refuses_to_install_the_right_one() {
     let right = primary(&n2);
     await_problem(&seed, "key-mismatch", "rejected");
 
-    let file = key_file(&cluster.dir, "keys-0", &[WRONG, RIGHT]);
-    for command in [&["keys", "install", RIGHT][..], &["reload"]] {
-        let error = failed(&seed.command(command), 1);
-        assert!(
-            error.contains("correct the key file") && error.contains("restart the agent"),
-            "{error}"
-        );
-    }
+    let error = failed(&seed.command(&["keys", "install", RIGHT]), 1);
+    assert!(
+        error.contains("correct the key file") && error.contains("restart the agent"),
+        "{error}"
+    );
     assert!(!std::fs::exists(cluster.dir.path("n1/keyring.json")).unwrap());
 
     let address = seed.gossip.clone();
     drop(seed);
-    write_keys(&file, &[RIGHT]);
+    let file = key_file(&cluster.dir, "keys-0", &[RIGHT]);
     let seed = cluster.launch(0, &["--key-file", &file, "--bind", &address]);
     assert_one_key([&seed, &n2, &n3]);
     assert_eq!(
@@ -212,8 +220,6 @@ fn a_removed_key_can_be_installed_again_for_a_host_that_missed_the_rotation() {
 
     clean(&n1.command(&["keys", "install", RIGHT]));
     all_alive([&n1, &late]);
-    poll("the applied key file", || {
-        std::fs::metadata(cluster.dir.path("n2/key-file.ids")).ok()
-    });
+    poll("the keyring", || (primary(&late) == next).then_some(()));
     assert_eq!([&n1, &late].map(primary), [next.clone(), next]);
 }

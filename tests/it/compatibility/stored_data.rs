@@ -362,20 +362,18 @@ fn a_marked_generation_and_its_event_ids_are_not_reused() {
     }
 }
 
-/// The key file of `n21` had a second key. Only `key-file.ids` tells it from the key that a command installed.
+/// The key file of `n21` had a second key, as its `key-file.ids` records. Only a command removes that key.
 #[test]
-fn a_key_that_is_deleted_from_the_file_is_removed() {
+fn a_key_that_is_deleted_from_the_file_stays_in_the_keyring() {
     for release in Release::V0_9.and_later() {
         let dir = copy(release);
         let agent = start_as("n21", &dir, &[], &[]);
+        agent.wait_for_status("/readyz", 200);
+        tools::clean(&agent.command(&["reload"]));
 
-        let in_file = recorded(release, "n21-file-keys.json");
-        let mut expected = key_ids(&recorded(release, "n21-keys.json"));
-        expected.retain(|id| *id == in_file["primary"] || !key_ids(&in_file).contains(id));
-        assert_eq!(expected.len(), 2);
-        poll("the removal", || {
-            (key_ids(&get_json(&agent, "/v1/keys")) == expected).then_some(())
-        });
+        let expected = key_ids(&recorded(release, "n21-keys.json"));
+        assert_eq!(expected.len(), 3);
+        assert_eq!(key_ids(&get_json(&agent, "/v1/keys")), expected);
     }
 }
 

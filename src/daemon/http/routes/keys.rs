@@ -69,8 +69,10 @@ const KEY_FILE_TIMEOUT: Duration = Duration::from_secs(2);
 pub(crate) async fn list(State(app): State<Agent>, query: Parameters) -> Result<Response, Problem> {
     query.allow(&[])?;
     let report = app.node.keys().await?;
-    let (path, primary) = (app.key_file.clone(), report.ring.primary().0);
-    let check = tokio::task::spawn_blocking(move || key_file::start_problem(&path?, primary));
+    let path = app.key_file.clone();
+    let ring = report.ring.clone();
+    let check =
+        tokio::task::spawn_blocking(move || Some(key_file::start_problem(&path?, &ring)?.message));
     let checked = tokio::time::timeout(KEY_FILE_TIMEOUT, check).await;
     let keys = api::Keys {
         key_file_problem: checked.ok().and_then(|joined| joined.ok().flatten()),
