@@ -54,5 +54,4 @@ pub use http::Answer;
 pub use keys::{key_file, keygen, write_keys};
 pub use lines::Lines;
 pub use process::{Process, Run};
-pub use release::Release;
 pub use wait::{BOUND, SetOnDrop, accept, poll, poll_with_progress, poll_within};

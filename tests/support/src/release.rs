@@ -40,15 +40,6 @@ impl Release {
         Release::V0_9,
     ];
 
-    /// The predecessor of this version.
-    pub const LATEST: Release = Release::ALL[Release::ALL.len() - 1];
-
-    /// The path of the last release's binary.
-    pub fn program(self) -> String {
-        assert_eq!(self, Release::LATEST);
-        last_program()
-    }
-
     /// This release and all later ones.
     pub fn and_later(self) -> impl Iterator<Item = Release> {
         Release::ALL.into_iter().filter(move |&it| it >= self)
