@@ -2,7 +2,7 @@
 //!
 //! `services.json` holds everything. When it is large and only a few TTL states have changed, they
 //! go to `services.reports.json` instead. That file names the digest of the `services.json` that it
-//! amends, so any rewrite makes it obsolete.
+//! amends, so any rewrite makes it obsolete. A shutdown rewrites it, so that a copy of that one file is complete.
 
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
@@ -83,10 +83,10 @@ impl Files {
         saved
     }
 
-    /// Makes `saved` durable. Writes nothing if it already is.
-    pub(super) fn save(&mut self, saved: Saved) -> Result<(), RegistryError> {
+    /// Makes `saved` durable, in `services.json` alone if `is_final`. Writes nothing if it already is.
+    pub(super) fn save(&mut self, saved: Saved, is_final: bool) -> Result<(), RegistryError> {
         let reports = saved.reports_since(&self.base).filter(|_| !self.has_failed);
-        match (reports, self.digest) {
+        match (reports, self.digest.filter(|_| !is_final)) {
             (Some(reports), _) if reports.is_empty() && self.amended.is_empty() => {}
             (Some(reports), Some(_)) if reports == self.amended => {}
             (Some(reports), Some(amends)) if reports.len() <= saved.reports.len() / 2 => {

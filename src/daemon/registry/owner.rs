@@ -90,6 +90,7 @@ impl Owner {
             Request::Read(read) => read(&self.state),
             Request::Flush(reply) => {
                 if let Some(saver) = &mut self.saver {
+                    saver.is_final = true;
                     reply.send(Ok(saver.schedule(Duration::ZERO)), None);
                 }
             }

@@ -38,6 +38,8 @@ pub(super) struct Saver {
     failures: FailureReport,
     /// The time of the next write.
     due: Option<Instant>,
+    /// Whether everything goes to `services.json`.
+    pub(super) is_final: bool,
     next: Batch,
     running: Option<Write>,
 }
@@ -61,6 +63,7 @@ impl Saver {
             failures,
             files: Arc::new(Mutex::new(files)),
             due: Some(Instant::now()),
+            is_final: false,
             next: Batch::default(),
             running: None,
         }
@@ -142,11 +145,11 @@ impl Saver {
             }
         }
         let saved = Saved::of(planned.as_ref().unwrap_or(state));
-        let files = Arc::clone(&self.files);
+        let (files, is_final) = (Arc::clone(&self.files), self.is_final);
         self.due = None;
         self.running = Some(Write {
             batch,
-            task: tokio::task::spawn_blocking(move || locked(&files).save(saved)),
+            task: tokio::task::spawn_blocking(move || locked(&files).save(saved, is_final)),
             deadline: Instant::now() + WRITE_TIMEOUT,
         });
     }
