@@ -21,7 +21,7 @@ mod shrink;
 
 pub use checks::failure::Failure;
 pub use coverage::Coverage;
-pub use execution::phases::{Outcome, attempt, attempt_without_commands, digest};
+pub use execution::phases::{Outcome, attempt, digest};
 pub use execution::run::RunOptions;
 pub use plan::definition::{Plan, StartPlan};
 pub use plan::fault::{Fault, Planned, Slot};

@@ -20,10 +20,6 @@ pub(crate) struct Keys {
     /// Members that did not report their keys.
     pub(crate) silent: Vec<String>,
     pub(crate) keys: Vec<Key>,
-    /// The reason why the key file is unusable or out of date. Only a listing checks the file.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
-    pub(crate) key_file_problem: Option<String>,
     /// Present if a change has taken effect, but this agent has not saved it yet.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]

@@ -25,10 +25,6 @@ pub(crate) struct Paths {
     pub(crate) paths: Vec<Path>,
     /// The tested members with which small TCP messages pass, but full segments do not.
     pub(crate) segments_lost: Vec<String>,
-    /// The alive members that have stopped acknowledging this node's events.
-    pub(crate) stalled_deliveries: Vec<String>,
-    /// The origins whose events this node keeps failing to fetch.
-    pub(crate) stalled_fetches: Vec<String>,
     /// This node's values of the settings that should be equal on all members.
     pub(crate) settings: BTreeMap<String, String>,
 }

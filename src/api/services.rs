@@ -46,8 +46,8 @@ shared_with_followers! {
         pub(crate) health: Cow<'static, str>,
         /// The cause of a state other than passing.
         pub(crate) reason: String,
-        /// Whether discovery sends traffic to the instance, judging by its health. This ignores `doubt` and
-        /// `avoided`.
+        /// Whether discovery sends traffic to the instance, judging by its health. This ignores `avoided`.
+        /// It is false for an instance that the agent's own leave has withdrawn.
         pub(crate) routable: bool,
         /// Present if the instance was last known to be healthy, and is offered only for lack of others. The
         /// value is `unreachable` if this node has lost its member together with most of the cluster and

@@ -91,7 +91,6 @@ pub(crate) async fn run(
         locks: locks.gateway(),
         restarts,
         reloads,
-        key_file: settings.key_file.clone(),
         dns: bound.dns.borrow().first().copied(),
         connections: settings.http_connections,
         writes,

@@ -28,7 +28,7 @@ const REVIEW_PERIOD: Duration = Duration::from_secs(2);
 const REPEAT_TIME: Duration = Duration::from_secs(10);
 const DETAIL_CHARS_MAX: usize = 300;
 
-/// The default only writes log lines, because the store belongs to another program.
+/// The default only writes log lines.
 #[derive(Clone, Default)]
 pub(crate) struct History(Option<Arc<Recorder>>);
 

@@ -63,9 +63,8 @@ pub(crate) use self::anonymous::Rules;
 pub use self::fuzz::read_untrusted;
 #[cfg(feature = "daemon")]
 pub(crate) use self::serve::{Subsystems, serve_agent};
-pub use self::state::Writes;
 #[cfg(feature = "daemon")]
-pub(crate) use self::state::{ConfigState, Findings, ProblemSource};
+pub(crate) use self::state::{ConfigState, Findings, ProblemSource, Writes};
 
 /// A build without locks has no routes or parsers for them.
 #[cfg(all(feature = "daemon", not(feature = "locks")))]

@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn attribute_keys_are_valid_version_1_tag_keys() {
+    fn attribute_keys_need_no_escaping() {
         assert_eq!(with_every_attribute().check(), Ok(()));
     }
 

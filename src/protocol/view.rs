@@ -295,7 +295,7 @@ impl Node {
     }
 
     /// The longest round trip that is not taken for congestion.
-    #[cfg(feature = "status")]
+    #[cfg(feature = "daemon")]
     pub(crate) fn round_trip_max(&self) -> Duration {
         self.cx.backoff.path_max()
     }

@@ -46,8 +46,8 @@ fn healthy() -> Facts {
     });
     let paths = json!({
         "others": 1, "advertised": "10.0.0.1:7480", "advertised_here": true,
-        "datagram_bytes": 1359, "paths": [], "segments_lost": [], "stalled_deliveries": [],
-        "stalled_fetches": [], "settings": {"pause_tolerance": "5s"},
+        "datagram_bytes": 1359, "paths": [], "segments_lost": [],
+        "settings": {"pause_tolerance": "5s"},
     });
     let mut facts = Facts {
         url: "http://127.0.0.1:7481".into(),

@@ -1,7 +1,6 @@
 //! The state of the agent's own server.
 
 use std::ops::Deref;
-use std::path::PathBuf;
 use std::sync::Arc;
 
 use axum::extract::FromRef;
@@ -55,7 +54,6 @@ pub(crate) struct AgentParts {
     pub(crate) locks: Locks,
     pub(crate) restarts: RestartRequests,
     pub(crate) reloads: Reloads,
-    pub(crate) key_file: Option<PathBuf>,
     /// Read-locked by idempotent requests in progress, so that shutdown can wait for them.
     pub(crate) working: Arc<RwLock<()>>,
 }

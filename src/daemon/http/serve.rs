@@ -1,7 +1,6 @@
 //! Starts the HTTP server and drains it at shutdown.
 
 use std::net::SocketAddr;
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -38,7 +37,6 @@ pub(crate) struct Subsystems {
     pub(crate) locks: Locks,
     pub(crate) restarts: RestartRequests,
     pub(crate) reloads: Reloads,
-    pub(crate) key_file: Option<PathBuf>,
     /// The DNS server's address, if it is enabled.
     pub(crate) dns: Option<SocketAddr>,
     /// The setting `http_connections`.
@@ -102,7 +100,6 @@ pub(super) async fn run(
         locks: subsystems.locks,
         restarts: subsystems.restarts,
         reloads: subsystems.reloads,
-        key_file: subsystems.key_file,
         working: Arc::default(),
     });
     let working = Arc::clone(&agent.working);

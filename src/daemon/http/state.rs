@@ -22,7 +22,8 @@ use crate::node::{Node, Snapshot};
 
 /// Whether the API accepts write requests.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Writes {
+#[cfg(feature = "daemon")]
+pub(crate) enum Writes {
     /// Writes are accepted.
     On,
     /// Writes are rejected with 403.

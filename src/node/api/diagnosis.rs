@@ -74,7 +74,7 @@ impl Node {
     }
 
     /// The longest round trip that is not taken for congestion.
-    #[cfg(feature = "status")]
+    #[cfg(feature = "daemon")]
     pub(crate) async fn round_trip_max(&self) -> Result<std::time::Duration, Stopped> {
         self.call(|driver| driver.core().round_trip_max()).await
     }

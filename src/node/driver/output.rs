@@ -108,14 +108,14 @@ impl Driver {
             }
             Event::ForgottenWhileRunning => tracing::warn!(
                 "this node was forgotten while it was running, and has rejoined; to remove \
-                     it, stop it first"
+                 it, stop it first"
             ),
             &Event::EventsNotHandedOver(events) => {
                 self.events.backlog().set_not_handed_over(events);
                 tracing::warn!(
                     events,
                     "stopping although no remaining member has acknowledged this node's last \
-                         events; they may be lost unless it returns with its data directory"
+                     events; they may be lost unless it returns with its data directory"
                 );
             }
             &Event::EventsPartlyHandedOver(events) => {
@@ -123,7 +123,7 @@ impl Driver {
                 tracing::warn!(
                     events,
                     "stopping although not all members have acknowledged this node's last \
-                         events; they may be lost if the members that have them stop too"
+                     events; they may be lost if the members that have them stop too"
                 );
             }
             &Event::Reverted(renumbering) => {
@@ -131,7 +131,7 @@ impl Driver {
                 tracing::warn!(
                     generation = %renumbering.next_generation(),
                     "the cluster knows a later state of this node, as after a revert to a \
-                     snapshot; taking a new generation and resending unacknowledged events"
+                 snapshot; taking a new generation and resending unacknowledged events"
                 );
             }
             Event::IncompatibleMember {

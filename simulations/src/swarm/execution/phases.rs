@@ -40,14 +40,6 @@ pub fn attempt(plan: &Plan, options: RunOptions) -> Outcome {
     plan.script().run(options)
 }
 
-/// Like [`attempt`], but runs only what the plan's fields describe: no service changes, tag edits,
-/// address changes, forced removals, clones, reverts or load on the stores, and no queries during
-/// the faults.
-#[must_use]
-pub fn attempt_without_commands(plan: &Plan, options: RunOptions) -> Outcome {
-    plan.script_without_commands().run(options)
-}
-
 impl Script {
     /// Runs the script. A panic in the protocol counts as a failure.
     #[must_use]

@@ -51,7 +51,7 @@ impl Plan {
     }
 
     /// The script of only what the plan's fields describe.
-    pub(crate) fn script_without_commands(&self) -> Script {
+    fn script_without_commands(&self) -> Script {
         let nodes = self.starts.len();
         let mut script = Script {
             seed: self.seed,

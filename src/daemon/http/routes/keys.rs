@@ -1,7 +1,5 @@
 //! `/v1/keys`: lists and changes the keyring. Responses never contain key material.
 
-use std::time::Duration;
-
 use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
@@ -13,13 +11,12 @@ use zeroize::Zeroizing;
 use crate::api;
 use crate::api::schema::{one_of, schemas};
 use crate::daemon::history::Audit;
-use crate::daemon::http::agent::Agent;
 use crate::daemon::http::extract::body::RequiredBody;
 use crate::daemon::http::extract::query::Parameters;
 use crate::daemon::http::openapi::Operation;
 use crate::daemon::http::problem::Problem;
 use crate::daemon::http::state::App;
-use crate::daemon::keyring::{KeyTextError, key_file, key_name, read_key};
+use crate::daemon::keyring::{KeyTextError, key_name, read_key};
 use crate::member::{KeyId, KeyringChange, KeyringError};
 use crate::node::KeysError;
 use crate::protocol::KeyringReport;
@@ -62,23 +59,11 @@ schemas! {
     KeyOperation = one_of(["install", "use", "remove"]);
 }
 
-/// Maximum time for which a listing waits for the key file.
-const KEY_FILE_TIMEOUT: Duration = Duration::from_secs(2);
-
 /// Reports which members have each key.
-pub(crate) async fn list(State(app): State<Agent>, query: Parameters) -> Result<Response, Problem> {
+pub(crate) async fn list(State(app): State<App>, query: Parameters) -> Result<Response, Problem> {
     query.allow(&[])?;
     let report = app.node.keys().await?;
-    let path = app.key_file.clone();
-    let ring = report.ring.clone();
-    let check =
-        tokio::task::spawn_blocking(move || Some(key_file::start_problem(&path?, &ring)?.message));
-    let checked = tokio::time::timeout(KEY_FILE_TIMEOUT, check).await;
-    let keys = api::Keys {
-        key_file_problem: checked.ok().and_then(|joined| joined.ok().flatten()),
-        ..json(&app, &report)
-    };
-    Ok(Json(keys).into_response())
+    Ok(Json(json(&app, &report)).into_response())
 }
 
 pub(crate) fn list_doc() -> Operation {
@@ -147,7 +132,6 @@ fn json(app: &App, report: &KeyringReport) -> api::Keys {
     let ids = report.ring.keys().map(|key| key.id());
     let mode = app.node.snapshot().node.sealing.mode;
     api::Keys {
-        key_file_problem: None,
         warning: None,
         sealing: mode.map(|mode| mode.as_str().into()),
         primary: primary.to_string(),

@@ -16,7 +16,7 @@ use crate::daemon::http::problem::{Problem, stopped};
 use crate::daemon::http::state::App;
 use crate::daemon::json::thousandths;
 use crate::node::{Snapshot, is_of_this_host};
-use crate::protocol::{EventStall, PathReport, PathsReport};
+use crate::protocol::{PathReport, PathsReport};
 
 pub(crate) async fn show(
     State(app): State<App>,
@@ -44,13 +44,6 @@ pub(crate) async fn show(
             paths.settings = settings.collect();
         } else if let Some(path) = tested.find(|path| path.member == member.as_str()) {
             path.settings = settings.collect();
-        }
-    }
-
-    for stall in app.node.event_stalls().await.map_err(stopped)? {
-        match stall {
-            EventStall::Delivery(member) => paths.stalled_deliveries.push(member.to_string()),
-            EventStall::Fetch(origin) => paths.stalled_fetches.push(origin.to_string()),
         }
     }
 
@@ -86,8 +79,6 @@ impl api::Paths {
             rtt_max_ms: None,
             paths: report.paths.iter().map(api::Path::new).collect(),
             segments_lost: Vec::new(),
-            stalled_deliveries: Vec::new(),
-            stalled_fetches: Vec::new(),
             settings: BTreeMap::new(),
         }
     }

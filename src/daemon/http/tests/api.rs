@@ -119,7 +119,6 @@ fn subsystems(node: Node, store: Arc<SqliteStore>, metrics: Arc<Metrics>) -> Sub
             requests: mpsc::channel(1).0,
             state: watch::channel(ConfigState::default()).1,
         },
-        key_file: None,
         dns: Some(([127, 0, 0, 1], 8600).into()),
         connections: None,
         writes: Writes::On,
