@@ -36,7 +36,7 @@ use super::startup::{self, Addresses, Listeners, RunError};
 use super::store::SqliteStore;
 use super::telemetry::{self, Metrics, Telemetry};
 use crate::api::Finding;
-use crate::member::{Attribute, Keyring, Lease, Metadata};
+use crate::member::{Attribute, Keyring, Metadata};
 use crate::node::{Node, NodeConfig, StartError, Store};
 
 /// Runs an agent until a signal, an HTTP request or the end of stdin makes it leave or restart. When
@@ -325,10 +325,7 @@ async fn start_node(
         doubt_timeout: settings.doubt_timeout,
         expects_scale_downs: settings.restart_on_sigterm,
         dedicated_thread: true,
-        maintenance: restored.window.as_ref().map(|window| Lease {
-            length: window.remaining,
-            reason: window.reason.clone(),
-        }),
+        maintenance: restored.window.as_ref().map(|window| window.lease()),
         join_command: settings.join_command.clone(),
         host: None,
     };

@@ -272,7 +272,7 @@ impl Service {
 }
 
 impl Lease {
-    fn check(&self) -> Result<(), MetadataError> {
+    pub(crate) fn check(&self) -> Result<(), MetadataError> {
         // The wire format has millisecond resolution.
         if self.length < Duration::from_millis(1) || self.length > LEASE_MAX {
             return Err(MetadataError::LeaseLength(self.length));

@@ -23,7 +23,7 @@ use super::state::{Origin, Output, State, target_digest};
 use crate::daemon::checks::Check;
 use crate::daemon::digest::Sum;
 use crate::daemon::files::{PRIVATE, write_atomically};
-use crate::member::{self, Generation, Health, ServiceInstance};
+use crate::member::{self, Generation, Health, Lease, ServiceInstance};
 
 const FILE_NAME: &str = "restart.json";
 /// The age above which the file is ignored. No member waits longer for a restart.
@@ -49,6 +49,15 @@ struct Contents {
 pub(crate) struct Window {
     pub(crate) reason: String,
     pub(crate) remaining: Duration,
+}
+
+impl Window {
+    pub(crate) fn lease(&self) -> Lease {
+        Lease {
+            length: self.remaining,
+            reason: self.reason.clone(),
+        }
+    }
 }
 
 #[derive(Serialize, Deserialize)]
@@ -148,7 +157,7 @@ impl Handover {
 
         let mut window = contents.window?;
         window.remaining = window.remaining.saturating_sub(age);
-        (!window.remaining.is_zero()).then_some(window)
+        window.lease().check().is_ok().then_some(window)
     }
 }
 
@@ -234,6 +243,28 @@ mod tests {
         let (_release, blocked) = std::sync::mpsc::channel::<()>();
         let outcome = on_disk(move || blocked.recv().map_err(io::Error::other)).await;
         assert_eq!(outcome.unwrap_err().kind(), io::ErrorKind::TimedOut);
+    }
+
+    #[test]
+    fn only_a_window_that_a_node_accepts_is_resumed() {
+        let dir = tempfile::tempdir().unwrap();
+        for (hours, is_resumed) in [(0, false), (1, true), (25, false)] {
+            let window = Window {
+                reason: "kernel".into(),
+                remaining: Duration::from_secs(hours * 3600),
+            };
+            let contents = Contents::of(&configured(1), Generation(7), Some(window));
+            let text = serde_json::to_string(&contents).unwrap();
+            fs::write(Handover::in_dir(dir.path()).0, text).unwrap();
+
+            let dir = DataDir {
+                path: dir.path(),
+                previous: Some(Generation(7)),
+                generation: Generation(8),
+            };
+            let resumed = Handover::resume(dir, &mut configured(1));
+            assert_eq!(resumed.is_some(), is_resumed, "{hours} h");
+        }
     }
 
     #[test]
