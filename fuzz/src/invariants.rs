@@ -6,7 +6,7 @@
 //! - It cannot be used to amplify traffic towards an address that it does not know.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 
 use rumord::internals::protocol::{
     Command, Config, Effects, Input, MEMBERS_MAX, Node, Notification, Outbox, SavedState, Transmit,
@@ -19,7 +19,6 @@ use rumord::time::Instant;
 
 use super::cluster::tag;
 use super::commands::Call;
-use super::frames::KIND_OFFSET;
 
 /// Messages that one input may cause in a cluster of a few members.
 const TRANSMITS_MAX: usize = 256;
@@ -33,10 +32,6 @@ const SUSPICIONS_MAX: usize = 64 + 1024;
 const BUFFERED_EVENTS_MAX: usize = 8192 + 64 * 64;
 /// The worst local health score.
 const LOCAL_HEALTH_MAX: u32 = 8;
-/// The type byte of the message with which a member announces that it has returned.
-const RETURNED: u8 = 53;
-/// The address family that stands for IPv4 in that message.
-const FAMILY_IPV4: u16 = 0;
 
 /// The kinds of input that some invariant treats specially.
 enum InputKind {
@@ -154,13 +149,8 @@ impl Checker {
             self.known.extend(addresses_in(message));
         }
 
-        match input {
-            Some(Input::Join { addresses }) => self.known.extend(addresses),
-            // The announcement of a return is valid, but has no `Message` to take its address from.
-            Some(Input::Datagram { payload, .. }) if !before.is_malformed => {
-                self.known.extend(returned_address(payload));
-            }
-            _ => {}
+        if let Some(Input::Join { addresses }) = input {
+            self.known.extend(addresses);
         }
 
         if let Some(Input::Datagram { from, .. }) = input
@@ -432,37 +422,8 @@ fn addresses_in(message: &Message) -> Vec<SocketAddr> {
         Message::Busy(busy) => busy.others.to_vec(),
         Message::Refused(refused) => records(&refused.holder),
         Message::Values(values) => records(&values.records),
+        Message::Returned((_, address)) => vec![*address],
         _ => Vec::new(),
-    }
-}
-
-/// The address in a valid announcement of a return. The crate does not export that message.
-fn returned_address(frame: &[u8]) -> Option<SocketAddr> {
-    let [RETURNED, body @ ..] = frame.get(KIND_OFFSET..)? else {
-        return None;
-    };
-
-    // The body starts with the node id, the address family, the IP address and the port.
-    let (family, rest) = split_varint(body.get(size_of::<u64>()..)?)?;
-    let (ip, rest) = if family == FAMILY_IPV4 {
-        let (ip, rest) = rest.split_first_chunk::<4>()?;
-        (IpAddr::from(*ip), rest)
-    } else {
-        let (ip, rest) = rest.split_first_chunk::<16>()?;
-        (IpAddr::from(*ip), rest)
-    };
-    Some(SocketAddr::new(ip, split_varint(rest)?.0))
-}
-
-/// Splits off an integer below 65,536, in any of the forms that bincode accepts for up to 32 bits.
-fn split_varint(bytes: &[u8]) -> Option<(u16, &[u8])> {
-    // The prefix 251 announces a 16-bit integer, and 252 a 32-bit one.
-    match bytes {
-        [251, low, high, rest @ ..] | [252, low, high, 0, 0, rest @ ..] => {
-            Some((u16::from_le_bytes([*low, *high]), rest))
-        }
-        [small, rest @ ..] => Some(((*small).into(), rest)),
-        [] => None,
     }
 }
 

@@ -17,7 +17,8 @@ use rumord::internals::protocol::{
     TrafficTally, Transmit,
 };
 use rumord::internals::wire::{
-    self, Ack, Age, Carrier, Gossip, Message, News, Ping, RecordUpdate, Sender, Update,
+    self, Ack, Age, Announcement, Carrier, Gossip, Message, News, Ping, RecordUpdate, Sender,
+    Update,
 };
 use rumord::member::{Metadata, NodeName};
 use rumord::time::Instant;
@@ -331,9 +332,36 @@ impl Machine {
 
 /// A message from member 2 that announces these members as alive.
 pub fn announce_members(numbers: impl Iterator<Item = u16>) -> Message {
-    let updates: Vec<_> = numbers
-        .map(|number| Update::Record(record_update(number)))
-        .collect();
+    news(
+        numbers
+            .map(|number| Update::Record(record_update(number, WireRange::CURRENT)))
+            .collect(),
+    )
+}
+
+/// The messages that announce a new member, and then reveal that its wire version is incompatible.
+pub fn announce_incompatible_member() -> [Message; 2] {
+    let number = MEMBERS + 1;
+    let update = record_update(number, WireRange { min: 1, max: 4 });
+    let metadata = update
+        .record
+        .metadata
+        .as_ref()
+        .expect("the record is complete");
+    let announcement = Announcement {
+        name: name(number),
+        standing: update.record.standing,
+        version: update.version,
+        age: update.age,
+        address: address(number),
+        digest: wire::metadata_digest(metadata),
+        holder: name(2).hash(),
+    };
+    [Update::Announced(announcement), Update::Record(update)].map(|update| news(vec![update]))
+}
+
+/// A message from member 2.
+fn news(updates: Vec<Update>) -> Message {
     Message::News(News {
         sender: sender(2),
         gossip: Gossip {
@@ -353,7 +381,7 @@ pub fn sender(number: u16) -> Sender {
 }
 
 /// The record of the alive member with this number.
-fn record_update(number: u16) -> RecordUpdate {
+fn record_update(number: u16, wire: WireRange) -> RecordUpdate {
     let standing = Standing::alive(GENERATION, NodeId(number.into()));
     let metadata = Metadata {
         generation: GENERATION,
@@ -362,7 +390,7 @@ fn record_update(number: u16) -> RecordUpdate {
         address: address(number),
         tags: Tags::new(),
         services: Vec::new(),
-        wire: WireRange::CURRENT,
+        wire,
         maintenance: None,
     };
     let record = Record {

@@ -7,15 +7,15 @@ use std::collections::BTreeMap;
 
 use rumord::internals::daemon::keyring::{RingFile, key_text};
 use rumord::internals::daemon::settings::default_file;
-use rumord::internals::wire::HEADER_BYTES;
+use rumord::internals::wire::{self, HEADER_BYTES};
 
-use super::cluster::{Channel, SentFrame, recorded_traffic};
+use super::cluster::{Channel, SentFrame, recorded_traffic, tag};
 use super::commands::{self, OPCODES, Opcode};
 use super::credentials::{TLS_FILES, TOKEN_FILE};
 use super::cursor::put_chunk;
 use super::frames::KIND_OFFSET;
 use super::keys::WITH_SECRET;
-use super::machine::{JOIN, LATEST, LEAVE, OPERATIONS, OWN_NUMBER};
+use super::machine::{JOIN, LATEST, LEAVE, OPERATIONS, OWN_NUMBER, announce_incompatible_member};
 use super::script::{NON_MEMBER, RESTARTED, Step, put_frame};
 use super::store::{PATCHED_FILE, WHOLE_FILE, WRITE_AHEAD_LOG, valid_database};
 use super::streams::{AS_REPLIES, with_lengths};
@@ -194,6 +194,21 @@ fn after_restored_view() -> Vec<u8> {
     script
 }
 
+/// A script in which a member is admitted, and then proves incompatible.
+fn incompatible_member() -> Vec<u8> {
+    let mut script = vec![JOINED];
+    for message in announce_incompatible_member() {
+        put_frame(
+            &mut script,
+            Step::Datagram,
+            MEMBER_2,
+            &wire::encode(tag(), &message),
+        );
+    }
+    script.extend(RUN_LONGEST);
+    script
+}
+
 /// For the target `core`: the traffic that its node received in the recording, every frame in every
 /// way, and every command.
 pub fn scripts() -> Vec<Vec<u8>> {
@@ -204,6 +219,7 @@ pub fn scripts() -> Vec<Vec<u8>> {
     scripts.extend(frames().iter().map(|frame| deliver_in_every_way(frame)));
     scripts.push(operations());
     scripts.push(after_restored_view());
+    scripts.push(incompatible_member());
     scripts.extend(OPCODES.map(single_command));
     scripts
 }

@@ -187,6 +187,17 @@ fn the_rate_and_the_number_of_open_queries_are_limited() {
 }
 
 #[test]
+fn a_node_whose_driver_serves_no_queries_says_that_it_has_no_handler() {
+    let mut cx = context(0, 2);
+    let status = Queries::new().responder.on_request(&mut cx, request(1));
+    assert_eq!(
+        status.map(|status| status.state),
+        Some(QueryState::NoHandler)
+    );
+    assert_eq!(cx.take_effects().notifications, []);
+}
+
+#[test]
 fn a_reset_ends_open_queries() {
     let (mut cx, mut queries) = setup(2);
     queries
