@@ -189,25 +189,9 @@ fn counted(members: usize) -> String {
     }
 }
 
-/// Reports members that lack the newest wire version, and traffic from other versions or clusters.
+/// Reports traffic from other versions or clusters.
 fn versions(facts: &Facts) -> Vec<Check> {
     let mut all = Vec::new();
-    let members = || facts.table.members.iter();
-    let newest = members().filter_map(|member| member.wire_version).max();
-    let behind = members().filter(|member| {
-        member.status == "alive"
-            && member
-                .wire_version
-                .is_some_and(|version| Some(version) < newest)
-    });
-    for member in behind {
-        let has = member.wire_version.unwrap_or(0);
-        let newest = newest.unwrap_or(0);
-        let detail = format!("supports wire version {has}, while others support version {newest}");
-        let remedy = "finish the upgrade";
-        all.push(Check::note("version", detail, remedy).about(&member.name));
-    }
-
     for (reason, what, remedy) in [
         (
             "version",
@@ -238,11 +222,19 @@ fn versions(facts: &Facts) -> Vec<Check> {
         }
     }
 
+    // A checksum covers the cluster's name, so another cluster's datagram looks like a damaged one.
+    if let Some(count) = facts
+        .newly_rejected
+        .get("malformed")
+        .filter(|&&count| count > 0)
+    {
+        let detail = format!("{count} unreadable messages were dropped during this check");
+        let remedy = "look for another cluster that still lists this address, or a link that damages packets";
+        all.push(Check::note("version", detail, remedy));
+    }
+
     if all.is_empty() {
-        let version = newest.map_or("the same wire version".to_owned(), |version| {
-            format!("wire version {version}")
-        });
-        let detail = format!("all members support {version}");
+        let detail = "all members have a wire version in common";
         all.push(Check::ok("version", detail));
     }
     all

@@ -324,17 +324,6 @@ fn keys_versions_and_members_that_do_not_fit_are_named() {
         ("key", "n2", "key"),
         &["does not have key 0123456789abcdef"],
     );
-    let mut mixed = healthy();
-    mixed.table.members = vec![
-        member(json!({"wire_version": 6})),
-        member(json!({"name": "n4", "wire_version": 5})),
-    ];
-    let (failed, text) = failures(&mixed);
-    assert_eq!(failed, []);
-    assert!(
-        text.contains("note  version   n4") && text.contains("others support version 6"),
-        "{text}"
-    );
     let mut foreign = healthy();
     foreign.own.counters.rejected.insert("version".into(), 9);
     assert_eq!(failures(&foreign).0, [], "long ago");
@@ -522,4 +511,29 @@ fn round_trips_that_always_exceed_the_profile_are_named() {
         assert_eq!(text.contains("distance"), remedy.is_some(), "{text}");
         assert!(text.contains(remedy.unwrap_or_default()), "{text}");
     }
+}
+
+#[test]
+fn a_refused_member_needs_an_upgrade_and_a_failed_one_does_not() {
+    for (version, remedy) in [(4, "upgrade it"), (5, "check its host")] {
+        let members = [member(json!({"status": "dead", "wire_version": version}))];
+        let [problem] = &rules::members::find(&members)[..] else {
+            panic!("expected one problem")
+        };
+        assert!(problem.remedy.contains(remedy), "{}", problem.remedy);
+    }
+}
+
+#[test]
+fn unreadable_messages_are_noted_only_while_they_arrive() {
+    let is_noted = |facts: &Facts| {
+        checks(facts)
+            .iter()
+            .any(|check| check.detail.contains("unreadable"))
+    };
+    let mut facts = healthy();
+    facts.own.counters.rejected.insert("malformed".into(), 9);
+    assert!(!is_noted(&facts));
+    facts.newly_rejected.insert("malformed".into(), 2);
+    assert!(is_noted(&facts));
 }

@@ -10,7 +10,7 @@ use super::reason::without_markup;
 use crate::api::{Finding, FindingKind as Kind, Member, UnreachablePair};
 use crate::daemon::catalog::View;
 use crate::daemon::telemetry::incidents::Incidents;
-use crate::member::{NodeName, Site, Status};
+use crate::member::{NodeName, Site, Status, WireRange};
 use crate::node::{LOOPBACK_REMEDY, Snapshot, has_remote_seed};
 
 /// Deaths with at most this time between them are taken to have one cause.
@@ -109,9 +109,15 @@ fn failure(kind: Kind, member: &Member<'_>) -> Finding {
 }
 
 fn death(member: &Member<'_>, has_exited: bool) -> Finding {
-    let action = match has_exited {
-        true => "its process has exited, so read its log and start it again",
-        false => "check its host and network",
+    let is_outdated = member
+        .wire_version
+        .is_some_and(|version| version < WireRange::CURRENT.min);
+    let action = if is_outdated {
+        "this node refuses its wire version, so upgrade it"
+    } else if has_exited {
+        "its process has exited, so read its log and start it again"
+    } else {
+        "check its host and network"
     };
 
     let mut finding = failure(Kind::MemberDead, member);
