@@ -93,14 +93,15 @@ struct UrlParts<'a> {
     credentials: &'a str,
     /// With the port. It is empty if it cannot be told from a secret.
     host: &'a str,
-    /// The path, query and fragment.
+    /// The path, query and fragment, or the properties of a JDBC URL.
     target: &'a str,
 }
 
 impl<'a> UrlParts<'a> {
     fn of(text: &'a str) -> Self {
-        let (authority, target) = text.split_at(text.find(['/', '?', '#']).unwrap_or(text.len()));
-        // The slash could be part of a password, or the @ part of a token.
+        let (authority, target) =
+            text.split_at(text.find(['/', '?', '#', ';']).unwrap_or(text.len()));
+        // The delimiter could be part of a password, or the @ part of a token.
         let (credentials, host) = match target.contains('@') {
             true => (authority, ""),
             false => authority.rsplit_once('@').unwrap_or(("", authority)),
@@ -214,6 +215,8 @@ mod tests {
             (r#"{"u":"http://h/k","n":1}"#, r#"{"u":"http://h","n":1}"#),
             ("<http://[::1]:1#k>\n", "<http://[::1]:1>\n"),
             ("pg://u:p/w@h http://h/a@k", "pg://[hidden] http://[hidden]"),
+            ("jdbc:sqlserver://h:1;password=k", "jdbc:sqlserver://h:1"),
+            ("pg://u:p;w@h", "pg://[hidden]"),
             ("/var is 97% full: ask a@b", "/var is 97% full: ask a@b"),
             ("é :// http://", "é :// http://"),
         ] {

@@ -85,6 +85,11 @@ pub(crate) enum KeyFileError {
         names(.members)
     )]
     InUse { key: KeyId, members: Vec<NodeName> },
+    #[error(
+        "it lacks the present primary key, and no other member is running to confirm the new one; \
+         restart the agent if the file is right"
+    )]
+    Unconfirmed,
 }
 
 /// Maximum number of members named in an error.
@@ -327,7 +332,14 @@ fn check_key_file(
             return Err(KeyFileError::InUse { key, members });
         }
     }
-    Ok(check_answers(report, has_joined)?)
+    check_answers(report, has_joined)?;
+
+    // The members that are down will return with the present key.
+    let keeps_primary = given.key(report.ring.primary().0).is_some();
+    match report.held.is_empty() && !keeps_primary {
+        true => Err(KeyFileError::Unconfirmed),
+        false => Ok(()),
+    }
 }
 
 /// Fails unless `report` covers the whole cluster.
@@ -452,6 +464,18 @@ mod tests {
 
         // A member's wrong first key is no reason to refuse the next step.
         assert_eq!(check(&[2, 1], (&[9, 1, 2], 9)), Ok(()));
+    }
+
+    #[cfg(feature = "daemon")]
+    #[test]
+    fn a_node_whose_peers_are_down_keeps_its_primary_key() {
+        let check = |keys: &[u8]| {
+            let given = Keyring::of_file(&Vec::from_iter(keys.iter().copied().map(key))).unwrap();
+            check_key_file(&given, &report(&[], &[]), true)
+        };
+        assert_eq!(check(&[9]), Err(KeyFileError::Unconfirmed));
+        assert_eq!(check(&[2, 1]), Ok(()));
+        assert_eq!(check(&[1]), Ok(()));
     }
 
     #[test]
