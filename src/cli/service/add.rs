@@ -128,6 +128,7 @@ fn with_flag_name(failure: Failure) -> Failure {
 }
 
 impl Arguments {
+    /// Omits unused fields. The agent then keeps the instance's checks, and derives its meta from the tags.
     fn body(&self) -> Result<Value, Failure> {
         // Simple tags are pairs, which are sorted and have unique keys. Any others stay as written.
         let mut keys = self.tag.iter().map(|tag| split_tag(tag).0);
@@ -135,18 +136,24 @@ impl Arguments {
             true => json!(input::tags(&self.tag)?),
             false => json!(self.tag),
         };
-
-        // Without `meta`, the agent derives it from the tags.
-        let meta = Some(input::tags(&self.meta)?).filter(|meta| !meta.is_empty());
-        let check = (self.check != CheckArguments::default()).then_some(&self.check);
-        Ok(json!({
-            "name": self.name.as_str(),
-            "port": self.port,
-            "address": self.address,
-            "weight": self.weight,
-            "tags": tags,
-            "meta": meta,
-            "checks": check.as_slice(),
-        }))
+        let fields = [
+            ("port", json!(self.port)),
+            ("tags", tags),
+            ("name", json!(self.id.as_ref().map(|_| self.name.as_str()))),
+            ("address", json!(self.address)),
+            ("weight", json!(self.weight)),
+            (
+                "meta",
+                json!(Some(input::tags(&self.meta)?).filter(|meta| !meta.is_empty())),
+            ),
+            (
+                "checks",
+                json!((self.check != CheckArguments::default()).then_some([&self.check])),
+            ),
+        ];
+        Ok(fields
+            .into_iter()
+            .filter(|(_, value)| !value.is_null())
+            .collect())
     }
 }

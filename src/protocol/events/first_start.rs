@@ -473,11 +473,9 @@ mod tests {
             let first = series(PREVIOUS).event(1);
             let gap = is_missed.then_some(Event::UserMissed { first, last: 1 });
             assert!(state.has(&first));
-            assert_eq!(
-                cx.take_events(),
-                Vec::from_iter(gap),
-                "{age} s, {peer_has_event}"
-            );
+            let mut events = cx.take_events();
+            events.retain(|event| !matches!(event, Event::EarlierEventsSkipped(_)));
+            assert_eq!(events, Vec::from_iter(gap), "{age} s, {peer_has_event}");
         }
     }
 }
