@@ -91,6 +91,7 @@ pub(crate) use snapshot::{
     tracker::{Coverage, Observation},
 };
 
+#[cfg(feature = "serde")]
 pub(crate) use internals::*;
 
 /// The items that the rest of the crate uses, and [`crate::internals`] exports.

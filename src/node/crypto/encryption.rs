@@ -84,6 +84,7 @@ impl Encryption {
         self.sealer.ring().is_some()
     }
 
+    #[cfg(feature = "daemon")]
     pub(in crate::node) fn ring(&self) -> Option<&Arc<Keyring>> {
         self.sealer.ring()
     }
