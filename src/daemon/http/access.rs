@@ -8,7 +8,7 @@ use axum::http::header;
 use axum::http::uri::Authority;
 
 use super::state::Writes;
-use crate::daemon::settings::{HttpSecurity, HttpWrites};
+use crate::daemon::settings::HttpWrites;
 
 /// The `Host` header values that the server accepts.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -29,18 +29,8 @@ pub(crate) struct Peer {
 }
 
 impl Writes {
-    /// Resolves `setting` for a server on `address`. `auto` enables writes on loopback or with
-    /// authentication. Returns `None` if `on` would expose unauthenticated writes to the network.
-    #[must_use]
-    pub fn decide(
-        setting: HttpWrites,
-        address: SocketAddr,
-        security: &HttpSecurity,
-    ) -> Option<Self> {
-        Self::on(address, setting, security.authenticates())
-    }
-
-    /// Like [`Writes::decide`], given whether any setting says who may write.
+    /// Resolves `setting` for a server on `address`. `auto` enables writes on loopback, or if a setting
+    /// says who may write. Returns `None` if `on` would expose unauthenticated writes to the network.
     pub(crate) fn on(
         address: SocketAddr,
         setting: HttpWrites,
@@ -92,6 +82,7 @@ pub(crate) fn is_loopback(ip: IpAddr) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::daemon::settings::HttpSecurity;
 
     #[test]
     fn writes_need_loopback_or_authentication() {
@@ -121,9 +112,9 @@ mod tests {
         ] {
             let address = address.parse().expect("valid");
             let decided = [HttpWrites::Auto, HttpWrites::On]
-                .map(|setting| Writes::decide(setting, address, security));
+                .map(|setting| Writes::on(address, setting, security.authenticates()));
             assert_eq!(decided, expected, "{address} {security:?}");
-            let never = Writes::decide(HttpWrites::Off, address, security);
+            let never = Writes::on(address, HttpWrites::Off, security.authenticates());
             assert_eq!(never, off);
         }
     }
