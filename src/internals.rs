@@ -1,4 +1,4 @@
-//! What rumord's own binary, simulator, fuzzers and tests need beyond the API. Anything here may change in any
+//! Internal items for rumord's own binary, simulator, fuzzers and tests. Anything here may change in any
 //! release. So may the fields, variants and methods that the API's types hide from their documentation.
 
 pub mod member {

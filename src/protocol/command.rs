@@ -1,4 +1,4 @@
-//! What an application asks of the core.
+//! The commands and metadata changes that an application passes to the core.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! What a driver reports to the core.
+//! The inputs with which a driver reports packets, time, resolved addresses and stored events to the core.
 
 use std::net::SocketAddr;
 use std::sync::Arc;

@@ -343,7 +343,7 @@ impl Event {
     }
 }
 
-/// What a node has to say: bytes for its peers, and events for its application.
+/// The output of a node: bytes for its peers, and events for its application.
 #[derive(Clone, Debug, Default)]
 pub struct Outbox {
     /// The bytes to send, in order.

@@ -17,7 +17,7 @@ use super::snapshot::{
 };
 use super::violation::Violation;
 
-/// What made a node take a step.
+/// The cause of a node's step.
 #[derive(Clone, Copy, Debug)]
 pub enum Cause<'a> {
     /// It handled this input.

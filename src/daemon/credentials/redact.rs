@@ -88,7 +88,7 @@ fn shorten_url(word: &str) -> String {
     shown + end
 }
 
-/// What follows the `://` of a URL, which may have any scheme and need not be valid.
+/// The parts of a URL after its `://`. The URL may have any scheme, and need not be valid.
 struct UrlParts<'a> {
     credentials: &'a str,
     /// With the port. It is empty if it cannot be told from a secret.

@@ -131,7 +131,7 @@ impl Driver {
                 tracing::warn!(
                     generation = %renumbering.next_generation(),
                     "the cluster knows a later state of this node, as after a revert to a \
-                 snapshot; taking a new generation and resending unacknowledged events"
+                     snapshot; taking a new generation and resending unacknowledged events"
                 );
             }
             Event::IncompatibleMember {

@@ -12,7 +12,7 @@ use rumord::internals::protocol::{
 use super::World;
 use crate::engine::process::{Process, ProcessId};
 
-/// What the nodes have told their applications, in time order.
+/// The events and received queries of all nodes, in time order.
 #[derive(Default)]
 pub(super) struct Output {
     events: Vec<(ProcessId, Event)>,

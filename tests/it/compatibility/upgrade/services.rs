@@ -23,7 +23,7 @@ const WEB_PORTS: RangeInclusive<u64> = 1001..=1030;
 const CRITICAL_PORT: u64 = 1031;
 const JOB_PORTS: RangeInclusive<u64> = 2001..=2007;
 
-/// What lookups must offer of a host's `plain` and `web`.
+/// The expected lookup results for a host's services `plain` and `web`.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub(super) enum Offer {
     Healthy,
