@@ -63,7 +63,7 @@ use table::Entry;
 
 pub use command::{Command, MetadataChange, QueryAnswer};
 pub use config::{Config, ConfigError, Schedule, Spreading};
-#[cfg(feature = "status")]
+#[cfg(feature = "store")]
 pub(crate) use context::GENERATION_AHEAD_MAX;
 #[cfg(feature = "runtime")]
 pub(crate) use context::TRANSFER_TIME_MAX;

@@ -81,7 +81,7 @@ impl Program {
         match self {
             Program::Rumord => {
                 command = binary::command();
-                command.env_clear();
+                command.env_clear().envs([binary::IN_MEMORY]);
                 command.args(["agent", "--name", &name, "--http", &api]);
             }
             Program::Serf => {

@@ -40,7 +40,7 @@ start_work() {
 start_agent() {
     local http
     mkfifo "$work/$1.out"
-    "${rumord[@]}" agent --name "$1" --bind 127.0.0.1:0 --http 127.0.0.1:0 "${@:2}" \
+    RUMORD_DEFAULT_DATA_DIR=off "${rumord[@]}" agent --name "$1" --bind 127.0.0.1:0 --http 127.0.0.1:0 "${@:2}" \
         >"$work/$1.out" 2>"$work/$1.log" &
     read -r -t 60 _ _ gossip http _ <"$work/$1.out" || { cat "$work/$1.log" >&2 && exit 1; }
     gossip=${gossip#gossip=}

@@ -66,7 +66,9 @@ fn serve(arguments: &Arguments) -> Result<(), Failure> {
         (hangups, Restarts::listen().map_err(RunError::System)?)
     };
     let flags = arguments.flags.clone();
-    let load = move |phase| AgentConfig::load(phase, &flags, |name| std::env::var_os(name));
+    let load = move |phase| {
+        AgentConfig::load(phase, &flags, |name| std::env::var_os(name))?.with_user_data_dir(phase)
+    };
     let config = load(Phase::Startup).map_err(|error| failure(error.is_unavailable(), error))?;
     let reload = Arc::new(move || load(Phase::Reload));
     runtime.spawn(daemon::reap_orphans());

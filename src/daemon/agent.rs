@@ -99,7 +99,7 @@ pub(crate) async fn run(
     };
     let server = (!settings.http.is_off()).then(|| Server::start(listeners.http, subsystems));
 
-    let _supervised = announce(&node, &bound, &supervisor);
+    let _supervised = announce(&node, &bound, &settings, &supervisor);
     let reloader = Reloader {
         running,
         seeds,
@@ -343,7 +343,12 @@ fn registry(restored: Restored, node: Node) -> Registry {
 
 /// Prints the ready line and keeps the service manager informed until the set is dropped. A closed
 /// stdout is not fatal.
-fn announce(node: &Node, bound: &Addresses, supervisor: &Arc<Supervisor>) -> JoinSet<()> {
+fn announce(
+    node: &Node,
+    bound: &Addresses,
+    settings: &AgentConfig,
+    supervisor: &Arc<Supervisor>,
+) -> JoinSet<()> {
     let snapshot = node.snapshot();
     let [http, dns] = [&bound.http, &bound.dns].map(|addresses| addresses.borrow().clone());
     let ready = Ready {
@@ -360,11 +365,12 @@ fn announce(node: &Node, bound: &Addresses, supervisor: &Arc<Supervisor>) -> Joi
     if let Err(error) = writeln!(stdout, "{ready}{further}").and_then(|()| stdout.flush()) {
         tracing::warn!(%error, "cannot print the ready line");
     }
+    let data_dir = settings.data_dir.as_deref().unwrap_or("off".as_ref());
     tracing::info!(
         version = env!("CARGO_PKG_VERSION"), commit = super::build::commit(),
         name = %ready.name, cluster = %snapshot.cluster,
         gossip = %ready.gossip, http = ready::list(&http),
-        dns = ready::list(&dns), "agent started"
+        dns = ready::list(&dns), data_dir = %data_dir.display(), "agent started"
     );
 
     supervisor.ready();

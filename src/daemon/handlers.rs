@@ -3,9 +3,9 @@
 //! A delivery (a [`Call`]) is added to the outbox in the transaction that logs its event. One task
 //! per target performs the deliveries sequentially, except that all Serf handlers share one. A
 //! delivery is deleted only after it succeeds, so a crash can repeat it but cannot lose it. Failed
-//! deliveries are retried with backoff, while later ones proceed unless the target is ordered, and
-//! are parked for an operator after the last attempt. A slow target delays neither other tasks nor
-//! the protocol.
+//! deliveries are retried with backoff, and are parked for an operator after the last attempt. By
+//! default, a retry holds back only the later deliveries with the same event name, or about the same
+//! member. A slow target delays neither other tasks nor the protocol.
 
 mod call;
 #[cfg(feature = "daemon")]
@@ -43,7 +43,7 @@ pub use target::{
 #[cfg(feature = "daemon")]
 pub(crate) use {
     outbox::{MemberCalls, Outbox},
-    runner::Recipient,
+    runner::{HeldBack, Recipient},
     serf::NAME_PREFIX as SERF_NAME_PREFIX,
     signing::{SIGNATURE_HEADERS, SigningKey, SigningKeys},
     target::QUERY_KIND,

@@ -10,6 +10,7 @@ mod bulk;
 mod choices;
 mod clients;
 mod consul;
+mod data_dir;
 mod diff;
 mod environment;
 mod error;
@@ -68,12 +69,10 @@ pub(crate) use values::{Text, parse_member_name};
 pub(crate) use write_networks::WriteNetworks;
 
 use clients::Clients;
+use data_dir::DEFAULT_DATA_DIR;
 use link::Link;
 use security::HttpReads;
 use sources::RawSettings;
-
-/// The variable with the data directory to use if no source sets one.
-const DEFAULT_DATA_DIR: &str = "RUMORD_DEFAULT_DATA_DIR";
 
 /// Validated settings of an agent.
 #[derive(Clone, Debug, PartialEq)]
@@ -98,8 +97,10 @@ pub struct AgentConfig {
     pub(crate) http_hosts: Vec<String>,
     /// TLS and authentication for the HTTP API.
     pub http_security: HttpSecurity,
-    /// Without one, all state is kept in memory.
+    /// An agent without one keeps all state in memory.
     pub(crate) data_dir: Option<PathBuf>,
+    /// Whether `data_dir` is `off`, so that no default applies.
+    is_data_dir_off: bool,
     /// File of gossip encryption keys.
     pub key_file: Option<PathBuf>,
     /// It has no effect without keys.
@@ -193,6 +194,7 @@ impl AgentConfig {
             http_hosts: Vec::new(),
             http_security: HttpSecurity::default(),
             data_dir: None,
+            is_data_dir_off: false,
             key_file: None,
             sealing: Sealing::Require,
             profile,
@@ -315,14 +317,6 @@ impl AgentConfig {
     pub(crate) fn has_resources_of(&self, other: &Self) -> bool {
         (&self.http, &self.dns, &self.gossip) == (&other.http, &other.dns, &other.gossip)
             && (&self.data_dir, &self.cluster) == (&other.data_dir, &other.cluster)
-    }
-
-    /// Applies the default that the systemd unit and the image set. Unlike `RUMORD_DATA_DIR`, it
-    /// does not override files.
-    fn with_default_data_dir(mut self, env: impl Fn(&str) -> Option<OsString>) -> Self {
-        let default = env(DEFAULT_DATA_DIR).filter(|dir| !dir.is_empty());
-        self.data_dir = self.data_dir.take().or(default.map(PathBuf::from));
-        self
     }
 
     fn validated(mut self, raw: &RawSettings) -> Result<Self, SettingsError> {

@@ -15,6 +15,7 @@
 //! one transaction before the client gets that response.
 
 mod batch;
+mod call_heads;
 mod call_rows;
 mod calls;
 mod clock;
@@ -84,6 +85,7 @@ pub(in crate::daemon) use {standalone::FailureReport, watchdog::WRITE_TIMEOUT};
 
 use batch::{Job, Task, Waiting};
 use error::WriteError;
+use generation::Bounds;
 use inbox::{Request, Shared};
 use keyring_writer::KeyringWriter;
 use lock::lock;
@@ -102,7 +104,7 @@ const NO_EVENT_ID: u64 = 0;
 
 /// An open store. The data directory stays locked until it is dropped.
 pub struct SqliteStore {
-    /// The highest generation of the earlier runs.
+    /// The generation of the previous run.
     pub(super) previous_generation: Option<Generation>,
     /// Whether the previous run ended without a shutdown.
     pub(super) has_crashed: bool,
@@ -126,8 +128,8 @@ pub struct SqliteStore {
 }
 
 impl SqliteStore {
-    /// Creates and locks `dir`, then commits a new generation that is greater than the previous one
-    /// and at least `now_unix_seconds`. `random` supplies the node id for a new database.
+    /// Creates and locks `dir`, then commits a new generation that is at least `now_unix_seconds`, and
+    /// greater than any that a member has accepted. `random` supplies the node id for a new database.
     ///
     /// A damaged database is moved aside and replaced by an empty one, and an error is logged. On a full
     /// disk, an existing store opens as a failing one, and writes once there is room.
@@ -173,6 +175,7 @@ impl SqliteStore {
             cluster: cluster.into(),
             node_id: node_id.0,
             generation: generation.0,
+            bounds: Bounds::default(),
         };
         let start = || {
             let connection = database::create_in_memory(&identity)?;
@@ -454,6 +457,18 @@ impl Store for SqliteStore {
         let now = stamps::now();
         // The queue has room at startup.
         self.write_later(move |transaction| stamps::write_first_start(transaction, now));
+    }
+
+    fn record_acceptance(&self) -> bool {
+        // The writer takes this like a raise, which it also records on a failing disk. Nobody waits.
+        let request = Request::Generation {
+            generation: self.generation.0,
+            renumbering: None,
+            done: sync_channel(1).0,
+        };
+        let requests = self.requests.as_ref();
+        let queued = requests.map(|requests| requests.try_send(request));
+        !matches!(queued, Some(Err(TrySendError::Full(_))))
     }
 
     fn record_handover(&self, upto: EventRef) {

@@ -26,10 +26,12 @@ pub enum Attribute {
     /// The fault that the member has found in its own network link: `loss` or `outages`. Lookups prefer the
     /// instances of other members.
     LinkFault,
+    /// The lock group that the member has used, whose leases may still run.
+    LockGroup,
 }
 
 impl Attribute {
-    const ALL: [Attribute; 7] = [
+    const ALL: [Attribute; 8] = [
         Attribute::FullName,
         Attribute::Services,
         Attribute::Health,
@@ -37,6 +39,7 @@ impl Attribute {
         Attribute::Ephemeral,
         Attribute::Unreachable,
         Attribute::LinkFault,
+        Attribute::LockGroup,
     ];
 
     /// The tag key that carries the attribute.
@@ -50,6 +53,7 @@ impl Attribute {
             Attribute::Ephemeral => "_rumord.ephemeral",
             Attribute::Unreachable => "_rumord.unreachable",
             Attribute::LinkFault => "_rumord.link",
+            Attribute::LockGroup => "_rumord.group",
         }
     }
 
@@ -62,7 +66,12 @@ impl Attribute {
     /// Whether `key` is exempt from the limits on tags. The list is part of the wire format, because
     /// receivers reject a member that exceeds a limit. Any further attribute therefore counts as a tag.
     pub(super) fn is_exempt_from_tag_limits(key: &str) -> bool {
-        let counted = [Attribute::Unreachable.key(), Attribute::LinkFault.key()];
+        let counted = [
+            Attribute::Unreachable,
+            Attribute::LinkFault,
+            Attribute::LockGroup,
+        ]
+        .map(Attribute::key);
         Self::is_reserved(key) && !counted.contains(&key)
     }
 }

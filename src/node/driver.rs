@@ -133,6 +133,8 @@ pub(super) struct Driver {
     is_metadata_final: bool,
     /// The renumbering to persist with the generation that the core has just taken.
     renumbering: Option<Renumbering>,
+    /// Whether the store knows that a member has accepted this run's generation.
+    is_acceptance_recorded: bool,
     /// Ends the loop after the next flush.
     stopped: Option<StopCause>,
 }
@@ -160,6 +162,7 @@ impl Driver {
             probe_period: options.config.probe_period,
             leave_timeout: options.leave_timeout,
             renumbering: None,
+            is_acceptance_recorded: false,
             is_metadata_final: false,
             stopped: None,
         }

@@ -63,7 +63,7 @@ pub use packing::with_metadata;
 pub use records::{restated, state_update};
 pub use timers::Timer;
 pub use transport::{Exchange, RequestSource, TABLE_TIMEOUT, TRANSFER_TIME_MAX};
-#[cfg(feature = "status")]
+#[cfg(feature = "store")]
 pub use wall_clock::GENERATION_AHEAD_MAX;
 pub use wall_clock::RELEASE_UNIX_SECONDS;
 

@@ -146,6 +146,12 @@ impl Node {
         Some(entry.shown_status())
     }
 
+    /// Whether a member has accepted this run's generation, by admitting or probing this node.
+    #[cfg(feature = "runtime")]
+    pub(crate) fn was_accepted(&self) -> bool {
+        self.subsystems.lifecycle.was_accepted()
+    }
+
     /// The condition of this node.
     #[must_use]
     pub fn state(&self) -> NodeState {

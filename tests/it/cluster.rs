@@ -5,6 +5,7 @@ mod clocks;
 mod conflicts;
 mod crashes;
 mod data_files;
+mod default_data_dir;
 mod departure;
 mod encryption;
 mod ephemeral;

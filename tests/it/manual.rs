@@ -76,6 +76,21 @@ fn check(folder: &str, page: &str) {
     });
 }
 
+/// A second run would otherwise find the members and events of the first.
+#[test]
+fn the_quick_start_keeps_its_data_in_a_new_directory() {
+    let page = fs::read_to_string(repository("docs/guide/quick-start.md")).unwrap();
+    let (preparation, _) = page.split_once("```console").unwrap();
+    assert!(preparation.contains("cd \"$(mktemp -d)\""));
+
+    let commands = examples(&page).into_iter().map(|(command, _)| command);
+    let starts = Vec::from_iter(commands.filter(|command| command.starts_with("rumord agent ")));
+    assert_eq!(starts.len(), 3);
+    for (start, name) in starts.iter().zip(["n1", "n2", "n3"]) {
+        assert!(start.contains(&format!(" --data-dir {name} ")), "{start}");
+    }
+}
+
 macro_rules! pages {
     ($($(#[$condition:meta])? $folder:ident / $page:ident,)*) => {$(
         $(#[$condition])?

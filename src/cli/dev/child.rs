@@ -49,9 +49,10 @@ impl Node {
     ) -> io::Result<Self> {
         let mut command = Command::new(std::env::current_exe()?);
         command.args(arguments(plan));
-        if let Some(dir) = voter_dir {
-            command.args(["--voter", "--data-dir"]).arg(dir);
-        }
+        match voter_dir {
+            Some(dir) => command.args(["--voter", "--data-dir"]).arg(dir),
+            None => command.args(["--data-dir", "off"]),
+        };
         // The children must not share inherited settings such as a data directory.
         for (name, _) in std::env::vars_os() {
             if name.to_string_lossy().starts_with("RUMORD_") {

@@ -90,7 +90,8 @@ pub enum Redriven {
 
 /// Storage for deliveries. If the store is unavailable, a method's receiver closes without a value.
 pub trait Calls: Send + Sync + 'static {
-    /// Returns the oldest delivery that is due for `target` at `now`, or how long to wait.
+    /// Returns the oldest delivery that is due for `target` at `now`, or how long to wait. A
+    /// delivery waits for earlier pending ones with the same event name, or about the same member.
     fn next_call(&self, target: &str, now: SystemTime) -> oneshot::Receiver<NextCall>;
     /// Records the result of an attempt, and replies once it is durable.
     fn settle_call(&self, id: u64, settled: Settled) -> oneshot::Receiver<()>;

@@ -24,6 +24,9 @@ pub(crate) trait Outbox: Calls {
         now: SystemTime,
     ) -> oneshot::Receiver<(usize, NextCall)>;
 
+    /// The oldest delivery that is due for `target`, whichever retries it overtakes.
+    fn next_due(&self, target: &str, now: SystemTime) -> oneshot::Receiver<NextCall>;
+
     /// Stores `calls` in one transaction, and replies once it is durable.
     fn enqueue(&self, calls: MemberCalls) -> oneshot::Receiver<()>;
 

@@ -17,8 +17,16 @@ use crate::node::Node;
 pub(crate) struct Recipient {
     pub(crate) target: Target,
     pub(crate) keys: Option<SigningKeys>,
-    /// Whether later deliveries wait for a retry.
-    pub(crate) is_ordered: bool,
+    pub(crate) held_back: HeldBack,
+}
+
+/// The later deliveries that wait while an earlier one is retried.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum HeldBack {
+    None,
+    /// Those with the same event name, or about the same member.
+    Related,
+    All,
 }
 
 impl From<Target> for Recipient {
@@ -26,7 +34,7 @@ impl From<Target> for Recipient {
         Recipient {
             target,
             keys: None,
-            is_ordered: false,
+            held_back: HeldBack::Related,
         }
     }
 }
@@ -128,12 +136,13 @@ impl Recipient {
         loop {
             changed.mark_unchanged();
             let now = SystemTime::now();
-            let next = match outbox.as_ref().filter(|_| self.is_ordered) {
-                Some(outbox) => {
+            let next = match (&outbox, self.held_back) {
+                (Some(outbox), HeldBack::None) => outbox.next_due(name, now).await,
+                (Some(outbox), HeldBack::All) => {
                     let next = outbox.next_in_order(vec![name.clone()], now).await;
                     next.map(|(_, next)| next)
                 }
-                None => calls.next_call(name, now).await,
+                _ => calls.next_call(name, now).await,
             };
             if let Some(call) = await_due(next.ok(), &mut changed).await {
                 let keys = self.keys.as_ref();

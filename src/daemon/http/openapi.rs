@@ -41,7 +41,7 @@ const IDEMPOTENCY_KEY: &str = "Makes the request safe to retry. The key has 1-25
                                request sees 201. While the first request is running, a retry \
                                waits up to 2 s and then gets 409. Reusing the key for a different \
                                request gives 422. Responses are stored for 24 h, across restarts \
-                               with --data-dir, except for 401, 403, 408, 409, 412, 413, 415, 429 \
+                               with a data directory, except for 401, 403, 408, 409, 412, 413, 415, 429 \
                                and 5xx. If the response exceeded 64 KiB, a retry gets 410. The \
                                node stores up to 100,000 keys and 64 MiB; beyond that, a new key \
                                gets 429.";

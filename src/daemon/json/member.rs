@@ -38,6 +38,7 @@ impl<'a> api::Member<'a> {
                 Attribute::Voter,
                 Attribute::Unreachable,
                 Attribute::LinkFault,
+                Attribute::LockGroup,
             ]
             .into_iter()
             // Only the node's own ring depends on this.

@@ -226,8 +226,23 @@ impl Gateway {
         matches!(pinned, Ok(Ok(Some(_))))
     }
 
-    /// The one group that this agent may use.
+    /// Shows the group of an earlier run, because a holder can outlive its agent.
+    pub(super) async fn show_pinned_group(&self) {
+        // The first lock request reports an unreadable pin.
+        if let Ok(Some(group)) = self.pin.get().await {
+            self.transport.show_group(group).await;
+        }
+    }
+
+    /// The one group that this agent may use. Other members learn of it, so that they do not form
+    /// another while its leases run.
     async fn group(&self) -> Result<GroupId, LockError> {
+        let group = self.choose_group().await?;
+        self.transport.show_group(group).await;
+        Ok(group)
+    }
+
+    async fn choose_group(&self) -> Result<GroupId, LockError> {
         let peers = self.transport.peers();
         let mut live: BTreeMap<GroupId, &[GroupId]> = peers
             .iter()

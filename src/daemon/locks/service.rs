@@ -46,6 +46,10 @@ impl Service {
             voter: Arc::default(),
             tasks: JoinSet::new(),
         };
+        let showing = Arc::clone(&gateway);
+        service
+            .tasks
+            .spawn(async move { showing.show_pinned_group().await });
         let Some(dir) = data_dir.filter(|_| settings.voter) else {
             return service;
         };

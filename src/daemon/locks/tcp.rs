@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, OnceLock, Weak};
+use std::sync::{Arc, Mutex, Once, OnceLock, Weak};
 use std::time::Duration;
 
 use tokio::sync::Semaphore;
@@ -11,11 +11,11 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::error::LockError;
-use super::group::{Advertisement, VoterId};
+use super::group::{Advertisement, GroupId, VoterId};
 use super::message::{Envelope, REQUEST_TIMEOUT, RaftRequest, Reply, Request};
 use super::single_flight::SingleFlight;
 use super::timing::Timing;
-use super::transport::{Peer, PendingReply, Transport, duplicates};
+use super::transport::{Peer, Pending, PendingReply, Transport, duplicates};
 use super::voter::Voter;
 use crate::daemon::descriptors;
 use crate::daemon::mutex::locked;
@@ -84,6 +84,7 @@ pub(super) struct Tcp {
     /// Connections for clients. Reads may block, so writes have permits of their own.
     reads: Semaphore,
     writes: Semaphore,
+    unshown_warning: Once,
 }
 
 impl Tcp {
@@ -98,6 +99,7 @@ impl Tcp {
             local: OnceLock::new(),
             peers: Mutex::default(),
             idle: Mutex::default(),
+            unshown_warning: Once::new(),
         }
     }
 
@@ -210,6 +212,33 @@ impl Transport for Tcp {
         Arc::clone(&cache.get_or_insert_with(list).1)
     }
 
+    fn show_group(&self, group: GroupId) -> Pending<'_> {
+        let snapshot = self.node.snapshot();
+        let shown = snapshot.member(&snapshot.local).and_then(shown_group);
+        Box::pin(async move {
+            if shown == Some(group) {
+                return;
+            }
+            let result = self
+                .node
+                .set_attribute(Attribute::LockGroup, group.to_string())
+                .await;
+            // Locks work without the attribute, and the next request tries again.
+            if let Err(error) = result {
+                self.unshown_warning.call_once(|| {
+                    tracing::warn!(%error, "cannot tell other members of this member's lock group");
+                });
+            }
+        })
+    }
+
+    fn shown_groups(&self) -> BTreeMap<GroupId, String> {
+        let snapshot = self.node.snapshot();
+        let live = snapshot.members.iter().filter(|member| is_live(member));
+        live.filter_map(|member| Some((shown_group(member)?, member.name.to_string())))
+            .collect()
+    }
+
     fn timing(&self) -> Timing {
         self.timing.clone()
     }
@@ -252,8 +281,17 @@ fn peer(member: &MemberView) -> Option<Peer> {
         advertisement: Advertisement::parse(metadata.attribute(Attribute::Voter)?)?,
         name: member.name.to_string(),
         address: metadata.address,
-        is_live: matches!(member.status, Status::Alive | Status::Suspect),
+        is_live: is_live(member),
     })
+}
+
+fn is_live(member: &MemberView) -> bool {
+    matches!(member.status, Status::Alive | Status::Suspect)
+}
+
+fn shown_group(member: &MemberView) -> Option<GroupId> {
+    let metadata = member.metadata.as_ref()?;
+    metadata.attribute(Attribute::LockGroup)?.parse().ok()
 }
 
 /// Returns the reply, and whether the server keeps the channel open.

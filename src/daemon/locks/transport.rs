@@ -1,5 +1,6 @@
 //! How gateways and voters find and reach voters. Agents use TCP; tests also use a simulation.
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -50,9 +51,16 @@ impl From<VoterId> for Route {
 }
 
 pub(super) type PendingReply = Pin<Box<dyn Future<Output = Reply> + Send>>;
+pub(super) type Pending<'a> = Pin<Box<dyn Future<Output = ()> + Send + 'a>>;
 
 pub(super) trait Transport: Send + Sync + 'static {
     fn peers(&self) -> Arc<[Peer]>;
+
+    /// Tells all members that this one has used `group`.
+    fn show_group(&self, group: GroupId) -> Pending<'_>;
+
+    /// The groups that live members have used, each with the name of one such member.
+    fn shown_groups(&self) -> BTreeMap<GroupId, String>;
 
     fn timing(&self) -> Timing;
 

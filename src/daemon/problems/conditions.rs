@@ -14,7 +14,7 @@ const JOINING: &str = "this node has not joined a cluster yet and keeps retrying
                        cluster name and key";
 const CLOCK_AHEAD: &str = "this node's generation is more than a day ahead of its seed's clock, \
                            so the join was refused; set the clock that is wrong. If it was this \
-                           host's, restart the agent with an empty data directory";
+                           host's, restart the agent afterwards";
 const LEAVING: &str = "this node is leaving or has left; start the agent again to rejoin";
 const ISOLATED: &str = "no contact with the rest of the cluster; check this host's network (UDP and \
                         TCP), or run `rumord forget --force NAME` for each member that \
@@ -142,8 +142,8 @@ fn clock_ahead(snapshot: &Snapshot) -> String {
         Some(time) => format!(
             "this node's generation is more than a day ahead of its own clock and its seed's, so the join \
              was refused. Unless both clocks are behind, the agent started once while its clock was \
-             wrong; if the clocks are right, restart the agent with an empty data directory, or wait \
-             until it rejoins with its data at {}",
+             wrong; if the clocks are right, restart the agent. If it is still refused, empty its data \
+             directory, or wait until it rejoins with its data at {}",
             timestamp(time)
         ),
         None => CLOCK_AHEAD.into(),

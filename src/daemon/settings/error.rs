@@ -44,6 +44,7 @@ enum Origin {
     /// A file that cannot be read for a reason that may pass.
     Unavailable(PathBuf),
     Host,
+    Home,
 }
 
 impl SettingsError {
@@ -89,14 +90,22 @@ impl SettingsError {
         Self::new(Origin::Unresolved(place.clone()), problem)
     }
 
-    /// Whether a file or the host name may become usable without a change of the settings.
+    /// Whether a file, the host name or the home may become usable without a change of the settings.
     pub(crate) fn is_unavailable(&self) -> bool {
-        matches!(self.origin, Origin::Unavailable(_) | Origin::Host)
+        matches!(
+            self.origin,
+            Origin::Unavailable(_) | Origin::Host | Origin::Home
+        )
     }
 
     /// The host name is not a valid member name.
     pub(super) fn host(problem: String) -> Self {
         Self::new(Origin::Host, &problem)
+    }
+
+    /// The user's home cannot hold the default data directory.
+    pub(super) fn no_home(problem: &str) -> Self {
+        Self::new(Origin::Home, problem)
     }
 
     fn new(origin: Origin, problem: &str) -> Self {
@@ -137,6 +146,11 @@ impl fmt::Display for SettingsError {
                 write!(f, "{}: {problem}", path.display())
             }
             Origin::Host => write!(f, "cannot use the host name: {problem}; set --name"),
+            Origin::Home => write!(
+                f,
+                "no default data directory: {problem}; pass --data-dir DIR, or --data-dir off to \
+                 keep nothing across restarts"
+            ),
         }
     }
 }

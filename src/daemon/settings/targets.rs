@@ -12,8 +12,9 @@ use super::{parse_member_name, split_tag, suggest};
 use crate::connector::url::Url;
 use crate::daemon::credentials::redact::header_name;
 use crate::daemon::handlers::{
-    ATTEMPTS_DEFAULT, ATTEMPTS_MAX, Action, Filter, QUERY_KIND, Recipient, SERF_NAME_PREFIX,
-    SIGNATURE_HEADERS, SerfFilter, SigningKey, SigningKeys, TIMEOUT_DEFAULT, TIMEOUT_MAX, Target,
+    ATTEMPTS_DEFAULT, ATTEMPTS_MAX, Action, Filter, HeldBack, QUERY_KIND, Recipient,
+    SERF_NAME_PREFIX, SIGNATURE_HEADERS, SerfFilter, SigningKey, SigningKeys, TIMEOUT_DEFAULT,
+    TIMEOUT_MAX, Target,
 };
 use crate::member::tags::KEY_BYTES_MAX;
 use crate::member::{NodeName, keyed_hash};
@@ -41,6 +42,7 @@ pub(super) const EXAMPLE: &str = "
 # --- Handlers and webhooks ---
 #
 # Each matching event is delivered at least once; `rumord outbox list` shows failed deliveries.
+# A retry holds back the later deliveries with the same event name, or about the same member.
 # The filters kinds, names and tags are optional. For member events they match the member's name
 # and tags; for user events, the event's name and the sender's tags. A handler reads the event as
 # JSON on stdin, and its fields from variables such as RUMORD_EVENT_KIND. A webhook receives it in
@@ -212,7 +214,7 @@ fn set(
     Recipient {
         target,
         keys,
-        is_ordered,
+        held_back,
     }: &mut Recipient,
     key: &str,
     value: &DeValue<'_>,
@@ -240,7 +242,8 @@ fn set(
             DeValue::Boolean(false) if is_serf => {
                 return Err("Serf handlers are always ordered; remove this key".into());
             }
-            DeValue::Boolean(flag) => *is_ordered = *flag,
+            DeValue::Boolean(true) => *held_back = HeldBack::All,
+            DeValue::Boolean(false) => *held_back = HeldBack::None,
             other => {
                 return Err(format!(
                     "expected true or false, found {}",

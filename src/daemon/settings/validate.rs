@@ -69,8 +69,8 @@ fn voter(settings: &AgentConfig, raw: &RawSettings) -> Result<(), SettingsError>
         return Ok(());
     } else if !cfg!(feature = "locks") {
         "voter requires a build with the Cargo feature locks"
-    } else if settings.data_dir.is_none() {
-        "voter requires data_dir, where it stores its votes and log"
+    } else if settings.is_data_dir_off {
+        "voter requires data_dir, where it stores its votes and log; set it to a directory"
     } else if settings.key_file.is_none() && !settings.bind().ip().is_loopback() {
         "voter requires key_file unless bind is a loopback address; see `rumord keygen`"
     } else {

@@ -6,7 +6,9 @@ use rusqlite::{Connection, OptionalExtension, Row, Transaction, params};
 
 use super::routine_rows::IS_ROUTINE;
 use super::rows::{millis, time};
-use crate::daemon::handlers::{Call, CallCursor, CallView, NextCall, Redriven, Settled, Target};
+#[cfg(any(test, feature = "daemon"))]
+use crate::daemon::handlers::NextCall;
+use crate::daemon::handlers::{Call, CallCursor, CallView, Redriven, Settled, Target};
 
 /// Each target can always have this many pending deliveries, and as many parked ones.
 const QUEUE_LENGTH: u64 = 10_000;
@@ -72,7 +74,9 @@ pub(super) fn undo(transaction: &Transaction<'_>, first: u64) -> rusqlite::Resul
     Ok(())
 }
 
-/// Returns the oldest delivery that is due for `target`, or when to check again.
+/// Returns the oldest delivery that is due for `target`, even if it overtakes a retry, or when to check
+/// again.
+#[cfg(any(test, feature = "daemon"))]
 pub(super) fn next(
     connection: &Connection,
     target: &str,
@@ -287,7 +291,7 @@ pub(super) fn count(connection: &Connection) -> rusqlite::Result<(u64, u64)> {
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use std::time::Duration;
 
     use super::*;
@@ -295,7 +299,7 @@ mod tests {
 
     const SECOND: Duration = Duration::from_secs(1);
 
-    fn target(name: &str) -> Target {
+    pub(in crate::daemon::store) fn target(name: &str) -> Target {
         Target {
             name: name.into(),
             action: Action::Program {
@@ -307,11 +311,11 @@ mod tests {
         }
     }
 
-    fn now() -> SystemTime {
+    pub(in crate::daemon::store) fn now() -> SystemTime {
         SystemTime::UNIX_EPOCH + 1000 * SECOND
     }
 
-    fn database() -> Connection {
+    pub(in crate::daemon::store) fn database() -> Connection {
         let connection = Connection::open_in_memory().expect("memory");
         connection.execute_batch(TABLE).expect("valid");
         connection

@@ -8,7 +8,7 @@ use tokio::sync::{oneshot, watch};
 
 use super::batch::{Job, Task, Waiting};
 use super::inbox::FailingCalls;
-use super::{SqliteStore, call_rows};
+use super::{SqliteStore, call_heads, call_rows};
 use crate::daemon::handlers::{CallCursor, CallView, Calls, NextCall, Redriven, Settled, Target};
 
 impl SqliteStore {
@@ -52,7 +52,7 @@ impl SqliteStore {
 impl Calls for SqliteStore {
     fn next_call(&self, target: &str, now: SystemTime) -> oneshot::Receiver<NextCall> {
         let target = target.to_owned();
-        self.job(move |transaction, _| call_rows::next(transaction, &target, now))
+        self.job(move |transaction, _| call_heads::next(transaction, &target, now))
     }
 
     fn settle_call(&self, id: u64, settled: Settled) -> oneshot::Receiver<()> {
@@ -79,7 +79,7 @@ impl Calls for SqliteStore {
     fn discard_call(&self, id: u64) -> oneshot::Receiver<bool> {
         let shared = Arc::clone(&self.shared);
         self.job(move |transaction, _| {
-            // An ordered queue may have been waiting for this delivery.
+            // Later deliveries may have been waiting for this one.
             shared.wake_callers();
             call_rows::discard(transaction, id)
         })

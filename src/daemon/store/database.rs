@@ -11,12 +11,11 @@ use std::time::Duration;
 use rusqlite::config::DbConfig;
 use rusqlite::{Connection, ErrorCode, OpenFlags, Transaction, TransactionBehavior};
 
-use super::call_rows;
 use super::clock::{self, Clock, Reading};
 use super::error::WriteError;
 use super::files::{self, with_suffix};
 use super::rows::{self, Identity};
-use super::{StoreError, event_rows, stamps, winner_rows};
+use super::{StoreError, call_heads, call_rows, event_rows, stamps, winner_rows};
 use crate::daemon::files::{PRIVATE, rename_durably};
 use crate::daemon::{page_cache, wal};
 use crate::node::Restored;
@@ -352,6 +351,7 @@ fn fill(connection: &mut Connection, identity: &Identity) -> rusqlite::Result<()
     transaction.execute_batch(TABLES_SINCE_2)?;
     transaction.execute_batch(call_rows::TABLE)?;
     add_columns(&transaction)?;
+    call_heads::create(&transaction)?;
     transaction.pragma_update(None, "user_version", SCHEMA)?;
     rows::write_node(&transaction, identity)?;
     transaction.commit()

@@ -1,5 +1,13 @@
 //! Chooses the generation for a new run: the Unix time in seconds, or the previous one plus one.
 //!
+//! One start with a clock that is days ahead would then keep the host out of its cluster. A run therefore *goes back*
+//! below the previous generation if members would refuse that, and none has accepted it. It stays above every
+//! accepted generation, and above every one that numbers a stored event. A run on a full disk never goes back, and
+//! its mark counts as accepted.
+//!
+//! A crash can come between an acceptance and its record. If the next run then goes back, the members make it raise
+//! its generation, as they do for a host that has lost its data.
+//!
 //! A generation that the database cannot take is recorded in a *mark*, the name `generation-NUMBER` in the data
 //! directory. A mark is a hard link to the lock file, so it needs no free block, and on most filesystems no inode.
 
@@ -7,15 +15,70 @@ use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 
+use rusqlite::{Connection, OptionalExtension, Transaction};
+
 use super::error::StoreError;
 use super::lock::LOCK_FILE;
-use crate::protocol::RELEASE_UNIX_SECONDS;
+use super::rows::has_table;
+use crate::protocol::{GENERATION_AHEAD_MAX, RELEASE_UNIX_SECONDS};
 
 const MARK_PREFIX: &str = "generation-";
 
 /// A stored generation up to this far ahead is attributed to a slow clock, which the protocol
 /// tolerates. A larger lead suggests that the clock was wrong when it was stored.
 const GENERATION_LEAD_SECONDS_MAX: u64 = 365 * 24 * 3600;
+
+/// The generations of earlier runs that still matter to a later one. The table is created on first use.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Bounds {
+    /// The highest generation that a member may have accepted, unless that is the run's own.
+    pub(super) accepted: Option<u64>,
+    /// The generation in whose range the run's log ids lie, if the run's own is lower. Ids never go back.
+    pub(super) log: Option<u64>,
+}
+
+impl Bounds {
+    /// Reads the bounds of the run with `generation`. A run that has stored none counts as accepted.
+    pub(super) fn read(connection: &Connection, generation: u64) -> rusqlite::Result<Self> {
+        if !has_table(connection, "generation_bounds")? {
+            return Ok(Bounds::default());
+        }
+        let query = "select accepted, log from generation_bounds where generation = ?1";
+        let bounds = connection.query_row(query, [generation.cast_signed()], |row| {
+            Ok(Bounds {
+                accepted: row.get::<_, Option<i64>>(0)?.map(i64::cast_unsigned),
+                log: row.get::<_, Option<i64>>(1)?.map(i64::cast_unsigned),
+            })
+        });
+        Ok(bounds.optional()?.unwrap_or_default())
+    }
+
+    pub(super) fn write(self, transaction: &Transaction, generation: u64) -> rusqlite::Result<()> {
+        transaction.execute_batch(
+            "create table if not exists generation_bounds (
+                 generation integer not null,
+                 accepted integer,
+                 log integer
+             ) strict;
+             delete from generation_bounds",
+        )?;
+        let row = [Some(generation), self.accepted, self.log].map(|it| it.map(u64::cast_signed));
+        let insert = "insert into generation_bounds values (?1, ?2, ?3)";
+        transaction.execute(insert, row).map(drop)
+    }
+}
+
+/// Returns the generation that a run at Unix time `now` must exceed: `previous`, or else `floor` if the run goes back.
+pub(super) fn to_exceed(previous: u64, floor: u64, now: u64) -> u64 {
+    let is_refused = |last: u64| last >= now.saturating_add(GENERATION_AHEAD_MAX);
+    // If even the floor is ahead, the clock is behind.
+    let is_clock_plausible = now >= RELEASE_UNIX_SECONDS && !is_refused(floor);
+    if is_clock_plausible && is_refused(previous) {
+        floor
+    } else {
+        previous
+    }
+}
 
 /// Returns the generation that follows `last` at Unix time `now`.
 ///

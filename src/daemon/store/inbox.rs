@@ -47,7 +47,7 @@ pub(super) enum Request {
     Task(Box<Task>, Ticket),
     /// Run a query between transactions.
     Read(Read),
-    /// Make a generation durable, with the renumbering that precedes it.
+    /// Make a generation durable as an accepted one, with the renumbering that precedes it.
     Generation {
         generation: u64,
         renumbering: Option<Box<Renumbering>>,

@@ -72,7 +72,9 @@ impl SqliteStore {
             rows::read_members(&connection, seen).is_ok_and(|it| !it.is_empty())
                 || event_rows::has_recent(&connection, seen)
         })?;
-        next_generation(identity.generation, now_unix_seconds, &path).map(drop)
+        // A start goes back below a generation that no member has accepted.
+        let accepted = identity.bounds.accepted.unwrap_or(identity.generation);
+        next_generation(accepted, now_unix_seconds, &path).map(drop)
     }
 }
 

@@ -13,7 +13,7 @@ use rusqlite::Connection;
 
 use super::database::{self, Found};
 use super::error::WriteError;
-use super::generation::{self, next_generation};
+use super::generation::{self, Bounds, next_generation};
 use super::rows::{self, Identity};
 use super::{NO_EVENT_ID, StoreError, check_cluster, clock};
 use crate::member::Generation;
@@ -21,6 +21,12 @@ use crate::node::Restored;
 
 /// The free space without which a failed start is attributed to a full disk.
 const ROOM_BYTES: usize = 1 << 20;
+
+/// The way in which a run makes its generation durable.
+enum Record {
+    Commit,
+    Mark,
+}
 
 /// A run whose generation is durable.
 pub(super) struct Opened {
@@ -57,7 +63,7 @@ pub(super) fn open(
     let Some(found) = database::find_without_writing(&path) else {
         return Err(error);
     };
-    let mut opened = resume(found, dir, cluster, now)?;
+    let mut opened = resume(found, dir, cluster, now, Record::Mark)?;
     generation::mark(dir, opened.identity.generation).map_err(|_| error)?;
 
     opened.shutdown_mark = None;
@@ -75,12 +81,16 @@ fn open_for_writing(
     let failed = |error: WriteError| error.at(&path);
 
     let mut opened = match database::find(&path)? {
-        Some(found) => resume(found, dir, cluster, now)?,
+        Some(found) => resume(found, dir, cluster, now, Record::Commit)?,
         None => {
             let identity = Identity {
                 cluster: cluster.into(),
                 node_id: random(),
                 generation: now,
+                bounds: Bounds {
+                    accepted: Some(0),
+                    log: None,
+                },
             };
             Opened {
                 connection: database::create(&path, &identity).map_err(failed)?,
@@ -102,15 +112,47 @@ fn open_for_writing(
 }
 
 /// Plans the run that follows the one in the database, and any that have only left a mark.
-fn resume(found: Found, dir: &Path, cluster: &str, now: u64) -> Result<Opened, StoreError> {
+fn resume(
+    found: Found,
+    dir: &Path,
+    cluster: &str,
+    now: u64,
+    record: Record,
+) -> Result<Opened, StoreError> {
     let path = dir.join(database::FILE);
     let stored = found.identity;
     let marked =
         generation::highest_mark(dir).map_err(|error| WriteError::from(error).at(&path))?;
     let previous = stored.generation.max(marked);
-    let generation = next_generation(previous, now, &path)?;
-
     let mut restored = found.restored;
+
+    let accepted = stored.bounds.accepted.unwrap_or(previous).max(marked);
+    let last = match record {
+        Record::Commit => {
+            let of_events = restored.marks.iter().map(|mark| mark.upto.generation.0);
+            generation::to_exceed(previous, of_events.fold(accepted, u64::max), now)
+        }
+        // A mark below the stored generation would be taken for an earlier run's.
+        Record::Mark => previous,
+    };
+    let generation = next_generation(last, now, &path)?;
+    if generation <= previous {
+        tracing::warn!(
+            previous,
+            generation,
+            "the previous generation is over a day ahead of the clock, and no member has accepted \
+             it; taking a lower one"
+        );
+    }
+
+    // Each marked run has taken at least one generation, and at most one range of log ids.
+    let last_log = stored.bounds.log.unwrap_or(stored.generation);
+    let log = last_log.saturating_add(previous - stored.generation + 1);
+    let bounds = Bounds {
+        accepted: Some(accepted),
+        log: (log > generation).then_some(log),
+    };
+
     let shutdown_mark = restored.next_event_id;
     check_cluster(&stored.cluster, cluster, &path, || {
         !restored.members.is_empty() || !restored.user_events.is_empty()
@@ -123,6 +165,7 @@ fn resume(found: Found, dir: &Path, cluster: &str, now: u64) -> Result<Opened, S
     let is_latest = marked <= stored.generation;
     let next_event_id = shutdown_mark.map(|id| if is_latest { id } else { NO_EVENT_ID });
     restored.next_event_id = next_event_id.filter(|&id| id != NO_EVENT_ID);
+    restored.log_generation = bounds.log.map(Generation);
 
     Ok(Opened {
         connection: found.connection,
@@ -130,6 +173,7 @@ fn resume(found: Found, dir: &Path, cluster: &str, now: u64) -> Result<Opened, S
             cluster: cluster.into(),
             node_id: stored.node_id,
             generation,
+            bounds,
         },
         restored,
         stored_at: found.stored_at,

@@ -5,7 +5,9 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use rusqlite::{Connection, Transaction, params};
 
+use super::call_heads;
 use super::clock::Clock;
+use super::generation::Bounds;
 use crate::member::{Generation, NodeId, NodeName};
 use crate::node::Remembered;
 
@@ -16,8 +18,9 @@ pub(super) struct Identity {
     pub(super) cluster: String,
     /// The node's id.
     pub(super) node_id: u64,
-    /// The highest generation used so far.
+    /// The generation of the latest run.
     pub(super) generation: u64,
+    pub(super) bounds: Bounds,
 }
 
 /// A member as it is stored.
@@ -42,7 +45,7 @@ pub(super) fn write_node(transaction: &Transaction, identity: &Identity) -> rusq
             identity.generation.cast_signed()
         ],
     )?;
-    Ok(())
+    identity.bounds.write(transaction, identity.generation)
 }
 
 /// Returns the identity, the next event id (after a clean shutdown only) and the last write time.
@@ -51,10 +54,12 @@ pub(super) fn read_node(
 ) -> rusqlite::Result<(Identity, Option<u64>, SystemTime)> {
     let query = "select cluster, node_id, generation, next_event_id, seen_ms from node";
     connection.query_row(query, [], |row| {
+        let generation = row.get::<_, i64>(2)?.cast_unsigned();
         let identity = Identity {
             cluster: row.get(0)?,
             node_id: row.get::<_, i64>(1)?.cast_unsigned(),
-            generation: row.get::<_, i64>(2)?.cast_unsigned(),
+            generation,
+            bounds: Bounds::read(connection, generation)?,
         };
         let next = row.get::<_, Option<i64>>(3)?.map(i64::cast_unsigned);
         Ok((identity, next, time(row.get(4)?)))
@@ -73,6 +78,8 @@ pub(super) fn begin_run(connection: &mut Connection, run: &Identity) -> rusqlite
              drop table if exists last_run;",
         )?;
     }
+    // A start on a full disk skips the migrations, but comes here once there is room.
+    call_heads::create(&transaction)?;
     // Release the keys of requests that were in progress when the last run ended.
     transaction.execute("delete from idempotency where status is null", [])?;
     write_node(&transaction, run)?;

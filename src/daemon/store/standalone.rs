@@ -6,7 +6,7 @@ use std::time::SystemTime;
 use tokio::sync::oneshot;
 
 use super::inbox::Shared;
-use super::{SqliteStore, ordered_rows};
+use super::{SqliteStore, call_rows, ordered_rows};
 use crate::daemon::handlers::{MemberCalls, NextCall, Outbox};
 
 /// Routine entries that stay in memory for readers that are nearly up to date.
@@ -44,6 +44,11 @@ impl Outbox for SqliteStore {
         now: SystemTime,
     ) -> oneshot::Receiver<(usize, NextCall)> {
         self.job(move |transaction, _| ordered_rows::next(transaction, &targets, now))
+    }
+
+    fn next_due(&self, target: &str, now: SystemTime) -> oneshot::Receiver<NextCall> {
+        let target = target.to_owned();
+        self.job(move |transaction, _| call_rows::next(transaction, &target, now))
     }
 
     fn enqueue(&self, calls: MemberCalls) -> oneshot::Receiver<()> {

@@ -54,6 +54,7 @@ impl TestDir {
             cluster: "default".into(),
             node_id: 0xff,
             generation,
+            bounds: Bounds::default(),
         };
         drop(database::create(&dir.file(), &identity).expect("created"));
         dir
@@ -138,6 +139,55 @@ fn a_clock_that_ran_backwards_does_not_lower_the_generation() {
         dir.open(0).expect("opened").generation(),
         Generation(NOW + 1)
     );
+}
+
+#[test]
+fn a_generation_that_no_member_has_accepted_goes_back_but_log_ids_do_not() {
+    for ahead in [3 * DAY, 3650 * DAY] {
+        let dir = TestDir::with_generation(NOW);
+        for _ in 0..2 {
+            dir.open(NOW + ahead).expect("opened");
+        }
+        for run in 1..=2 {
+            let store = dir.open(NOW).expect("opened");
+            assert_eq!(store.generation(), Generation(NOW + run));
+            assert_eq!(store.node_id(), NodeId(0xff));
+            let log = Generation(NOW + ahead + 1 + run);
+            assert_eq!(store.load().log_generation, Some(log));
+        }
+    }
+}
+
+#[test]
+fn an_accepted_generation_never_goes_back() {
+    let dir = TestDir::new();
+    let accepted = NOW + 3 * DAY;
+    assert!(dir.open(accepted).expect("opened").record_acceptance());
+    // No member sees these runs, whose clocks are behind.
+    for run in 1..=2 {
+        let store = dir.open(NOW).expect("opened");
+        assert_eq!(store.generation(), Generation(accepted + run));
+    }
+}
+
+#[test]
+fn a_generation_stays_if_it_numbers_an_event_or_the_clock_is_unset() {
+    let dir = TestDir::new();
+    let ahead = NOW + 3 * DAY;
+    dir.open(ahead).expect("opened");
+    assert_eq!(dir.open(0).expect("opened").generation().0, ahead + 1);
+
+    let mut connection = Connection::open(dir.file()).expect("opened");
+    let transaction = connection.transaction().expect("begun");
+    let event = EventRef {
+        origin: "n1".parse::<NodeName>().expect("valid").hash(),
+        generation: Generation(ahead),
+        delivery: crate::member::Delivery::AtLeastOnce,
+        sequence: 1,
+    };
+    event_rows::write_mark(&transaction, &event).expect("written");
+    transaction.commit().expect("committed");
+    assert_eq!(dir.open(NOW).expect("opened").generation().0, ahead + 2);
 }
 
 #[test]

@@ -240,6 +240,7 @@ impl Writer {
                 done,
             }) => {
                 self.identity.generation = self.identity.generation.max(generation);
+                self.identity.bounds.accepted = None;
                 let saved =
                     self.attempt(|writer| Ok(writer.save_identity(renumbering.as_deref())?));
                 if saved.is_err() {

@@ -87,7 +87,8 @@ impl EventPipeline {
     ) -> Self {
         // Each node has its own range of ids. A client that moves to another node could otherwise
         // skip entries without a reset.
-        let first_id = cursor::base(&options.name, options.generation).saturating_add(1);
+        let generation = restored.log_generation.unwrap_or(options.generation);
+        let first_id = cursor::base(&options.name, generation).saturating_add(1);
         let next_id = restored.next_event_id.unwrap_or(first_id);
         let is_new = !restored.has_known_others(&options.name);
         let log = EventLog::timed_by(

@@ -54,6 +54,9 @@ impl Driver {
             self.queries.on_event(event);
         }
         self.joins.forget_faults();
+        if !self.is_acceptance_recorded && self.core.node().was_accepted() {
+            self.is_acceptance_recorded = self.store.record_acceptance();
+        }
 
         let changed_addresses = self.publisher.take_changed_addresses();
         if published.is_some() {

@@ -57,6 +57,12 @@ pub trait Store: Send + Sync {
     /// every start until the node has known another member.
     fn record_first_start(&self) {}
 
+    /// Records that a member has accepted this run's generation, so that no later run may take a lower
+    /// one. Returns false if the node should call again.
+    fn record_acceptance(&self) -> bool {
+        true
+    }
+
     /// Records that other members have the local events up to `upto`.
     fn record_handover(&self, _upto: EventRef) {}
 
@@ -230,6 +236,8 @@ pub struct Restored {
     pub events: Vec<LogEntry>,
     /// The next log id, if the last run shut down cleanly.
     pub next_event_id: Option<u64>,
+    /// The generation in whose range the log ids continue after a crash, if it is above the node's.
+    pub log_generation: Option<Generation>,
     /// The most recent retained user events, in sequence order.
     pub user_events: Vec<Arc<UserEvent>>,
     /// The high-water marks of all origins.

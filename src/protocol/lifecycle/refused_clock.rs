@@ -72,7 +72,7 @@ impl Lifecycle {
     }
 
     /// Whether any member has accepted this node's generation.
-    fn was_accepted(&self) -> bool {
+    pub fn was_accepted(&self) -> bool {
         self.admitted || self.refused_clock.was_pinged
     }
 

@@ -1,6 +1,6 @@
 //! Agents on hosts whose wall clock is wrong.
 
-use support::event_log::user_events;
+use support::event_log::{head, user_events};
 use support::problems::failed_checks;
 use support::{Agent, Dir, Starting, all_alive, count, poll, tools};
 
@@ -60,19 +60,16 @@ fn the_remedy_for_a_fast_clock_works() {
     let seed = Agent::start("seed", &[]);
     let flags = ["--join", &seed.gossip, "--data-dir", &dir.path("data")];
     let remedy = wait_for_refusal(&start_with_clock("FAKETIME=+3d", "fast", &flags));
-    assert!(remedy.contains("empty data directory"), "{remedy}");
-    std::fs::remove_dir_all(dir.path("data")).unwrap();
+    assert!(remedy.contains("restart the agent afterwards"), "{remedy}");
     let corrected = Agent::start("fast", &flags);
     all_alive(&[seed, corrected]);
 }
 
 #[test]
 #[ignore = "needs faketime"]
-fn a_start_with_a_fast_clock_is_diagnosed_after_the_clock_is_corrected() {
+fn a_host_rejoins_with_its_data_after_one_start_with_a_fast_clock() {
     let dir = Dir::new();
-    let cluster_clock = tools::AdjustableClock::new("+0");
-    let seed = Starting::spawn_by(&cluster_clock.wrapper(), "seed", &[]).ready();
-
+    let seed = Agent::start("seed", &[]);
     let clock = tools::AdjustableClock::new("+0");
     let data = dir.path("data");
     let start = |bind: &[&str]| {
@@ -86,38 +83,57 @@ fn a_start_with_a_fast_clock_is_diagnosed_after_the_clock_is_corrected() {
 
     let mut agent = start(&[]);
     all_alive([&seed, &agent]);
+    tools::clean(&agent.command(&["event", "before"]));
     let accepted = agent.json("/v1/self");
 
     clock.set("+3d");
     agent = restart(agent);
     let remedy = wait_for_refusal(&agent);
     assert!(remedy.contains("set the clock"), "{remedy}");
+    let last_id = head(&agent);
 
     clock.set("+0");
-    for is_restarted in [false, true] {
-        if is_restarted {
-            agent = restart(agent);
-        }
-        wait_for_refusal(&agent);
-        // Only a node that lists its peers tests the paths to them.
-        agent.wait_for("the seed", |table| count(table, "alive") == 2);
+    // Only a node that lists its peers tests the paths to them.
+    agent.wait_for("the seed", |table| count(table, "alive") == 2);
+    let failed = failed_checks(&agent);
+    assert_eq!(failed.lines().count(), 1, "{failed}");
+    assert!(failed.contains("started once while its clock"), "{failed}");
+    // Two clocks that were reset look the same.
+    assert!(failed.contains("Unless both clocks are behind"), "{failed}");
 
-        let failed = failed_checks(&agent);
-        assert_eq!(failed.lines().count(), 1, "{failed}");
-        assert!(failed.contains("started once while its clock"), "{failed}");
-        // Two clocks that were reset look the same, and need no empty directory.
-        assert!(failed.contains("Unless both clocks are behind"), "{failed}");
-    }
-
-    // The remedy that keeps the data is to wait for two days.
-    cluster_clock.set("+49h");
-    clock.set("+49h");
-    all_alive([&seed, &agent]);
+    agent = restart(agent);
     agent.wait_for_status("/readyz", 200);
-
+    all_alive([&seed, &agent]);
     let returned = agent.json("/v1/self");
     assert_eq!(returned["node_id"], accepted["node_id"]);
     assert!(returned["generation"].as_u64() > accepted["generation"].as_u64());
+
+    tools::clean(&agent.command(&["event", "after"]));
+    for member in [&seed, &agent] {
+        poll("both events", || {
+            (user_events(member).len() == 2).then_some(())
+        });
+    }
+    assert!(user_events(&agent)[1]["id"].as_u64() > Some(last_id));
+}
+
+#[test]
+#[ignore = "needs faketime"]
+fn an_accepted_generation_stays_although_the_clock_is_now_behind() {
+    let dir = Dir::new();
+    let data = dir.path("data");
+    let seed = start_with_clock("FAKETIME=+3d", "seed", &[]);
+    let flags = ["--data-dir", &data, "--join", &seed.gossip];
+    let mut agent = start_with_clock("FAKETIME=+3d", "n1", &flags);
+    all_alive([&seed, &agent]);
+    let accepted = agent.json("/v1/self")["generation"].as_u64();
+    tools::clean(&agent.command(&["leave"]));
+    agent.wait_for_end();
+
+    // Without the seed, nobody could make the agent raise a generation that is too low.
+    drop(seed);
+    let agent = Agent::start("n1", &["--data-dir", &data]);
+    assert!(agent.json("/v1/self")["generation"].as_u64() > accepted);
 }
 
 #[test]
@@ -147,7 +163,12 @@ fn a_seed_that_its_peers_refuse_accepts_no_events() {
         );
         wait_for_refusal(&seed);
         let statuses =
-            [seed, peer].map(|it| it.post("/v1/events", r#"{"name":"a"}"#).unwrap().status);
+            [&seed, &peer].map(|it| it.post("/v1/events", r#"{"name":"a"}"#).unwrap().status);
         assert_eq!(statuses, [503, 201]);
+
+        let address = seed.gossip.clone();
+        drop(seed);
+        let corrected = Agent::start("seed", &[flags, &["--bind", &address]].concat());
+        all_alive([&corrected, &peer]);
     }
 }

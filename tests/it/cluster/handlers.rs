@@ -173,6 +173,70 @@ fn server_errors_are_retried_and_client_errors_are_parked_until_redriven() {
 }
 
 #[test]
+fn a_retry_holds_back_only_related_deliveries_even_across_a_crash() {
+    let dir = Dir::new();
+    // The handlers fail on v1 until the file `repaired` exists.
+    let handler = |name: &str, keys: &str| {
+        let script = format!(
+            "cd {}; test -e repaired || test \"$RUMORD_EVENT_PAYLOAD\" != v1 || exit 1; \
+             echo ${{RUMORD_EVENT_PAYLOAD:-$RUMORD_EVENT_KIND}} >> {name}",
+            dir.path("")
+        );
+        format!(
+            "[[handler]]\nname = '{name}'\nkinds = ['user', 'member-left']\n\
+             command = ['sh', '-c', {script:?}]\n{keys}\n"
+        )
+    };
+    let handled = |name: &str, last: &str| {
+        let mut lines = poll(last, || {
+            let text = std::fs::read_to_string(dir.path(name)).ok()?;
+            text.contains(last)
+                .then(|| Vec::from_iter(text.lines().map(String::from)))
+        });
+        // A crash can repeat a delivery.
+        lines.dedup();
+        lines.join(" ")
+    };
+    let handlers = handler("default", "")
+        + &handler("unordered", "ordered = false")
+        + &handler("parking", "attempts = 1");
+    let config = configured(&dir, &handlers);
+    let flags = ["--config", &config, "--data-dir", &dir.path("data")];
+
+    let mut agent = Agent::start("n1", &flags);
+    let peer = Agent::start("n2", &["--join", &agent.gossip]);
+    support::all_alive([&agent, &peer]);
+    send(&agent, "deploy", "v1");
+    send(&agent, "deploy", "v2");
+    peer.signal(Signal::TERM);
+    assert_eq!(handled("default", "member-left"), "member-left");
+    for name in ["unordered", "parking"] {
+        assert_eq!(handled(name, "member-left"), "v2 member-left", "{name}");
+    }
+
+    agent.kill();
+    let agent = Agent::start("n1", &flags);
+    agent.wait_for_status("/readyz", 200);
+    send(&agent, "backup", "other");
+    assert_eq!(handled("default", "other"), "member-left other");
+    dir.write("repaired", "");
+    assert_eq!(handled("default", "v2"), "member-left other v1 v2");
+}
+
+#[test]
+fn a_webhook_gets_the_events_of_one_name_in_order() {
+    let dir = Dir::new();
+    let (url, posts) = server(&["503 Busy", "503 Busy", "204 OK"]);
+    let config = configured(&dir, &webhook("hook", &url, "user"));
+    let agent = Agent::start("n1", &["--config", &config]);
+    send(&agent, "deploy", "v1");
+    send(&agent, "deploy", "v2");
+    for expected in ["v1", "v1", "v1", "v2"] {
+        assert_eq!(next(&posts).1["payload"], expected);
+    }
+}
+
+#[test]
 fn calls_are_listed_page_by_page_and_can_be_discarded() {
     let dir = Dir::new();
     let handler = "[[handler]]\nname = \"bad\"\ncommand = [\"false\"]\nattempts = 1\n";

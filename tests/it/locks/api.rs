@@ -4,7 +4,8 @@ use std::fs;
 
 use serde_json::{Value, json};
 use support::locks::{Api, await_role, voters};
-use support::{Agent, Dir, Run, binary, poll};
+use support::tools::failed;
+use support::{Agent, Cluster, Dir, Run, binary, member, poll};
 
 use super::start_group;
 
@@ -131,6 +132,52 @@ fn a_lock_survives_a_lost_quorum_and_a_damaged_voter() {
 }
 
 #[test]
+fn rebuilt_voters_form_no_new_group_while_a_holders_agent_runs() {
+    const INIT: [&str; 4] = ["init", "n1", "n2", "n3"];
+    let cluster = Cluster::new(&[]).voters(3);
+    let mut agents = cluster.start::<4>();
+    voters(&agents[0], &INIT);
+    let api = Api::new(&agents[3].http);
+    assert_eq!(api.send("POST", LOCK, &claim(FIRST)).0, 200);
+    let group = api.get("/v1/voters")["group"].clone();
+    let await_attribute = |agent: &Agent| {
+        agent.wait_for("n4's group", |table| {
+            member(table, "n4")["attributes"]["_rumord.group"] == group
+        })
+    };
+    await_attribute(&agents[0]);
+    voters(&agents[0], &INIT);
+
+    // The holder outlives its agent, which then makes no lock request.
+    agents.iter_mut().for_each(Agent::kill);
+    agents[3] = cluster.launch(3, &[]);
+    for index in 0..3 {
+        fs::remove_dir_all(cluster.dir.path(&format!("n{}", index + 1))).unwrap();
+        let flags = ["--bind", &agents[index].gossip, "--join", &agents[3].gossip];
+        agents[index] = cluster.launch(index, &flags);
+    }
+    await_attribute(&agents[0]);
+
+    let group = group.as_str().unwrap();
+    let refusal = poll("the voters to be known", || {
+        let error = failed(&agents[0].command_line("voters init n1 n2 n3"), 1);
+        (!error.contains("is not a running member")).then_some(error)
+    });
+    assert!(refusal.contains("n4 has used"), "{refusal}");
+    assert!(
+        refusal.contains(&format!("--replaces {group}")),
+        "{refusal}"
+    );
+
+    voters(&agents[0], &[&INIT[..], &["--replaces", group]].concat());
+    poll("the wait for the old leases", || {
+        let answer = agents[3].post(LOCK, &claim(SECOND).to_string())?;
+        assert_eq!(answer.status, 503, "{}", answer.body);
+        answer.body.contains("waiting five minutes").then_some(())
+    });
+}
+
+#[test]
 fn bad_input_is_refused_and_unused_locks_leave_no_trace() {
     let dir = Dir::new();
     let agent = Agent::start("n1", &["--data-dir", &dir.path("n1")]);
@@ -200,7 +247,7 @@ fn a_voter_needs_a_data_directory_and_a_key() {
     let dir = Dir::new();
     let file = dir.path("rumord.toml");
     for (settings, missing) in [
-        ("voter = true", "data_dir"),
+        ("voter = true\ndata_dir = 'off'", "data_dir"),
         ("voter = true\ndata_dir = 'data'", "key_file"),
     ] {
         fs::write(&file, settings).unwrap();

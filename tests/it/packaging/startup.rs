@@ -97,6 +97,7 @@ fn check(dir: &Dir, drop_in: &str, file: &str, variables: &[(&str, &str)]) -> Ou
         .current_dir(dir.path(""));
     command
         .env("PATH", dir.path(""))
+        .env_remove(binary::IN_MEMORY.0)
         .envs(variables.iter().copied());
     command.run()
 }

@@ -10,7 +10,7 @@ use serde_json::Value;
 
 use crate::http::Client;
 use crate::usage::{cpu_ms, field};
-use crate::{Answer, BOUND, Dir, Lines, Process, binary, poll, watchdog};
+use crate::{Answer, BOUND, Dir, Lines, Process, binary, poll, release, watchdog};
 
 /// An agent that has not yet printed its `ready` line.
 pub struct Starting(Process);
@@ -145,6 +145,10 @@ impl Starting {
 fn wrapped(program: &[&str]) -> Command {
     let mut command = binary::isolated(program[0]);
     command.args(&program[1..]);
+    // 0.9.0 uses memory by default, and would take `off` for a directory.
+    if program.iter().any(|word| release::is_last_program(word)) {
+        command.env_remove(binary::IN_MEMORY.0);
+    }
     command
 }
 

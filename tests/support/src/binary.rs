@@ -6,6 +6,9 @@ use std::sync::LazyLock;
 
 use crate::Run;
 
+/// The variable that keeps agents out of the user's home. Set it again after `env_clear`.
+pub const IN_MEMORY: (&str, &str) = ("RUMORD_DEFAULT_DATA_DIR", "off");
+
 /// The path of the binary that Cargo built together with the running test or benchmark.
 /// `RUMORD_TEST_BIN` selects another one, such as that of a package.
 pub fn path() -> &'static str {
@@ -31,7 +34,8 @@ pub fn built(program: &str, package: &str) -> String {
     path.display().to_string()
 }
 
-/// A command for the binary, with no input and no inherited `RUMORD_` variables.
+/// A command for the binary, with no input and no inherited `RUMORD_` variables. An agent has no data
+/// directory unless the test gives it one.
 pub fn command() -> Command {
     isolated(path())
 }
@@ -51,6 +55,6 @@ pub fn isolated(program: &str) -> Command {
             command.env_remove(variable);
         }
     }
-    command.stdin(Stdio::null());
+    command.envs([IN_MEMORY]).stdin(Stdio::null());
     command
 }

@@ -11,6 +11,7 @@
 //! - Those agents also try no instance of a missing member, unless they have `--doubt-timeout`. A test in
 //!   which a node with that setting misses most members needs a namespace of its own, or registers only
 //!   loopback ports that it holds.
+//! - Agents keep their state in memory unless given `--data-dir`, and so never write to the user's home.
 //! - Agents log at `error` unless given `--log-level`. Failures and `--nocapture` print the logs.
 //! - 12 tests run at once (`RUST_TEST_THREADS`). Hold `cpu::heavy()` to load agents, and call
 //!   `cpu::background()` before long computations. List netns tests with client load in `loaded_cases`.

@@ -6,9 +6,18 @@ use crate::tools;
 
 /// The path of the last release's binary. Mark the test with `#[ignore = "needs the last release"]`.
 pub fn last_program() -> String {
-    let last = Release::ALL[Release::ALL.len() - 1];
-    let variable = format!("RUMORD_RELEASE_0_{}_BIN", last as u8);
+    let variable = last_variable();
     env::var(&variable).unwrap_or_else(|_| panic!("set {variable}=$(.ci/build-release)"))
+}
+
+/// Whether `program` is the last release's binary.
+pub(crate) fn is_last_program(program: &str) -> bool {
+    env::var(last_variable()).is_ok_and(|last| last == program)
+}
+
+fn last_variable() -> String {
+    let last = Release::ALL[Release::ALL.len() - 1];
+    format!("RUMORD_RELEASE_0_{}_BIN", last as u8)
 }
 
 /// A released version.

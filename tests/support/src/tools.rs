@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
-use crate::Run;
+use crate::{Run, binary};
 
 /// A file of the repository.
 pub fn repository(path: &str) -> String {
@@ -36,7 +36,7 @@ fn search_path() -> String {
 /// A command that is searched in the same directories as [`find`].
 pub fn command(program: &str) -> Command {
     let mut command = Command::new(program);
-    command.env("PATH", search_path());
+    command.env("PATH", search_path()).envs([binary::IN_MEMORY]);
     command
 }
 

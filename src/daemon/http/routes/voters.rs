@@ -119,7 +119,10 @@ fn init_doc() -> Operation {
         .description("Repeating the request is harmless, and finishes an interrupted one.")
         .body::<VotersInit>()
         .json::<Overview>(200, "The group has a leader.")
-        .error(409, "Another group exists, or a member cannot be a voter.")
+        .error(
+            409,
+            "Another group exists or an alive member has used one, or a member cannot be a voter.",
+        )
         .error(503, UNAVAILABLE)
 }
 

@@ -97,7 +97,7 @@ impl Gateway {
         Err(LockError::NotExecuted)
     }
 
-    /// The other groups that this agent, the founders or stopped voters remember. After two
+    /// The other groups that this agent, live members or stopped voters remember. After two
     /// recoveries they can differ, so `replaces` need only name one of them.
     async fn earlier_groups(&self, spec: &GroupSpec) -> Result<Vec<GroupId>, LockError> {
         let group = spec.id();
@@ -122,12 +122,28 @@ impl Gateway {
             }
         }
 
+        // Repeating the command for a group that has formed grants nothing new.
+        let has_formed = spec.founders.keys().all(|&voter| {
+            let mut advertised = peers.iter().map(|peer| &peer.advertisement);
+            advertised.any(|it| it.voter == voter && it.group == Some(group))
+        });
+        let shown = self.transport.shown_groups();
+        if !has_formed {
+            known.extend(shown.keys());
+        }
+
         known.remove(&group);
         let named = spec
             .replaces
             .filter(|id| known.contains(id) || ancestors.contains(id));
         match (known.first(), named) {
-            (Some(&other), None) => Err(already_exists(other)),
+            (Some(&other), None) => Err(match shown.get(&other) {
+                Some(member) => LockError::Refused(format!(
+                    "{member} has used another lock group, whose leases may still run: {}",
+                    already_exists(other)
+                )),
+                None => already_exists(other),
+            }),
             (None, _) => Ok(Vec::new()),
             (_, Some(named)) => Ok(known
                 .union(&ancestors)

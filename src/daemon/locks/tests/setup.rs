@@ -8,6 +8,7 @@ use super::client::{Client, claim};
 use super::world::{World, names, pause};
 use crate::daemon::locks::message::{Envelope, Request};
 use crate::daemon::locks::{GroupState, LockError, Role};
+use crate::daemon::mutex::locked;
 
 #[tokio::test(start_paused = true)]
 async fn exactly_one_of_two_overlapping_inits_succeeds() {
@@ -212,6 +213,13 @@ async fn a_second_recovery_needs_only_the_id_of_the_latest_group() {
     for host in 0..4 {
         assert_eq!(world.gateway(host).list().await, Err(LockError::Recovering));
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn init_can_be_repeated_although_a_member_shows_another_group() {
+    let world = World::with_group(0, 3).await;
+    locked(&world.hosts)[3].shown_group = "0123456789abcdef".parse().ok();
+    assert_eq!(world.gateway(0).init(&names(0..3), None, 0).await, Ok(()));
 }
 
 #[tokio::test(start_paused = true)]

@@ -11,12 +11,12 @@ use tokio::time::{Instant, sleep};
 
 use super::history::{Answer, Call, History};
 use crate::daemon::locks::format::Payload;
-use crate::daemon::locks::group::{Advertisement, VoterId};
+use crate::daemon::locks::group::{Advertisement, GroupId, VoterId};
 use crate::daemon::locks::message::{Envelope, RaftRequest, Reply, Request};
 use crate::daemon::locks::pin::GroupPin;
 use crate::daemon::locks::store::database::{Database, DatabaseError, Job, prepare};
 use crate::daemon::locks::timing::Timing;
-use crate::daemon::locks::transport::{Peer, PendingReply, Transport};
+use crate::daemon::locks::transport::{Peer, Pending, PendingReply, Transport};
 use crate::daemon::locks::voter::{Tuning, Voter};
 use crate::daemon::locks::{Command, Gateway, LockError, Role};
 use crate::daemon::mutex::locked;
@@ -34,6 +34,7 @@ pub(super) struct Host {
     pub(super) voter: Option<Arc<Voter>>,
     advertisement: Option<Advertisement>,
     pin: Arc<GroupPin>,
+    pub(super) shown_group: Option<GroupId>,
     /// Only hosts on the same side can talk.
     pub(super) side: u64,
     /// Messages from and to the host are held back.
@@ -88,6 +89,7 @@ impl World {
             voter: None,
             advertisement: None,
             pin: Arc::new(GroupPin::new(None)),
+            shown_group: None,
             side: 0,
             is_paused: false,
             delay: 0,
@@ -417,6 +419,21 @@ impl Transport for Link {
             })
         };
         hosts.iter_mut().enumerate().filter_map(peer).collect()
+    }
+
+    fn show_group(&self, group: GroupId) -> Pending<'_> {
+        locked(&self.world.hosts)[self.from].shown_group = Some(group);
+        Box::pin(async {})
+    }
+
+    fn shown_groups(&self) -> BTreeMap<GroupId, String> {
+        let hosts = locked(&self.world.hosts);
+        let own_side = hosts[self.from].side;
+        let shown = |(number, host): (usize, &Host)| {
+            let is_live = host.voter.is_some() && host.side == own_side;
+            Some((host.shown_group.filter(|_| is_live)?, format!("n{number}")))
+        };
+        hosts.iter().enumerate().filter_map(shown).collect()
     }
 
     fn timing(&self) -> Timing {

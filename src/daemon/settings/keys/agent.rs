@@ -66,12 +66,16 @@ pub(super) static KEYS: &[Key] = &[
         name: "data_dir",
         value_name: "DIR",
         heading: NODE,
-        help: "Directory that stores the node's identity, known members and events across \
-               restarts. Without it, state is kept in memory",
+        help: "Directory that stores the node's identity, known members, services and events \
+               across restarts, or off to keep them only in memory. Defaults to \
+               rumord/CLUSTER/NAME in $XDG_STATE_HOME or ~/.local/state",
         kind: Kind::Text,
         example: "/var/lib/rumord",
         default: |_| None,
-        set: |settings, text| put(&mut settings.data_dir, text),
+        set: |settings, text| {
+            settings.set_data_dir(Text::read(text)?);
+            Ok(())
+        },
     },
     Key {
         name: "voter",

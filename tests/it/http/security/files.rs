@@ -90,6 +90,7 @@ pub(super) fn program(arguments: &[&str], variables: &[(&str, &str)]) -> Output 
     binary::command()
         .args(arguments)
         .env_clear()
+        .envs([binary::IN_MEMORY])
         .envs(variables.iter().copied())
         .run()
 }

@@ -38,6 +38,7 @@ fn shell(dir: &Dir, script: &str) -> Command {
         .args(["-c", script])
         .current_dir(dir)
         .env_clear()
+        .envs([binary::IN_MEMORY])
         .env("PATH", path);
     command
 }

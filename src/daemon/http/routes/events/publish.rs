@@ -97,7 +97,7 @@ pub(crate) async fn publish(
 pub(crate) fn publish_doc() -> Operation {
     Operation::new("publishEvent", "Send an event to all members")
         .description(
-            "The event is in this node's log, and on disk with --data-dir, before the \
+            "The event is in this node's log, and in its data directory, before the \
                       response is sent. An at-least-once event is retried until every alive \
                       member acknowledges it, and is retained for dead members; GET \
                       /v1/events/{id} shows the progress. An at-most-once event is gossiped a \

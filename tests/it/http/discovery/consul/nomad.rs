@@ -48,7 +48,12 @@ fn nomad_deploys_and_stops_a_job_with_a_service() {
         let second = 1_000_000_000;
         let check =
             json!({"Type": "http", "Path": "/livez", "Interval": second, "Timeout": second});
-        let server = ["agent", "--bind=127.0.0.1:0", "--http=${NOMAD_ADDR_http}"];
+        let server = [
+            "agent",
+            "--data-dir=off",
+            "--bind=127.0.0.1:0",
+            "--http=${NOMAD_ADDR_http}",
+        ];
         let job = json!({"Job": {"ID": "shop", "TaskGroups": [{
             "Name": "web",
             "Update": {"MinHealthyTime": second},
