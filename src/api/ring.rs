@@ -5,10 +5,11 @@ use std::net::SocketAddr;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use super::Maintenance;
 use super::schema::{one_of, schemas};
 
 #[derive(Serialize, Deserialize, Debug, ToSchema)]
-pub(crate) struct Owners {
+pub(crate) struct Owners<'a> {
     pub(crate) key: String,
     /// The table's fingerprint. Nodes with the same fingerprint return the same owners.
     #[schema(pattern = "^[0-9a-f]{16}$")]
@@ -17,11 +18,11 @@ pub(crate) struct Owners {
     /// The number of eligible members.
     pub(crate) members: usize,
     /// The primary owner, followed by the replicas.
-    pub(crate) owners: Vec<Owner>,
+    pub(crate) owners: Vec<Owner<'a>>,
 }
 
 #[derive(Serialize, Deserialize, Debug, ToSchema)]
-pub(crate) struct Owner {
+pub(crate) struct Owner<'a> {
     pub(crate) name: String,
     /// The gossip address.
     #[schema(value_type = Option<String>, required)]
@@ -29,6 +30,9 @@ pub(crate) struct Owner {
     /// A suspect member keeps its keys. An owner is `dead` only if this node is isolated.
     #[schema(value_type = OwnerStatus)]
     pub(crate) status: String,
+    /// The member's maintenance window. It keeps its keys meanwhile, even if its host is off.
+    #[schema(required)]
+    pub(crate) maintenance: Option<Maintenance<'a>>,
     /// The member's `zone` tag.
     #[schema(required)]
     pub(crate) zone: Option<String>,

@@ -37,7 +37,7 @@ fn read(operation: &str, body: &Value) -> Option<serde_json::Result<()>> {
         "getMember" => read_as::<Member<'_>>(body),
         "getPaths" => read_as::<Paths>(body),
         "getReachability" => read_as::<Reachability>(body),
-        "getRing" => read_as::<Owners>(body),
+        "getRing" => read_as::<Owners<'_>>(body),
         "getSelf" => read_as::<AgentInfo<'_>>(body),
         "join" => read_as::<JoinResults>(body),
         "leave" => read_as::<LeaveResult>(body),

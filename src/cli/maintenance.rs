@@ -20,7 +20,8 @@ const CONVERGENCE_WAIT: Duration = Duration::from_secs(5);
 /// Subcommands of `rumord maintenance`.
 #[derive(Subcommand, Debug)]
 pub(super) enum Command {
-    /// Start maintenance: the node is excluded from service discovery and is not declared dead
+    /// Start maintenance: the node is excluded from service discovery and is not declared dead, but
+    /// keeps its keys on the ring
     #[command(alias = "enable")]
     On(OnArguments),
     /// End maintenance early
@@ -34,7 +35,7 @@ pub(super) enum Command {
 pub(super) struct OnArguments {
     #[command(flatten)]
     target: Target,
-    /// Duration, such as 60s or 2h, up to 24h. An unannounced restart also ends maintenance
+    /// Duration, such as 60s or 2h, up to 24h. A leave or a reboot also ends maintenance
     #[arg(long = "for", value_name = "DURATION", value_parser = super::input::duration)]
     duration: Duration,
     /// Reason to show to other operators

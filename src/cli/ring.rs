@@ -46,7 +46,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let client = arguments.target.client()?;
     let query = arguments.query(&tags, |key| client.is_tag_key(key));
     let body: Value = client.get_blocking(&path, &query, Duration::ZERO)?;
-    let ring: Owners = read(&body)?;
+    let ring: Owners<'_> = read(&body)?;
     if ring.owners.is_empty() {
         let hint = tag_filter::hint(&tags);
         let hint = hint.as_deref().unwrap_or(match arguments.service {
@@ -88,7 +88,7 @@ impl Arguments {
     }
 }
 
-fn text(ring: &Owners, members: &[Member]) -> String {
+fn text(ring: &Owners<'_>, members: &[Member]) -> String {
     let heading = ["OWNER", "ADDRESS", "SERVICE", "STATUS", "ZONE", ""];
     let mut rows = vec![heading.map(str::to_owned)];
     rows.extend(ring.owners.iter().map(|owner| {

@@ -20,7 +20,10 @@ type Tags = BTreeMap<String, String>;
 
 /// Subcommands of `rumord tags`.
 #[derive(Subcommand, Debug)]
-#[command(after_help = "Without --persist, changes last until the agent restarts.")]
+#[command(
+    after_help = "Changes survive a crash or an announced restart of the agent. Without --persist, a leave or a \
+reboot ends them. The change of a tag also ends when its configured value changes."
+)]
 pub(super) enum Command {
     /// Add or update tags, keeping the others
     #[command(alias = "add")]
@@ -39,7 +42,7 @@ pub(super) struct SetArguments {
     /// Tags to set. A bare key has an empty value
     #[arg(required = true, value_name = "KEY[=VALUE]")]
     tags: Vec<String>,
-    /// Save the resulting tags in the agent's data directory
+    /// Keep the resulting tags after a leave or a reboot
     #[arg(long)]
     persist: bool,
     /// Output format
@@ -55,7 +58,7 @@ pub(super) struct UnsetArguments {
     /// Keys of the tags to remove
     #[arg(required = true, value_name = "KEY", value_delimiter = ',')]
     keys: Vec<String>,
-    /// Save the resulting tags in the agent's data directory
+    /// Keep the resulting tags after a leave or a reboot
     #[arg(long)]
     persist: bool,
     /// Output format

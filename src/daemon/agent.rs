@@ -73,7 +73,7 @@ pub(crate) async fn run(
     let locks = super::locks::Service::start(&node, &settings, &metrics).await;
 
     let running = Running::new(reread, &settings, node.snapshot().node.bound, &bound);
-    let (restarter, restarts) = Restarter::new(running.clone(), registry.clone()).await;
+    let (restarter, restarts) = Restarter::new(running.clone(), registry.clone());
     let (inbox, reloads) = Inbox::new(requests.reloads(), &settings);
     let mut reloading = serve_sockets(&settings, &bound, (&reloads, &credentials));
 
@@ -325,7 +325,7 @@ async fn start_node(
         doubt_timeout: settings.doubt_timeout,
         expects_scale_downs: settings.restart_on_sigterm,
         dedicated_thread: true,
-        maintenance: restored.window.as_ref().map(|window| window.lease()),
+        maintenance: restored.window(),
         join_command: settings.join_command.clone(),
         host: None,
     };

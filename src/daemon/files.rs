@@ -57,6 +57,16 @@ pub(super) fn restrict_permissions(path: &Path) {
     }
 }
 
+/// Reads a file that the agent itself maintains, if it exists, and restricts it to its owner.
+#[cfg(feature = "daemon")]
+pub(super) fn read_private(path: &Path) -> io::Result<Option<Vec<u8>>> {
+    restrict_permissions(path);
+    match fs::read(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        result => result.map(Some),
+    }
+}
+
 pub(super) fn own_user() -> u32 {
     rustix::process::geteuid().as_raw()
 }

@@ -5,9 +5,9 @@
 //!                                  runners ─►  └─► saver ─► files
 //! ```
 //!
-//! One task owns the state. An addition that changes the saved registrations is written before it
+//! One task owns the state. An addition that changes the persistent registrations is written before it
 //! is applied, so nothing is ever rolled back. Any other change takes effect at once, even if the
-//! disk is full or hangs, so that an instance can always be drained.
+//! disk is full or hangs, so that an instance can always be drained. [`saved`] lists what the next start restores.
 //!
 //! Changes that share a [key](keys) take effect in their order of arrival, so a change waits behind
 //! the additions of its keys that are being written. A drain that can apply does not wait. It becomes
@@ -21,24 +21,26 @@ mod edit;
 mod error;
 mod files;
 mod handle;
-mod handover;
 mod keys;
+mod legacy;
 mod mailbox;
 mod overflow;
 mod owner;
+mod reserve;
 mod restore;
 mod runners;
 mod saved;
 mod saver;
 mod state;
+mod tags;
 #[cfg(test)]
 mod tests;
+mod window;
 
 pub(crate) use self::definition::{Definition, Definitions, ServiceSpec, TagsSpec};
 pub(crate) use self::edit::Precondition;
 pub(crate) use self::error::RegistryError;
 pub(crate) use self::handle::{Registration, Registry};
-pub(crate) use self::handover::{Handover, Window};
 pub(crate) use self::restore::{DataDir, Restored};
 pub(crate) use self::saved::FILE_NAME;
-pub(crate) use self::state::Origin;
+pub(crate) use self::state::{Departure, Origin};

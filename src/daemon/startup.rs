@@ -21,6 +21,7 @@ use super::settings::AgentConfig;
 use super::store::{SqliteStore, StoreError};
 use crate::member::{Generation, Keyring, Metadata, NodeId};
 use crate::node::StartError;
+use crate::system::host::boot_id;
 
 /// Whether any address accepts writes.
 pub(super) fn decide_writes(settings: &AgentConfig) -> Result<Writes, RunError> {
@@ -54,10 +55,11 @@ pub(super) fn restore_services(
     settings: &AgentConfig,
     store: &SqliteStore,
 ) -> Result<(Restored, Metadata), RunError> {
+    let boot = boot_id();
     let data_dir = settings.data_dir.as_deref().map(|path| DataDir {
         path,
         previous: store.previous_generation,
-        generation: store.generation(),
+        boot: boot.as_deref(),
     });
     let definitions = valid_definitions(settings)?;
     let dir = data_dir.map_or(Path::new(""), |dir| dir.path);

@@ -37,7 +37,8 @@ pub(in crate::cli) struct Arguments {
     /// Metadata entry. May be repeated
     #[arg(long, value_name = "KEY=VALUE")]
     meta: Vec<String>,
-    /// Save the registration in the agent's data directory
+    /// Keep the instance after a leave or a reboot. Otherwise it survives only a crash or an announced
+    /// restart of the agent
     #[arg(long)]
     persist: bool,
     /// Output format

@@ -3,7 +3,7 @@
 //! The agent answers lookups until it exits, although `/readyz` fails.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use tokio::task::JoinSet;
 
@@ -13,7 +13,7 @@ use crate::daemon::catalog::Views;
 use crate::daemon::http::RestartReply;
 use crate::daemon::process::signals::{Request, Requests};
 use crate::daemon::process::supervisor::Supervisor;
-use crate::daemon::registry::Registry;
+use crate::daemon::registry::{Departure, Registry};
 use crate::daemon::settings::AgentConfig;
 use crate::daemon::store::SqliteStore;
 use crate::member::Status;
@@ -142,6 +142,7 @@ impl Serving {
             }
             Cause::Signal(request) => {
                 tracing::info!(cause = request.as_str(), "leaving");
+                self.registry.begin_leave().await;
                 announce("leave", node.leave(), limit).await;
             }
             Cause::Restart(reply) => {
@@ -164,10 +165,21 @@ impl Serving {
         }
         drop(self.names);
 
-        if is_restart && !has_left(node) {
-            self.restarter.hand_over(node).await;
+        let departure = if has_left(node) {
+            Departure::Leave
+        } else if is_restart {
+            Departure::Restart(SystemTime::now())
+        } else {
+            Departure::Stop
+        };
+        if matches!(departure, Departure::Restart(_)) && !self.registry.is_persistent() {
+            tracing::warn!(
+                "the restart loses check states, registrations and maintenance; start the agent \
+                 with --data-dir to keep them"
+            );
         }
-        self.registry.flush().await;
+        self.registry.flush(departure).await;
+
         let store = self.store;
         // Closing blocks on the disk. A panic has already been printed by its thread.
         let _ = tokio::task::spawn_blocking(move || store.close()).await;

@@ -25,6 +25,11 @@ pub(crate) enum RegistryError {
     DuplicateCheck(String),
     #[error("cannot write {} ({source}); check the disk space and permissions", path.display())]
     Save { path: PathBuf, source: io::Error },
+    /// The disk is full, and the reserve could not take the state either.
+    #[error("cannot write {} (the disk is full); free some space", path.display())]
+    NoRoom { path: PathBuf },
+    #[error("the drain is in effect, but a restart would end it: {0}, and repeat the request")]
+    UnsavedDrain(Arc<RegistryError>),
     #[error("the disk of the data directory is not responding; check it and register again")]
     DiskTimeout,
     #[error("too many changes of services and checks are waiting; retry later")]

@@ -1,8 +1,8 @@
 //! Reads and writes the registry's files, which are private because checks may hold credentials.
 //!
-//! `services.json` holds everything. When it is large and only a few TTL states have changed, they
-//! go to `services.reports.json` instead. That file names the digest of the `services.json` that it
-//! amends, so any rewrite makes it obsolete. A shutdown rewrites it, so that a copy of that one file is complete.
+//! `services.json` holds everything, and is replaced atomically. A record in the [reserve](super::reserve) amends it
+//! in two cases: if it is large and only a few TTL states have changed, and if it cannot be replaced, as on a full
+//! disk. A shutdown rewrites it, so that a copy of that one file is complete.
 
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
@@ -12,69 +12,78 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
 use super::error::RegistryError;
+use super::legacy;
+use super::reserve::Reserve;
 use super::saved::{FILE_NAME, Reports, Saved};
-use crate::daemon::files::{PRIVATE, restrict_permissions, write_atomically};
+use crate::daemon::digest::Sum;
+use crate::daemon::files::{PRIVATE, read_private, write_atomically};
+use crate::member::Generation;
 
-const REPORTS_FILE_NAME: &str = "services.reports.json";
 /// Rewriting a file of up to this size costs no more than amending it.
 const BLOCK_BYTES: usize = 4096;
 
-/// The contents of the reports file.
+/// A record in the reserve.
 #[derive(Serialize, Deserialize)]
-struct Amendment {
-    amends: [u8; 32],
-    reports: Reports,
+#[serde(rename_all = "lowercase")]
+enum Amendment {
+    Reports(Reports),
+    Everything(Box<Saved>),
 }
 
 /// The files and what they hold.
 pub(super) struct Files {
     dir: PathBuf,
+    reserve: Reserve,
     base: Saved,
-    /// The digest of `services.json`, if it may be amended.
-    digest: Option<[u8; 32]>,
     /// The TTL states that supersede those of `base`.
     amended: Reports,
-    /// Whether the last write failed. It may still have replaced its file.
-    has_failed: bool,
+    /// The digest and the size of `services.json`.
+    digest: Sum,
+    size: usize,
+    /// Whether the next save rewrites `services.json` in any case, because it may not hold `base`.
+    pub(super) must_rewrite: bool,
 }
 
 impl Files {
-    /// Reads the files that exist. A damaged `services.json` is renamed, so that the agent can start.
-    pub(super) fn open(dir: &Path) -> io::Result<Self> {
+    /// Reads the files, and creates those that are missing. A damaged `services.json` is renamed, so that the
+    /// agent can start. `previous` is the generation of the last run.
+    pub(super) fn open(dir: &Path, previous: Option<Generation>) -> io::Result<Self> {
+        let path = dir.join(FILE_NAME);
+        let bytes = read_private(&path)?;
+        let parsed = match bytes.as_deref().map(serde_json::from_slice).transpose() {
+            Ok(parsed) => parsed,
+            Err(error) => move_aside(&path, &error).map(|()| None)?,
+        };
+        let bytes = bytes.unwrap_or_default();
+
+        let digest = digest(&bytes);
+        let (reserve, record) = Reserve::open(dir, &digest);
         let mut files = Files {
             dir: dir.to_owned(),
-            base: Saved::default(),
-            digest: None,
+            reserve,
+            must_rewrite: parsed.is_none(),
+            base: parsed.unwrap_or_default(),
             amended: Reports::new(),
-            has_failed: false,
+            digest,
+            size: bytes.len(),
         };
-        let path = dir.join(FILE_NAME);
-        let Some(bytes) = read(&path)? else {
-            return Ok(files);
-        };
-        match serde_json::from_slice(&bytes) {
-            Ok(saved) => files.base = saved,
-            Err(error) => move_aside(&path, &error)?,
-        }
-        if let Some(text) = read(&dir.join(REPORTS_FILE_NAME))? {
-            match serde_json::from_slice(&text) {
-                Ok(Amendment { amends, reports }) if amends == digest(&bytes) => {
-                    files.amended = reports;
-                }
-                Ok(_) => {}
-                Err(error) => tracing::warn!(
-                    %error,
-                    "{REPORTS_FILE_NAME} is damaged; report the state of TTL checks again"
-                ),
+        files.must_rewrite |= legacy::merge(dir, previous, &digest, &mut files.base);
+
+        // Failed writes do not stop the start. The saver repeats and reports them.
+        match record.and_then(|body| serde_json::from_slice(&body).ok()) {
+            Some(Amendment::Reports(reports)) => files.amended = reports,
+            Some(Amendment::Everything(saved)) => {
+                files.base = *saved;
+                files.must_rewrite = true;
             }
+            None if files.must_rewrite => drop(files.rewrite(files.contents())),
+            None => files.must_rewrite = files.reserve.allocate(files.size).is_err(),
         }
         Ok(files)
     }
 
     pub(super) fn check(dir: &Path) -> io::Result<()> {
-        [FILE_NAME, REPORTS_FILE_NAME]
-            .iter()
-            .try_for_each(|name| read(&dir.join(name)).map(drop))
+        read_private(&dir.join(FILE_NAME)).map(drop)
     }
 
     pub(super) fn contents(&self) -> Saved {
@@ -84,48 +93,87 @@ impl Files {
     }
 
     /// Makes `saved` durable, in `services.json` alone if `is_final`. Writes nothing if it already is.
-    pub(super) fn save(&mut self, saved: Saved, is_final: bool) -> Result<(), RegistryError> {
-        let reports = saved.reports_since(&self.base).filter(|_| !self.has_failed);
-        match (reports, self.digest.filter(|_| !is_final)) {
-            (Some(reports), _) if reports.is_empty() && self.amended.is_empty() => {}
-            (Some(reports), Some(_)) if reports == self.amended => {}
-            (Some(reports), Some(amends)) if reports.len() <= saved.reports.len() / 2 => {
-                let amendment = Amendment { amends, reports };
-                self.write(REPORTS_FILE_NAME, &amendment)?;
-                self.amended = amendment.reports;
+    ///
+    /// If that fails, the reserve gets `in_effect`, which lacks the additions that the failure refuses.
+    pub(super) fn save(
+        &mut self,
+        saved: Saved,
+        in_effect: Saved,
+        is_final: bool,
+    ) -> Result<(), RegistryError> {
+        if self.save_reports(&saved, is_final) {
+            return Ok(());
+        }
+        let Err(source) = self.rewrite(saved) else {
+            return Ok(());
+        };
+
+        let path = self.dir.join(FILE_NAME);
+        let is_full = matches!(
+            source.kind(),
+            io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded
+        );
+        match self.amend(&Amendment::Everything(Box::new(in_effect))) {
+            // If this fails too, the record still outlasts the process.
+            Ok(written) => drop(self.reserve.sync(&written)),
+            Err(_) if is_full => return Err(RegistryError::NoRoom { path }),
+            Err(_) => {}
+        }
+        Err(RegistryError::Save { path, source })
+    }
+
+    /// Saves `saved` without a rewrite if few TTL states have changed, and nothing else. Returns whether it has.
+    fn save_reports(&mut self, saved: &Saved, is_final: bool) -> bool {
+        let reports = saved.reports_since(&self.base);
+        let Some(reports) = reports.filter(|_| !self.must_rewrite) else {
+            return false;
+        };
+        if reports == self.amended {
+            return reports.is_empty() || !is_final;
+        }
+        if is_final || self.size <= BLOCK_BYTES || reports.len() > saved.reports.len() / 2 {
+            return false;
+        }
+
+        let written = self.amend(&Amendment::Reports(reports.clone()));
+        self.amended = reports;
+        written.and_then(|file| self.reserve.sync(&file)).is_ok()
+    }
+
+    fn amend(&self, amendment: &Amendment) -> io::Result<fs::File> {
+        let body = serde_json::to_vec(amendment)?;
+        self.reserve.write(&self.digest, &body)
+    }
+
+    fn rewrite(&mut self, mut saved: Saved) -> io::Result<()> {
+        self.must_rewrite = true;
+        saved.written = Some(SystemTime::now());
+        let bytes = serde_json::to_vec(&saved)?;
+        let path = self.dir.join(FILE_NAME);
+        if let Err(error) = write_atomically(&path, &bytes, PRIVATE) {
+            // Only the sync of the directory may have failed, after the file was replaced.
+            if let Ok(present) = fs::read(&path) {
+                self.digest = digest(&present);
             }
-            _ => {
-                let bytes = self.write(FILE_NAME, &saved)?;
-                // The file is usually absent, and is ignored if it remains.
-                let _ = fs::remove_file(self.dir.join(REPORTS_FILE_NAME));
-                self.digest = (bytes.len() > BLOCK_BYTES).then(|| digest(&bytes));
-                self.base = saved;
-                self.amended.clear();
-            }
+            return Err(error);
+        }
+
+        self.base = saved;
+        self.amended.clear();
+        self.digest = digest(&bytes);
+        self.size = bytes.len();
+        self.must_rewrite = false;
+
+        legacy::remove(&self.dir);
+        if let Err(error) = self.reserve.allocate(self.size) {
+            tracing::warn!(%error, "cannot reserve disk space for the state of services");
         }
         Ok(())
     }
-
-    /// Replaces the file `name` and returns the bytes written.
-    fn write(&mut self, name: &str, contents: &impl Serialize) -> Result<Vec<u8>, RegistryError> {
-        let path = self.dir.join(name);
-        let bytes = serde_json::to_vec(contents).map_err(io::Error::from);
-        let written = bytes.and_then(|it| write_atomically(&path, &it, PRIVATE).map(|()| it));
-        self.has_failed = written.is_err();
-        written.map_err(|source| RegistryError::Save { path, source })
-    }
 }
 
-fn digest(bytes: &[u8]) -> [u8; 32] {
+fn digest(bytes: &[u8]) -> Sum {
     Sha256::digest(bytes).into()
-}
-
-fn read(path: &Path) -> io::Result<Option<Vec<u8>>> {
-    restrict_permissions(path);
-    match fs::read(path) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        result => result.map(Some),
-    }
 }
 
 fn move_aside(path: &Path, error: &serde_json::Error) -> io::Result<()> {

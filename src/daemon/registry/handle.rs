@@ -8,16 +8,19 @@ use super::definition::{Definition, Definitions, standalone_id};
 use super::edit::{Edit, Edited, Kind, Precondition};
 use super::error::RegistryError;
 use super::keys::{self, Key, Keys};
-use super::mailbox::{Inbox, Mailbox, Reply, Report, Request};
+use super::mailbox::{
+    Inbox, Mailbox, Reply, Report, Request, SAVE_TIMEOUT, Saving, Written, await_write,
+};
 use super::owner::{self, Publication};
 use super::restore::Restored;
-use super::state::{Origin, State};
+use super::state::{Departure, Origin, State};
+use super::window::Window;
 use crate::daemon::checks::{Check, Outcome};
 use crate::daemon::credentials::scope::Scopes;
-use crate::member::{Attribute, ServiceChange, ServiceInstance, ServiceSet, Tags};
-use crate::node::Expected;
+use crate::member::{ServiceChange, ServiceInstance, ServiceSet, Tags};
+use crate::node::{Expected, Node};
 
-/// Timeout for the final write at shutdown.
+/// Timeout for the writes before a restart and at shutdown.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(5);
 /// The capacities of the two mailboxes.
 const ADDITIONS_BYTES_MAX: u32 = 4 << 20;
@@ -203,6 +206,7 @@ impl Registry {
         let scopes = self.scopes.clone();
         let bytes = service.iter().chain(&reason).map(String::len).sum();
         let key = service.as_deref().map(Key::instance);
+        let is_drain = reason.is_some();
         let edit = self.edit(Kind::Drain, key, move |state| {
             state.may_set_maintenance(&scopes, service.as_deref())?;
             match &service {
@@ -211,7 +215,14 @@ impl Registry {
             }
             Ok(())
         });
-        self.submit(Some(bytes), edit).await.map(drop)
+
+        let request = |reply| Request::Edit(edit, reply);
+        match self.updates.ask_and_save(Some(bytes), request).await? {
+            (_, Err(error)) if is_drain && matches!(*error, RegistryError::NoRoom { .. }) => {
+                Err(RegistryError::UnsavedDrain(error))
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Sets the state of a TTL check and restarts its TTL. A change is published first, and saved
@@ -233,15 +244,47 @@ impl Registry {
         self.updates.ask(Some(bytes), request).await
     }
 
-    /// Saves the changes whose write is still delayed.
-    pub(crate) async fn flush(&self) {
-        if let Ok(mut saving) = self.updates.ask(None, Request::Flush).await
-            && tokio::time::timeout(FLUSH_TIMEOUT, saving.changed())
-                .await
-                .is_err()
-        {
-            tracing::warn!("timed out saving the state of services at shutdown");
-        }
+    /// Saves the current tags and maintenance window of `node` as transient state, if the disk works.
+    pub(crate) async fn save_metadata(&self, node: &Node) {
+        let node = node.clone();
+        // The owner reads them, so that concurrent requests cannot save an older version last.
+        let saving = self.note(move |state| {
+            let snapshot = node.snapshot();
+            if let Some(own) = snapshot.member(snapshot.local.as_str())
+                && let Some(metadata) = &own.metadata
+            {
+                state.tags.set(&metadata.user_tags());
+                state.window = Window::of(own);
+            }
+        });
+        // The saver reports a failure, and retries.
+        let _ = await_write(saving.await, SAVE_TIMEOUT).await;
+    }
+
+    /// Checks that the state can be saved.
+    pub(crate) async fn check_disk(&self) -> Written {
+        let saving = self.updates.ask(None, Request::Rewrite).await?;
+        await_write(saving, FLUSH_TIMEOUT).await
+    }
+
+    /// Ends the transient state, even if the process is killed during its leave. Does not wait for the disk.
+    pub(crate) async fn begin_leave(&self) {
+        self.note(|state| state.departure = Some(Departure::Leave))
+            .await;
+    }
+
+    /// Saves the state for the next start. A leave that has begun overrides `departure`.
+    pub(crate) async fn flush(&self, departure: Departure) {
+        let saving = self.note(move |state| {
+            state.departure.get_or_insert(departure);
+        });
+        // A failure has been logged.
+        let _ = await_write(saving.await, FLUSH_TIMEOUT).await;
+    }
+
+    async fn note(&self, change: impl FnOnce(&mut State) + Send + 'static) -> Option<Saving> {
+        let request = |reply| Request::Note(Box::new(change), reply);
+        self.updates.ask(None, request).await.ok()?
     }
 
     /// Applies the differences between the `old` and `new` settings, and restores what is missing.
@@ -255,17 +298,11 @@ impl Registry {
         self.submit(None, edit).await.map(drop)
     }
 
-    /// Saves the differences between `tags` and the configured tags for the next start.
-    pub(crate) async fn save_tags(&self, tags: Tags) -> Result<(), RegistryError> {
+    /// Makes the differences between `tags` and the configured tags persistent.
+    pub(crate) async fn persist_tags(&self, tags: Tags) -> Result<(), RegistryError> {
         let bytes = tags_bytes(&tags);
         let edit = self.edit(Kind::Addition, [Key::Tags], move |state| {
-            let configured = &state.configured_tags;
-            state.tag_overrides = (tags.keys().chain(configured.keys()))
-                .filter(|key| {
-                    tags.get(*key) != configured.get(*key) && !Attribute::is_reserved(key)
-                })
-                .map(|key| (key.clone(), tags.get(key).cloned()))
-                .collect();
+            state.tags.persist(&tags);
             Ok(())
         });
         self.submit(Some(bytes), edit).await.map(drop)
@@ -274,10 +311,7 @@ impl Registry {
     /// Records the reloaded tags. A tag that has changed in the settings loses its saved value.
     pub(crate) async fn reload_tags(&self, tags: Tags) -> Result<(), RegistryError> {
         let edit = self.edit(Kind::Update, [Key::Tags], move |state| {
-            state
-                .tag_overrides
-                .retain(|key, _| state.configured_tags.get(key) == tags.get(key));
-            state.configured_tags.clone_from(&tags);
+            state.tags.configure(tags.clone());
             Ok(())
         });
         self.submit(None, edit).await.map(drop)

@@ -17,7 +17,7 @@ use crate::node::{RegisterError, Stopped};
 /// The cost of a request besides its content.
 const REQUEST_BYTES: usize = 1024;
 /// How long a reply waits for its change to be saved.
-const SAVE_TIMEOUT: Duration = Duration::from_secs(3);
+pub(super) const SAVE_TIMEOUT: Duration = Duration::from_secs(3);
 
 pub(super) enum Request {
     Edit(Edit, Reply<Edited>),
@@ -25,14 +25,17 @@ pub(super) enum Request {
     Report(Edit, Report, Reply<()>),
     List(Reply<Arc<ServiceSet>>),
     Read(Box<dyn FnOnce(&State) + Send>),
-    Flush(Reply<Saving>),
+    /// A change that needs no publication, and is saved at once.
+    Note(Box<dyn FnOnce(&mut State) + Send>, Reply<Option<Saving>>),
+    /// A write even if nothing has changed, which tests the disk.
+    Rewrite(Reply<Option<Saving>>),
 }
 
 impl Request {
     fn edit(&self) -> Option<&Edit> {
         match self {
             Request::Edit(edit, _) | Request::Report(edit, ..) => Some(edit),
-            Request::List(_) | Request::Read(_) | Request::Flush(_) => None,
+            Request::List(_) | Request::Read(_) | Request::Note(..) | Request::Rewrite(_) => None,
         }
     }
 
@@ -48,8 +51,22 @@ impl Request {
 /// Records a TTL report, and returns whether that has changed the check's state.
 pub(super) type Report = Arc<dyn Fn(&mut State) -> Result<bool, RegistryError> + Send + Sync>;
 
-/// Closes when a write has ended.
-pub(super) type Saving = watch::Receiver<()>;
+/// The result of a write.
+pub(super) type Written = Result<(), Arc<RegistryError>>;
+/// Receives the result when a write has ended.
+pub(super) type Saving = watch::Receiver<Written>;
+
+/// Waits for the write, if there is one, for at most `limit`.
+pub(super) async fn await_write(saving: Option<Saving>, limit: Duration) -> Written {
+    let Some(mut saving) = saving else {
+        return Ok(());
+    };
+    if timeout(limit, saving.changed()).await.is_err() {
+        tracing::warn!("the disk is not responding; the state of services is not saved yet");
+        return Err(Arc::new(RegistryError::DiskTimeout));
+    }
+    saving.borrow().clone()
+}
 
 type Respond<T> = Box<dyn FnOnce(Result<T, RegistryError>, Option<Saving>) + Send + Sync>;
 
@@ -141,6 +158,16 @@ impl Mailbox {
         bytes: Option<usize>,
         request: impl FnOnce(Reply<T>) -> Request,
     ) -> Result<T, RegistryError> {
+        let (value, _) = self.ask_and_save(bytes, request).await?;
+        Ok(value)
+    }
+
+    /// Like [`ask`](Self::ask), but also returns the result of the write that the reply has waited for.
+    pub(super) async fn ask_and_save<T: Send + 'static>(
+        &self,
+        bytes: Option<usize>,
+        request: impl FnOnce(Reply<T>) -> Request,
+    ) -> Result<(T, Written), RegistryError> {
         let admit = |bytes| {
             let cost = u32::try_from(REQUEST_BYTES + bytes).unwrap_or(u32::MAX);
             Arc::clone(&self.free).try_acquire_many_owned(cost.min(self.capacity))
@@ -156,11 +183,7 @@ impl Mailbox {
         // If the owner has stopped, `reply` reports that.
         let _ = self.requests.send(request(Reply { respond, share }));
         let (result, saving) = reply.await.map_err(|_| RegisterError::from(Stopped))?;
-        if let Some(mut saving) = saving
-            && timeout(SAVE_TIMEOUT, saving.changed()).await.is_err()
-        {
-            tracing::warn!("the disk is not responding; the state of services will be saved later");
-        }
-        result
+        let written = await_write(saving, SAVE_TIMEOUT).await;
+        Ok((result?, written))
     }
 }

@@ -14,14 +14,19 @@ use super::state::{Origin, Output, State};
 use crate::member::{self, Tags};
 
 /// Returns as much of `restored` as fits. `configured` has only the settings, which are known to fit.
-pub(super) fn fit(mut restored: State, configured: State, data_dir: &Path) -> io::Result<State> {
+pub(super) fn fit(
+    mut restored: State,
+    mut configured: State,
+    data_dir: &Path,
+) -> io::Result<State> {
     if make_room(&mut restored) {
         return Ok(restored);
     }
     let path = data_dir.join(FILE_NAME);
     let copy = path.with_extension("json.oversized");
     fs::copy(path, &copy)?;
-    restored.tag_overrides.clear();
+    restored.tags = configured.tags.clone();
+    configured.window.clone_from(&restored.window);
     let (state, dropped) = match make_room(&mut restored) {
         true => (restored, "the saved tags"),
         false => (configured, "the saved tags, services and checks"),
@@ -35,13 +40,13 @@ pub(super) fn fit(mut restored: State, configured: State, data_dir: &Path) -> io
 
 /// Withholds saved instances until the rest fits, and returns whether it does.
 fn make_room(state: &mut State) -> bool {
-    let tags = state.tags();
+    let tags = state.tags.current();
     state.withheld.clear();
     if fits(state, &tags) {
         return true;
     }
     let instances = state.instances.iter();
-    let saved = instances.filter(|(_, local)| local.origin == Origin::Persistent);
+    let saved = instances.filter(|(_, local)| local.origin != Origin::Settings);
     let keys: Vec<String> = saved.map(|(key, _)| key.clone()).collect();
     let first_withheld = keys.partition_point(|last_kept| {
         let rest = keys.iter().filter(|key| *key > last_kept);

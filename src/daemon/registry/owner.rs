@@ -88,11 +88,12 @@ impl Owner {
                 reply.send(Ok(Arc::clone(self.listing.get_or_insert_with(list))), None);
             }
             Request::Read(read) => read(&self.state),
-            Request::Flush(reply) => {
-                if let Some(saver) = &mut self.saver {
-                    saver.is_final = true;
-                    reply.send(Ok(saver.schedule(Duration::ZERO)), None);
-                }
+            Request::Note(change, reply) => {
+                change(&mut self.state);
+                reply.send(Ok(self.note_change(true)), None);
+            }
+            Request::Rewrite(reply) => {
+                reply.send(Ok(self.saver.as_mut().map(Saver::rewrite)), None)
             }
         }
     }
@@ -120,8 +121,15 @@ impl Owner {
             Err(error) => return reply.send(Err(error), None),
         };
 
-        let needs_disk = self.saver.is_some()
-            && !Saved::of(&next).has_same_registrations(&Saved::of(&self.state));
+        let mut needs_disk = false;
+        let mut is_unsaved = false;
+        if let Some(saver) = &self.saver {
+            let (old, new) = (Saved::of(&self.state), Saved::of(&next));
+            needs_disk = !new.has_same_persistent_state(&old);
+            // After a failed write, a request that changes nothing may repeat one that is not saved.
+            is_unsaved = !new.has_same_registrations(&old) || saver.has_failed;
+        }
+
         let is_addition = match edit.kind {
             Kind::Addition => true,
             Kind::Replacement => !next.adds_program_to(&self.state),
@@ -150,7 +158,7 @@ impl Owner {
             edited.described.outcome = MetadataOutcome::Changed;
         }
 
-        let saving = self.note_change((needs_disk || is_behind) && result.is_ok());
+        let saving = self.note_change((is_unsaved || is_behind) && result.is_ok());
         reply.send(result, saving);
     }
 

@@ -5,18 +5,19 @@ use std::path::Path;
 
 use super::definition::Definitions;
 use super::files::Files;
-use super::handover::{Handover, Window};
 use super::overflow;
 use super::state::{Output, State};
 use crate::daemon::store::FailureReport;
-use crate::member::{self, Generation, Metadata, Tags};
+use crate::member::{self, Generation, Lease, Metadata, Tags};
 
-/// A data directory, with the generations of the last run that used it and of this one.
+/// A data directory, and the circumstances of this start.
 #[derive(Clone, Copy)]
 pub(crate) struct DataDir<'a> {
     pub(crate) path: &'a Path,
+    /// The generation of the last run that used the directory.
     pub(crate) previous: Option<Generation>,
-    pub(crate) generation: Generation,
+    /// The host's boot id, if it has one.
+    pub(crate) boot: Option<&'a [u8]>,
 }
 
 /// The registry's contents before the node starts.
@@ -25,14 +26,17 @@ pub(crate) struct Restored {
     pub(super) state: State,
     pub(super) files: Option<Files>,
     pub(in crate::daemon) failures: FailureReport,
-    /// The maintenance window that an announced restart interrupted.
-    pub(crate) window: Option<Window>,
 }
 
 impl Restored {
     /// Fails if [`load`](Self::load) could not read the files in `dir`.
     pub(crate) fn check(dir: &Path) -> io::Result<()> {
         Files::check(dir)
+    }
+
+    /// The rest of the maintenance window that the last run was in.
+    pub(crate) fn window(&self) -> Option<Lease> {
+        self.state.window.as_ref()?.remainder()
     }
 
     /// Combines the settings with the contents of `data_dir`. The returned metadata has the tags
@@ -46,22 +50,24 @@ impl Restored {
         state
             .configure(&Definitions::default(), definitions)
             .map_err(io::Error::other)?;
-        let files = data_dir.map(|dir| Files::open(dir.path)).transpose()?;
-        let mut window = None;
-        if let Some((files, data_dir)) = files.as_ref().zip(data_dir) {
+
+        let mut files = None;
+        if let Some(dir) = data_dir {
+            let boot = dir.boot.map(<[u8]>::trim_ascii);
+            state.boot = boot.map(|id| String::from_utf8_lossy(id).into_owned());
             let configured = state.clone();
-            files.contents().restore(&mut state);
-            state = overflow::fit(state, configured, data_dir.path)?;
-            window = Handover::resume(data_dir, &mut state);
+            let opened = files.insert(Files::open(dir.path, dir.previous)?);
+            opened.contents().restore(&mut state);
+            state = overflow::fit(state, configured, dir.path)?;
         }
+
         let metadata =
-            member::initial_metadata(&state.tags(), &state.service_set(Output::Gossiped));
+            member::initial_metadata(&state.tags.current(), &state.service_set(Output::Gossiped));
         Ok((
             Restored {
                 state,
                 files,
                 failures: FailureReport::default(),
-                window,
             },
             metadata.map_err(io::Error::other)?,
         ))

@@ -1,8 +1,11 @@
 //! Writes the registry in the background, together with the additions that wait for that.
 //!
-//! A persistent registration fails with 503 if it is not saved within 10 s. Deregistrations,
-//! maintenance, TTL reports and reloads are saved before the response, but succeed anyway if that
-//! fails or takes over 3 s. So does the library's registration that replaces a saved instance.
+//! A persistent registration fails with 503 if it is not saved within 10 s. All other changes are
+//! saved before the response, but succeed anyway if that fails or takes over 3 s. So does the
+//! library's registration that replaces a saved instance.
+//!
+//! A full disk refuses persistent registrations, and the [reserve](super::reserve) takes the other
+//! changes. If it cannot, a drain takes effect but is not acknowledged.
 //!
 //! A change that depends on a waiting registration waits too, and can get the same 503: the first
 //! report for its check, a conditional request, or a reload that defines the same ID. A waiting
@@ -20,7 +23,7 @@ use super::edit::{Edit, Edited, Share};
 use super::error::RegistryError;
 use super::files::Files;
 use super::keys::Keys;
-use super::mailbox::{Reply, Saving};
+use super::mailbox::{Reply, Saving, Written};
 use super::saved::Saved;
 use super::state::State;
 use crate::daemon::mutex::locked;
@@ -38,17 +41,27 @@ pub(super) struct Saver {
     failures: FailureReport,
     /// The time of the next write.
     due: Option<Instant>,
-    /// Whether everything goes to `services.json`.
-    pub(super) is_final: bool,
+    /// Whether the last write has failed.
+    pub(super) has_failed: bool,
     next: Batch,
     running: Option<Write>,
 }
 
 /// The requests that wait for one write.
-#[derive(Default)]
 struct Batch {
     additions: Additions,
-    ended: watch::Sender<()>,
+    must_rewrite: bool,
+    ended: watch::Sender<Written>,
+}
+
+impl Default for Batch {
+    fn default() -> Self {
+        Batch {
+            additions: Vec::new(),
+            must_rewrite: false,
+            ended: watch::Sender::new(Ok(())),
+        }
+    }
 }
 
 struct Write {
@@ -63,7 +76,7 @@ impl Saver {
             failures,
             files: Arc::new(Mutex::new(files)),
             due: Some(Instant::now()),
-            is_final: false,
+            has_failed: false,
             next: Batch::default(),
             running: None,
         }
@@ -73,6 +86,12 @@ impl Saver {
     pub(super) fn schedule(&mut self, delay: Duration) -> Saving {
         self.due = self.due.into_iter().chain([Instant::now() + delay]).min();
         self.next.ended.subscribe()
+    }
+
+    /// Saves the state at once, even if it has not changed.
+    pub(super) fn rewrite(&mut self) -> Saving {
+        self.next.must_rewrite = true;
+        self.schedule(Duration::ZERO)
     }
 
     pub(super) fn add(&mut self, edit: Edit, reply: Reply<Edited>) {
@@ -119,18 +138,22 @@ impl Saver {
             tracing::warn!("cannot save the state of services; the disk is not responding");
             self.failures.set(Some("the disk is not responding".into()));
             for batch in [&mut write.batch, &mut self.next] {
-                refuse(&mut batch.additions, RegistryError::DiskTimeout);
+                refuse(&mut batch.additions, &Arc::new(RegistryError::DiskTimeout));
             }
         };
-        let mut additions = self.running.take()?.batch.additions;
+
+        let mut batch = self.running.take()?.batch;
+        self.has_failed = result.is_err();
         self.failures
             .set(result.as_ref().err().map(ToString::to_string));
         if let Err(error) = result {
             tracing::warn!(%error, "cannot save the state of services; will retry");
-            refuse(&mut additions, error);
+            let error = Arc::new(error);
+            refuse(&mut batch.additions, &error);
+            batch.ended.send_modify(|written| *written = Err(error));
             self.schedule(RETRY_DELAY);
         }
-        Some(additions)
+        Some(batch.additions)
     }
 
     fn start(&mut self, state: &State) {
@@ -144,20 +167,30 @@ impl Saver {
                 Err(error) => reply.send(Err(error), None),
             }
         }
-        let saved = Saved::of(planned.as_ref().unwrap_or(state));
-        let (files, is_final) = (Arc::clone(&self.files), self.is_final);
+
+        let in_effect = Saved::of(state);
+        let planned = planned.as_ref().map(Saved::of);
+        let files = Arc::clone(&self.files);
+        let must_rewrite = batch.must_rewrite;
+        let is_final = state.departure.is_some();
+        let save = move || {
+            let mut files = locked(&files);
+            files.must_rewrite |= must_rewrite;
+            let saved = planned.unwrap_or_else(|| in_effect.clone());
+            files.save(saved, in_effect, is_final)
+        };
+
         self.due = None;
         self.running = Some(Write {
             batch,
-            task: tokio::task::spawn_blocking(move || locked(&files).save(saved, is_final)),
+            task: tokio::task::spawn_blocking(save),
             deadline: Instant::now() + WRITE_TIMEOUT,
         });
     }
 }
 
-fn refuse(additions: &mut Additions, error: RegistryError) {
-    let error = Arc::new(error);
+fn refuse(additions: &mut Additions, error: &Arc<RegistryError>) {
     for (_, reply) in additions.drain(..) {
-        reply.send(Err(RegistryError::Unsaved(Arc::clone(&error))), None);
+        reply.send(Err(RegistryError::Unsaved(Arc::clone(error))), None);
     }
 }

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
+use std::time::SystemTime;
 
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
@@ -10,6 +11,8 @@ use tokio::time::Instant;
 use super::damping::Damper;
 use super::definition::{Definition, Definitions, standalone_id};
 use super::error::RegistryError;
+use super::tags::TagLayers;
+use super::window::Window;
 use crate::api::CheckState;
 use crate::daemon::checks::{Check, Kind, Outcome};
 use crate::daemon::digest::{self, Sum};
@@ -25,10 +28,20 @@ const DEFINITIONS_BYTES_MAX: usize = 4 << 20;
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Origin {
     Settings,
-    /// From the API, until the agent stops.
+    /// From the API, until a leave or a reboot.
     Transient,
-    /// From the API, and saved if there is a data directory.
+    /// From the API, until it is removed.
     Persistent,
+}
+
+/// The way in which the agent stops.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Departure {
+    Leave,
+    /// A restart that was announced at this time.
+    Restart(SystemTime),
+    /// Neither of those. The next start treats it like a crash.
+    Stop,
 }
 
 #[derive(Clone, Default)]
@@ -38,10 +51,13 @@ pub(super) struct State {
     pub(super) checks: BTreeMap<String, LocalCheck>,
     /// The reason for node maintenance.
     pub(super) maintenance: Option<String>,
-    /// The tags in the settings.
-    pub(super) configured_tags: Tags,
-    /// Saved differences from those tags. `None` removes a tag.
-    pub(super) tag_overrides: BTreeMap<String, Option<String>>,
+    /// Copies of the node's tags and maintenance window, for the next start.
+    pub(super) tags: TagLayers,
+    pub(super) window: Option<Window>,
+    /// The host's boot id, if it has one.
+    pub(super) boot: Option<String>,
+    /// `None` until the agent stops.
+    pub(super) departure: Option<Departure>,
     /// The keys of saved instances that are not gossiped, because they do not fit.
     pub(super) withheld: BTreeSet<String>,
     /// The keys of the instances that are critical while they have no check.
@@ -96,7 +112,7 @@ pub(super) enum Output {
 impl State {
     pub(super) fn new(configured_tags: Tags) -> Self {
         State {
-            configured_tags,
+            tags: TagLayers::new(configured_tags),
             has_all_instances: true,
             ..State::default()
         }
@@ -352,18 +368,6 @@ impl State {
             }
         }
         Ok(())
-    }
-
-    /// The configured tags with the saved differences applied.
-    pub(super) fn tags(&self) -> Tags {
-        let mut tags = self.configured_tags.clone();
-        for (key, value) in &self.tag_overrides {
-            match value {
-                Some(value) => tags.insert(key.clone(), value.clone()),
-                None => tags.remove(key),
-            };
-        }
-        tags
     }
 
     /// The next time at which [`expire`](Self::expire) has work.

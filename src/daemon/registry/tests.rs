@@ -4,6 +4,7 @@ mod order;
 
 use std::fs;
 use std::sync::{Arc, Mutex};
+use std::time::{Duration, SystemTime};
 
 use serde_json::json;
 use tempfile::TempDir;
@@ -29,11 +30,16 @@ impl Host {
         }
     }
 
+    /// Without a boot id, only the persistent state is restored.
     fn load(&self) -> Restored {
+        self.load_in(None)
+    }
+
+    fn load_in(&self, boot: Option<&str>) -> Restored {
         let dir = DataDir {
             path: self.dir.path(),
             previous: None,
-            generation: Generation(1),
+            boot: boot.map(str::as_bytes),
         };
         let (restored, _) =
             Restored::load(&Tags::new(), &Definitions::default(), Some(dir)).unwrap();
@@ -45,8 +51,12 @@ impl Host {
     }
 
     fn start(&self) -> Registry {
+        self.start_in(None)
+    }
+
+    fn start_in(&self, boot: Option<&str>) -> Registry {
         let published = Arc::clone(&self.published);
-        Registry::start(self.load(), move |changes, _| {
+        Registry::start(self.load_in(boot), move |changes, _| {
             published.lock().unwrap().extend(changes);
             Box::pin(std::future::ready(Ok(Described {
                 outcome: MetadataOutcome::Unchanged,
@@ -130,13 +140,13 @@ async fn a_report_publishes_one_instance_and_is_durable_without_a_rewrite() {
     assert_eq!(host.saved_health("s7"), Health::Critical);
     assert_eq!(host.saved_health("s8"), Health::Passing);
 
-    registry.flush().await;
-    assert_eq!(fs::read_dir(&host.dir).unwrap().count(), 1);
+    registry.flush(Departure::Stop).await;
+    fs::remove_file(host.dir.path().join("services.reserve")).unwrap();
     assert_eq!(host.saved_health("s7"), Health::Critical);
 }
 
 #[tokio::test]
-async fn a_rewrite_supersedes_the_reports_file() {
+async fn a_rewrite_supersedes_the_reports_in_the_reserve() {
     let host = Host::new();
     let registry = host.start_filled().await;
     registry.report("service:s7", failure()).await.unwrap();
@@ -164,6 +174,96 @@ async fn a_failed_save_refuses_only_the_edits_that_need_the_disk() {
     }
 }
 
+#[tokio::test]
+async fn the_reserve_keeps_a_drain_but_no_refused_addition_until_the_next_rewrite() {
+    let host = Host::new();
+    let registry = host.start();
+    register(&registry, &[Origin::Persistent]).await;
+    let drain = |reason| registry.set_maintenance(Some("s0".into()), reason);
+
+    let obstacle = host.dir.path().join("services.json.new");
+    fs::create_dir(&obstacle).unwrap();
+    drain(Some("deploy".into())).await.unwrap();
+    assert!(!register(&registry, &[Origin::Persistent; 2]).await[1]);
+    assert_eq!(host.saved_health("s0"), Health::Critical);
+    assert_eq!(host.saved().instances().len(), 1);
+
+    // This returns to the state that the file already has.
+    fs::remove_dir(obstacle).unwrap();
+    drain(None).await.unwrap();
+    assert_eq!(host.saved_health("s0"), Health::Passing);
+}
+
+#[tokio::test]
+async fn transient_state_needs_the_same_boot_or_a_recent_announcement() {
+    let restart = |age| Departure::Restart(SystemTime::now() - Duration::from_secs(age));
+    let passing = Some(Health::Passing);
+    let unchecked = Some(Health::Critical);
+    for (departure, boots, expected) in [
+        (restart(0), [Some("a"), Some("b")], passing),
+        (restart(0), [None, None], passing),
+        (restart(61), [Some("a"), Some("a")], unchecked),
+        (restart(61), [Some("a"), Some("b")], None),
+        (Departure::Stop, [Some("a"), Some("a")], unchecked),
+        (Departure::Stop, [Some("a"), Some("b")], None),
+        (Departure::Stop, [None, None], None),
+        (Departure::Leave, [Some("a"), Some("a")], None),
+    ] {
+        let host = Host::new();
+        let registry = host.start_in(boots[0]);
+        let check =
+            json!({"tcp": support::NOBODY, "interval": "1h", "status": "passing", "fall": 9});
+        let mut definition = definition(0);
+        definition.checks = vec![serde_json::from_value(check).unwrap()];
+        let options = Registration {
+            origin: None,
+            keep_checks: false,
+            precondition: Precondition::NONE,
+        };
+        registry.register(definition, options).await.unwrap();
+        registry.flush(departure).await;
+
+        // The first start fails after loading, which must use up nothing.
+        for _ in 0..2 {
+            let state = host.load_in(boots[1]).state;
+            let set = state.service_set(state::Output::Latest);
+            let health = set.instance("s0").map(|instance| set.health(instance));
+            assert_eq!(health, expected, "{departure:?} {boots:?}");
+        }
+    }
+}
+
+#[test]
+fn only_a_current_and_intact_restart_file_adds_registrations() {
+    let file = |age, generation: u64| {
+        let instance = json!({"instance": ServiceInstance::new("api", 9), "origin": "transient"});
+        let written = SystemTime::now() - Duration::from_secs(age);
+        json!({"written": written, "generation": generation, "instances": [instance], "checks": {}})
+            .to_string()
+    };
+    for (text, expected) in [
+        (file(0, 7), 1),
+        (file(0, 6), 0),
+        (file(61, 7), 0),
+        ("{".into(), 0),
+    ] {
+        let host = Host::new();
+        fs::write(host.dir.path().join("restart.json"), &text).unwrap();
+
+        // The first start fails after loading.
+        for previous in [7, 8] {
+            let dir = DataDir {
+                path: host.dir.path(),
+                previous: Some(Generation(previous)),
+                boot: Some(b"a"),
+            };
+            let (restored, _) =
+                Restored::load(&Tags::new(), &Definitions::default(), Some(dir)).unwrap();
+            assert_eq!(restored.state.instances.len(), expected, "{text}");
+        }
+    }
+}
+
 #[test]
 fn changes_apply_while_an_addition_is_written_and_survive_it() {
     let mut runtime = tokio::runtime::Builder::new_current_thread();
@@ -186,7 +286,7 @@ fn changes_apply_while_an_addition_is_written_and_survive_it() {
         };
         let (added, ()) = tokio::join!(register(&registry, &[Origin::Persistent; 31]), drain);
         assert_eq!(added, [true; 31]);
-        registry.flush().await;
+        registry.flush(Departure::Stop).await;
         assert_eq!(host.saved_health("s1"), Health::Critical);
         assert_eq!(host.saved_health("s30"), Health::Passing);
         assert!(host.saved().instance("s2").is_none());
@@ -196,7 +296,7 @@ fn changes_apply_while_an_addition_is_written_and_survive_it() {
 #[tokio::test(start_paused = true)]
 async fn abandoned_registrations_are_bounded_and_leave_room_for_drains() {
     let registry = Registry::start(Restored::default(), |_, _| Box::pin(std::future::pending()));
-    let patience = std::time::Duration::from_millis(100);
+    let patience = Duration::from_millis(100);
     let check = json!({"http": "http://localhost/", "body": "x".repeat(250_000)});
     let mut large = definition(0);
     large.checks = vec![serde_json::from_value(check).unwrap()];

@@ -25,7 +25,7 @@ const LOSSES: [(&str, &str); 3] = [
     ),
     (
         "services.json",
-        "its persistent services, checks, drains and tags were lost",
+        "its saved services, checks, drains and tags were lost",
     ),
 ];
 

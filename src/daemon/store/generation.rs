@@ -10,9 +10,12 @@
 //!
 //! A generation that the database cannot take is recorded in a *mark*, the name `generation-NUMBER` in the data
 //! directory. A mark is a hard link to the lock file, so it needs no free block, and on most filesystems no inode.
+//! The directory may have no room for another name, which on XFS happens with about eight files. The mark then
+//! overwrites the lock file's contents, whose block an earlier run has allocated.
 
-use std::fs::{self, File};
+use std::fs::{self, File, OpenOptions};
 use std::io;
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 use rusqlite::{Connection, OptionalExtension, Transaction};
@@ -103,11 +106,11 @@ pub(super) fn next_generation(last: u64, now: u64, path: &Path) -> Result<u64, S
 
 /// Records `generation` durably, in place of any lower one.
 pub(super) fn mark(dir: &Path, generation: u64) -> io::Result<()> {
-    fs::hard_link(
-        dir.join(LOCK_FILE),
-        dir.join(format!("{MARK_PREFIX}{generation}")),
-    )?;
-    File::open(dir)?.sync_all()?;
+    let name = format!("{MARK_PREFIX}{generation}");
+    match fs::hard_link(dir.join(LOCK_FILE), dir.join(name)) {
+        Ok(()) => File::open(dir)?.sync_all()?,
+        Err(_) => write_lock_file(dir, generation)?,
+    }
     remove_marks(dir, generation.saturating_sub(1));
     Ok(())
 }
@@ -115,7 +118,7 @@ pub(super) fn mark(dir: &Path, generation: u64) -> io::Result<()> {
 /// The highest marked generation, or 0.
 pub(super) fn highest_mark(dir: &Path) -> io::Result<u64> {
     let generations = marks(dir)?.into_iter().map(|(generation, _)| generation);
-    Ok(generations.max().unwrap_or(0))
+    Ok(generations.chain(read_lock_file(dir)).max().unwrap_or(0))
 }
 
 /// Removes the marks up to `last`. One that remains does no harm.
@@ -125,6 +128,22 @@ pub(super) fn remove_marks(dir: &Path, last: u64) {
             let _ = fs::remove_file(path);
         }
     }
+
+    // This also allocates the block of a new lock file.
+    if read_lock_file(dir).is_none_or(|marked| (1..=last).contains(&marked)) {
+        let _ = write_lock_file(dir, 0);
+    }
+}
+
+fn read_lock_file(dir: &Path) -> Option<u64> {
+    let bytes = fs::read(dir.join(LOCK_FILE)).ok()?;
+    Some(u64::from_be_bytes(bytes.try_into().ok()?))
+}
+
+fn write_lock_file(dir: &Path, generation: u64) -> io::Result<()> {
+    let file = OpenOptions::new().write(true).open(dir.join(LOCK_FILE))?;
+    file.write_all_at(&generation.to_be_bytes(), 0)?;
+    file.sync_data()
 }
 
 fn marks(dir: &Path) -> io::Result<Vec<(u64, PathBuf)>> {

@@ -99,7 +99,6 @@ fn a_service_with_one_instance_is_in_every_answer_during_a_restart() {
     let expected = "plain:passing queue:warning saved:critical web:passing";
     assert_uninterrupted(&observers, expected, || run(&owner, "restart"));
     run(&owner, "service report service:queue passing");
-    assert!(!fs::exists(cluster.dir.path("n3/restart.json")).unwrap());
 }
 
 #[test]
@@ -186,7 +185,7 @@ fn a_restart_that_would_fail_is_refused() {
     fs::write(&config, "mistyped = 1").unwrap();
     assert_refused(&agent, "mistyped");
     fs::write(&config, "# valid").unwrap();
-    fs::create_dir(cluster.dir.path("n1/restart.json.new")).unwrap();
+    fs::create_dir(cluster.dir.path("n1/services.json.new")).unwrap();
     assert_refused(&agent, "cannot write to the data directory");
     fs::remove_file(&link).unwrap();
     assert_refused(&agent, "is not an executable file");
@@ -301,16 +300,4 @@ fn the_first_result_of_a_changed_target_applies_at_once() {
     agent.signal(Signal::USR2);
     agent.wait_for_end();
     await_state(&cluster.launch(0, &["--config", &config]), "web:critical");
-}
-
-#[test]
-fn a_maintenance_window_outlasts_an_announced_restart() {
-    let cluster = Cluster::new(&[]).persistent();
-    let mut agent = cluster.launch(0, &[]);
-    run(&agent, "maintenance on --for 10m --reason upgrade");
-    agent.signal(Signal::USR2);
-    agent.wait_for_end();
-    cluster.launch(0, &[]).wait_for("the window", |table| {
-        member(table, "n1")["maintenance"]["reason"] == "upgrade"
-    });
 }

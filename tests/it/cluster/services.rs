@@ -2,6 +2,7 @@
 
 mod capacity;
 mod disk;
+mod transient;
 mod updates;
 
 use std::fs;
@@ -139,11 +140,9 @@ fn persistent_registrations_tags_and_states_survive_sigkill() {
         "service add web --port 1 --id a/1 --tag urlprefix-/a --check-ttl 1h --persist",
         "service add removed --port 2 --persist",
         "service remove removed",
-        "service add transient --port 3",
         "service disable db --reason upgrade",
         "tags set aws:stack=blue --persist",
         "tags unset old --persist",
-        "tags set transient=1",
         "service report service:a/1 warning --reason slow",
     ] {
         run(&agent, line);

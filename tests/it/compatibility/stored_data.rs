@@ -8,12 +8,13 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use rumord::internals::daemon::store::SqliteStore;
 use rumord::internals::protocol::Peers;
+use rustix::process::Signal;
 use serde_json::{Value, json};
 use support::event_log::user_events;
 use support::http::JSON;
 use support::problems::{await_absence, await_problem};
 use support::release::Release;
-use support::{Agent, Dir, Starting, member, poll, tools};
+use support::{Agent, Cluster, Dir, Starting, member, poll, tools};
 
 use super::get_json;
 
@@ -149,7 +150,7 @@ fn registrations_checks_and_saved_tags_are_kept() {
         .for_each(assert_registrations_kept);
 }
 
-/// From 0.3.0, the latest TTL report is only in `services.reports.json`.
+/// From 0.3.0 to 0.9.0, the latest TTL report is only in `services.reports.json`.
 fn assert_registrations_kept(release: Release) {
     let dir = copy(release);
     let agent = start_after_recording(release, &dir);
@@ -186,20 +187,58 @@ fn an_announced_restart_is_resumed() {
     for release in Release::V0_3.and_later() {
         let dir = copy(release);
         let clock = clock_after_recording(release);
-        let agent = start_as("n2", &dir, &tools::with_fake_clock(&clock), &[]);
-        for (path, file) in [
-            ("/v1/agent/services", "n2-registrations.json"),
-            ("/v1/self/checks", "n2-checks.json"),
-        ] {
-            assert_contains(&get_json(&agent, path), &recorded(release, file), path);
+
+        // The second start follows a crash, and finds the state in the current format.
+        for _ in 0..2 {
+            let mut agent = start_as("n2", &dir, &tools::with_fake_clock(&clock), &[]);
+            for (path, file) in [
+                ("/v1/agent/services", "n2-registrations.json"),
+                ("/v1/self/checks", "n2-checks.json"),
+            ] {
+                assert_contains(&get_json(&agent, path), &recorded(release, file), path);
+            }
+            agent.wait_for("the maintenance window", |table| {
+                member(table, "n2")["maintenance"]["reason"] == "kernel upgrade"
+            });
+            agent.kill();
+            assert!(!fs::exists(dir.path("copy/data-n2/restart.json")).unwrap());
         }
-        agent.wait_for("the maintenance window", |table| {
-            member(table, "n2")["maintenance"]["reason"] == "kernel upgrade"
-        });
     }
 }
 
-/// `n1` retains an event from before the first start of `n2`, and others that `n2` already has.
+#[test]
+#[ignore = "needs the last release"]
+fn a_restart_that_the_last_release_announces_is_resumed() {
+    let cluster = Cluster::new(&["--service=configured=1", "--tag=old=1"]).persistent();
+    let mut agent = cluster.launch_program(&support::release::last_program(), 0, &[]);
+    for line in [
+        "service add db --port 2 --check-ttl 1h --persist",
+        "service add web --port 3 --check-ttl 1h",
+        "service report web warning --reason slow",
+        "service disable web --reason deploy",
+        "service disable configured",
+        "tags set old=2 --persist",
+        "maintenance on --for 1h --reason upgrade",
+    ] {
+        tools::clean(&agent.command_line(line));
+    }
+    let state = |agent: &Agent| {
+        let reason = get_json(agent, "/v1/self")["maintenance"]["reason"].take();
+        let paths = ["/v1/agent/services", "/v1/self/checks", "/v1/self/tags"];
+        json!([reason, paths.map(|path| get_json(agent, path))])
+    };
+    let before = state(&agent);
+    agent.signal(Signal::USR2);
+    agent.wait_for_end();
+    assert!(fs::exists(cluster.dir.path("n1/restart.json")).unwrap());
+
+    for _ in 0..2 {
+        agent = cluster.launch(0, &[]);
+        assert_contains(&state(&agent), &before, "state");
+        agent.kill();
+    }
+}
+
 #[test]
 #[ignore = "needs faketime"]
 fn a_member_receives_no_event_twice_or_from_before_its_first_start() {

@@ -12,12 +12,12 @@ use utoipa::ToSchema;
 use super::metadata::describe;
 use crate::api;
 use crate::daemon::history::Audit;
+use crate::daemon::http::agent::Agent;
 use crate::daemon::http::extract::body::RequiredBody;
 use crate::daemon::http::extract::query::Parameters;
 use crate::daemon::http::extract::values;
 use crate::daemon::http::openapi::Operation;
 use crate::daemon::http::problem::Problem;
-use crate::daemon::http::state::App;
 use crate::member::Lease;
 use crate::node::Expected;
 use crate::protocol::MetadataChange;
@@ -37,7 +37,7 @@ pub(crate) struct MaintenanceBody {
 
 /// Starts or replaces a maintenance window.
 pub(crate) async fn begin(
-    State(app): State<App>,
+    State(app): State<Agent>,
     audit: Audit,
     query: Parameters,
     RequiredBody(body): RequiredBody<MaintenanceBody>,
@@ -54,6 +54,8 @@ pub(crate) async fn begin(
     );
     describe(&app, MetadataChange::BeginMaintenance(lease), Expected::Any).await?;
     audit.record(detail.trim_end_matches(": "));
+    app.registry.save_metadata(&app.node).await;
+
     let snapshot = app.node.snapshot();
     let own = snapshot.members.iter().find(|member| member.local);
     // Null only if the window has already ended.
@@ -62,20 +64,23 @@ pub(crate) async fn begin(
 
 pub(crate) fn begin_doc() -> Operation {
     Operation::new("beginMaintenance", "Start or replace a maintenance window")
-        .description("A restart of the agent ends the window, unless it is announced.")
+        .description(
+            "The window survives a crash or an announced restart. A leave or a reboot ends it.",
+        )
         .body::<MaintenanceBody>()
         .json_or_null::<api::Maintenance<'_>>(200, "The window, or null if it has already ended.")
 }
 
 /// Ends maintenance. Succeeds even if none is active.
 pub(crate) async fn end(
-    State(app): State<App>,
+    State(app): State<Agent>,
     audit: Audit,
     query: Parameters,
 ) -> Result<Response, Problem> {
     query.allow(&[])?;
     describe(&app, MetadataChange::EndMaintenance, Expected::Any).await?;
     audit.record("ended the maintenance window");
+    app.registry.save_metadata(&app.node).await;
     Ok(StatusCode::NO_CONTENT.into_response())
 }
 

@@ -84,8 +84,10 @@ pub(crate) async fn put_tags(
     if !keys.is_empty() {
         audit.record(&format!("changed {}", keys.join(", ")));
     }
-    if persist && let Err(error) = app.registry.save_tags(tags.clone()).await {
-        let detail = format!("the tags were changed but not saved: {error}");
+
+    app.registry.save_metadata(&app.node).await;
+    if persist && let Err(error) = app.registry.persist_tags(tags.clone()).await {
+        let detail = format!("the tags were changed but are not persistent: {error}");
         return Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, detail));
     }
     respond(&UserTags(Cow::Owned(tags)))
@@ -143,7 +145,8 @@ pub(super) fn persists(app: &Agent, query: &Parameters) -> Result<Option<bool>, 
 pub(super) fn persist_doc(operation: Operation) -> Operation {
     operation.flag(
         "persist",
-        "Save the change in the data directory. Otherwise it lasts until the agent stops.",
+        "Keep the change after a leave or a reboot. Otherwise it survives only a crash or an \
+         announced restart of the agent.",
     )
 }
 

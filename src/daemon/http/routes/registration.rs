@@ -498,9 +498,11 @@ impl From<RegistryError> for Problem {
             RegistryError::UnknownService(_) | RegistryError::UnknownCheck(_) => {
                 StatusCode::NOT_FOUND
             }
-            RegistryError::Save { .. } | RegistryError::DiskTimeout | RegistryError::Unsaved(_) => {
-                StatusCode::SERVICE_UNAVAILABLE
-            }
+            RegistryError::Save { .. }
+            | RegistryError::NoRoom { .. }
+            | RegistryError::UnsavedDrain(_)
+            | RegistryError::DiskTimeout
+            | RegistryError::Unsaved(_) => StatusCode::SERVICE_UNAVAILABLE,
             RegistryError::Node(_)
             | RegistryError::NotTtl(_)
             | RegistryError::DuplicateCheck(_) => StatusCode::BAD_REQUEST,

@@ -116,7 +116,7 @@ pub(crate) fn show_doc() -> Operation {
             "KEY=REGEX: only members whose value of this tag matches the regular expression as a \
              whole. Repeat for up to 16 keys.",
         )
-        .json::<api::Owners>(200, "The owners.")
+        .json::<api::Owners<'_>>(200, "The owners.")
         .header(&[200], headers::INDEX)
         .error(503, "This node does not know the cluster yet.")
         .header(&[503], headers::RETRY_AFTER)
@@ -189,13 +189,14 @@ fn ring(view: &View, filter: &Filter, matched: Option<&BTreeSet<NameHash>>) -> R
     }))
 }
 
-impl api::Owner {
-    fn new(snapshot: &Snapshot, owner: &NodeName, filter: &Filter) -> Self {
+impl<'a> api::Owner<'a> {
+    fn new(snapshot: &'a Snapshot, owner: &NodeName, filter: &Filter) -> Self {
         let member = snapshot.member(owner.as_str());
         api::Owner {
             name: member.map_or("", |member| member.name.as_str()).into(),
             address: member.and_then(|member| member.address),
             status: member.map_or("", |member| member.status.as_str()).into(),
+            maintenance: member.and_then(api::Maintenance::new),
             zone: member
                 .and_then(|member| member.tag(ZONE_TAG))
                 .map(String::from),

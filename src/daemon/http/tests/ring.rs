@@ -43,7 +43,7 @@ async fn service_and_tag_filters_select_the_owners() {
     assert_eq!(
         body["owners"],
         json!([{"name": "n1", "address": "127.0.0.1:7480", "status": "alive", "zone": "a",
-            "service_address": "127.0.0.1:8080"}])
+            "maintenance": null, "service_address": "127.0.0.1:8080"}])
     );
     let body = api.get("/v1/ring/k?tag=zone:b").await.json();
     assert_eq!(names(&body), ["n2"]);

@@ -4,7 +4,7 @@ use rustix::process::Signal;
 use serde_json::Value;
 use support::event_log::{events, user_events};
 use support::problems::{await_absence, await_problem};
-use support::tools::clean;
+use support::tools::{clean, failed};
 use support::{Agent, Starting, binary, member, own_address, poll};
 
 use super::volume::{Filesystem, Volume};
@@ -56,6 +56,9 @@ fn restart_on_a_full_disk(filesystem: Filesystem, signals: &[Signal]) {
     let node_id = agent.json("/v1/self")["node_id"].take();
     clean(&agent.command_line("service add db --port 5432 --persist"));
     assert_eq!(post(&agent, "before"), 201);
+
+    // A voter has about this many more files. They leave a directory on XFS no room for another name.
+    volume.run("cd disk/n1; touch other-file-1 other-file-2 other-3");
 
     // The generations must grow without the help of the clock.
     agent.kill();
@@ -122,6 +125,63 @@ fn an_agent_restarts_on_a_full_xfs_after_a_crash() {
     restart_on_a_full_disk(Filesystem::Xfs, &[Signal::KILL, Signal::TERM]);
 }
 
+/// Makes each kind of change that takes something out of traffic, and stops the agent in each way.
+fn drain_on_a_full_disk(filesystem: Filesystem) {
+    let volume = Volume::new(filesystem);
+    let mut agent = launch(&volume, binary::path(), &[]);
+    clean(&agent.command_line("service add db --port 5432 --persist"));
+    clean(&agent.command_line("service add cache --port 6379"));
+
+    let restart = |agent: &mut Agent, signal| {
+        agent.signal(signal);
+        agent.wait_for_end();
+        // The power cut needs a free block to check itself.
+        volume.run("rm disk/filler");
+        volume.cut_power();
+        fill(&volume);
+        *agent = launch(&volume, binary::path(), &[]);
+    };
+    let offered = |agent: &Agent, service: &str| {
+        let instances = agent.json(&format!("/v1/health/service/{service}?passing"));
+        instances.as_array().unwrap().len()
+    };
+    let all_offered = |agent: &Agent| ["web", "db", "cache"].map(|name| offered(agent, name));
+
+    fill(&volume);
+    clean(&agent.command_line("service disable web"));
+    clean(&agent.command_line("service remove db"));
+    for signal in [Signal::KILL, Signal::USR2] {
+        restart(&mut agent, signal);
+        assert_eq!(all_offered(&agent), [0, 0, 1], "{signal:?}");
+    }
+
+    clean(&agent.command_line("maintenance on --for 1h"));
+    restart(&mut agent, Signal::KILL);
+    assert_eq!(all_offered(&agent), [0, 0, 0]);
+
+    // The leave ends the window and the transient instance.
+    clean(&agent.command_line("service enable web"));
+    restart(&mut agent, Signal::TERM);
+    assert_eq!(all_offered(&agent), [1, 0, 0]);
+
+    let drained = agent.put("/v1/agent/maintenance?enable=true", "");
+    assert_eq!(drained.unwrap().status, 200);
+    restart(&mut agent, Signal::TERM);
+    assert_eq!(all_offered(&agent), [0, 0, 0]);
+}
+
+#[test]
+#[ignore = "needs root and loop devices"]
+fn a_drain_holds_on_a_full_ext4() {
+    drain_on_a_full_disk(Filesystem::Ext4);
+}
+
+#[test]
+#[ignore = "needs root, loop devices and mkfs.xfs"]
+fn a_drain_holds_on_a_full_xfs() {
+    drain_on_a_full_disk(Filesystem::Xfs);
+}
+
 #[test]
 #[ignore = "needs root, loop devices and the last release"]
 fn the_last_release_is_upgraded_on_a_full_disk() {
@@ -135,7 +195,15 @@ fn the_last_release_is_upgraded_on_a_full_disk() {
     agent = launch(&volume, binary::path(), &[]);
     await_problem(&agent, "store-failing", "");
 
+    // The last release has reserved no space, so a drain cannot be acknowledged.
+    for _ in 0..2 {
+        let error = failed(&agent.command_line("service disable web"), 1);
+        assert!(error.contains("the drain is in effect"), "{error}");
+    }
+    assert_eq!(agent.json("/v1/services")["instances"][0]["drained"], true);
+
     volume.run("rm disk/filler");
+    clean(&agent.command_line("service disable web"));
     await_absence(std::slice::from_ref(&agent), "store-failing");
     assert_eq!(user_events(&agent)[0]["name"], "before");
 }

@@ -35,7 +35,8 @@ fn an_instance_is_saved_with_its_checks_until_persistence_is_turned_off() {
         put(&agent, "services/db?persist=false", &json!({"port": 2})).0,
         200
     );
-    agent.kill();
+    run(&agent, "leave");
+    agent.wait_for_end();
     assert_eq!(states(&cluster.launch(0, &[])), "web:critical");
 }
 
