@@ -76,12 +76,14 @@ pub use self::embedded::{EmbeddedAgent, OpenError};
 #[cfg(feature = "daemon")]
 pub(crate) use self::{
     agent::{Ending, run},
+    process::admin_socket,
     process::ready,
     process::signals::{Hangups, Restarts, StdinRole},
     process::socket,
     process::supervisor::is_supervised,
     startup::RunError,
     startup::check::problems as start_problems,
+    startup::require_key,
     subprocess::reap_orphans,
     telemetry::logging::stderr_is_journal,
 };

@@ -32,7 +32,7 @@
 //! | `daemon` | settings, storage, HTTP, DNS, telemetry and signals |
 //! | `cli` | the commands, which are clients of the HTTP API |
 //!
-//! [`protocol::Node`] documents the contract of the core, and [`security`] the threat model.
+//! [`protocol::Node`] documents the contract of the core.
 //! `docs/internals/architecture.md` in the repository describes the subsystems.
 //!
 //! # Invariants
@@ -123,8 +123,6 @@ pub mod node;
 #[deny(clippy::disallowed_methods, clippy::disallowed_types)]
 #[deny(clippy::print_stdout, clippy::print_stderr)]
 pub mod protocol;
-#[doc = include_str!("security.md")]
-pub mod security {}
 mod situation;
 #[deny(clippy::disallowed_methods, clippy::disallowed_types)]
 mod sorted;

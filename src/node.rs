@@ -96,7 +96,7 @@ pub(crate) use internals::*;
 
 /// The items that the rest of the crate uses, and [`crate::internals`] exports.
 pub(crate) mod internals {
-    pub use super::api::keys::KeysError;
+    pub use super::api::keys::{KeysError, names as name_list};
     pub use super::crypto::encryption::SealingView;
     pub use super::crypto::key_text;
     pub use super::crypto::rejected_sources::{Strangeness, Stranger};

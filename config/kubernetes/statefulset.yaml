@@ -13,8 +13,9 @@
 # The pods join through the headless Service and resolve its name periodically, so their addresses may
 # change. It needs publishNotReadyAddresses, because a pod is not ready until it has joined.
 #
-# The HTTP API is read-only because other pods can reach it. To allow writes, add --http-token-file
-# with a Secret of NAME:TOKEN lines. Scrape /metrics on the `http` port of every pod.
+# The HTTP API is read-only because other pods can reach it. To allow writes, and to let them
+# read events, add --http-token-file with a Secret of NAME:TOKEN lines. `rumord keys` and `rumord
+# voters` work through `kubectl exec` without one. Scrape /metrics on the `http` port of every pod.
 
 apiVersion: v1
 kind: Service

@@ -32,7 +32,14 @@ systemd-sysusers rumord.conf
 %postun
 if [ -d /run/systemd/system ]; then
     systemctl daemon-reload || :
-    [ "$1" = 0 ] || systemctl try-restart rumord.service || :
+    # An agent whose settings the new version refuses would not come back.
+    if [ "$1" != 0 ] && systemctl --quiet is-active rumord.service; then
+        if rumord config check >/dev/null; then
+            systemctl try-restart rumord.service || :
+        else
+            echo "rumord: the previous version keeps running; correct the settings, then run: systemctl restart rumord" >&2
+        fi
+    fi
 fi
 
 %files
@@ -53,4 +60,3 @@ fi
 %doc /usr/share/doc/rumord/docs
 %doc /usr/share/doc/rumord/examples
 %doc /usr/share/doc/rumord/simulations
-%doc /usr/share/doc/rumord/src

@@ -25,8 +25,19 @@ configuration; SIGINT and SIGTERM leave the cluster gracefully. SIGUSR2 announce
 exits, for a service manager that starts the agent again.
 
 Examples:
-  rumord agent --join 10.0.0.1,10.0.0.2 --tag zone=a
+  rumord agent --key-file rumord.key --join 10.0.0.1,10.0.0.2 --tag zone=a
   rumord agent --config /etc/rumord/rumord.toml --config /etc/rumord/conf.d";
+
+/// The long form of [`RunError::NoKey`], because it is the first message that a new user sees. A refused
+/// `rumord restart` quotes only the last line.
+const NO_KEY: &str = "\
+gossip beyond loopback needs a key, because any host could join without one
+
+To form a cluster, make one key, copy it to every host, and start an agent on each:
+    (umask 077; rumord keygen > rumord.key)
+    rumord agent --key-file rumord.key --join FIRST_HOST
+To try a cluster on this machine: rumord dev
+To gossip without a key, inside a tunnel or a lab: rumord agent --insecure";
 
 /// Arguments of `rumord agent`.
 #[derive(Args, Debug)]
@@ -74,9 +85,11 @@ fn serve(arguments: &Arguments) -> Result<(), Failure> {
     runtime.spawn(daemon::reap_orphans());
     let outcome = runtime.block_on(daemon::run(config, stdin, signals, reload));
     runtime.shutdown_timeout(SHUTDOWN_TIMEOUT);
-    match outcome.map_err(|error| failure(error.is_unavailable(), error))? {
-        Ending::Exit => Ok(()),
-        Ending::Restart => Err(execute_again()),
+    match outcome {
+        Ok(Ending::Exit) => Ok(()),
+        Ok(Ending::Restart) => Err(execute_again()),
+        Err(error @ RunError::NoKey) => Err(Failure::new(error.exit_code(), NO_KEY)),
+        Err(error) => Err(failure(error.is_unavailable(), error)),
     }
 }
 

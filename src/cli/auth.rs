@@ -44,12 +44,17 @@ impl Auth {
         let path = flag_or_variable(&self.token_file, TOKEN_VARIABLE);
         let token = path.map(|path| tokens::of_client(&path)).transpose();
         // A token would take precedence over the certificate that the user has chosen.
-        let server =
-            server.filter(|_| flag_or_variable(&self.client_cert, CERT_VARIABLE).is_none());
+        let server = server.filter(|_| !self.is_chosen());
         let of_server = || server?.token();
         Ok(token
             .map_err(|error| config_error(&error))?
             .or_else(of_server))
+    }
+
+    /// Whether the user has chosen a token or a certificate.
+    pub(super) fn is_chosen(&self) -> bool {
+        flag_or_variable(&self.token_file, TOKEN_VARIABLE).is_some()
+            || flag_or_variable(&self.client_cert, CERT_VARIABLE).is_some()
     }
 
     /// Whether the files can be read again, which a pipe or a terminal does not allow.

@@ -1,5 +1,6 @@
 //! A blocking client of the agent's HTTP API.
 
+mod admin;
 mod reread;
 mod tls;
 
@@ -57,6 +58,8 @@ pub(super) struct Target {
     config: Vec<PathBuf>,
     #[command(flatten)]
     auth: Auth,
+    #[arg(skip)]
+    wants_admin: bool,
 }
 
 /// A client for one agent. Cheap to clone.
@@ -165,6 +168,14 @@ pub(super) struct Answer {
 }
 
 impl Target {
+    /// The same target, for a client that prefers the admin token. That is valid for reads, keys and voters.
+    pub(super) fn as_admin(&self) -> Target {
+        Target {
+            wants_admin: true,
+            ..self.clone()
+        }
+    }
+
     /// Builds a client from the flags, falling back to environment variables and defaults.
     ///
     /// # Errors
@@ -198,6 +209,18 @@ impl Target {
         // The token of an agent with TLS is never sent without it.
         let login = login.filter(|it| !it.has_tls() || base.starts_with(HTTPS));
 
+        let admin = (self.wants_admin && !self.auth.is_chosen()).then(|| {
+            let of_local = local.as_ref().filter(|local| local.url() == base);
+            let named = of_local.and_then(|local| local.admin_token.clone());
+            named
+                .map(|token| (base.clone(), token))
+                .or_else(|| admin::find(&base))
+        });
+        let (base, token) = match admin.flatten() {
+            Some((base, token)) => (base, Some(token)),
+            None => (base, self.auth.token(login)?),
+        };
+
         let denied_file = match &local {
             Some(local) => local.denied_file.clone(),
             None if self.has_address() => None,
@@ -218,7 +241,7 @@ impl Target {
         Ok(Endpoint {
             is_confirmed: local.as_ref().is_some_and(|local| local.is_running),
             sudo_hint,
-            ..Endpoint::new(base, tls, self.auth.token(login)?)
+            ..Endpoint::new(base, tls, token)
         })
     }
 
@@ -289,6 +312,12 @@ impl Client {
     /// An unauthenticated client for `base`, an `http://` URL without a trailing slash.
     pub(super) fn new(base: String) -> Self {
         Self::of(Endpoint::new(base, None, None))
+    }
+
+    /// Like [`Client::new`], with the admin token of the agent there.
+    pub(super) fn of_admin(base: String) -> Self {
+        let token = admin::find(&base).map(|(_, token)| token);
+        Self::of(Endpoint::new(base, None, token))
     }
 
     fn of(endpoint: Endpoint) -> Self {

@@ -6,9 +6,10 @@ use std::path::PathBuf;
 
 use clap::{Subcommand, ValueHint};
 
-use crate::daemon::settings::{Import, ImportMode, Product, default_file};
+use crate::daemon::settings::{Flags, Import, ImportMode, Product, default_file};
 
 use super::output::{count, escape, print_stderr};
+use super::unit::Unit;
 use super::{Failure, print};
 
 /// Subcommands of `rumord config`.
@@ -16,14 +17,15 @@ use super::{Failure, print};
 pub(super) enum Command {
     /// Validate configuration files
     ///
-    /// Exits with code 78 and prints the file and line of the first error. Likely mistakes, and
-    /// key files or handler programs that are missing on this host, are only warnings.
+    /// Exits with code 78 and prints the file and line of the first error. Settings for a whole agent
+    /// also fail if they need a gossip key and name none. Likely mistakes, and key files or
+    /// handler programs that are missing on this host, are only warnings.
     ///
     /// If rumord.service is installed, its environment and credentials are taken into account.
     #[command(visible_alias = "validate")]
     Check {
-        /// Files or directories, merged in order as by `rumord agent --config` [default:
-        /// /etc/rumord/rumord.toml] [env: RUMORD_CONFIG]
+        /// Files or directories, merged in order as by `rumord agent --config` [default: those of
+        /// rumord.service, or /etc/rumord/rumord.toml] [env: RUMORD_CONFIG]
         #[arg(value_name = "PATH", value_hint = ValueHint::AnyPath)]
         paths: Vec<PathBuf>,
     },
@@ -56,10 +58,14 @@ pub(super) enum Command {
 pub(super) fn run(command: &Command) -> Result<(), Failure> {
     match command {
         Command::Check { paths } => {
-            let paths = or_default(paths)?;
-            let (warnings, config) = check::findings(&paths)?;
+            let unit = Unit::installed().unwrap_or_default();
+            let paths = or_default(paths, &unit)?;
+            let (warnings, config) = check::findings(&paths, &unit)?;
             for warning in warnings {
                 print_stderr(&format!("warning: {}", escape(&warning)));
+            }
+            if paths.is_empty() {
+                print(&format!("{}: ok\n", check::source_name(None)))?;
             }
             paths.iter().chain(&config.link.paths).try_for_each(|path| {
                 let external = config.definitions.external.values();
@@ -87,10 +93,16 @@ pub(super) fn run(command: &Command) -> Result<(), Failure> {
 }
 
 /// The given `paths`, or else the local agent's configuration.
-fn or_default(paths: &[PathBuf]) -> Result<Vec<PathBuf>, Failure> {
+fn or_default(paths: &[PathBuf], unit: &Unit) -> Result<Vec<PathBuf>, Failure> {
     if !paths.is_empty() {
         return Ok(paths.into());
     }
+
+    let flags = unit.flags();
+    if flags != Flags::default() && super::local::named_config().is_none() {
+        return Ok(flags.config_paths().iter().map(PathBuf::from).collect());
+    }
+
     let default = super::local::default_config();
     if default.exists() {
         return Ok(vec![default]);

@@ -107,7 +107,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
         ));
     }
 
-    let client = arguments.target.client()?;
+    let client = arguments.target.as_admin().client()?;
     let mut names = FullNames::default();
     let mut after = 0;
     let mut end = u64::MAX;

@@ -26,7 +26,9 @@ const STDIN_BYTES_MAX: u64 = 4096;
 #[command(after_help = "\
 Changes apply to the whole cluster. To rotate keys, install the new key, use it, then remove the \
 old one. The agent refuses any step that would leave a member unable to decrypt gossip. After the \
-first change, edits of a key file no longer rotate keys.")]
+first change, edits of a key file no longer rotate keys.
+
+A change needs root or the agent's user on the agent's host, or else a token with the scope admin.")]
 pub(super) enum Command {
     /// List keys and the number of members that have and use each
     List(ListArguments),
@@ -79,13 +81,13 @@ pub(super) struct NameArguments {
 pub(super) fn run(command: &Command) -> Result<(), Failure> {
     let (ring, format) = match command {
         Command::List(ListArguments { target, format }) => {
-            let client = target.client()?;
+            let client = target.as_admin().client()?;
             (client.get_blocking(PATH, &[], WAIT)?, *format)
         }
         Command::Install(arguments) => {
             let key = read_argument(&arguments.key)?;
             read_key(&key).map_err(usage)?;
-            let client = arguments.target.client()?;
+            let client = arguments.target.as_admin().client()?;
             (change(&client, "install", &key)?, arguments.format)
         }
         Command::Use(arguments) => (change_named(arguments, "use")?, arguments.format),
@@ -139,7 +141,7 @@ fn change_named(arguments: &NameArguments, op: &str) -> Result<Value, Failure> {
     let key = read_argument(&arguments.key)?;
     // Send only the ID, never the secret.
     let id = key_name(&key).map_err(usage)?;
-    change(&arguments.target.client()?, op, &id.to_string())
+    change(&arguments.target.as_admin().client()?, op, &id.to_string())
 }
 
 fn change(client: &Client, op: &str, key: &str) -> Result<Value, Failure> {

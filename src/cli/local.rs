@@ -3,6 +3,7 @@
 //!
 //! The agent replies with its address, its certificate and its first token with full rights. This also lets
 //! `rumord restart` follow it to a new address. If it does not answer, the command reads all three from the files.
+//! The reply also has the admin token, for which [`crate::daemon::admin_socket`] is the other source.
 //!
 //! The agent answers only root and its own user, on one of two Unix sockets:
 //!
@@ -24,6 +25,7 @@ use serde::de::DeserializeOwned;
 use super::unit::{Unit, are_same_files};
 use super::{EXIT_CONFIG, Failure};
 use crate::daemon::credentials::Login;
+use crate::daemon::credentials::secret::Secret;
 use crate::daemon::settings::{AgentConfig, Flags, Phase};
 use crate::daemon::socket::{self, Location};
 
@@ -38,6 +40,7 @@ pub(super) type Warn = fn(&str);
 pub(super) struct LocalAgent {
     address: SocketAddr,
     pub(super) login: Login,
+    pub(super) admin_token: Option<Secret>,
     /// Whether the agent itself has supplied the rest, instead of its settings.
     pub(super) is_running: bool,
     /// The certificate or token file in the settings, if this user may not read it.
@@ -66,6 +69,10 @@ impl LocalAgent {
         let unit = Unit::installed().unwrap_or_default();
         let location = running(paths, port, &unit);
         let is_running = location.is_some();
+        let admin_token = location
+            .as_ref()
+            .and_then(|location| location.admin_token.as_ref());
+        let admin_token = admin_token.map(|token| Secret::new(token));
         let mut denied_file = None;
         let (addresses, login) = match location {
             Some(location) => (location.http, location.login),
@@ -86,6 +93,7 @@ impl LocalAgent {
             address: (addresses.into_iter().min_by_key(rank))
                 .ok_or_else(|| Failure::new(EXIT_CONFIG, message))?,
             login,
+            admin_token,
             is_running,
             denied_file,
         })
@@ -115,10 +123,15 @@ pub(super) fn is_denied(path: &Path) -> bool {
     opened.is_err_and(|error| error.kind() == io::ErrorKind::PermissionDenied)
 }
 
+/// The path in `RUMORD_CONFIG`.
+pub(super) fn named_config() -> Option<PathBuf> {
+    let named = env::var_os("RUMORD_CONFIG").filter(|path| !path.is_empty());
+    named.map(PathBuf::from)
+}
+
 /// The path in `RUMORD_CONFIG`, or else the packaged file.
 pub(super) fn default_config() -> PathBuf {
-    let named = env::var_os("RUMORD_CONFIG").filter(|path| !path.is_empty());
-    named.unwrap_or_else(|| PACKAGED.into()).into()
+    named_config().unwrap_or_else(|| PACKAGED.into())
 }
 
 /// Sends `request` to the agent's socket at `path`, and waits up to `wait` for the reply.

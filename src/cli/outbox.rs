@@ -64,7 +64,7 @@ pub(super) fn run(command: &Command) -> Result<(), Failure> {
         } => {
             let mut query = vec![("limit", limit.to_string())];
             query.extend(after.iter().map(|after| ("after", after.clone())));
-            let client = target.client()?;
+            let client = target.as_admin().client()?;
             let body: Value = client.get_blocking("/v1/outbox", &query, WAIT)?;
             let Calls { calls, next } = read(&body)?;
 

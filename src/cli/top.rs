@@ -72,7 +72,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
                        `rumord watch --format json` in scripts";
         return Err(Failure::new(EXIT_FAILED, message));
     }
-    let client = arguments.target.rereading_client()?;
+    let client = arguments.target.as_admin().rereading_client()?;
     // Report an unreachable agent before switching to the alternate screen.
     let table = client.table(0, Duration::ZERO)?;
     let mut model = Model::new(client.address(), arguments.sort, arguments.filter.clone());

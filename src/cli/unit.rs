@@ -72,11 +72,25 @@ impl Unit {
     /// The agent's flags, or none if the command is not a plain `rumord agent`.
     pub(super) fn flags(&self) -> Flags {
         let command = self.all("ExecStart").last().map(words).unwrap_or_default();
-        let arguments = command.iter().skip_while(|word| *word != "agent");
+        let arguments = command.into_iter().flat_map(|word| self.substitute(word));
+        let arguments = arguments.skip_while(|word| word != "agent");
         let matches =
             Flags::augment_args(clap::Command::new("agent")).try_get_matches_from(arguments);
         let flags = matches.and_then(|matches| Flags::from_arg_matches(&matches));
         flags.unwrap_or_default()
+    }
+
+    /// Replaces the variables in a word of a command: `$NAME` by the words of its value, and `${NAME}` by the value.
+    fn substitute(&self, word: String) -> Vec<String> {
+        match word.strip_prefix('$').filter(|name| !name.starts_with('{')) {
+            Some(name) => words(self.variable(name).unwrap_or_default()),
+            None => {
+                let replace = |word: String, (name, value): (&String, &String)| {
+                    word.replace(&format!("${{{name}}}"), value)
+                };
+                vec![self.variables.iter().fold(word, replace)]
+            }
+        }
     }
 
     /// Whether `paths` are the service's configuration files.
@@ -215,14 +229,15 @@ mod tests {
         let unit = Unit::parse(&format!(
             "{SHIPPED}\n[Service]\nEnvironmentFile=\nEnvironmentFile=-{}\n\
              Environment=\"A=x y\" B=2 \\\n  C=%d/k%%d\nLoadCredential=k:/etc/k\n\
-             ExecStart=\nExecStart=/bin/rumord agent --config a --config='b c'\n",
+             ExecStart=\nEnvironment='OPTS=--config a'\n\
+             ExecStart=/bin/rumord agent $OPTS $UNSET --config='b c' --config=${{A}}\n",
             file.display()
         ));
         let values = ["A", "B", "C", "RUMORD_DEFAULT_DATA_DIR"].map(|name| unit.variable(name));
         let key = format!("{CREDENTIALS}/k");
         let expected = ["x y", "from file", &format!("{key}%d"), "/var/lib/rumord"];
         assert_eq!(values, expected.map(Some));
-        assert_eq!(unit.flags().config_paths(), ["a", "b c"]);
+        assert_eq!(unit.flags().config_paths(), ["a", "b c", "x y"]);
         assert!(unit.credentials().eq([(key, Path::new("/etc/k"))]));
     }
 }

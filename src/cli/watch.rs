@@ -71,6 +71,7 @@ pub(super) type Page = Events<Value>;
 pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let client = arguments
         .target
+        .as_admin()
         .rereading_client()?
         .with_patience(Patience::Unlimited);
     let mut after = match arguments.after {

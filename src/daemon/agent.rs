@@ -22,6 +22,7 @@ use super::dns;
 use super::handlers::Callers;
 use super::history::History;
 use super::http;
+use super::process::admin_socket;
 use super::process::ready::{self, Ready};
 use super::process::reload::{Inbox, Reloader};
 use super::process::signals::{Hangups, Requests, Restarts, StdinRole};
@@ -47,6 +48,7 @@ pub(crate) async fn run(
     (hangups, restarts): (Hangups, Restarts),
     reread: Loader,
 ) -> Result<Ending, RunError> {
+    startup::require_key(&settings)?;
     let mut requests = Requests::listen(stdin, hangups, restarts).map_err(RunError::System)?;
     let log = telemetry::init_logging(settings.log_format, &settings.log_level)?;
     log_warnings(&settings);
@@ -178,7 +180,12 @@ fn serve_sockets(
         config: settings.origin.paths.clone(),
         http: bound.http.clone(),
     };
-    server.start(settings)
+    let mut tasks = server.start(settings);
+    tasks.spawn(admin_socket::start(
+        bound.http.clone(),
+        Arc::clone(credentials),
+    ));
+    tasks
 }
 
 /// Runs the tasks for the history, catalog and metrics until the set is dropped.
@@ -316,6 +323,7 @@ async fn start_node(
         config: settings.protocol.clone(),
         keyring: keyring.map(Arc::new),
         sealing: settings.sealing.mode(),
+        insecure: settings.insecure,
         leave_timeout: settings.leave_timeout,
         store: Arc::clone(store) as Arc<dyn Store>,
         observer,

@@ -4,6 +4,8 @@
 //! Each file is reloaded atomically: if it is invalid, its previous contents stay in use.
 
 #[cfg(feature = "daemon")]
+mod admin;
+#[cfg(feature = "daemon")]
 mod client_verifier;
 #[cfg(feature = "daemon")]
 pub(crate) mod expiry;
@@ -31,9 +33,9 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 
 #[cfg(feature = "daemon")]
-pub(crate) use self::login::Login;
-#[cfg(feature = "daemon")]
 pub use self::server::Credentials;
+#[cfg(feature = "daemon")]
+pub(crate) use self::{admin::AdminToken, login::Login};
 
 /// An unusable credentials file. Displays as one line with a remedy, and never includes a secret.
 #[derive(Debug, Clone, PartialEq, Eq)]

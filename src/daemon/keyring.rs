@@ -97,7 +97,8 @@ pub fn load(
     ring_file: Option<&RingFile>,
 ) -> Result<Option<Keyring>, KeyringError> {
     let accepts = |saved: &Keyring, given: &Keyring| knows(saved, given.primary().0);
-    Ok(read(key_file, ring_file, accepts)?.map(Loaded::announce))
+    let given = key_file.map(|path| Ok::<_, KeyringError>((path, read_keys(path)?)));
+    Ok(read(given.transpose()?, ring_file, accepts)?.map(Loaded::announce))
 }
 
 /// A keyring and the file that it came from.
@@ -129,16 +130,13 @@ impl Loaded {
     }
 }
 
-/// Like [`load`], but logs nothing. `accepts` decides whether the saved keyring fits the key file's keys.
+/// Like [`load`], for keys that were `given` in a file or a variable, and without logging. `accepts` decides whether
+/// the saved keyring fits them.
 pub(super) fn read(
-    key_file: Option<&Path>,
+    given: Option<(&Path, Keyring)>,
     ring_file: Option<&RingFile>,
     accepts: fn(&Keyring, &Keyring) -> bool,
 ) -> Result<Option<Loaded>, KeyringError> {
-    let given = match key_file {
-        Some(path) => Some((path, read_keys(path)?)),
-        None => None,
-    };
     let kept = match ring_file {
         Some(file) => file.read()?.map(|ring| (file, ring)),
         None => None,

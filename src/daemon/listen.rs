@@ -1,7 +1,7 @@
 //! Opens the sockets of the HTTP and DNS servers.
 
 use std::io;
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use rustix::io::Errno;
 use socket2::{Domain, Socket, Type};
@@ -72,4 +72,48 @@ pub(super) fn includes(wide: SocketAddr, other: SocketAddr) -> bool {
         && wide.port() != 0
         && (wide.is_ipv6() || other.is_ipv4())
         && !other.ip().is_unspecified()
+}
+
+/// A listening TCP socket of any process.
+pub(super) struct Listening {
+    pub(super) ip: IpAddr,
+    pub(super) user: u32,
+}
+
+/// The listeners on the port and in the family of `address`, where the system tells.
+pub(super) fn tcp_listeners(address: SocketAddr) -> Vec<Listening> {
+    const LISTENING: &str = "0A";
+    let table = match address {
+        SocketAddr::V4(_) => "/proc/net/tcp",
+        SocketAddr::V6(_) => "/proc/net/tcp6",
+    };
+    let port = format!(":{:04X}", address.port());
+
+    let listener = |row: &str| {
+        let columns = Vec::from_iter(row.split_whitespace());
+        let [_, local, _, LISTENING, _, _, _, user, ..] = columns[..] else {
+            return None;
+        };
+        Some(Listening {
+            ip: table_ip(local.strip_suffix(&port)?)?,
+            user: user.parse().ok()?,
+        })
+    };
+    let table = std::fs::read_to_string(table).unwrap_or_default();
+    table.lines().filter_map(listener).collect()
+}
+
+/// Reads an address that the kernel has printed as 32-bit words in the host's byte order.
+fn table_ip(hex: &str) -> Option<IpAddr> {
+    let mut bytes = Vec::new();
+    for start in (0..hex.len()).step_by(8) {
+        bytes.extend(
+            u32::from_str_radix(hex.get(start..start + 8)?, 16)
+                .ok()?
+                .to_ne_bytes(),
+        );
+    }
+    let v4 = <[u8; 4]>::try_from(&bytes[..]).map(IpAddr::from);
+    v4.or_else(|_| <[u8; 16]>::try_from(&bytes[..]).map(IpAddr::from))
+        .ok()
 }

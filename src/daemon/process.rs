@@ -1,5 +1,6 @@
 //! The agent as a Unix process: signals, readiness, reload and the service manager.
 
+pub(crate) mod admin_socket;
 pub mod ready;
 pub(super) mod reload;
 pub(super) mod signals;

@@ -16,6 +16,7 @@ mod environment;
 mod error;
 mod file;
 mod flags;
+mod gossip_key;
 mod import;
 mod keys;
 mod link;
@@ -41,7 +42,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::member::{Attribute, NodeName, Service, Tags};
+use crate::member::{Attribute, Keyring, NodeName, Service, Tags};
 use crate::node::{AddressSpec, DEFAULT_GOSSIP_PORT, GossipAddresses};
 use crate::protocol::Config;
 use crate::system::host::host_name;
@@ -49,6 +50,7 @@ use crate::system::host::host_name;
 use super::dns::{Policy, Zone};
 use super::handlers::{Recipient, Target};
 use super::registry::Definitions;
+use super::subprocess::KEY_VARIABLE;
 
 pub(crate) use crate::member::tags::split_tag;
 pub(crate) use addresses::{
@@ -64,6 +66,7 @@ pub(crate) use listen_addresses::ListenAddresses;
 pub(crate) use metadata::{add_tag, tag_list_warning};
 pub(crate) use optional::Skipped;
 pub use render::default_file;
+pub(crate) use security::HttpReads;
 pub use security::HttpSecurity;
 pub(crate) use values::{Text, parse_member_name};
 pub(crate) use write_networks::WriteNetworks;
@@ -71,7 +74,6 @@ pub(crate) use write_networks::WriteNetworks;
 use clients::Clients;
 use data_dir::DEFAULT_DATA_DIR;
 use link::Link;
-use security::HttpReads;
 use sources::RawSettings;
 
 /// Validated settings of an agent.
@@ -103,6 +105,10 @@ pub struct AgentConfig {
     is_data_dir_off: bool,
     /// File of gossip encryption keys.
     pub key_file: Option<PathBuf>,
+    /// The keys in the variable `RUMORD_KEY`, which replace a key file.
+    pub(crate) key: Option<Keyring>,
+    /// Whether gossip beyond loopback is allowed without a key.
+    pub(crate) insecure: bool,
     /// It has no effect without keys.
     pub(crate) sealing: Sealing,
     /// The preset that `protocol` started from.
@@ -131,8 +137,7 @@ pub struct AgentConfig {
     pub(crate) restart_on_sigterm: bool,
     /// Whether SIGTERM otherwise leaves, or only stops the agent.
     pub(crate) leave_on_sigterm: bool,
-    /// Whether HTTP reads need credentials.
-    http_reads: HttpReads,
+    pub(crate) http_reads: HttpReads,
     /// Maximum open HTTP connections. The default depends on TLS.
     pub(crate) http_connections: Option<usize>,
     /// Whether the agent holds and accepts watches.
@@ -151,6 +156,8 @@ pub struct AgentConfig {
     pub(crate) warnings: Vec<String>,
     pub(crate) skipped: Skipped,
     pub(crate) origin: Origin,
+    /// Whether the sources only add services, checks, tags or handlers to other files.
+    pub(crate) is_fragment: bool,
 }
 
 /// The sources from which settings were loaded.
@@ -196,6 +203,8 @@ impl AgentConfig {
             data_dir: None,
             is_data_dir_off: false,
             key_file: None,
+            key: None,
+            insecure: false,
             sealing: Sealing::Require,
             profile,
             tags: Tags::new(),
@@ -216,12 +225,13 @@ impl AgentConfig {
             doubt_timeout: crate::node::DOUBT_TIMEOUT,
             restart_on_sigterm: false,
             leave_on_sigterm: true,
-            http_reads: HttpReads::Open,
+            http_reads: HttpReads::Auto,
             http_connections: None,
             event_retention_size: None,
             warnings: Vec::new(),
             skipped: Skipped::default(),
             origin: Origin::default(),
+            is_fragment: false,
         }
     }
 
@@ -253,7 +263,7 @@ impl AgentConfig {
             overrides_http: overrides.last("http").is_some(),
         };
         addresses::resolve_listeners(&mut config, &raw)?;
-        let mut config = config.validated(&raw)?;
+        let mut config = config.with_key_variable(&raw, &env)?.validated(&raw)?;
         if raw.last("name").is_none() {
             config.set_name(&host_name()).map_err(SettingsError::host)?;
         }
@@ -288,7 +298,8 @@ impl AgentConfig {
     ) -> Result<Self, SettingsError> {
         let overrides = environment::read(&env)?.overridden_by(flags.raw()?);
         let raw = read_files(paths, Phase::Startup, &overrides)?;
-        let mut config = raw.apply()?.with_default_data_dir(&env).validated(&raw)?;
+        let config = raw.apply()?.with_default_data_dir(&env);
+        let mut config = config.with_key_variable(&raw, &env)?.validated(&raw)?;
         config.warnings.extend(warnings::missing_files(&raw));
         Ok(config)
     }
@@ -323,6 +334,7 @@ impl AgentConfig {
         validate::all(&self, raw)?;
         self.warnings = warnings::suspicious_values(&self, raw);
         self.skipped.clone_from(&raw.skipped);
+        self.is_fragment = raw.is_fragment();
         Ok(self)
     }
 }
@@ -375,10 +387,13 @@ fn read_files(
     Ok(raw)
 }
 
-/// Whether the variable `name` locates a secret, a certificate or the data directory.
-pub(crate) fn is_location_variable(name: &str) -> bool {
-    let mut locations = keys().filter(|key| matches!(key.value_name, "FILE" | "DIR"));
-    name == DEFAULT_DATA_DIR || locations.any(|key| key.variable() == name)
+/// Whether the variable `name` supplies what a file may leave to its host: a secret, a certificate, the data
+/// directory, or the permission to run without a key.
+pub(crate) fn is_host_variable(name: &str) -> bool {
+    let is_of_host =
+        |key: &&Key| matches!(key.value_name, "FILE" | "DIR") || key.name == "insecure";
+    [DEFAULT_DATA_DIR, KEY_VARIABLE].contains(&name)
+        || keys().filter(is_of_host).any(|key| key.variable() == name)
 }
 
 #[cfg(test)]

@@ -13,12 +13,13 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 pub use self::error::RunError;
 pub(super) use self::listeners::{Addresses, Listeners};
-use super::credentials::Credentials;
+use super::credentials::{AdminToken, Credentials};
 use super::http::Writes;
-use super::keyring::{self, KeyringError, Loaded, RingFile};
+use super::keyring::{self, KeyringError, Loaded, RingFile, key_file};
 use super::registry::{self, DataDir, Restored};
 use super::settings::AgentConfig;
 use super::store::{SqliteStore, StoreError};
+use super::subprocess::KEY_VARIABLE;
 use crate::member::{Generation, Keyring, Metadata, NodeId};
 use crate::node::StartError;
 use crate::system::host::boot_id;
@@ -36,10 +37,29 @@ pub(super) fn decide_writes(settings: &AgentConfig) -> Result<Writes, RunError> 
 }
 
 pub(super) fn load_credentials(settings: &AgentConfig) -> Result<Arc<Credentials>, RunError> {
+    let admin = AdminToken::new().map_err(RunError::System)?;
     let credentials = Credentials::load(&settings.http_security)?;
-    Ok(Arc::new(
-        credentials.protecting_reads(settings.protects_reads()),
-    ))
+    Ok(Arc::new(credentials.with_admin(admin)))
+}
+
+/// Fails if any host could join. It changes nothing, so a refused start leaves the data as it was.
+pub(crate) fn require_key(settings: &AgentConfig) -> Result<(), RunError> {
+    let has_saved_keyring = |dir| RingFile::of(dir).path().exists();
+    match settings.lacks_key() && !settings.data_dir.as_deref().is_some_and(has_saved_keyring) {
+        true => Err(RunError::NoKey),
+        false => Ok(()),
+    }
+}
+
+/// The configured keys, and the file or variable that holds them.
+fn given_keys(settings: &AgentConfig) -> Result<Option<(&Path, Keyring)>, KeyringError> {
+    Ok(match &settings.key_file {
+        Some(path) => Some((path, key_file::read_keys(path)?)),
+        None => settings
+            .key
+            .clone()
+            .map(|keys| (Path::new(KEY_VARIABLE), keys)),
+    })
 }
 
 fn valid_definitions(settings: &AgentConfig) -> Result<registry::Definitions, StartError> {
@@ -79,12 +99,13 @@ fn unusable_services(dir: &Path, error: &io::Error) -> RunError {
 /// The keys of a start, and the saved keyring if it is obsolete. A key file overrules a saved
 /// primary key that only came from an earlier file, if no member is known that could be using it.
 fn choose_keys(settings: &AgentConfig) -> Result<(Option<Loaded>, Option<RingFile>), RunError> {
-    let (given, dir) = (settings.key_file.as_deref(), settings.data_dir.as_deref());
+    let given = given_keys(settings)?;
+    let dir = settings.data_dir.as_deref();
     let kept = dir.map(RingFile::of);
     let is_unrotated =
         |file: &RingFile| matches!(file.read(), Ok(Some(ring)) if !ring.is_rotated());
 
-    let loaded = keyring::read(given, kept.as_ref(), keyring::is_related);
+    let loaded = keyring::read(given.clone(), kept.as_ref(), keyring::is_related);
     let differs = match &loaded {
         Ok(loaded) => loaded.as_ref().is_some_and(Loaded::has_stale_file),
         Err(error) => matches!(error, KeyringError::Conflict { .. }),

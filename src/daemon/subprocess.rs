@@ -19,8 +19,15 @@ use thiserror::Error;
 use tokio::process::{ChildStdin, Command};
 use tokio::signal::unix::{SignalKind, signal};
 
-/// The service manager's variables, which are meant for the agent alone.
-const MANAGER_VARIABLES: [&str; 3] = ["NOTIFY_SOCKET", "WATCHDOG_USEC", "WATCHDOG_PID"];
+/// The variable with the gossip keys.
+pub(crate) const KEY_VARIABLE: &str = "RUMORD_KEY";
+/// The variables that are meant for the agent alone: its keys, and those of its service manager.
+const PRIVATE_VARIABLES: [&str; 4] = [
+    KEY_VARIABLE,
+    "NOTIFY_SOCKET",
+    "WATCHDOG_USEC",
+    "WATCHDOG_PID",
+];
 
 /// The directories that `execvp` searches if `PATH` is not set.
 const DEFAULT_PATH: &str = "/bin:/usr/bin";
@@ -69,10 +76,10 @@ impl Child {
         let (program, arguments) = words.split_first().ok_or(SpawnError::Empty)?;
         let failed = |error| SpawnError::Io(program.clone(), error);
         let mut command = Command::new(program);
-        let pipes = configure(command.args(arguments).process_group(0)).map_err(failed)?;
-        for variable in MANAGER_VARIABLES {
+        for variable in PRIVATE_VARIABLES {
             command.env_remove(variable);
         }
+        let pipes = configure(command.args(arguments).process_group(0)).map_err(failed)?;
         Ok((Self::register(command).map_err(failed)?, pipes))
     }
 

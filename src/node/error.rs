@@ -65,6 +65,12 @@ pub enum StartError {
         /// Number of keys given.
         given: usize,
     },
+    /// The node would gossip beyond loopback without a key.
+    #[error(
+        "gossip on {0} needs a key, because any host could join without one; give the builder a \
+         `key`, or set `insecure` inside a tunnel or a lab"
+    )]
+    NoKey(SocketAddr),
     /// A join address is an SRV name, but the `srv` feature is disabled.
     #[error("{0:?} is an SRV name; enable rumord's feature `srv`, or join by host name")]
     Service(String),
@@ -131,6 +137,7 @@ impl StartError {
             | StartError::Clock(_) => Fault::Host,
             StartError::Name { .. }
             | StartError::Keys { .. }
+            | StartError::NoKey(_)
             | StartError::Service(_)
             | StartError::NoRuntime
             | StartError::Instances(_)

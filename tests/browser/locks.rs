@@ -19,7 +19,10 @@ fn slow_holders_and_a_lost_quorum_are_shown() {
         ),
     ] {
         poll(path, || {
-            agent.post(path, body).filter(|answer| answer.status == 200)
+            agent
+                .admin_client()
+                .post(path, body)
+                .filter(|answer| answer.status == 200)
         });
     }
     browser.wait_for_text("#voters", "leader");

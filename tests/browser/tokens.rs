@@ -1,6 +1,7 @@
 //! The page of an agent whose reads need a token.
 
-use support::{Agent, Dir};
+use support::tools::{clean, run};
+use support::{Agent, Dir, namespace};
 
 use crate::browser::Browser;
 
@@ -40,4 +41,35 @@ fn slow_the_page_asks_for_a_token_and_keeps_it_for_the_tab() {
     browser.visit("#/overview");
     browser.wait_for_text("#verdict", "All is well");
     assert!(!browser.text("location.href").contains("viewer"));
+}
+
+#[test]
+#[ignore = "slow, and needs chromium, ip and namespaces"]
+fn slow_the_page_says_that_events_need_a_token_beyond_loopback() {
+    namespace::isolate(|| {
+        clean(&run(
+            "ip",
+            &["address", "add", "10.244.0.7", "dev", "lo"],
+            "",
+        ));
+        let dir = Dir::new();
+        let file = dir.secret("tokens", "a:viewer read\n");
+        let plain = Agent::start("n1", &["--http", "10.244.0.7:7481"]);
+        let browser = Browser::open_at(&plain.http, "#/overview");
+        browser.wait_for_text("#verdict", "All is well");
+        browser.wait_for_text("#latest-none", "Events need a token");
+        browser.visit("#/events");
+        browser.wait_for_text("#events-denied", "http_reads");
+        assert!(!browser.text("document.body.innerText").contains("None yet"));
+
+        drop(plain);
+        let _agent = Agent::start(
+            "n1",
+            &["--http", "10.244.0.7:7481", "--http-token-file", &file],
+        );
+        browser.wait_for("!document.getElementById('events-sign-in').hidden");
+        browser.wait_for("!document.querySelector('#events-sign-in input').focus()");
+        browser.keys("viewer".chars().chain([ENTER]));
+        browser.wait_for("document.getElementById('events-denied').hidden");
+    });
 }

@@ -21,6 +21,7 @@ mod key_files;
 mod logging;
 mod membership;
 mod metadata;
+mod no_key;
 mod overload;
 #[cfg(target_os = "linux")]
 mod power_cuts;

@@ -21,7 +21,7 @@ fn own(host: &Host) -> Value {
 fn refusal(host: &Host, arguments: &[&str]) -> (Option<i32>, String) {
     let output = host.inside(|| {
         binary::command()
-            .args(["agent", "--name", "n1", "--http", "off"])
+            .args(["agent", "--name", "n1", "--http", "off", "--insecure"])
             .args(arguments)
             .run()
     });

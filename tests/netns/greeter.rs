@@ -10,12 +10,15 @@ use rustix::process::Signal;
 use support::netns::{Host, Lab, status, v4};
 use support::problems::{await_problem, failed_checks, has_problem};
 use support::tools::clean;
-use support::{Dir, Process, binary, poll};
+use support::{Dir, Process, binary, key_file, poll};
 
 use crate::cluster::{alive, all_alive};
 
 const AGENT: &str = "127.0.0.1:7481";
 const BLOCKED_TIME: Duration = Duration::from_secs(30);
+
+/// The gossip key of all members.
+const KEY: &str = "AAECAwQFBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh8=";
 
 /// A running `greeter`.
 struct Greeter {
@@ -28,6 +31,9 @@ impl Greeter {
         let dir = Dir::new();
         let output = File::create(dir.path("output")).unwrap();
         let mut command = Command::new(program);
+        if arguments.starts_with("--member") {
+            command.args(["--key-file", &key_file(&dir, "key", &[KEY])]);
+        }
         command.args(arguments.split(' '));
         command.stdout(output.try_clone().unwrap()).stderr(output);
 
@@ -102,7 +108,9 @@ fn with_program(test: impl FnOnce(&Path)) {
 fn start_agent(lab: &mut Lab, index: usize, extra: &[&str]) {
     let seeds = [1, 2].map(|number| v4(number).to_string());
     let flags = ["--http", AGENT, "--join", &seeds[0], "--join", &seeds[1]];
-    lab.hosts[index].start(&format!("n{}", index + 1), &[&flags, extra].concat());
+    let host = &mut lab.hosts[index];
+    host.set_variable("RUMORD_KEY", KEY);
+    host.start(&format!("n{}", index + 1), &[&flags, extra].concat());
 }
 
 /// Deploys each server again, and then blocks the client's gossip. `start` runs a command on a host.

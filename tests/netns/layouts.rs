@@ -248,6 +248,7 @@ pub fn an_embedded_node_detects_and_follows_its_address() {
         let builder = Node::builder()
             .name("n2")
             .cluster("lab")
+            .insecure(true)
             .join(["10.77.0.1"]);
         let node = runtime.block_on(builder.bind_spec(AddressSpec::any(7480)).spawn());
         (node.unwrap(), runtime)

@@ -8,6 +8,7 @@ pub mod cluster;
 pub mod containers;
 mod corruption;
 mod cuts;
+mod defaults;
 pub mod docker_host;
 mod doctor;
 #[cfg(all(feature = "follower", feature = "tower"))]
@@ -189,6 +190,8 @@ fn quick_cases() -> Vec<Case> {
         names::ipv6_nodes_ignore_ipv4_records,
         addresses::an_advertised_port_may_differ_from_the_bound_one,
         start_order::a_shared_join_list_forms_one_cluster,
+        defaults::the_readme_forms_a_cluster_that_a_host_without_the_key_cannot_join,
+        defaults::another_host_reads_no_events_without_a_credential,
         capture::without_a_key_everything_is_seen,
         capture::with_a_key_nothing_is_seen,
         fault_injection::each_datagram_fault_has_its_effect,

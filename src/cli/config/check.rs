@@ -3,37 +3,46 @@
 use std::ffi::OsString;
 use std::path::PathBuf;
 
+use crate::cli::Failure;
+use crate::cli::output::escape;
 use crate::cli::unit::Unit;
 use crate::daemon::credentials::expiry::Expiry;
 use crate::daemon::credentials::file::exposure;
 use crate::daemon::credentials::tls::client_ca_problem;
 use crate::daemon::keyring::key_file::foreign_start_problem;
-use crate::daemon::settings::{AgentConfig, Flags, SettingsError, is_location_variable};
-use crate::daemon::start_problems;
+use crate::daemon::settings::{AgentConfig, Flags, is_host_variable};
+use crate::daemon::{require_key, start_problems};
 
 /// Validates `paths` and returns the warnings and the settings.
 ///
 /// The service's own files get all of its flags and variables. Other files, such as a draft of the
-/// next version, are checked by themselves. If that fails, they get the locations of secrets and
-/// data, from this process or from the service.
-pub(super) fn findings(paths: &[PathBuf]) -> Result<(Vec<String>, AgentConfig), SettingsError> {
-    let unit = Unit::installed().unwrap_or_default();
+/// next version, are checked by themselves. If that fails, they get the secrets and the data directory
+/// of this process or of the service.
+pub(super) fn findings(
+    paths: &[PathBuf],
+    unit: &Unit,
+) -> Result<(Vec<String>, AgentConfig), Failure> {
     let of_unit = |name: &str| unit.variable(name).map(OsString::from);
     let is_of_unit = unit.reads(paths);
 
     let mut config = if is_of_unit {
         let mut config = AgentConfig::check(paths, &unit.flags(), of_unit)?;
-        config.warnings.extend(unit_problems(&unit, &config, paths));
+        check_key(&config, paths)?;
+        config.warnings.extend(unit_problems(unit, &config, paths));
         config
     } else {
-        let location = |name: &str| {
-            is_location_variable(name).then(|| std::env::var_os(name).or_else(|| of_unit(name)))?
+        let flags = unit.flags();
+        let of_host = |name: &str| {
+            let of_flag = || flags.overriding(name).map(OsString::from);
+            is_host_variable(name).then(|| {
+                std::env::var_os(name)
+                    .or_else(of_flag)
+                    .or_else(|| of_unit(name))
+            })?
         };
-        let flags = Flags::default();
-        let alone = AgentConfig::check(paths, &flags, |_| None);
-        alone.or_else(|_| AgentConfig::check(paths, &flags, location))?
+        check_draft(paths, |_| None).or_else(|_| check_draft(paths, of_host))?
     };
-    config.warnings.extend(secret_problems(&unit, &config));
+    config.warnings.extend(secret_problems(unit, &config));
 
     // Stored data says nothing about a cluster name that a flag may supply.
     if !is_of_unit && config.cluster == "default" {
@@ -52,6 +61,33 @@ pub(super) fn findings(paths: &[PathBuf]) -> Result<(Vec<String>, AgentConfig), 
     );
     warnings.extend(client_ca_problem(&files).map(|problem| problem.to_string()));
     Ok((warnings, config))
+}
+
+/// Validates files that no service reads.
+fn check_draft(
+    paths: &[PathBuf],
+    env: impl Fn(&str) -> Option<OsString>,
+) -> Result<AgentConfig, Failure> {
+    let mut config = AgentConfig::check(paths, &Flags::default(), env)?;
+    // The key belongs to the file that a fragment extends.
+    config.insecure |= config.is_fragment;
+    check_key(&config, paths)?;
+    Ok(config)
+}
+
+fn check_key(config: &AgentConfig, paths: &[PathBuf]) -> Result<(), Failure> {
+    require_key(config).map_err(|error| {
+        let message = format!(
+            "{}: {error}. If another file has the key, check both together, with sudo if it is private",
+            source_name(paths.first())
+        );
+        Failure::new(error.exit_code(), escape(&message))
+    })
+}
+
+/// The name of a checked file, or that of the service if it reads none.
+pub(super) fn source_name(path: Option<&PathBuf>) -> String {
+    path.map_or("rumord.service".into(), |path| path.display().to_string())
 }
 
 /// Adds the steps of a start that would fail on this host, except for files that have a warning.

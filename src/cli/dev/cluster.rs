@@ -49,7 +49,7 @@ impl Cluster {
     /// Forms the lock group, if one was requested, and returns a hint for the user.
     pub(super) fn init_voters(&self) -> Result<String, Failure> {
         match (&self.voters, self.nodes.get(&0).and_then(client)) {
-            (Some(voters), Some(client)) => voters.init(&client),
+            (Some(voters), Some(client)) => voters.init(&Client::of_admin(client.url(""))),
             _ => Ok(String::new()),
         }
     }

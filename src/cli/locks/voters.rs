@@ -91,7 +91,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
         }
     };
 
-    let client = common.target.client()?;
+    let client = common.target.as_admin().client()?;
     let overview = match change {
         Some((path, body)) => {
             client

@@ -19,6 +19,8 @@ pub(super) enum Event {
     },
     /// The log has a gap here.
     Missed,
+    /// The agent has refused to show its events, for this reason.
+    Refused(String),
 }
 
 impl Event {
@@ -42,7 +44,7 @@ impl Event {
     fn names(&self) -> &[String] {
         match self {
             Event::Logged { names, .. } => names,
-            Event::Missed => &[],
+            Event::Missed | Event::Refused(_) => &[],
         }
     }
 }
@@ -65,6 +67,7 @@ pub(super) fn lines<'a>(
     let labels = abbreviate(names, width / 5);
     let line = |event: &Event| match event {
         Event::Missed => "-- some events were missed --".into(),
+        Event::Refused(reason) => format!("-- {reason} --"),
         Event::Logged {
             head,
             names,

@@ -10,6 +10,7 @@ use super::events::Event;
 use super::model::Update;
 use super::services::Catalog;
 use crate::api::ServiceInstances;
+use crate::cli::EXIT_UNREACHABLE;
 use crate::cli::api::{AgentInfo, blocking};
 use crate::cli::client::Client;
 use crate::cli::names::FullNames;
@@ -205,15 +206,25 @@ fn follow_services(client: &Client, sender: &Sender<Message>) {
 /// Sends recent events, then follows new ones.
 fn follow_events(client: &Client, sender: &Sender<Message>) {
     let mut after = None;
+    let mut has_shown_refusal = false;
     let mut names = FullNames::default();
     loop {
         let read = match after {
             None => last_events(client),
             Some(after) => watch::read(client, &[], after, PAGE, EVENTS_WAIT),
         };
-        let Ok(mut page) = read else {
-            thread::sleep(RETRY_PAUSE);
-            continue;
+        let mut page = match read {
+            Ok(page) => page,
+            Err(failure) => {
+                // The header reports an agent that cannot be reached.
+                if failure.code != EXIT_UNREACHABLE && after.is_none() && !has_shown_refusal {
+                    has_shown_refusal = true;
+                    let refusal = vec![Event::Refused(failure.message)];
+                    let _ = sender.send(Message::Update(Update::Events(refusal)));
+                }
+                thread::sleep(RETRY_PAUSE);
+                continue;
+            }
         };
 
         names.expand_events(client, &mut page.events);

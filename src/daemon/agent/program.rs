@@ -9,7 +9,7 @@ use rustix::fs::{Access, access};
 use tokio::io::AsyncReadExt;
 use tokio::net::unix::pipe;
 
-use crate::daemon::subprocess::{self, Child};
+use crate::daemon::subprocess::{self, Child, KEY_VARIABLE};
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 const OUTPUT_BYTES_MAX: u64 = 1 << 20;
@@ -51,6 +51,9 @@ async fn dry_run(program: &str) -> io::Result<String> {
             }
         }
         command.args(["--data-dir", NO_DIRECTORY]);
+        command.envs(env::var_os(KEY_VARIABLE).map(|key| (KEY_VARIABLE, key)));
+        // The dry run cannot see a saved keyring, and the caller has checked that there is a key.
+        command.env("RUMORD_INSECURE", "on");
         command.stdin(Stdio::null()).stdout(Stdio::null());
         command.stderr(writer.into_blocking_fd()?);
         Ok(reader)

@@ -13,7 +13,7 @@ use super::file::NOT_REGULAR;
 use super::login::{Login, read_chain};
 use super::server_files::HttpSecurity;
 use super::tokens::Tokens;
-use super::{CredentialError, tls};
+use super::{AdminToken, CredentialError, tls};
 use crate::daemon::files::is_special;
 
 /// The result of reading the files again.
@@ -33,8 +33,8 @@ pub struct Credentials {
     expiry: ArcSwap<Expiry>,
     /// The certificates of `tls`.
     chain: ArcSwap<Option<Vec<Vec<u8>>>>,
-    /// Whether reads need authentication too.
-    pub(crate) protect_reads: bool,
+    /// An embedded node has none.
+    pub(crate) admin: Option<AdminToken>,
     /// Wakes the waiting requests when the tokens have been replaced.
     pub(crate) reloaded: Arc<Notify>,
 }
@@ -64,7 +64,7 @@ impl Credentials {
             tls: ArcSwapOption::new(tls),
             expiry: ArcSwap::from_pointee(Expiry::of(files)),
             chain: ArcSwap::from_pointee(read_chain(files)),
-            protect_reads: false,
+            admin: None,
             reloaded: Arc::default(),
         })
     }
@@ -75,9 +75,9 @@ impl Credentials {
         tls::server(files).map(drop)
     }
 
-    pub(crate) fn protecting_reads(self, protect_reads: bool) -> Self {
+    pub(crate) fn with_admin(self, admin: AdminToken) -> Self {
         Credentials {
-            protect_reads,
+            admin: Some(admin),
             ..self
         }
     }

@@ -1,7 +1,7 @@
 //! Access rules that follow from the listen address and the security settings.
 
 use std::net::{IpAddr, SocketAddr};
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use axum::extract::Request;
 use axum::http::header;
@@ -26,6 +26,13 @@ pub(crate) struct Peer {
     pub(crate) hosts: Hosts,
     /// Whether any request on the connection came from a health check.
     pub(crate) is_check: AtomicBool,
+}
+
+impl Peer {
+    /// Whether the client is a program on this host. A health check does not count, because its output is gossiped.
+    pub(crate) fn is_local(&self) -> bool {
+        is_loopback(self.ip) && !self.is_check.load(Ordering::Relaxed)
+    }
 }
 
 impl Writes {

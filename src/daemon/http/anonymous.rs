@@ -12,24 +12,39 @@ use thiserror::Error;
 
 use super::access::{Hosts, Peer, names_only};
 use crate::daemon::credentials::scope::Scopes;
-use crate::daemon::settings::{AgentConfig, WriteNetworks};
+use crate::daemon::settings::{AgentConfig, HttpReads, HttpWrites, WriteNetworks};
 use crate::member::Attribute;
 
 /// Top-level domains in which nobody can register a public name.
 const PRIVATE_DOMAINS: [&str; 3] = ["internal", "local", "localhost"];
 
 /// The access rules that come from an agent's settings.
-#[derive(Default)]
 pub(crate) struct Rules {
     pub(crate) anonymous: Anonymous,
+    pub(crate) reads: HttpReads,
+    pub(crate) writes: HttpWrites,
     /// The setting `http_hosts`.
     hosts: Vec<String>,
+}
+
+#[cfg(test)]
+impl Default for Rules {
+    fn default() -> Self {
+        Rules {
+            anonymous: Anonymous::Unrestricted,
+            reads: HttpReads::Auto,
+            writes: HttpWrites::Auto,
+            hosts: Vec::new(),
+        }
+    }
 }
 
 impl Rules {
     pub(crate) fn of(settings: &AgentConfig) -> Self {
         Rules {
             anonymous: Anonymous::of(settings),
+            reads: settings.http_reads,
+            writes: settings.http_writes,
             hosts: settings.http_hosts.clone(),
         }
     }
@@ -47,11 +62,18 @@ fn zone_of(settings: &AgentConfig) -> String {
     zone.trim_end_matches('.').to_ascii_lowercase()
 }
 
+/// The routes that an address alone does not open.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Restriction {
+    /// The read shows event payloads or the output of handlers. By default, it needs a credential beyond loopback.
+    Private,
+    /// The write could take over the cluster, so it needs a credential from every address.
+    Privileged,
+}
+
 /// The rule for writes without credentials.
-#[derive(Default)]
 pub(crate) enum Anonymous {
     /// The address of a client makes no difference.
-    #[default]
     Unrestricted,
     /// Nothing identifies clients, so only loopback addresses accept writes.
     OnLoopback,

@@ -24,8 +24,9 @@ const DESCRIPTION: &str = "Read one rumord node's view of the cluster and contro
                            writes are enabled only if tokens or client certificates are \
                            configured; once they are, every write needs one, with the scope \
                            that its security requirement names. The scope admin includes all \
-                           others. Reads need credentials only if the node sets http_reads or \
-                           requires client certificates.";
+                           others. Changes of keys and voters always need credentials. By default, \
+                           reads need them only beyond loopback, for events, the history and \
+                           deliveries; see the setting http_reads.";
 const TOKEN: &str = "A token from the node's http_token_file. The token's name in that file is \
                      the principal, to which idempotency keys belong. Its scopes services and \
                      locks may be limited to some names.";

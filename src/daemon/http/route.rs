@@ -7,6 +7,7 @@ use axum::middleware::from_fn_with_state;
 use axum::routing::{self, MethodRouter};
 
 use super::agent::Agent;
+use super::anonymous::Restriction;
 use super::budgets::Limit;
 use super::extract::body::BODY_BYTES_MAX;
 use super::middleware::guard::admit_write;
@@ -14,6 +15,7 @@ use super::middleware::idempotency::{Idempotency, KeyMode, once};
 use super::middleware::scope::{Requirement, authorize};
 use super::openapi::Operation;
 use crate::daemon::credentials::scope::Scope;
+use crate::daemon::settings::HttpReads;
 
 /// A handler with its scope and documentation. Every method except GET counts as a write.
 pub(crate) struct Route {
@@ -21,6 +23,7 @@ pub(crate) struct Route {
     pub(crate) path: &'static str,
     /// `None` only for a read that never needs credentials.
     pub(super) scope: Option<Scope>,
+    pub(super) restriction: Option<Restriction>,
     token_in_query: bool,
     handler: MethodRouter<Agent>,
     doc: fn() -> Operation,
@@ -65,6 +68,7 @@ impl Route {
             method,
             path,
             scope: Some(scope),
+            restriction: None,
             token_in_query: false,
             handler,
             doc,
@@ -102,7 +106,10 @@ impl Route {
 
     pub(crate) fn operation(&self) -> Operation {
         let operation = match self.scope {
-            Some(scope) => (self.doc)().scope(scope, !self.is_write()),
+            Some(scope) => {
+                let allows_anonymous = self.restriction != Some(Restriction::Privileged);
+                (self.doc)().scope(scope, !self.is_write(), allows_anonymous)
+            }
             None => (self.doc)(),
         };
         match (self.is_write(), self.once) {
@@ -116,16 +123,19 @@ impl Route {
     /// checked first, so a replay needs the scope too.
     pub(crate) fn into_service(self, app: &Agent) -> MethodRouter<Agent> {
         let is_read = !self.is_write();
-        let Some(scope) = self
-            .scope
-            .filter(|_| !is_read || app.credentials.protect_reads)
-        else {
+        let is_open = match app.access.reads {
+            HttpReads::Auto => self.restriction.is_none(),
+            HttpReads::Open => true,
+            HttpReads::Authenticated => false,
+        };
+        let Some(scope) = self.scope.filter(|_| !(is_read && is_open)) else {
             return self.handler;
         };
         let required = Requirement {
             app: app.clone(),
             scope,
             is_read,
+            restriction: self.restriction,
             token_in_query: self.token_in_query,
         };
         let authorize = from_fn_with_state(required, authorize);
@@ -143,6 +153,9 @@ impl Route {
         }
         handler
             .route_layer(authorize)
-            .route_layer(from_fn_with_state(app.clone(), admit_write))
+            .route_layer(from_fn_with_state(
+                (app.clone(), self.restriction),
+                admit_write,
+            ))
     }
 }

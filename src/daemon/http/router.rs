@@ -10,6 +10,7 @@ use axum::response::{IntoResponse, Response};
 use serde_json::json;
 
 use super::agent::Agent;
+use super::anonymous::Restriction;
 use super::budgets::Limit;
 use super::compat::{consul, prometheus};
 use super::extract::body::{BODY_BYTES_MAX, EVENT_BODY_BYTES_MAX, METADATA_BODY_BYTES_MAX};
@@ -36,6 +37,17 @@ const PUBLIC: [&str; 7] = [
     "/",
     "/page/{file}",
     "/openapi.json",
+];
+
+/// The reads that show event payloads or the output of handlers.
+const PRIVATE: [&str; 4] = ["/v1/events", "/v1/events/{id}", "/v1/history", "/v1/outbox"];
+
+/// The writes that could take over the cluster's key or its locks.
+const PRIVILEGED: [&str; 4] = [
+    "/v1/keys",
+    "/v1/voters/init",
+    "/v1/voters/replace",
+    "/v1/voters/set",
 ];
 
 const TAGS: &str = "/v1/self/tags";
@@ -166,13 +178,20 @@ pub(super) fn routes() -> Vec<Route> {
         .chain(locks::routes())
         .chain(service_routes())
         .chain(consul::routes())
-        .map(|mut route| {
-            if route.method == "get" && PUBLIC.contains(&route.path) {
-                route.scope = None;
-            }
-            route
-        })
+        .map(with_access_rules)
         .collect()
+}
+
+fn with_access_rules(mut route: Route) -> Route {
+    match route.method {
+        "get" if PUBLIC.contains(&route.path) => route.scope = None,
+        "get" if PRIVATE.contains(&route.path) => route.restriction = Some(Restriction::Private),
+        "post" if PRIVILEGED.contains(&route.path) => {
+            route.restriction = Some(Restriction::Privileged)
+        }
+        _ => {}
+    }
+    route
 }
 
 pub(super) fn router(app: Agent) -> Router {

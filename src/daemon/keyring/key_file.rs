@@ -6,7 +6,7 @@ use std::path::Path;
 use super::{KeyringError, read_key};
 use crate::daemon::credentials::file::{Access, read};
 #[cfg(feature = "daemon")]
-use crate::daemon::files::is_special;
+use crate::daemon::subprocess::KEY_VARIABLE;
 use crate::member::{Key, Keyring};
 
 /// Largest file that is read.
@@ -17,24 +17,8 @@ pub(in crate::daemon) fn read_keys(path: &Path) -> Result<Keyring, KeyringError>
     with_text(path, |text| parse(path, text))
 }
 
-/// The problem with the file at `path`, if it is unusable or disagrees with the agent's `ring`.
-#[cfg(feature = "daemon")]
-pub(in crate::daemon) fn start_problem(path: &Path, ring: &Keyring) -> Option<Mismatch> {
-    // Reading a pipe could block, and says nothing about the next start.
-    if is_special(path) {
-        return None;
-    }
-    match read_keys(path) {
-        Ok(given) => mismatch(path, &given, ring),
-        Err(error) => Some(Mismatch {
-            message: error.to_string(),
-            has_primary_first: false,
-        }),
-    }
-}
-
-/// Like [`start_problem`], for a process of another user than the agent's. A file that this user
-/// cannot read is not reported.
+/// The problem with the file at `path`, if it is invalid or disagrees with the saved keyring. This process may have
+/// another user than the agent, so a file that it cannot read is not reported.
 #[cfg(feature = "daemon")]
 pub(crate) fn foreign_start_problem(path: &Path, data_dir: Option<&Path>) -> Option<String> {
     let bytes = path
@@ -66,7 +50,8 @@ pub(in crate::daemon) struct Mismatch {
 
 /// Compares the `given` keys of the file at `path` with the agent's `ring`.
 ///
-/// A key that only the keyring has is no mismatch, because every rotation by commands passes through that state.
+/// A key that only the keyring has is a mismatch if it is older than the primary key, because deleting it from the
+/// files has not revoked it. A newer one is waiting for `rumord keys use`.
 #[cfg(feature = "daemon")]
 pub(in crate::daemon) fn mismatch(
     path: &Path,
@@ -98,12 +83,22 @@ pub(in crate::daemon) fn mismatch(
              date; if the other members use {first}, restart without the saved keyring.json, and \
              otherwise put {primary} first in {place}{rotation}"
         )
-    } else {
-        let mut ids = given.keys().map(Key::id);
-        let unknown = ids.find(|&id| !super::knows(ring, id))?;
+    } else if let Some(unknown) = given
+        .keys()
+        .map(Key::id)
+        .find(|&id| !super::knows(ring, id))
+    {
         format!(
             "key {unknown} is ignored, because the cluster's keyring has superseded the key files; \
              run `rumord keys install` if that key is new, and otherwise delete it from {place}"
+        )
+    } else {
+        let (deleted, _) = ring.entries().find(|(id, entry)| {
+            !entry.removed && entry.at <= ring.primary().1 && given.key(*id).is_none()
+        })?;
+        format!(
+            "key {deleted} is missing here, but the cluster still accepts it; run `rumord keys remove \
+             {deleted}` once every host is running, or add the key to {place}"
         )
     };
 
@@ -119,6 +114,7 @@ fn place_to_edit(path: &Path) -> &'static str {
         .is_some_and(|directory| path.starts_with(directory));
     match is_credential {
         true => "the file that LoadCredential= names, which systemd copies again only at a restart",
+        false if path == Path::new(KEY_VARIABLE) => "the variable",
         false => "the file",
     }
 }

@@ -38,7 +38,7 @@ pub(in crate::daemon) fn failing(calls: FailingCalls) -> Finding {
     Finding::new(
         Kind::DeliveriesFailing,
         title,
-        calls.example,
+        format!("{} has failed", calls.target),
         "see `rumord outbox list`",
     )
 }

@@ -18,6 +18,7 @@ use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
+use zeroize::Zeroizing;
 
 use crate::daemon::credentials::{Credentials, Login};
 use crate::daemon::files::own_user;
@@ -44,6 +45,7 @@ pub(crate) struct Location {
     pub(crate) config: Vec<PathBuf>,
     pub(crate) http: Vec<std::net::SocketAddr>,
     pub(crate) login: Login,
+    pub(crate) admin_token: Option<Zeroizing<String>>,
 }
 
 /// The parts of an agent that answer requests.
@@ -55,7 +57,18 @@ pub(in crate::daemon) struct Server {
 }
 
 /// A socket whose file is removed on drop.
-struct Listener(UnixListener, PathBuf);
+pub(super) struct Listener(UnixListener, PathBuf);
+
+impl Listener {
+    pub(super) async fn accept(&self) -> UnixStream {
+        loop {
+            match self.0.accept().await {
+                Ok((stream, _)) => return stream,
+                Err(_) => sleep(ACCEPT_PAUSE).await,
+            }
+        }
+    }
+}
 
 impl Drop for Listener {
     fn drop(&mut self) {
@@ -69,17 +82,35 @@ fn user_directory() -> PathBuf {
     format!("/tmp/rumord-{}", own_user()).into()
 }
 
-/// The sockets of this user's agent with the configuration `paths`. Agents that override `http` may
-/// share their files, so those are told apart by a `port`.
-///
-/// There are none unless the directory is private, because any user can create that name.
-pub(crate) fn default_paths(paths: &[PathBuf], port: Option<u16>) -> BTreeSet<PathBuf> {
-    let dir = user_directory();
+/// Creates the directory for this user's sockets. An existing one is checked like a new one.
+pub(super) fn create_user_directory() {
+    let _ = fs::DirBuilder::new().mode(0o700).create(user_directory());
+}
+
+/// The directory for this user's sockets, if it is private. Any user can create that name.
+pub(super) fn private_directory() -> Option<PathBuf> {
     let is_private =
         |it: fs::Metadata| it.is_dir() && it.uid() == own_user() && it.mode() & 0o077 == 0;
-    if !fs::symlink_metadata(&dir).is_ok_and(is_private) {
+    Some(user_directory()).filter(|dir| fs::symlink_metadata(dir).is_ok_and(is_private))
+}
+
+/// Whether a peer's `user` is root or the user of this process.
+pub(super) fn is_root_or_own(user: u32) -> bool {
+    // A user namespace shows all users that it does not map as `nobody`.
+    const NOBODY: u32 = 65534;
+    let is_unmapped = || {
+        let map = fs::read_to_string("/proc/self/uid_map");
+        user == NOBODY && map.is_ok_and(|map| !map.contains(&u32::MAX.to_string()))
+    };
+    user == 0 || (user == own_user() && !is_unmapped())
+}
+
+/// The sockets of this user's agent with the configuration `paths`. Agents that override `http` may
+/// share their files, so those are told apart by a `port`.
+pub(crate) fn default_paths(paths: &[PathBuf], port: Option<u16>) -> BTreeSet<PathBuf> {
+    let Some(dir) = private_directory() else {
         return BTreeSet::new();
-    }
+    };
     let socket = |resolve: fn(&Path) -> io::Result<PathBuf>| {
         let mut hash = Sha256::new_with_prefix(port.unwrap_or(0).to_be_bytes());
         for path in paths {
@@ -122,8 +153,7 @@ impl Server {
             return Vec::new();
         }
         let dir = user_directory();
-        // An existing directory is checked like a new one.
-        let _ = fs::DirBuilder::new().mode(0o700).create(&dir);
+        create_user_directory();
         let bound = self.http.borrow().clone();
         let optional = settings.http.optional.iter().filter_map(|it| it.port());
         let ports = bound.iter().map(|it| it.port()).chain(optional);
@@ -142,10 +172,7 @@ impl Server {
     async fn serve(self: Arc<Self>, listener: Listener) {
         let mut clients = JoinSet::new();
         loop {
-            let Ok((stream, _)) = listener.0.accept().await else {
-                sleep(ACCEPT_PAUSE).await;
-                continue;
-            };
+            let stream = listener.accept().await;
             let server = Arc::clone(&self);
             clients.spawn(async move {
                 if let Err(error) = server.answer(stream).await {
@@ -158,7 +185,7 @@ impl Server {
 
     async fn answer(&self, mut stream: UnixStream) -> io::Result<()> {
         let user = stream.peer_cred()?.uid();
-        if user != 0 && user != own_user() {
+        if !is_root_or_own(user) {
             return Err(io::Error::other(format!(
                 "user {user} is neither root nor the agent's"
             )));
@@ -174,6 +201,8 @@ impl Server {
                 config: self.config.clone(),
                 http: self.http.borrow().clone(),
                 login: self.credentials.login(),
+                admin_token: (self.credentials.admin.as_ref())
+                    .map(|token| token.reveal().to_owned().into()),
             })?,
             _ => return Err(io::Error::other("unknown request")),
         };
@@ -182,7 +211,7 @@ impl Server {
 }
 
 /// Replaces the socket that an earlier agent left behind, but no other file.
-fn bind(path: &Path) -> io::Result<Listener> {
+pub(super) fn bind(path: &Path) -> io::Result<Listener> {
     if is_abandoned(path) {
         fs::remove_file(path)?;
     }

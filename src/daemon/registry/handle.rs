@@ -13,7 +13,7 @@ use super::mailbox::{
 };
 use super::owner::{self, Publication};
 use super::restore::Restored;
-use super::state::{Departure, Origin, State};
+use super::state::{Departure, Origin, Output, State};
 use super::window::Window;
 use crate::daemon::checks::{Check, Outcome};
 use crate::daemon::credentials::scope::Scopes;
@@ -83,7 +83,18 @@ impl Registry {
 
     /// The local instances and checks, with the full output of each check's latest run.
     pub(crate) async fn local(&self) -> Result<Arc<ServiceSet>, RegistryError> {
-        self.updates.ask(Some(0), Request::List).await
+        self.list(Output::Latest).await
+    }
+
+    /// Like [`local`](Self::local), with only the output that other members get.
+    pub(crate) async fn gossiped(&self) -> Result<Arc<ServiceSet>, RegistryError> {
+        self.list(Output::Gossiped).await
+    }
+
+    async fn list(&self, output: Output) -> Result<Arc<ServiceSet>, RegistryError> {
+        self.updates
+            .ask(Some(0), |reply| Request::List(output, reply))
+            .await
     }
 
     /// The definition of an instance, and the digest of its registration.

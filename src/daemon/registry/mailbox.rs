@@ -10,7 +10,7 @@ use tokio::time::timeout;
 use super::edit::{Edit, Edited, Kind, Share};
 use super::error::RegistryError;
 use super::keys::Key;
-use super::state::State;
+use super::state::{Output, State};
 use crate::member::ServiceSet;
 use crate::node::{RegisterError, Stopped};
 
@@ -23,7 +23,7 @@ pub(super) enum Request {
     Edit(Edit, Reply<Edited>),
     /// A TTL report. It is so frequent that it changes the state in place, unless it meets an addition.
     Report(Edit, Report, Reply<()>),
-    List(Reply<Arc<ServiceSet>>),
+    List(Output, Reply<Arc<ServiceSet>>),
     Read(Box<dyn FnOnce(&State) + Send>),
     /// A change that needs no publication, and is saved at once.
     Note(Box<dyn FnOnce(&mut State) + Send>, Reply<Option<Saving>>),
@@ -35,7 +35,7 @@ impl Request {
     fn edit(&self) -> Option<&Edit> {
         match self {
             Request::Edit(edit, _) | Request::Report(edit, ..) => Some(edit),
-            Request::List(_) | Request::Read(_) | Request::Note(..) | Request::Rewrite(_) => None,
+            Request::List(..) | Request::Read(_) | Request::Note(..) | Request::Rewrite(_) => None,
         }
     }
 

@@ -1,5 +1,6 @@
 //! The task that owns the registry's state, publishes its changes and runs its timers.
 
+use std::collections::BTreeMap;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,7 +31,7 @@ type Publish = Box<dyn Fn(Vec<ServiceChange>, Expected) -> Publication + Send + 
 struct Owner {
     state: State,
     /// The copy of `state` that readers share, until that changes.
-    listing: Option<Arc<ServiceSet>>,
+    listings: BTreeMap<Output, Arc<ServiceSet>>,
     publish: Publish,
     runners: Runners,
     /// `None` without a data directory.
@@ -42,7 +43,7 @@ pub(super) async fn run(restored: Restored, publish: Publish, mut inbox: Inbox) 
     let (sender, mut results) = mpsc::channel(CHECKS_MAX);
     let mut owner = Owner {
         state: restored.state,
-        listing: None,
+        listings: BTreeMap::new(),
         publish,
         runners: Runners::new(CheckSlots::new(descriptors::shares().checks), sender),
         saver: (restored.files).map(|files| Saver::new(files, restored.failures)),
@@ -83,9 +84,10 @@ impl Owner {
                 let saving = self.note_change(matches!(changed, Ok(true)));
                 reply.send(changed.map(drop), saving);
             }
-            Request::List(reply) => {
-                let list = || Arc::new(self.state.service_set(Output::Latest));
-                reply.send(Ok(Arc::clone(self.listing.get_or_insert_with(list))), None);
+            Request::List(output, reply) => {
+                let list = || Arc::new(self.state.service_set(output));
+                let listing = self.listings.entry(output).or_insert_with(list);
+                reply.send(Ok(Arc::clone(listing)), None);
             }
             Request::Read(read) => read(&self.state),
             Request::Note(change, reply) => {
@@ -164,7 +166,7 @@ impl Owner {
 
     /// Schedules a save. Returns an urgent one, for a reply to wait for.
     fn note_change(&mut self, is_urgent: bool) -> Option<Saving> {
-        self.listing = None;
+        self.listings.clear();
         let delay = if is_urgent {
             Duration::ZERO
         } else {
@@ -229,7 +231,7 @@ impl Owner {
 
     /// Records `runs` and handles the deadlines that have passed, as one change.
     async fn advance(&mut self, runs: Vec<Run>) {
-        self.listing = None;
+        self.listings.clear();
         let mut changed = false;
         for run in runs {
             if let Some(check) = self.state.checks.get(&run.id)

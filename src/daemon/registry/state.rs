@@ -103,7 +103,7 @@ pub(super) struct LocalCheck {
 }
 
 /// The check output that a [`ServiceSet`] includes.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Output {
     Latest,
     Gossiped,

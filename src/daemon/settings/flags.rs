@@ -29,6 +29,12 @@ impl Flags {
         self.0.get("config").map_or(&[], Vec::as_slice)
     }
 
+    /// The value of the flag that overrides the variable `name`.
+    pub(crate) fn overriding(&self, name: &str) -> Option<&String> {
+        let key = keys::all().find(|key| key.variable() == name)?;
+        self.0.get(key.name)?.last()
+    }
+
     pub(super) fn raw(&self) -> Result<RawSettings, SettingsError> {
         let mut raw = RawSettings::default();
         for key in keys::all() {

@@ -138,10 +138,12 @@ impl Import {
             ImportMode::Link => import.link_definitions(files, paths)?,
         }
 
-        if let Err(error) = check_text(&import.settings.to_string()) {
-            import
+        match check_text(&import.settings.to_string()) {
+            Ok(config) if config.lacks_key() && !config.is_fragment => import.allow_plaintext(),
+            Ok(_) => {}
+            Err(error) => import
                 .notes
-                .push(format!("the result needs editing: {error}"));
+                .push(format!("the result needs editing: {error}")),
         }
         Ok(import)
     }
@@ -182,6 +184,17 @@ impl Import {
             option,
             &format!("only a gossip key keeps other hosts out, and keys are not copied; {remedy}"),
         );
+    }
+
+    /// Keeps gossip unencrypted, unless a key is one of the answers to an open decision.
+    fn allow_plaintext(&mut self) {
+        if self.decisions.values().any(|it| it.contains("key_file")) {
+            return;
+        }
+        self.settings.insert("insecure".into(), true.into());
+        let warning = "gossip is unencrypted, as in the original, so any host can join; set key_file \
+                       to a file with a key from `rumord keygen` on all hosts";
+        self.note("insecure", warning);
     }
 
     fn require_token(&mut self, option: &str, for_reads: bool) {

@@ -10,6 +10,8 @@ pub(super) const HTTPS: &str = "https://";
 choice! {
     /// Whether reads of the HTTP API need credentials.
     HttpReads {
+        /// Beyond loopback, events, the history and deliveries need the scope `read`.
+        Auto = "auto",
         /// Any client may read.
         Open = "open",
         /// Reads need the scope `read`.

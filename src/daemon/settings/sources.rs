@@ -71,6 +71,20 @@ impl RawSettings {
         self
     }
 
+    /// Whether the sources define services, checks, tags or handlers, and say nothing about the agent itself.
+    pub fn is_fragment(&self) -> bool {
+        const DEFINING: [&str; 5] = [
+            "tag",
+            "service",
+            "event_handler",
+            "consul_config",
+            "consul_imported",
+        ];
+        let has_tables = self.last_definition.is_some() || !self.recipients.is_empty();
+        (has_tables || !self.values.is_empty())
+            && self.values.keys().all(|name| DEFINING.contains(name))
+    }
+
     /// All values of the key named `name`.
     pub fn all(&self, name: &str) -> &[Value] {
         self.values.get(name).map_or(&[], Vec::as_slice)

@@ -71,8 +71,8 @@ fn voter(settings: &AgentConfig, raw: &RawSettings) -> Result<(), SettingsError>
         "voter requires a build with the Cargo feature locks"
     } else if settings.is_data_dir_off {
         "voter requires data_dir, where it stores its votes and log; set it to a directory"
-    } else if settings.key_file.is_none() && !settings.bind().ip().is_loopback() {
-        "voter requires key_file unless bind is a loopback address; see `rumord keygen`"
+    } else if !settings.has_key() && !settings.bind().ip().is_loopback() {
+        "voter requires key_file or RUMORD_KEY unless bind is a loopback address; see `rumord keygen`"
     } else {
         return Ok(());
     };

@@ -7,10 +7,11 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use super::{
-    Addresses, Listeners, RunError, choose_keys, decide_writes, unix_seconds, unusable_services,
-    valid_definitions,
+    Addresses, Listeners, RunError, choose_keys, decide_writes, require_key, unix_seconds,
+    unusable_services, valid_definitions,
 };
 use crate::daemon::credentials::Credentials;
+use crate::daemon::listen;
 use crate::daemon::mutex::locked;
 use crate::daemon::registry::Restored;
 use crate::daemon::settings::{AgentConfig, Loader};
@@ -22,7 +23,8 @@ const TIMEOUT: Duration = Duration::from_secs(15);
 type Step = fn(&AgentConfig) -> Result<(), RunError>;
 
 /// The steps that depend only on the settings and the files that they name.
-const FILE_STEPS: [Step; 4] = [
+const FILE_STEPS: [Step; 5] = [
+    require_key,
     |config| decide_writes(config).map(drop),
     |config| Ok(Credentials::check(&config.http_security)?),
     |config| Ok(valid_definitions(config).map(drop)?),
@@ -31,8 +33,15 @@ const FILE_STEPS: [Step; 4] = [
 
 /// The problems in the settings, and in the files and stored data that they name.
 pub(crate) fn problems(config: &AgentConfig) -> impl Iterator<Item = RunError> {
-    let [writes, credentials, definitions, keys] = FILE_STEPS;
-    let in_order = [writes, credentials, check_stored_data, definitions, keys];
+    let [has_key, writes, credentials, definitions, keys] = FILE_STEPS;
+    let in_order = [
+        has_key,
+        writes,
+        credentials,
+        check_stored_data,
+        definitions,
+        keys,
+    ];
     in_order.into_iter().filter_map(|step| step(config).err())
 }
 
@@ -113,24 +122,6 @@ impl Running {
             .any(|it| it.ip().is_unspecified() || it.ip() == address.ip());
         let is_widened = address.ip().is_unspecified() && !own.is_empty();
         error.kind() == io::ErrorKind::AddrInUse
-            && (is_covered || (is_widened && count_listeners(address) <= own.len()))
+            && (is_covered || (is_widened && listen::tcp_listeners(address).len() <= own.len()))
     }
-}
-
-/// The number of addresses with a TCP listener on the port and in the family of `address`, where
-/// the system tells.
-fn count_listeners(address: SocketAddr) -> usize {
-    const LISTENING: &str = "0A";
-    let table = if address.is_ipv4() {
-        "/proc/net/tcp"
-    } else {
-        "/proc/net/tcp6"
-    };
-    let table = std::fs::read_to_string(table).unwrap_or_default();
-    let port = format!(":{:04X}", address.port());
-    let is_listener = |row: &&str| {
-        let columns = Vec::from_iter(row.split_whitespace());
-        matches!(columns[..], [_, local, _, LISTENING, ..] if local.ends_with(&port))
-    };
-    table.lines().filter(is_listener).count()
 }

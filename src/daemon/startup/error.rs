@@ -50,6 +50,12 @@ pub enum RunError {
          --tls-client-ca, use --http-writes auto, or listen on loopback (127.0.0.1)"
     )]
     OpenWrites(SocketAddr),
+    /// Gossip would be open to the network.
+    #[error(
+        "gossip beyond loopback needs a key, because any host could join without one; set key_file \
+         or RUMORD_KEY, or set insecure inside a tunnel or a lab"
+    )]
+    NoKey,
     /// The keys cannot be used.
     #[error(transparent)]
     Keys(#[from] KeyringError),
@@ -90,6 +96,7 @@ impl RunError {
         match self {
             RunError::Logging(LoggingError::Level(_))
             | RunError::OpenWrites(_)
+            | RunError::NoKey
             | RunError::Keys(_)
             | RunError::Credentials(_) => 78,
             RunError::Store(error) => error.exit_code(),

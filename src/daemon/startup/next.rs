@@ -142,7 +142,8 @@ impl Parts {
             return Some((FindingKind::StartBlocked, error.to_string()));
         }
 
-        let mismatch = key_file::start_problem(next.key_file.as_deref()?, ring?)?;
+        let (source, given) = super::given_keys(next).ok()??;
+        let mismatch = key_file::mismatch(source, &given, ring?)?;
         let is_saved = next
             .data_dir
             .as_ref()

@@ -115,14 +115,14 @@ pub(super) fn sweep(
 /// The deliveries that have failed, grouped by whether they are parked.
 pub(super) fn failing(transaction: &Transaction<'_>) -> rusqlite::Result<Vec<FailingCalls>> {
     let mut statement = transaction.prepare_cached(
-        "select parked, count(*), target || coalesce(': ' || error, '') from call
+        "select parked, count(*), target from call
          where parked or attempts > 0 group by parked order by parked desc",
     )?;
     let group = |row: &rusqlite::Row<'_>| {
         Ok(FailingCalls {
             are_parked: row.get(0)?,
             count: row.get(1)?,
-            example: row.get(2)?,
+            target: row.get(2)?,
         })
     };
     statement.query_map([], group)?.collect()

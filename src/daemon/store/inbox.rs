@@ -131,8 +131,8 @@ pub(super) struct Progress {
 pub(in crate::daemon) struct FailingCalls {
     pub(in crate::daemon) are_parked: bool,
     pub(in crate::daemon) count: u32,
-    /// The target and the error of one of them.
-    pub(in crate::daemon) example: String,
+    /// The target of one of them. Its error is left out, because any reader sees the problems.
+    pub(in crate::daemon) target: String,
 }
 
 impl Progress {

@@ -63,7 +63,8 @@ impl Builder {
     }
 
     /// Sets the address to listen on for gossip, UDP and TCP. Port 0 selects a free port. Defaults
-    /// to a free port on 127.0.0.1, which other hosts cannot reach; agents use port 7480.
+    /// to a free port on 127.0.0.1, which other hosts cannot reach; agents use port 7480. Any address
+    /// beyond loopback needs a [`key`](Self::key).
     pub fn bind(self, address: impl Into<SocketAddr>) -> Self {
         self.bind_spec(AddressSpec::from(address.into()))
     }
@@ -126,11 +127,18 @@ impl Builder {
         self
     }
 
-    /// Adds a gossip encryption key. The first key encrypts, and all keys decrypt. Without a key,
-    /// anyone who can reach the address can impersonate any member. Read the output of
+    /// Adds a gossip encryption key. The first key encrypts, and all keys decrypt. Read the output of
     /// `rumord keygen` with [`str::parse`].
     pub fn key(mut self, key: Key) -> Self {
         self.keys.push(key);
+        self
+    }
+
+    /// Sets whether the node may gossip beyond loopback without a [`key`](Self::key), as inside a tunnel or a
+    /// lab. Anyone who can reach the address can then join, and impersonate any member. It is off by default,
+    /// and has no effect together with a key.
+    pub fn insecure(mut self, enabled: bool) -> Self {
+        self.options.insecure = enabled;
         self
     }
 
@@ -324,6 +332,8 @@ mod tests {
             (n1().service("web", 0), "port 0"),
             (n1().service("web", 80).service("WEB", 81), "twice"),
             (n1().tag("a b", ""), "tag key"),
+            (n1().bind(([0, 0, 0, 0], 0)), "needs a key"),
+            (n1().bind_spec(AddressSpec::any(0)), "needs a key"),
             (n1().advertise(([0, 0, 0, 0], 80)), "0.0.0.0:80"),
         ];
         for (builder, what) in wrong {

@@ -5,8 +5,8 @@
 //! middle of a rotation receives the same kind of keyring, and must adopt it. So the installing node refuses,
 //! unless its side is clearly the cluster: it has more members, and none of those peers is its seed.
 //!
-//! The first change replicates this node's key file, including its primary key. It is therefore refused if a
-//! member lacks that key.
+//! The first change replicates this node's whole key file. It is therefore refused if a member lacks one of those
+//! keys, which may be wrong or retired.
 //!
 //! Before that change, a node may replace its own keys with those of an edited key file, under the same checks.
 
@@ -45,6 +45,18 @@ pub enum KeysError {
     /// A key can become primary only when every alive member has it.
     #[error("key {key} is not held by {}; install it, or wait until they have it", names(.members))]
     Lacking {
+        /// The key.
+        key: KeyId,
+        /// The members without the key, sorted.
+        members: Vec<NodeName>,
+    },
+    /// The first change would spread a key of this node's file that it does not name.
+    #[error(
+        "key {key} is in this agent's key file, but is not held by {}; delete it from the file and \
+         reload, or install that key first if all members should accept it",
+        names(.members)
+    )]
+    Unshared {
         /// The key.
         key: KeyId,
         /// The members without the key, sorted.
@@ -95,7 +107,9 @@ pub(crate) enum KeyFileError {
 /// Maximum number of members named in an error.
 const NAMED_MAX: usize = 5;
 
-fn names(members: &[NodeName]) -> String {
+/// The first few names, and the number of the others.
+#[must_use]
+pub fn names(members: &[NodeName]) -> String {
     let named: Vec<&str> = members
         .iter()
         .take(NAMED_MAX)
@@ -356,22 +370,39 @@ fn members_where(report: &KeyringReport, fits: impl Fn(&KeysHeld) -> bool) -> Ve
     fitting.map(|(name, _)| name.clone()).collect()
 }
 
-/// Fails if `change` would replicate a key file whose first key a member in `report` lacks.
+/// Fails if `change` would replicate a key of this node's file that a member in `report` lacks.
 fn check_first_change(change: &KeyringChange, report: &KeyringReport) -> Result<(), KeysError> {
-    // `Use` names the primary key itself, and every member has that one.
-    if !report.ring.is_of_file() || matches!(change, KeyringChange::Use(_)) {
+    if !report.ring.is_of_file() {
         return Ok(());
     }
 
     let primary = report.ring.primary().0;
-    let mut members = report.held.iter();
-    match members.find(|(_, held)| !held.keys.contains(&primary)) {
-        Some((_, held)) => Err(KeysError::InUse {
+    let stranger = report
+        .held
+        .iter()
+        .find(|(_, held)| !held.keys.contains(&primary));
+    // `Use` names the primary key itself, and every member has that one.
+    if let Some((_, held)) = stranger
+        && !matches!(change, KeyringChange::Use(_))
+    {
+        return Err(KeysError::InUse {
             key: held.primary,
             members: Vec::new(),
-        }),
-        None => Ok(()),
+        });
     }
+
+    let named = match change {
+        KeyringChange::Install(key) => key.id(),
+        KeyringChange::Use(key) | KeyringChange::Remove(key) => *key,
+    };
+    let others = report.ring.keys().map(|key| key.id());
+    for key in others.filter(|&key| key != named && key != primary) {
+        let members = members_where(report, |held| !held.keys.contains(&key));
+        if !members.is_empty() {
+            return Err(KeysError::Unshared { key, members });
+        }
+    }
+    Ok(())
 }
 
 #[cfg(test)]

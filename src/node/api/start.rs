@@ -147,8 +147,14 @@ async fn listen(options: &NodeConfig) -> Result<(Sockets, Advertised), StartErro
         .chain([&bind])
         .any(|spec| matches!(spec.host, Host::Name(_)));
     let targets = resolve::literals(&options.join);
+    let needs_loopback = options.keyring.is_none() && !options.insecure;
     let work = move || {
         let sockets = Sockets::bind(&bind)?;
+        let bound = sockets.listening.address;
+        if needs_loopback && !bound.ip().to_canonical().is_loopback() {
+            return Err(StartError::NoKey(bound));
+        }
+
         let advertised = Advertised::choose(advertise, sockets.listening, targets)?;
         Ok((sockets, advertised))
     };

@@ -11,6 +11,7 @@ impl Walk {
         let [first, _others @ ..] = Cluster::new(&[]).voters(3).start::<3>();
         let mut attempt = |method: &str, route: &str, query: &str, body: &str| {
             let request = Request::new(method, &(route.replace("{name}", "job") + query));
+            let request = request.header("Authorization", &first.admin_authorization());
             let request = if body.is_empty() {
                 request
             } else {

@@ -27,6 +27,7 @@ const ELSEWHERE: [&str; 5] = ["408", "409", "410", "429", "503"];
 struct Walk {
     document: Document,
     agent: Agent,
+    authorization: String,
     /// Requires a token for reads and writes.
     guarded: Agent,
     seen: BTreeSet<(String, String, String)>,
@@ -54,6 +55,7 @@ impl Walk {
         let text = agent.get("/openapi.json").unwrap().body;
         Walk {
             document: Document::parse(&text),
+            authorization: agent.admin_authorization(),
             agent,
             guarded: Agent::start(
                 "guarded",
@@ -78,10 +80,11 @@ impl Walk {
         answer
     }
 
-    /// As [`Walk::send`], to the first agent, whose answer must have `status`.
+    /// As [`Walk::send`], to the first agent and with its admin token. The answer must have `status`.
     fn expect(&mut self, status: u16, route: &str, request: &Request) -> Answer {
         let address = self.agent.http.clone();
-        let answer = self.send(&address, route, request);
+        let request = request.clone().header("Authorization", &self.authorization);
+        let answer = self.send(&address, route, &request);
         assert_eq!(answer.status, status, "{request:?}: {}", answer.body);
         answer
     }

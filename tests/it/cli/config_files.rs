@@ -120,7 +120,7 @@ fn every_shipped_file_is_ok() {
     assert!(files.len() >= 3, "{files:?}");
     for file in files {
         let path = file.to_str().unwrap();
-        let output = binary::run(&["config", "check", path], &[]);
+        let output = binary::run(&["config", "check", path], &[binary::INSECURE]);
         let stderr = String::from_utf8_lossy(&output.stderr);
         assert_eq!(
             String::from_utf8_lossy(&output.stdout),

@@ -190,7 +190,7 @@ fn a_syntax_error_names_the_format_of_the_file() {
         assert_eq!(output.status.code(), Some(78), "{text}");
         assert!(error.contains(place) && error.contains(problem), "{error}");
     }
-    clean(&check("toml.json", "# A comment\nname = 'n1'"));
+    clean(&check("toml.json", "# A comment\ninsecure = true"));
     assert!(import(&["// n1\n{}"]).1.contains(comment));
 }
 

@@ -121,7 +121,16 @@ fn assert_undecided(option: &str, name: &str, original: &str) {
     );
     assert!(!format!("{text}{notes}").contains("SECRET"), "{original}");
     let decided = text.lines().filter(|line| !line.starts_with("undecided."));
-    assert_valid(&Vec::from_iter(decided).join("\n"));
+    let mut decided = Vec::from_iter(decided);
+    // If a key is among the answers, the operator must also choose between it and plaintext.
+    if text
+        .lines()
+        .any(|line| line.starts_with("undecided.") && line.contains("key_file"))
+    {
+        assert!(!text.contains("insecure"), "{text}");
+        decided.insert(0, "insecure = true");
+    }
+    assert_valid(&decided.join("\n"));
 }
 
 /// Each case has an original, and texts that its valid result must and must not contain.

@@ -255,7 +255,7 @@ fn common_guesses_work_or_name_the_command_that_was_meant() {
         );
     }
 
-    let config = dir.write("rumord.toml", "cluster = 'a'");
+    let config = dir.write("rumord.toml", "insecure = true");
     let check = binary::run(&["config", "check"], &[("RUMORD_CONFIG", &config)]);
     assert_eq!(support::tools::clean(&check), format!("{config}: ok\n"));
 }

@@ -205,7 +205,7 @@ fn a_check_names_a_missing_program_and_runs_nothing() {
     let dir = Dir::new();
     let check = |command: &str| {
         let file = dir.write("rumord.toml", &format!("join_command = {command:?}"));
-        let output = binary::run(&["config", "check", &file], &[]);
+        let output = binary::run(&["config", "check", &file], &[binary::INSECURE]);
         (
             output.status.success(),
             String::from_utf8_lossy(&output.stderr).into_owned(),

@@ -315,6 +315,42 @@ fn the_first_edit_after_a_command_is_a_problem_that_names_the_command() {
 }
 
 #[test]
+fn a_deleted_key_that_the_cluster_still_accepts_is_a_problem_but_a_new_one_is_not() {
+    let [old, new] = [keygen(), keygen()];
+    let hosts = Hosts::start(true, 1, &[&old]);
+    hosts.command("install", &new);
+    assert!(!has_problem(&hosts.agents[0], "key-file-stale"));
+
+    hosts.command("use", &new);
+    hosts.write(0, &[&new]);
+    let remedy = format!("rumord keys remove {}", id(&old));
+    poll("the problem", || {
+        let problems = hosts.agents[0].json("/v1/problems").to_string();
+        problems.contains(&remedy).then_some(())
+    });
+
+    hosts.command("remove", &old);
+    await_absence(&hosts.agents, "key-file-stale");
+}
+
+#[test]
+fn a_reload_that_deletes_a_key_names_the_hosts_that_are_off() {
+    let [old, new] = [keygen(), keygen()];
+    let mut hosts = Hosts::start(false, 3, &[&new, &old]);
+    let reload = |hosts: &Hosts, index: usize| {
+        hosts.write(index, &[&new]);
+        let output = hosts.agents[index].command(&["reload"]);
+        assert!(output.status.success(), "{output:?}");
+        String::from_utf8_lossy(&output.stderr).into_owned()
+    };
+    assert_eq!(reload(&hosts, 0), "");
+
+    hosts.stop(2);
+    await_departure(&hosts, "n3");
+    assert!(reload(&hosts, 1).contains("in the absence of n3;"));
+}
+
+#[test]
 fn an_agent_with_a_saved_keyring_starts_with_any_file_of_its_cluster() {
     let [removed, spare, unknown] = [keygen(), keygen(), keygen()];
     let mut hosts = Hosts::start(true, 2, &[&removed]);

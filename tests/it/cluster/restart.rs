@@ -211,6 +211,7 @@ fn restart_and_reload_find_the_settings_that_would_prevent_a_start() {
     };
     let config = configure("cluster", "default");
     let mut command = support::binary::command();
+    command.envs([support::binary::INSECURE]);
     command.args([
         "agent",
         "--name",

@@ -198,12 +198,13 @@ fn a_key_change_and_its_retry_wait_for_a_slow_write() {
 
     let fault = dir.write("hanging", "");
     let hasty = Client::with_timeout(&agent.http, Duration::from_secs(1));
+    let hasty = hasty.authorized(agent.admin_authorization());
     for _ in 0..2 {
         assert!(hasty.post("/v1/keys", &install).is_none());
     }
 
     fs::remove_file(fault).unwrap();
-    let answer = agent.post("/v1/keys", &install).unwrap();
+    let answer = agent.admin_client().post("/v1/keys", &install).unwrap();
     assert_eq!(answer.status, 202);
     assert!(answer.json().get("warning").is_none());
     agent.kill();
@@ -278,6 +279,7 @@ fn a_rotation_runs_ahead_of_a_slow_disk_and_makes_no_write_overdue() {
 
     dir.write("slow-keyring", "");
     let hasty = Client::with_timeout(&agent.http, Duration::from_secs(1));
+    let hasty = hasty.authorized(agent.admin_authorization());
     let request = |op: &str| hasty.post("/v1/keys", &json!({"op": op, "key": new}).to_string());
     poll("the rotation", || {
         request("install");

@@ -111,5 +111,8 @@ fn the_settings_file_of_the_last_release_is_accepted() {
     let defaults = tools::run(&release::last_program(), &["config", "default"], "");
     let dir = Dir::new();
     let file = dir.write("rumord.toml", &clean(&defaults));
-    clean(&binary::run(&["config", "check", &file], &[]));
+    clean(&binary::run(
+        &["config", "check", &file],
+        &[binary::INSECURE],
+    ));
 }

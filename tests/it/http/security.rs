@@ -1,5 +1,6 @@
 //! HTTP security: tokens, certificates and slow clients.
 
+mod admin;
 mod edits;
 pub mod files;
 #[cfg(feature = "follower-tls")]

@@ -224,7 +224,7 @@ fn bad_input_is_refused_and_unused_locks_leave_no_trace() {
             "--voter",
         ),
     ] {
-        let answer = agent.post(path, &body.to_string()).unwrap();
+        let answer = agent.admin_client().post(path, &body.to_string()).unwrap();
         assert!(
             answer.status == status && answer.body.contains(words),
             "{body}: {}",

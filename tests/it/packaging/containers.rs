@@ -124,6 +124,59 @@ fn a_daemonset_pod_forgets_a_deleted_node_but_other_pods_cannot_write() {
     });
 }
 
+/// Starts the command after `$0` with a read-only `/tmp`, and the volume `$0`.
+const READ_ONLY_POD: &str = r#"
+    mount --rbind /tmp /tmp && mount --bind "$0" "$0" && mount -o remount,bind,ro /tmp && exec "$@"
+"#;
+
+#[test]
+#[ignore = "needs ip, nsenter and namespaces"]
+fn keys_and_voters_change_through_exec_in_both_manifests_but_not_from_another_pod() {
+    const POD_IP: &str = "10.244.0.7";
+    namespace::isolate(|| {
+        clean(&run("ip", &["address", "add", POD_IP, "dev", "lo"], ""));
+        for manifest in ["statefulset", "daemonset"] {
+            let dir = Dir::new();
+            let mut pod = binary::isolated("unshare");
+            pod.args([
+                "--pid",
+                "--mount-proc",
+                "--kill-child",
+                "sh",
+                "-c",
+                READ_ONLY_POD,
+            ]);
+            pod.args([&dir.path(""), binary::path(), "agent"]);
+            let pod = Process::spawn(pod.args(manifest_flags(manifest, POD_IP, "node-0", &dir)));
+            poll("the agent", || {
+                Client::new("127.0.0.1:7481").json("/v1/self")
+            });
+
+            let agent = children(pod.id())[0].to_string();
+            let exec = |words: &[&str]| {
+                let enter = ["--target", &agent, "--pid", "--mount", binary::path()];
+                run("nsenter", &[&enter, words].concat(), "")
+            };
+            let install = ["keys", "install", &keygen()];
+            assert!(
+                failed(&binary::run(&install, &[]), 1).contains("needs root"),
+                "{manifest}"
+            );
+            assert!(clean(&exec(&install)).contains("1 of 1"), "{manifest}");
+            clean(&exec(&["history"]));
+            if cfg!(feature = "locks") {
+                let init = exec(&["voters", "init", "a", "b", "c"]);
+                assert!(failed(&init, 1).contains("--voter"), "{manifest}");
+            }
+
+            drop(pod);
+            poll("free ports", || {
+                std::net::TcpListener::bind("0.0.0.0:7481").ok()
+            });
+        }
+    });
+}
+
 /// A DaemonSet has no scale subresource, so a budget with `maxUnavailable` blocks every eviction.
 #[test]
 fn only_the_statefulset_has_a_disruption_budget() {

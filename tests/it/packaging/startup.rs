@@ -8,7 +8,7 @@ use support::{Agent, Dir, Run, binary, key_file, keygen};
 
 /// Runs an agent that does not start, and returns its exit code.
 fn exit_code(flags: &[&str], variables: &[(&str, &str)]) -> i32 {
-    let mut arguments = [&["agent", "--name", "n1"], flags].concat();
+    let mut arguments = [&["agent", "--insecure", "--name", "n1"], flags].concat();
     for flag in ["--bind", "--http"] {
         if !flags.contains(&flag) {
             arguments.extend([flag, "127.0.0.1:0"]);
@@ -142,6 +142,21 @@ fn config_check_judges_a_complete_file_of_another_agent_by_itself() {
 }
 
 #[test]
+fn config_check_finds_a_key_in_the_flags_of_the_service() {
+    let dir = Dir::new();
+    let keys = key_file(&dir, "keys", &[&keygen()]);
+    let own = dir.write("rumord.toml", "cluster = 'a'");
+    let draft = dir.write("draft.toml", "cluster = 'a'");
+    let drop_in = format!(
+        "Environment='OPTS=--key-file {keys}'\nExecStart=\nExecStart=rumord agent --config {own} $OPTS\n"
+    );
+    for file in [&own, &draft] {
+        assert_result(&check(&dir, &drop_in, file, &[]), 0, "");
+        assert_result(&check(&dir, "", file, &[]), 78, "needs a key");
+    }
+}
+
+#[test]
 fn config_check_warns_about_a_key_file_that_the_service_would_refuse() {
     let dir = Dir::new();
     let keys = key_file(&dir, "keys", &[&keygen()]);
@@ -149,7 +164,10 @@ fn config_check_warns_about_a_key_file_that_the_service_would_refuse() {
     let own = dir.write("rumord.toml", &format!("key_file = '{keys}'"));
     assert_result(&check(&dir, "", &own, &[]), 0, "has mode 644");
     for setting in ["key_file", "http_token_file"] {
-        let other = dir.write("other.toml", &format!("{setting} = '{keys}'"));
+        let other = dir.write(
+            "other.toml",
+            &format!("insecure = true\n{setting} = '{keys}'"),
+        );
         assert_result(&check(&dir, "", &other, &[]), 0, "has mode 644");
     }
     let misspelt = format!("LoadCredential=key:{keys}\nEnvironment=RUMORD_KEY_FILE=%d/key2\n");
@@ -179,5 +197,7 @@ fn config_check_warns_about_a_key_file_from_before_a_rotation() {
     support::write_keys(&keys, &[&keygen()]);
     assert_result(&check(&dir, "", &own, &[]), 0, "would stop the next start");
     support::write_keys(&keys, &[&new]);
+    assert_result(&check(&dir, "", &own, &[]), 0, "run `rumord keys remove");
+    support::write_keys(&keys, &[&new, &old]);
     assert_result(&check(&dir, "", &own, &[]), 0, "");
 }

@@ -27,7 +27,7 @@ fn form(fleet: &mut Fleet, seeds: &[&str]) {
     fleet.settle();
 }
 
-/// Runs a routine on the cluster of docs/guide/production.md, in which every host is a seed.
+/// Runs a routine on the cluster of docs/recipes/network-api.md, in which every host is a seed.
 fn in_production(steps: impl FnOnce(&mut Fleet)) {
     routine(|fleet| {
         form(fleet, &HOSTS);
@@ -444,7 +444,7 @@ fn slow_key_rotation() {
     });
 }
 
-/// Follows "Renew certificates and tokens" in docs/guide/production.md. The watch keeps its connection
+/// Follows "Renew certificates and tokens" in docs/recipes/network-api.md. The watch keeps its connection
 /// until the later restart.
 #[test]
 #[ignore = "slow"]

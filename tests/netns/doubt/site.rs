@@ -56,7 +56,7 @@ impl Site {
         for (host, number) in lab.hosts.iter_mut().zip(1..=situation.hosts) {
             let name = format!("n{number}");
             if number == 1 && observer == Observer::Embedded {
-                let builder = Node::builder().name(name).cluster("lab");
+                let builder = Node::builder().name(name).cluster("lab").insecure(true);
                 let spawn = builder.bind((v4(1), 7480)).spawn();
                 node = Some(host.inside(|| runtime.block_on(spawn).unwrap()));
             } else {

@@ -96,6 +96,8 @@ impl Starting {
         arguments: &[&str],
         address_flags: &[&str],
     ) -> Self {
+        // The namespaces of tests are a lab. Unlike the flag, the variable also suits the last release.
+        command.envs([binary::INSECURE]);
         command.args(["agent", "--name", name]);
         // A settings file may set the log level.
         if !arguments.contains(&"--log-level") && !arguments.contains(&"--config") {
@@ -192,6 +194,24 @@ impl Agent {
     /// A new HTTP client, with a connection of its own.
     pub fn client(&self) -> Client {
         Client::new(&self.http)
+    }
+
+    /// The `Authorization` header with the admin token, which the agent gives to its own user.
+    #[cfg(target_os = "linux")]
+    pub fn admin_authorization(&self) -> String {
+        use std::os::linux::net::SocketAddrExt;
+        use std::os::unix::net::{SocketAddr, UnixStream};
+
+        let name = SocketAddr::from_abstract_name(format!("rumord/admin/{}", self.http));
+        let socket = UnixStream::connect_addr(&name.expect("a short name"));
+        let token = std::io::read_to_string(socket.expect("connect to the admin socket"));
+        format!("Bearer {}", token.expect("read the admin token"))
+    }
+
+    /// A new HTTP client that sends the admin token.
+    #[cfg(target_os = "linux")]
+    pub fn admin_client(&self) -> Client {
+        self.client().authorized(self.admin_authorization())
     }
 
     /// `GET path`; `None` if the agent does not answer.

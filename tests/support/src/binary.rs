@@ -34,6 +34,9 @@ pub fn built(program: &str, package: &str) -> String {
     path.display().to_string()
 }
 
+/// The variable that lets settings without a gossip key pass.
+pub const INSECURE: (&str, &str) = ("RUMORD_INSECURE", "on");
+
 /// A command for the binary, with no input and no inherited `RUMORD_` variables. An agent has no data
 /// directory unless the test gives it one.
 pub fn command() -> Command {

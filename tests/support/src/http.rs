@@ -48,6 +48,7 @@ pub fn config() -> ConfigBuilder<AgentScope> {
 pub struct Client {
     url: String,
     agent: ureq::Agent,
+    authorization: Option<String>,
 }
 
 impl Client {
@@ -69,7 +70,14 @@ impl Client {
         Client {
             url,
             agent: config.build().into(),
+            authorization: None,
         }
+    }
+
+    /// Sends this `Authorization` header with every request.
+    pub fn authorized(mut self, authorization: String) -> Self {
+        self.authorization = Some(authorization);
+        self
     }
 
     /// Sends any request.
@@ -85,6 +93,9 @@ impl Client {
             .uri(format!("{}{path}", self.url));
         for &(name, value) in headers {
             request = request.header(name, value);
+        }
+        if let Some(authorization) = &self.authorization {
+            request = request.header("Authorization", authorization);
         }
         let response = match body {
             Some(body) => self.agent.run(request.body(body).expect(path)),

@@ -57,6 +57,7 @@ fn the_output_passes_the_config_check_of_the_agent() {
         assert_eq!(text, space.read("tune.toml"));
         let output = Command::new(&agent)
             .args(["config", "check", "tune.toml"])
+            .env("RUMORD_INSECURE", "on")
             .current_dir(&*space.0)
             .run();
         assert!(output.status.success(), "{text}\n{output:?}");

@@ -1,7 +1,7 @@
 //! Authentication by bearer token, client certificate or network, including on loopback.
 //!
 //! A token takes precedence: an invalid one is rejected even with a valid certificate. The
-//! network counts only for a client with neither.
+//! network counts only for a client with neither, and never on a restricted route.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use zeroize::Zeroizing;
 use super::idempotency::Principal;
 use crate::daemon::credentials::Credentials;
 use crate::daemon::credentials::scope::Scopes;
-use crate::daemon::http::anonymous::Unlisted;
+use crate::daemon::http::anonymous::{Restriction, Unlisted};
 use crate::daemon::http::problem::Problem;
 use crate::daemon::http::server::slots::ConnectionState;
 use crate::daemon::telemetry::counters::Refusal;
@@ -62,8 +62,17 @@ impl Proof {
         }
     }
 
+    pub(super) fn is_admin(&self, credentials: &Credentials) -> bool {
+        let both = credentials.admin.as_ref().zip(self.token.as_ref());
+        both.is_some_and(|(admin, token)| admin.matches(token))
+    }
+
     /// Identifies the client. Fails if required credentials are missing or invalid.
-    pub(super) fn verify(&self, credentials: &Credentials) -> Result<(Principal, Scopes), Denial> {
+    pub(super) fn verify(
+        &self,
+        credentials: &Credentials,
+        restriction: Option<Restriction>,
+    ) -> Result<(Principal, Scopes), Denial> {
         let (principal, scopes) = match (credentials.tokens(), &self.token, &self.certified) {
             (Some(tokens), Some(token), _) => {
                 let (principal, scopes) = tokens.identify(token).ok_or_else(wrong_token)?;
@@ -71,7 +80,10 @@ impl Proof {
             }
             (Some(tokens), None, Some(name)) => (name.clone(), tokens.scopes_of_certificate(name)),
             (None, _, Some(name)) => (name.clone(), Scopes::all()),
-            (_, _, None) => (String::new(), self.anonymous_scopes(credentials)?),
+            (_, _, None) => match restriction {
+                Some(restriction) => return Err(no_credential(credentials, restriction)),
+                None => (String::new(), self.anonymous_scopes(credentials)?),
+            },
         };
         Ok((Principal(principal), scopes))
     }
@@ -115,6 +127,31 @@ fn bearer(header: &[u8]) -> Option<&[u8]> {
     scheme
         .eq_ignore_ascii_case(b"bearer")
         .then(|| token.trim_ascii())
+}
+
+/// The denial of an anonymous request for a restricted route.
+fn no_credential(credentials: &Credentials, restriction: Restriction) -> Denial {
+    if credentials.tokens().is_some() {
+        return no_token();
+    }
+    if credentials.takes_certificates() {
+        return no_certificate();
+    }
+
+    let detail = match restriction {
+        Restriction::Private => {
+            "events, the history and deliveries need a token beyond loopback; read them through \
+             127.0.0.1 or with sudo on the agent's host, set its http_token_file, or set its http_reads to open"
+        }
+        Restriction::Privileged => {
+            "changing keys or voters needs root, the agent's user or an admin token; run the command \
+             with sudo on the agent's host or in its container, or set the agent's http_token_file"
+        }
+    };
+    (
+        Refusal::NoToken,
+        Problem::new(StatusCode::FORBIDDEN, detail),
+    )
 }
 
 fn no_token() -> Denial {

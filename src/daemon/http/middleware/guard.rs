@@ -16,8 +16,10 @@ use super::auth::Denial;
 use crate::daemon::checks::MARKER_HEADER;
 use crate::daemon::http::access::{Hosts, Peer, is_loopback, names_only};
 use crate::daemon::http::agent::Agent;
+use crate::daemon::http::anonymous::Restriction;
 use crate::daemon::http::problem::Problem;
 use crate::daemon::http::state::Writes;
+use crate::daemon::settings::HttpWrites;
 use crate::daemon::telemetry::counters::Refusal;
 
 /// Checks `Host`, and recognises health checks.
@@ -42,12 +44,12 @@ pub(crate) async fn admit(
 
 /// Refuses a write that is disabled or cross-origin.
 pub(crate) async fn admit_write(
-    State(app): State<Agent>,
+    State((app, restriction)): State<(Agent, Option<Restriction>)>,
     Extension(peer): Extension<Arc<Peer>>,
     request: Request,
     next: Next,
 ) -> Response {
-    match check_write(&app, &peer, request.headers()) {
+    match check_write(&app, restriction, &peer, request.headers()) {
         Ok(()) => next.run(request).await,
         Err((refusal, problem)) => {
             app.metrics.counter(refusal).increment(1);
@@ -65,9 +67,19 @@ pub(crate) fn check_host(hosts: Hosts, request: &Request) -> Result<(), Problem>
     Err(Problem::new(StatusCode::FORBIDDEN, detail))
 }
 
-fn check_write(app: &Agent, peer: &Peer, headers: &HeaderMap) -> Result<(), Denial> {
+fn check_write(
+    app: &Agent,
+    restriction: Option<Restriction>,
+    peer: &Peer,
+    headers: &HeaderMap,
+) -> Result<(), Denial> {
     let forbidden = |detail: &str| Problem::new(StatusCode::FORBIDDEN, detail);
-    if app.writes == Writes::Off || app.access.anonymous.is_read_only_for(peer) {
+    let is_disabled = match restriction {
+        // Such a write always needs a credential, so it is safe on an address that is otherwise read-only.
+        Some(_) => app.access.writes == HttpWrites::Off,
+        None => app.writes == Writes::Off || app.access.anonymous.is_read_only_for(peer),
+    };
+    if is_disabled {
         let detail = "write requests are disabled on this address; see --http-writes and \
                       --http-write-from";
         return Err((Refusal::Writes, forbidden(detail)));

@@ -16,13 +16,17 @@ use axum::response::{IntoResponse, Response};
 
 use super::auth::{Denial, Proof};
 use super::idempotency::Principal;
+use crate::daemon::credentials::AdminToken;
 use crate::daemon::credentials::scope::{MissingScope, Scope, Scopes};
 use crate::daemon::history::Audit;
 use crate::daemon::http::access::Peer;
 use crate::daemon::http::agent::{Agent, AgentParts};
+use crate::daemon::http::anonymous::Restriction;
 use crate::daemon::http::caller::Revocation;
 use crate::daemon::http::problem::Problem;
+use crate::daemon::settings::HttpReads;
 use crate::daemon::telemetry::counters::Refusal;
+use crate::member::ServiceSet;
 
 const CHALLENGE: &str = "Bearer realm=\"rumord\", error=\"insufficient_scope\"";
 
@@ -33,6 +37,7 @@ pub(crate) struct Requirement {
     pub(crate) scope: Scope,
     /// Whether [`Scope::Read`] suffices too.
     pub(crate) is_read: bool,
+    pub(crate) restriction: Option<Restriction>,
     pub(crate) token_in_query: bool,
 }
 
@@ -45,8 +50,19 @@ struct Claim {
 
 impl Claim {
     fn check(&self) -> Result<(Principal, Scopes), Denial> {
-        let Requirement { scope, is_read, .. } = self.required;
-        let (principal, scopes) = self.proof.verify(&self.required.app.credentials)?;
+        let Requirement {
+            scope,
+            is_read,
+            restriction,
+            ..
+        } = self.required;
+        let credentials = &self.required.app.credentials;
+        // The other writes follow the settings alone, so that a token file or a read-only address binds root too.
+        if (is_read || restriction.is_some()) && self.proof.is_admin(credentials) {
+            return Ok((Principal(AdminToken::PRINCIPAL.into()), Scopes::all()));
+        }
+
+        let (principal, scopes) = self.proof.verify(credentials, restriction)?;
         let verdict = match &self.lock {
             _ if is_read && scopes.require(Scope::Read).is_ok() => Ok(()),
             Some(name) => scopes.require_for(scope, name),
@@ -96,6 +112,10 @@ pub(crate) async fn authorize(
     mut request: Request,
     next: Next,
 ) -> Response {
+    if required.is_read && required.app.access.reads == HttpReads::Auto && peer.is_local() {
+        return next.run(request).await;
+    }
+
     let metrics = required.app.metrics.clone();
     let name = path.map(|Path(name)| name).unwrap_or_default();
     let network = match required.is_read {
@@ -131,6 +151,24 @@ impl FromRequestParts<Agent> for Scoped {
             registry: app.registry.for_client(scopes.unwrap_or_default(), author),
             ..AgentParts::clone(app)
         })))
+    }
+}
+
+/// The local instances and checks. A check's full output may have secrets, so by default only local clients get it.
+pub(crate) struct LocalChecks(pub(crate) Arc<ServiceSet>);
+
+impl FromRequestParts<Agent> for LocalChecks {
+    type Rejection = Problem;
+
+    async fn from_request_parts(parts: &mut Parts, app: &Agent) -> Result<Self, Problem> {
+        let peer = parts.extensions.get::<Arc<Peer>>();
+        let is_local = peer.is_some_and(|peer| peer.is_local());
+        Ok(LocalChecks(
+            match is_local || app.access.reads != HttpReads::Auto {
+                true => app.registry.local().await?,
+                false => app.registry.gossiped().await?,
+            },
+        ))
     }
 }
 

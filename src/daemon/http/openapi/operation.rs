@@ -180,9 +180,9 @@ impl Operation {
     }
 
     /// Adds authentication. Any read is also allowed by the scope `read`.
-    pub(crate) fn scope(mut self, scope: Scope, is_read: bool) -> Self {
+    pub(crate) fn scope(mut self, scope: Scope, is_read: bool, allows_anonymous: bool) -> Self {
         let read = (is_read && scope != Scope::Read).then_some(Scope::Read);
-        let mut security = vec![json!({})];
+        let mut security = Vec::from_iter(allows_anonymous.then(|| json!({})));
         for scope in read.into_iter().chain([scope]).map(Scope::as_str) {
             security.extend([json!({"token": [scope]}), json!({"certificate": [scope]})]);
         }

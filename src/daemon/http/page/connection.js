@@ -12,12 +12,14 @@ export class Connection {
   constructor(retry) {
     byId("retry").addEventListener("click", retry);
     addEventListener("online", retry);
-    byId("sign-in").addEventListener("submit", (event) => {
-      event.preventDefault();
-      setToken(byId("token").value.trim());
-      event.target.reset();
-      retry();
-    });
+    for (const form of [byId("sign-in"), byId("events-sign-in")]) {
+      form.addEventListener("submit", (event) => {
+        event.preventDefault();
+        setToken(form.querySelector("input").value.trim());
+        form.reset();
+        retry();
+      });
+    }
   }
 
   live() {

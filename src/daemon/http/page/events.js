@@ -26,6 +26,8 @@ const WORDS = {
 export class EventLog {
   /** The state of the stream; empty while it is live. */
   state = "";
+  /** The agent's refusal to show its events, or null. */
+  denial = null;
   /** Entries of `{key, event}`, oldest first. Event ids can repeat after a restart; keys cannot. */
   #entries = [];
   #added = 0;
@@ -50,8 +52,8 @@ export class EventLog {
     this.add([{ kind: MISSED }]);
   }
 
-  is(state) {
-    this.state = state;
+  is(state, denial = null) {
+    Object.assign(this, { state, denial });
     this.changed();
   }
 

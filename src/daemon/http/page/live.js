@@ -90,10 +90,12 @@ export function followEvents(log) {
           log.add(pieces.filter((piece) => piece.kind && piece.kind !== "reset")
             .map((piece) => JSON.parse(piece.data)));
         }
-      } catch {
+        log.is("reconnecting");
+      } catch (error) {
         // The member table poller reports connection errors.
+        const isDenied = error.status === 401 || error.status === 403;
+        log.is(isDenied ? "" : "reconnecting", isDenied ? error : null);
       }
-      log.is("reconnecting");
       await sleep.take(retry);
       retry = Math.min(2 * retry, RETRY_MS_MAX);
     }

@@ -56,10 +56,19 @@ export class LogView {
     const matching = entries.filter(matcher(search?.rest ?? query, FIELDS, words));
     const none = query ? "No events match. Press Esc to clear the filter." : "None yet.";
     byId("events-pause").hidden = byId("events-history").hidden = search !== null;
-    this.#events.show(matching, table === null ? "" : none);
+    this.#events.show(matching, table === null || this.log.denial ? "" : none);
+    showDenial(table === null ? null : this.log.denial);
     const state = search?.state ?? (this.#frozen ? "paused" : this.log.state);
     setText(byId("events-state"), visible(state));
   }
+}
+
+function showDenial(denial) {
+  byId("events-denied").hidden = denial === null;
+  byId("events-sign-in").hidden = !denial?.needsToken;
+  setText(byId("events-denial"), denial?.needsToken
+    ? "Events and deliveries need a token with the scope “read”."
+    : visible(`Not shown: ${denial?.message}.`));
 }
 
 function deliveryRow({ id, target, state, attempts, error, due }) {

@@ -36,6 +36,8 @@ export class Overview {
     patch(byId("summary-list"), services.slice(0, SERVICES_MAX).map((it) => serviceRow(it)));
     const notable = this.log.latest().filter(({ event }) => !isRoutine(event));
     patch(byId("latest"), notable.slice(0, EVENTS_MAX).map(eventRow));
+    const none = this.log.denial ? "Events need a token here." : "Nothing notable.";
+    setText(byId("latest-none"), none);
     byId("latest-none").hidden = notable.length > 0 || data.table === null;
     this.#draw(data);
     if (data.node) {

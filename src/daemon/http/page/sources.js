@@ -125,6 +125,12 @@ async function loadProblems() {
 
 /** The deliveries to handlers and webhooks that have failed at least once. */
 async function loadDeliveries() {
-  const { calls } = await read(`v1/outbox?limit=${DELIVERIES_MAX}`);
+  const { calls } = await read(`v1/outbox?limit=${DELIVERIES_MAX}`).catch((error) => {
+    // The events view explains a refusal, which is no problem of the cluster.
+    if (error.status === 401 || error.status === 403) {
+      return { calls: [] };
+    }
+    throw error;
+  });
   return { deliveries: calls.filter((call) => call.state === "parked" || call.attempts > 0) };
 }

@@ -163,6 +163,7 @@ impl From<KeysError> for Problem {
             KeysError::Unsealed
             | KeysError::Ring(_)
             | KeysError::Lacking { .. }
+            | KeysError::Unshared { .. }
             | KeysError::InUse { .. } => StatusCode::CONFLICT,
         };
         Problem::new(status, error.to_string())

@@ -24,7 +24,7 @@ use crate::daemon::http::agent::Agent;
 use crate::daemon::http::extract::body::RequiredBody;
 use crate::daemon::http::extract::query::Parameters;
 use crate::daemon::http::extract::values;
-use crate::daemon::http::middleware::scope::Scoped;
+use crate::daemon::http::middleware::scope::{LocalChecks, Scoped};
 use crate::daemon::http::openapi::{Operation, headers, string};
 use crate::daemon::http::problem::Problem;
 use crate::daemon::registry::{
@@ -261,11 +261,10 @@ pub(crate) fn enable_doc() -> Operation {
 }
 
 pub(crate) async fn checks(
-    State(app): State<Agent>,
+    LocalChecks(local): LocalChecks,
     query: Parameters,
 ) -> Result<Response, Problem> {
     query.allow(&[])?;
-    let local = app.registry.local().await?;
     let mut checks: Vec<_> = local
         .node_checks()
         .iter()

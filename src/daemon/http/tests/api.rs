@@ -14,7 +14,7 @@ use tokio::task::{JoinHandle, JoinSet};
 use super::nodes::lone;
 use super::stage::Stage;
 use crate::daemon::catalog::Views;
-use crate::daemon::credentials::Credentials;
+use crate::daemon::credentials::{AdminToken, Credentials};
 use crate::daemon::embedded::EmbeddedAgent;
 use crate::daemon::history::History;
 use crate::daemon::http::server::connection::Listener;
@@ -166,7 +166,16 @@ impl Api {
     /// Serves `source` with authentication.
     pub(super) async fn serve_authenticated(
         source: impl Into<Source>,
+        access: (Writes, Credentials),
+        adjust: impl FnOnce(Listener) -> Listener,
+    ) -> Self {
+        Self::serve_by_rules(source, access, Rules::default(), adjust).await
+    }
+
+    pub(super) async fn serve_by_rules(
+        source: impl Into<Source>,
         (writes, credentials): (Writes, Credentials),
+        rules: Rules,
         adjust: impl FnOnce(Listener) -> Listener,
     ) -> Self {
         support::watchdog::watch();
@@ -174,7 +183,8 @@ impl Api {
         let address = listener.local_addr().expect("bound");
 
         let (mut subsystems, staged) = source.into().start().await;
-        let credentials = Arc::new(credentials);
+        let credentials = Arc::new(credentials.with_admin(AdminToken::new().expect("random")));
+        subsystems.access = rules;
         subsystems.writes = writes;
         subsystems.credentials = Arc::clone(&credentials);
 

@@ -22,7 +22,12 @@ async fn pair(network: &TestNetwork) -> (Api, Node) {
 
 async fn change(api: &Api, op: &str, key: &str) -> Answer {
     let body = json!({"op": op, "key": key}).to_string();
-    api.post("/v1/keys", &body).await
+    let token = api.credentials.admin.as_ref().unwrap().reveal();
+    let headers = [
+        "Content-Type: application/json",
+        &format!("Authorization: Bearer {token}"),
+    ];
+    api.send("POST", "/v1/keys", &headers, &body).await
 }
 
 #[tokio::test]
@@ -72,6 +77,16 @@ async fn a_refused_change_names_the_blocking_members() {
         assert!(detail.contains(part), "{op}: {detail}");
         assert!(!detail.contains(secret.as_str()), "{op}: {detail}");
     }
+
+    // The first change would spread key 2 as well, which n2 may have retired.
+    let detail = change(&api, "install", &key_text(&key(3)))
+        .await
+        .problem(409);
+    assert!(
+        detail.contains(&format!("key {id} is in this agent's key file")),
+        "{detail}"
+    );
+    assert_eq!(change(&api, "install", &secret).await.status, 202);
 
     let answer = change(&api, "install", &key_text(&key(3))).await;
     assert_eq!(answer.status, 202);

@@ -9,13 +9,18 @@ use super::authentication::TokenFile;
 use super::nodes::lone;
 use crate::daemon::credentials::Credentials;
 use crate::daemon::credentials::scope::Scope;
-use crate::daemon::http::Writes;
 use crate::daemon::http::router::routes;
+use crate::daemon::http::{Rules, Writes};
+use crate::daemon::settings::HttpReads;
 
 async fn serve(file: &TokenFile) -> Api {
     let credentials = Credentials::load(&file.security()).unwrap();
-    let access = (Writes::On, credentials.protecting_reads(true));
-    Api::serve_authenticated(lone(), access, |listener| listener).await
+    let mut rules = Rules::default();
+    rules.reads = HttpReads::Authenticated;
+    Api::serve_by_rules(lone(), (Writes::On, credentials), rules, |listener| {
+        listener
+    })
+    .await
 }
 
 async fn send(api: &Api, method: &str, target: &str, token: &str) -> Answer {

@@ -8,8 +8,8 @@ use super::{Report, read_files};
 use crate::daemon::files::is_special;
 use crate::daemon::keyring::is_related;
 use crate::daemon::keyring::key_file::{mismatch, read_keys};
-use crate::member::{Key, Keyring};
-use crate::node::Node;
+use crate::member::{Key, Keyring, Status};
+use crate::node::{Node, name_list};
 
 /// Reads the key file at `path`, and gives its keys to the node.
 pub(super) async fn reread(node: &Node, path: &Path, report: &mut Report) {
@@ -27,12 +27,31 @@ pub(super) async fn reread(node: &Node, path: &Path, report: &mut Report) {
         Err(error) => return report.fail(error),
     };
 
+    let before = node.keyring().await.ok();
+    let deletes_key =
+        before.is_some_and(|ring| ring.keys().any(|key| given.key(key.id()).is_none()));
+
     match node.use_key_file(&given).await {
+        Ok(ring) if ring.is_of_file() && deletes_key => warn_of_absent_members(node, report),
         Ok(ring) if ring.is_of_file() => {}
         Ok(ring) => report_differences(path, &given, &ring, report),
         Err(error) => report.fail(format!(
             "cannot apply {file}, which could cut this agent off: {error}"
         )),
+    }
+}
+
+/// A host that is off may still have the deleted key first in its file.
+fn warn_of_absent_members(node: &Node, report: &mut Report) {
+    let snapshot = node.snapshot();
+    let members = snapshot.members.iter();
+    let absent = members.filter(|member| matches!(member.status, Status::Dead | Status::Left));
+    let absent = Vec::from_iter(absent.map(|member| member.name.clone()));
+    if !absent.is_empty() {
+        report.warn(format!(
+            "a key was deleted in the absence of {}; give them the present key file before they start",
+            name_list(&absent)
+        ));
     }
 }
 
@@ -47,14 +66,6 @@ fn report_differences(path: &Path, given: &Keyring, ring: &Keyring, report: &mut
     for id in given.keys().map(Key::id).filter(|&id| ring.has_removed(id)) {
         report.warn(format!(
             "ignored key {id}, which was removed from the keyring; delete it from the key file"
-        ));
-    }
-
-    let installed = ring.keys().map(Key::id);
-    for id in installed.filter(|&id| id != ring.primary().0 && given.key(id).is_none()) {
-        report.warn(format!(
-            "installed key {id} is not in the key file; add it there if it is new, or run \
-             `rumord keys remove {id}` if it is retired"
         ));
     }
 }

@@ -51,8 +51,9 @@ pub(super) static KEYS: &[Key] = &[
         name: "http_reads",
         value_name: "MODE",
         heading: HEADING,
-        help: "Whether reads need a token or client certificate with the scope `read`. Health \
-               probes and DNS never do",
+        help: "The reads that need a token or client certificate with the scope `read`: with auto, \
+               those of events, history and deliveries from beyond loopback; with open, none; with \
+               authenticated, all except health probes and DNS",
         kind: Kind::Choice(HttpReads::WORDS),
         example: "authenticated",
         default: |settings| Some(settings.http_reads.as_str().into()),

@@ -76,7 +76,7 @@ fn an_expiry_is_reported_until_the_certificate_is_renewed() {
         let (agent, config) = start(&authority, &dir, until);
         let reports = || {
             let doctor = program(&["doctor", "--config", &config], &[]).stdout;
-            let check = program(&["config", "check", &config], &[]).stderr;
+            let check = program(&["config", "check", &config], &[binary::INSECURE]).stderr;
             [doctor, check].map(|text| String::from_utf8_lossy(&text).contains(words))
         };
         assert_eq!(reports(), [true; 2], "{words}");
@@ -215,7 +215,7 @@ fn a_certificate_that_is_not_yet_valid_is_reported() {
         "rumord.toml",
         &format!("tls_cert = '{certificate}'\ntls_key = '{key}'"),
     );
-    let check = program(&["config", "check", &config], &[]);
+    let check = program(&["config", "check", &config], &[binary::INSECURE]);
     assert!(
         String::from_utf8_lossy(&check.stderr).contains("not yet valid"),
         "{check:?}"

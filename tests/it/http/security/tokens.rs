@@ -228,7 +228,7 @@ fn tokens_never_appear_in_responses_logs_or_settings() {
         "{said}"
     );
     let right = dir.write("right.toml", &settings.replace(", X = [3]", ""));
-    let output = program(&["config", "check", &right], &[]);
+    let output = program(&["config", "check", &right], &[support::binary::INSECURE]);
     assert!(output.status.success(), "{output:?}");
     let said = format!("{output:?}");
     assert!(!said.contains("secret-0123"), "{said}");

@@ -48,6 +48,12 @@ impl Host {
         self.wrapper = wrapper.map(str::to_owned).to_vec();
     }
 
+    /// Adds a variable to the environment of its later agents.
+    pub fn set_variable(&mut self, name: &str, value: &str) {
+        self.wrapper
+            .extend(["env".to_owned(), format!("{name}={value}")]);
+    }
+
     /// Kills its agent, if it runs one.
     pub fn kill(&mut self) {
         self.agent = None;

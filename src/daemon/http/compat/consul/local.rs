@@ -15,6 +15,7 @@ use super::{Answer, ConsulQuery, Named};
 use crate::daemon::http::agent::Agent;
 use crate::daemon::http::extract::path::path_text;
 use crate::daemon::http::extract::query::Parameters;
+use crate::daemon::http::middleware::scope::LocalChecks;
 use crate::daemon::http::openapi::{Operation, string};
 use crate::daemon::http::problem::Problem;
 use crate::daemon::http::route::Route;
@@ -100,8 +101,12 @@ fn services_doc() -> Operation {
         .json::<ServicesJson<'_>>(200, "The instances.")
 }
 
-async fn checks(State(app): State<Agent>, query: Parameters) -> Answer {
-    let (query, local) = (ConsulQuery::read(&query)?, app.registry.local().await?);
+async fn checks(
+    State(app): State<Agent>,
+    LocalChecks(local): LocalChecks,
+    query: Parameters,
+) -> Answer {
+    let query = ConsulQuery::read(&query)?;
     let snapshot = app.node.snapshot();
     let answer = answer_with(&app, query.lane(), move |output| {
         let (filter, set) = (query.selector(output.meter)?, &local);
@@ -142,15 +147,13 @@ fn service_doc() -> Operation {
 
 async fn health_by_id(
     State(app): State<Agent>,
+    LocalChecks(local): LocalChecks,
     id: Named,
     query: Parameters,
     headers: HeaderMap,
 ) -> Answer {
-    let (id, local, snapshot) = (
-        path_text(id)?,
-        app.registry.local().await?,
-        app.node.snapshot(),
-    );
+    let id = path_text(id)?;
+    let snapshot = app.node.snapshot();
     let (code, word) = aggregate(&health(&snapshot, &local, find(&local, &id)?).checks);
     if wants_text(&query, &headers) {
         return Ok((code, word).into_response());
@@ -168,12 +171,13 @@ fn health_by_id_doc() -> Operation {
 
 async fn health_by_name(
     State(app): State<Agent>,
+    LocalChecks(local): LocalChecks,
     name: Named,
     query: Parameters,
     headers: HeaderMap,
 ) -> Answer {
     let name = path_text(name)?;
-    let (local, snapshot) = (app.registry.local().await?, app.node.snapshot());
+    let snapshot = app.node.snapshot();
     let instances = local.instances().iter();
     let instances: Vec<_> = instances.filter(|it| it.is_named(&name)).cloned().collect();
     if instances.is_empty() {

@@ -99,7 +99,7 @@ fn whatever_is_not_read_is_reported() {
     );
     dir.write("web.yaml", "");
     let check = || {
-        let output = binary::run(&["config", "check", &dir.path("")], &[]);
+        let output = binary::run(&["config", "check", &dir.path("")], &[binary::INSECURE]);
         let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
         (output.status.code(), stderr)
     };

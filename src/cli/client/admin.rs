@@ -1,0 +1,33 @@
+//! Finds the admin token for a URL.
+
+use std::net::{SocketAddr, ToSocketAddrs};
+
+use http::Uri;
+
+use super::{HTTP, HTTPS};
+use crate::daemon::admin_socket;
+use crate::daemon::credentials::secret::Secret;
+use crate::node::is_of_this_host;
+
+/// Returns the token of the local agent at `base`, and the URL to which it may be sent.
+///
+/// A name may have the addresses of other servers too. Without TLS, the returned URL therefore has the agent's IP address.
+/// TLS needs the name, so all its addresses must then belong to this host.
+pub(super) fn find(base: &str) -> Option<(String, Secret)> {
+    let url: Uri = base.parse().ok()?;
+    let has_tls = base.starts_with(HTTPS);
+    let port = url.port_u16().unwrap_or(if has_tls { 443 } else { 80 });
+    let addresses = Vec::from_iter(format!("{}:{port}", url.host()?).to_socket_addrs().ok()?);
+    let is_local = |address: &SocketAddr| is_of_this_host(address.ip()) == Some(true);
+    if has_tls && !addresses.iter().all(is_local) {
+        return None;
+    }
+
+    addresses.into_iter().find_map(|address| {
+        let token = admin_socket::fetch(address)?;
+        match has_tls {
+            true => Some((base.to_owned(), token)),
+            false => Some((format!("{HTTP}{address}"), token)),
+        }
+    })
+}
