@@ -174,7 +174,13 @@ fn open_store(
         ..
     } = *options;
     let store = Arc::new(match &dir {
-        Some(dir) => SqliteStore::open(dir, &options.cluster, generation.0, || node_id.0)?,
+        Some(dir) => SqliteStore::open_as(
+            Some(&options.name),
+            dir,
+            &options.cluster,
+            generation.0,
+            || node_id.0,
+        )?,
         None => SqliteStore::in_memory(&options.cluster, generation, node_id)?,
     });
     if let Some(file) = dir.as_deref().map(RingFile::of) {

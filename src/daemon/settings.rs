@@ -103,6 +103,8 @@ pub struct AgentConfig {
     pub(crate) data_dir: Option<PathBuf>,
     /// Whether `data_dir` is `off`, so that no default applies.
     is_data_dir_off: bool,
+    /// Whether `data_dir` is the default in the user's state directory.
+    pub(crate) is_data_dir_in_home: bool,
     /// File of gossip encryption keys.
     pub key_file: Option<PathBuf>,
     /// The keys in the variable `RUMORD_KEY`, which replace a key file.
@@ -202,6 +204,7 @@ impl AgentConfig {
             http_security: HttpSecurity::default(),
             data_dir: None,
             is_data_dir_off: false,
+            is_data_dir_in_home: false,
             key_file: None,
             key: None,
             insecure: false,

@@ -17,7 +17,7 @@ use super::credentials::{AdminToken, Credentials};
 use super::http::Writes;
 use super::keyring::{self, KeyringError, Loaded, RingFile, key_file};
 use super::registry::{self, DataDir, Restored};
-use super::settings::AgentConfig;
+use super::settings::{AgentConfig, SettingsError};
 use super::store::{SqliteStore, StoreError};
 use super::subprocess::KEY_VARIABLE;
 use crate::member::{Generation, Keyring, Metadata, NodeId};
@@ -79,6 +79,7 @@ pub(super) fn restore_services(
     let data_dir = settings.data_dir.as_deref().map(|path| DataDir {
         path,
         previous: store.previous_generation,
+        older_run: store.older_run,
         boot: boot.as_deref(),
     });
     let definitions = valid_definitions(settings)?;
@@ -140,7 +141,8 @@ pub(super) fn open_store(settings: &AgentConfig) -> Result<Arc<SqliteStore>, Run
     let random =
         getrandom::u64().map_err(|error| RunError::System(io::Error::other(error.to_string())))?;
     let store = match &settings.data_dir {
-        Some(dir) => SqliteStore::open(dir, cluster, now, || random)?,
+        Some(dir) => SqliteStore::open_as(Some(&settings.name), dir, cluster, now, || random)
+            .map_err(|error| unusable_store(settings, error))?,
         None => SqliteStore::in_memory(cluster, Generation(now), NodeId(random))?,
     };
     store.set_retention(
@@ -152,6 +154,16 @@ pub(super) fn open_store(settings: &AgentConfig) -> Result<Arc<SqliteStore>, Run
         store.keep_keyring(RingFile::of(dir));
     }
     Ok(Arc::new(store))
+}
+
+/// Names the alternatives to a directory that the user has not chosen.
+fn unusable_store(settings: &AgentConfig, error: StoreError) -> RunError {
+    match error {
+        StoreError::Directory { .. } | StoreError::File { .. } if settings.is_data_dir_in_home => {
+            RunError::Home(SettingsError::no_home(&error.to_string()))
+        }
+        _ => error.into(),
+    }
 }
 
 fn unix_seconds() -> u64 {

@@ -43,6 +43,7 @@ mod ordered_rows;
 #[cfg(feature = "status")]
 mod pages;
 mod parking;
+mod renumbering;
 mod retention;
 mod routine_rows;
 mod rows;
@@ -106,6 +107,8 @@ const NO_EVENT_ID: u64 = 0;
 pub struct SqliteStore {
     /// The generation of the previous run.
     pub(super) previous_generation: Option<Generation>,
+    /// The generation of the last run of a release up to 0.9.0, if the database has had one.
+    pub(super) older_run: Option<u64>,
     /// Whether the previous run ended without a shutdown.
     pub(super) has_crashed: bool,
     node_id: NodeId,
@@ -142,9 +145,21 @@ impl SqliteStore {
         now_unix_seconds: u64,
         random: impl FnOnce() -> u64,
     ) -> Result<Self, StoreError> {
+        Self::open_as(None, dir, cluster, now_unix_seconds, random)
+    }
+
+    /// Like [`open`](Self::open). With the node's name, the generation can go back although it numbers events.
+    pub(super) fn open_as(
+        local: Option<&NodeName>,
+        dir: &Path,
+        cluster: &str,
+        now_unix_seconds: u64,
+        random: impl FnOnce() -> u64,
+    ) -> Result<Self, StoreError> {
         let lock = lock(dir)?;
         let path = dir.join(database::FILE);
-        let opened = opening::open(dir, cluster, now_unix_seconds, random)?;
+        let opened = opening::open(local, dir, cluster, now_unix_seconds, random)?;
+        let older_run = opened.identity.bounds.older_run;
 
         let started = Self::start(
             Medium::File(path.clone()),
@@ -156,6 +171,7 @@ impl SqliteStore {
         let mut store = started.map_err(|error| error.at(&path))?;
         store.shared.progress().shutdown_mark = opened.shutdown_mark;
         store.previous_generation = opened.previous_generation;
+        store.older_run = older_run;
         store.stored_at = opened.stored_at;
         store.has_crashed = opened.has_crashed;
         store._lock = Some(lock);
@@ -229,6 +245,7 @@ impl SqliteStore {
 
         Ok(SqliteStore {
             previous_generation: None,
+            older_run: None,
             has_crashed: false,
             node_id: NodeId(node_id),
             generation: Generation(generation),

@@ -28,8 +28,9 @@ pub(crate) enum RegistryError {
     /// The disk is full, and the reserve could not take the state either.
     #[error("cannot write {} (the disk is full); free some space", path.display())]
     NoRoom { path: PathBuf },
-    #[error("the drain is in effect, but a restart would end it: {0}, and repeat the request")]
-    UnsavedDrain(Arc<RegistryError>),
+    /// A drain or a maintenance window, named by the first field, has found no room on the disk.
+    #[error("the {0} is in effect, but a restart would end it: {1}, and repeat the request")]
+    UnsavedDrain(&'static str, Arc<RegistryError>),
     #[error("the disk of the data directory is not responding; check it and register again")]
     DiskTimeout,
     #[error("too many changes of services and checks are waiting; retry later")]

@@ -3,7 +3,11 @@
 //! `services.json` holds everything, and is replaced atomically. A record in the [reserve](super::reserve) amends it
 //! in two cases: if it is large and only a few TTL states have changed, and if it cannot be replaced, as on a full
 //! disk. A shutdown rewrites it, so that a copy of that one file is complete.
+//!
+//! Releases up to 0.9.0 ignore the transient state and the reserve, and may leave both in place. Both are out of date
+//! once such a release has run. The store detects that run, unless the disk was full for all of it.
 
+use std::mem::take;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 use std::{fs, io};
@@ -14,7 +18,7 @@ use sha2::{Digest, Sha256};
 use super::error::RegistryError;
 use super::legacy;
 use super::reserve::Reserve;
-use super::saved::{FILE_NAME, Reports, Saved};
+use super::saved::{FILE_NAME, Reports, Saved, Transient};
 use crate::daemon::digest::Sum;
 use crate::daemon::files::{PRIVATE, read_private, write_atomically};
 use crate::member::Generation;
@@ -40,14 +44,21 @@ pub(super) struct Files {
     /// The digest and the size of `services.json`.
     digest: Sum,
     size: usize,
+    /// The digest of the `services.json` whose record in the reserve holds `base`.
+    reserved_for: Option<Sum>,
+    older_run: Option<u64>,
     /// Whether the next save rewrites `services.json` in any case, because it may not hold `base`.
     pub(super) must_rewrite: bool,
 }
 
 impl Files {
     /// Reads the files, and creates those that are missing. A damaged `services.json` is renamed, so that the
-    /// agent can start. `previous` is the generation of the last run.
-    pub(super) fn open(dir: &Path, previous: Option<Generation>) -> io::Result<Self> {
+    /// agent can start. [`DataDir`](super::DataDir) describes the arguments.
+    pub(super) fn open(
+        dir: &Path,
+        previous: Option<Generation>,
+        older_run: Option<u64>,
+    ) -> io::Result<Self> {
         let path = dir.join(FILE_NAME);
         let bytes = read_private(&path)?;
         let parsed = match bytes.as_deref().map(serde_json::from_slice).transpose() {
@@ -66,18 +77,27 @@ impl Files {
             amended: Reports::new(),
             digest,
             size: bytes.len(),
+            reserved_for: None,
+            older_run,
         };
+
+        // A new database knows of no earlier run.
+        let is_current = |saved: &Saved| older_run.is_none() || saved.older_run == older_run;
+        if !is_current(&files.base) {
+            files.base.transient = Transient::default();
+            files.must_rewrite = true;
+        }
         files.must_rewrite |= legacy::merge(dir, previous, &digest, &mut files.base);
 
         // Failed writes do not stop the start. The saver repeats and reports them.
         match record.and_then(|body| serde_json::from_slice(&body).ok()) {
-            Some(Amendment::Reports(reports)) => files.amended = reports,
-            Some(Amendment::Everything(saved)) => {
+            Some(Amendment::Reports(reports)) if is_current(&files.base) => files.amended = reports,
+            Some(Amendment::Everything(saved)) if is_current(&saved) => {
                 files.base = *saved;
                 files.must_rewrite = true;
             }
-            None if files.must_rewrite => drop(files.rewrite(files.contents())),
-            None => files.must_rewrite = files.reserve.allocate(files.size).is_err(),
+            _ if files.must_rewrite => drop(files.rewrite(&mut files.contents())),
+            _ => files.must_rewrite = files.reserve.allocate(files.size).is_err(),
         }
         Ok(files)
     }
@@ -92,16 +112,18 @@ impl Files {
         saved
     }
 
-    /// Makes `saved` durable, in `services.json` alone if `is_final`. Writes nothing if it already is.
+    /// Makes the state durable, in `services.json` alone if `is_final`. Writes nothing if it already is.
     ///
-    /// If that fails, the reserve gets `in_effect`, which lacks the additions that the failure refuses.
+    /// `planned` is the state after the additions that wait for this write, if there are any. A failure refuses
+    /// those, so the reserve then gets `in_effect`.
     pub(super) fn save(
         &mut self,
-        saved: Saved,
-        in_effect: Saved,
+        mut in_effect: Saved,
+        mut planned: Option<Saved>,
         is_final: bool,
     ) -> Result<(), RegistryError> {
-        if self.save_reports(&saved, is_final) {
+        let saved = planned.as_mut().unwrap_or(&mut in_effect);
+        if self.save_reports(saved, is_final) {
             return Ok(());
         }
         let Err(source) = self.rewrite(saved) else {
@@ -113,13 +135,30 @@ impl Files {
             source.kind(),
             io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded
         );
-        match self.amend(&Amendment::Everything(Box::new(in_effect))) {
-            // If this fails too, the record still outlasts the process.
-            Ok(written) => drop(self.reserve.sync(&written)),
-            Err(_) if is_full => return Err(RegistryError::NoRoom { path }),
-            Err(_) => {}
+        match self.save_in_reserve(in_effect) {
+            Err(_) if is_full => Err(RegistryError::NoRoom { path }),
+            _ => Err(RegistryError::Save { path, source }),
         }
-        Err(RegistryError::Save { path, source })
+    }
+
+    /// Puts all of `saved` into the reserve, unless it is there already.
+    fn save_in_reserve(&mut self, mut saved: Saved) -> io::Result<()> {
+        let changes = saved.reports_since(&self.base);
+        let is_unchanged = changes.is_some_and(|reports| reports.is_empty());
+        if is_unchanged && self.reserved_for == Some(self.digest) {
+            return Ok(());
+        }
+
+        self.reserved_for = None;
+        saved.older_run = self.older_run;
+        let written = self.amend(&Amendment::Everything(Box::new(saved.clone())))?;
+        // If this fails, the record still outlasts the process.
+        if self.reserve.sync(&written).is_ok() {
+            self.base = saved;
+            self.amended.clear();
+            self.reserved_for = Some(self.digest);
+        }
+        Ok(())
     }
 
     /// Saves `saved` without a rewrite if few TTL states have changed, and nothing else. Returns whether it has.
@@ -145,10 +184,12 @@ impl Files {
         self.reserve.write(&self.digest, &body)
     }
 
-    fn rewrite(&mut self, mut saved: Saved) -> io::Result<()> {
+    /// Replaces `services.json`. Takes the contents of `saved` if that succeeds.
+    fn rewrite(&mut self, saved: &mut Saved) -> io::Result<()> {
         self.must_rewrite = true;
         saved.written = Some(SystemTime::now());
-        let bytes = serde_json::to_vec(&saved)?;
+        saved.older_run = self.older_run;
+        let bytes = serde_json::to_vec(saved)?;
         let path = self.dir.join(FILE_NAME);
         if let Err(error) = write_atomically(&path, &bytes, PRIVATE) {
             // Only the sync of the directory may have failed, after the file was replaced.
@@ -158,7 +199,7 @@ impl Files {
             return Err(error);
         }
 
-        self.base = saved;
+        self.base = take(saved);
         self.amended.clear();
         self.digest = digest(&bytes);
         self.size = bytes.len();

@@ -228,12 +228,11 @@ impl Registry {
         });
 
         let request = |reply| Request::Edit(edit, reply);
-        match self.updates.ask_and_save(Some(bytes), request).await? {
-            (_, Err(error)) if is_drain && matches!(*error, RegistryError::NoRoom { .. }) => {
-                Err(RegistryError::UnsavedDrain(error))
-            }
-            _ => Ok(()),
+        let (_, written) = self.updates.ask_and_save(Some(bytes), request).await?;
+        if is_drain {
+            require_room("drain", written)?;
         }
+        Ok(())
     }
 
     /// Sets the state of a TTL check and restarts its TTL. A change is published first, and saved
@@ -257,6 +256,16 @@ impl Registry {
 
     /// Saves the current tags and maintenance window of `node` as transient state, if the disk works.
     pub(crate) async fn save_metadata(&self, node: &Node) {
+        // The saver reports a failure, and retries.
+        let _ = self.write_metadata(node).await;
+    }
+
+    /// Like [`save_metadata`](Self::save_metadata) for a new window, which fails like a drain if it finds no room.
+    pub(crate) async fn save_window(&self, node: &Node) -> Result<(), RegistryError> {
+        require_room("maintenance window", self.write_metadata(node).await)
+    }
+
+    async fn write_metadata(&self, node: &Node) -> Written {
         let node = node.clone();
         // The owner reads them, so that concurrent requests cannot save an older version last.
         let saving = self.note(move |state| {
@@ -268,8 +277,7 @@ impl Registry {
                 state.window = Window::of(own);
             }
         });
-        // The saver reports a failure, and retries.
-        let _ = await_write(saving.await, SAVE_TIMEOUT).await;
+        await_write(saving.await, SAVE_TIMEOUT).await
     }
 
     /// Checks that the state can be saved.
@@ -279,9 +287,15 @@ impl Registry {
     }
 
     /// Ends the transient state, even if the process is killed during its leave. Does not wait for the disk.
-    pub(crate) async fn begin_leave(&self) {
+    pub(crate) async fn begin_leave(&self) -> Option<Saving> {
         self.note(|state| state.departure = Some(Departure::Leave))
-            .await;
+            .await
+    }
+
+    /// Like [`begin_leave`](Self::begin_leave), but waits a moment for the disk.
+    pub(crate) async fn save_leave(&self) {
+        // A failure has been logged.
+        let _ = await_write(self.begin_leave().await, SAVE_TIMEOUT).await;
     }
 
     /// Saves the state for the next start. A leave that has begun overrides `departure`.
@@ -343,6 +357,16 @@ impl Registry {
             Kind::Update | Kind::Drain => &self.updates,
         };
         mailbox.ask(bytes, |reply| Request::Edit(edit, reply)).await
+    }
+}
+
+/// Refuses to acknowledge a `change` that takes instances out of traffic, if even the reserve could not take it.
+fn require_room(change: &'static str, written: Written) -> Result<(), RegistryError> {
+    match written {
+        Err(error) if matches!(*error, RegistryError::NoRoom { .. }) => {
+            Err(RegistryError::UnsavedDrain(change, error))
+        }
+        _ => Ok(()),
     }
 }
 

@@ -73,7 +73,7 @@ pub(super) fn merge(
     // A run that did not read the file may have left it in place.
     let restart = read::<RestartFile>(&dir.join(RESTART_FILE_NAME)).filter(|file| {
         let last = file.generation.map(Generation);
-        last.is_none() || last >= previous
+        last.is_none() || previous.is_none() || last == previous
     });
     let has_found = reports.is_some() || restart.is_some();
 

@@ -1,12 +1,7 @@
 //! The contents of `services.json`, and the rules for restoring them.
 //!
-//! | After | Transient instances, tags and the window | Periodic checks | TTL checks |
-//! |---|---|---|---|
-//! | An announced restart, within 60 s | Restored | Keep their state | Keep their state, with a new TTL |
-//! | Any other stop in the same boot, except a leave | Restored | Critical until they run | Keep their state and deadline |
-//! | A leave or a reboot | Ended | Critical until they run | Keep their state and deadline |
-//!
-//! The first row needs no boot id, because a pod may have moved. A system without boot ids has no second row.
+//! `docs/reference/restarts.md` lists what survives each kind of stop. An announced restart needs no boot id, because
+//! a pod may have moved.
 //!
 //! The `rise` and `fall` counts of a resumed check apply from its first new result. A periodic check with a new
 //! target starts critical.
@@ -36,6 +31,8 @@ const RESTART_AGE_MAX: Duration = Duration::from_secs(60);
 pub(super) struct Saved {
     /// The time of the write, which gives each version of the file its own digest.
     pub(super) written: Option<SystemTime>,
+    /// The [`DataDir::older_run`](super::DataDir::older_run) of the run that wrote this.
+    pub(super) older_run: Option<u64>,
     instances: Vec<Shared<ServiceInstance>>,
     checks: BTreeMap<String, SavedCheck>,
     pub(super) reports: Reports,
@@ -132,6 +129,7 @@ impl Saved {
             drains.filter_map(|(key, local)| Some((key.clone(), local.maintenance.clone()?)));
         Saved {
             written: None,
+            older_run: None,
             instances: instances_of(state, Origin::Persistent),
             checks: checks_of(state, Origin::Persistent),
             reports: reports_of(state),

@@ -5,7 +5,7 @@
 //! library's registration that replaces a saved instance.
 //!
 //! A full disk refuses persistent registrations, and the [reserve](super::reserve) takes the other
-//! changes. If it cannot, a drain takes effect but is not acknowledged.
+//! changes. If it cannot, a drain or a maintenance window takes effect but is not acknowledged.
 //!
 //! A change that depends on a waiting registration waits too, and can get the same 503: the first
 //! report for its check, a conditional request, or a reload that defines the same ID. A waiting
@@ -176,8 +176,7 @@ impl Saver {
         let save = move || {
             let mut files = locked(&files);
             files.must_rewrite |= must_rewrite;
-            let saved = planned.unwrap_or_else(|| in_effect.clone());
-            files.save(saved, in_effect, is_final)
+            files.save(in_effect, planned, is_final)
         };
 
         self.due = None;

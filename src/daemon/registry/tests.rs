@@ -18,6 +18,7 @@ use crate::protocol::MetadataOutcome;
 /// A data directory, and the changes that its registries have published.
 struct Host {
     dir: TempDir,
+    older_run: Option<u64>,
     published: Arc<Mutex<Vec<ServiceChange>>>,
 }
 
@@ -26,6 +27,7 @@ impl Host {
         support::watchdog::watch();
         Host {
             dir: TempDir::new().unwrap(),
+            older_run: None,
             published: Arc::default(),
         }
     }
@@ -39,6 +41,7 @@ impl Host {
         let dir = DataDir {
             path: self.dir.path(),
             previous: None,
+            older_run: self.older_run,
             boot: boot.map(str::as_bytes),
         };
         let (restored, _) =
@@ -195,6 +198,43 @@ async fn the_reserve_keeps_a_drain_but_no_refused_addition_until_the_next_rewrit
 }
 
 #[tokio::test]
+async fn a_retry_writes_no_record_that_the_reserve_has() {
+    let host = Host::new();
+    let registry = host.start();
+    fs::create_dir(host.dir.path().join("services.json.new")).unwrap();
+    register(&registry, &[Origin::Transient]).await;
+
+    let reserve = || fs::read(host.dir.path().join("services.reserve")).unwrap();
+    let before = reserve();
+    registry.check_disk().await.unwrap_err();
+    assert!(reserve() == before);
+    registry.report("service:s0", failure()).await.unwrap();
+    assert!(reserve() != before);
+}
+
+#[tokio::test]
+async fn a_run_of_an_older_release_ends_the_transient_state_and_the_reserve() {
+    let mut host = Host::new();
+    host.older_run = Some(1);
+    let registry = host.start_in(Some("a"));
+    register(&registry, &[Origin::Persistent, Origin::Transient]).await;
+    registry.check_disk().await.unwrap();
+    fs::create_dir(host.dir.path().join("services.json.new")).unwrap();
+    let drain = registry.set_maintenance(Some("s0".into()), Some("deploy".into()));
+    drain.await.unwrap();
+
+    // `None` stands for a database that has been lost.
+    for (older_run, instances, is_drained) in
+        [(Some(1), 2, true), (None, 2, true), (Some(2), 1, false)]
+    {
+        host.older_run = older_run;
+        let state = host.load_in(Some("a")).state;
+        assert_eq!(state.instances.len(), instances, "{older_run:?}");
+        assert_eq!(state.instances["s0"].maintenance.is_some(), is_drained);
+    }
+}
+
+#[tokio::test]
 async fn transient_state_needs_the_same_boot_or_a_recent_announcement() {
     let restart = |age| Departure::Restart(SystemTime::now() - Duration::from_secs(age));
     let passing = Some(Health::Passing);
@@ -244,6 +284,7 @@ fn only_a_current_and_intact_restart_file_adds_registrations() {
     for (text, expected) in [
         (file(0, 7), 1),
         (file(0, 6), 0),
+        (file(0, 9), 0),
         (file(61, 7), 0),
         ("{".into(), 0),
     ] {
@@ -255,6 +296,7 @@ fn only_a_current_and_intact_restart_file_adds_registrations() {
             let dir = DataDir {
                 path: host.dir.path(),
                 previous: Some(Generation(previous)),
+                older_run: Some(7),
                 boot: Some(b"a"),
             };
             let (restored, _) =

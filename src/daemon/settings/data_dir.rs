@@ -53,6 +53,7 @@ impl AgentConfig {
             return Err(SettingsError::no_home(&problem));
         }
         self.data_dir = Some(dir);
+        self.is_data_dir_in_home = true;
         Ok(self)
     }
 }

@@ -104,7 +104,7 @@ impl SettingsError {
     }
 
     /// The user's home cannot hold the default data directory.
-    pub(super) fn no_home(problem: &str) -> Self {
+    pub(in crate::daemon) fn no_home(problem: &str) -> Self {
         Self::new(Origin::Home, problem)
     }
 

@@ -8,6 +8,7 @@ use thiserror::Error;
 use crate::daemon::credentials::CredentialError;
 use crate::daemon::files;
 use crate::daemon::keyring::KeyringError;
+use crate::daemon::settings::SettingsError;
 use crate::daemon::store::StoreError;
 use crate::daemon::telemetry::LoggingError;
 use crate::node::{Fault, StartError};
@@ -21,6 +22,9 @@ pub enum RunError {
     /// The data directory cannot be used.
     #[error(transparent)]
     Store(#[from] StoreError),
+    /// The default data directory cannot be used.
+    #[error(transparent)]
+    Home(SettingsError),
     /// The HTTP address is in use or is not local.
     #[error(
         "cannot serve HTTP on {address} ({source}); {} or choose another with --http",
@@ -100,6 +104,7 @@ impl RunError {
             | RunError::Keys(_)
             | RunError::Credentials(_) => 78,
             RunError::Store(error) => error.exit_code(),
+            RunError::Home(error) => error.exit_code(),
             RunError::Start(error) if error.fault() == Fault::Caller => 78,
             RunError::Cut { code, .. } => *code,
             RunError::Logging(_)
@@ -129,7 +134,7 @@ impl RunError {
                 error.is_unavailable()
             }
             RunError::Store(StoreError::Directory { source, .. }) => files::may_pass(source),
-            RunError::Store(StoreError::InUse { .. }) => true,
+            RunError::Store(StoreError::InUse { .. }) | RunError::Home(_) => true,
             _ => false,
         }
     }

@@ -291,7 +291,7 @@ fn check_integrity(connection: &Connection) -> rusqlite::Result<()> {
     Ok(())
 }
 
-fn restore(connection: Connection) -> rusqlite::Result<Found> {
+pub(super) fn restore(connection: Connection) -> rusqlite::Result<Found> {
     let (identity, next_event_id, seen) = rows::read_node(&connection)?;
     let (events, recent) = event_rows::read_log(&connection, Clock::resume(&connection)?.now())?;
     let (user_events, stored_at) = recent.into_iter().unzip();

@@ -2,8 +2,8 @@
 //!
 //! One start with a clock that is days ahead would then keep the host out of its cluster. A run therefore *goes back*
 //! below the previous generation if members would refuse that, and none has accepted it. It stays above every
-//! accepted generation, and above every one that numbers a stored event. A run on a full disk never goes back, and
-//! its mark counts as accepted.
+//! accepted generation, and above every one that numbers a stored event, so it first [renumbers](super::renumbering)
+//! its own events. A run on a full disk never goes back, and its mark counts as accepted.
 //!
 //! A crash can come between an acceptance and its record. If the next run then goes back, the members make it raise
 //! its generation, as they do for a host that has lost its data.
@@ -38,22 +38,29 @@ pub(super) struct Bounds {
     pub(super) accepted: Option<u64>,
     /// The generation in whose range the run's log ids lie, if the run's own is lower. Ids never go back.
     pub(super) log: Option<u64>,
+    /// The last generation that has stored no bounds, and thus belongs to a release up to 0.9.0.
+    pub(super) older_run: Option<u64>,
 }
 
 impl Bounds {
     /// Reads the bounds of the run with `generation`. A run that has stored none counts as accepted.
     pub(super) fn read(connection: &Connection, generation: u64) -> rusqlite::Result<Self> {
+        let of_older_run = Bounds {
+            older_run: Some(generation),
+            ..Bounds::default()
+        };
         if !has_table(connection, "generation_bounds")? {
-            return Ok(Bounds::default());
+            return Ok(of_older_run);
         }
-        let query = "select accepted, log from generation_bounds where generation = ?1";
+        let query = "select accepted, log, older_run from generation_bounds where generation = ?1";
         let bounds = connection.query_row(query, [generation.cast_signed()], |row| {
             Ok(Bounds {
                 accepted: row.get::<_, Option<i64>>(0)?.map(i64::cast_unsigned),
                 log: row.get::<_, Option<i64>>(1)?.map(i64::cast_unsigned),
+                older_run: row.get::<_, Option<i64>>(2)?.map(i64::cast_unsigned),
             })
         });
-        Ok(bounds.optional()?.unwrap_or_default())
+        Ok(bounds.optional()?.unwrap_or(of_older_run))
     }
 
     pub(super) fn write(self, transaction: &Transaction, generation: u64) -> rusqlite::Result<()> {
@@ -61,22 +68,28 @@ impl Bounds {
             "create table if not exists generation_bounds (
                  generation integer not null,
                  accepted integer,
-                 log integer
+                 log integer,
+                 older_run integer
              ) strict;
              delete from generation_bounds",
         )?;
-        let row = [Some(generation), self.accepted, self.log].map(|it| it.map(u64::cast_signed));
-        let insert = "insert into generation_bounds values (?1, ?2, ?3)";
+        let row = [Some(generation), self.accepted, self.log, self.older_run];
+        let row = row.map(|number| number.map(u64::cast_signed));
+        let insert = "insert into generation_bounds values (?1, ?2, ?3, ?4)";
         transaction.execute(insert, row).map(drop)
     }
 }
 
+/// Whether members would refuse the generation after `last` at Unix time `now`.
+pub(super) fn is_refused(last: u64, now: u64) -> bool {
+    last >= now.saturating_add(GENERATION_AHEAD_MAX)
+}
+
 /// Returns the generation that a run at Unix time `now` must exceed: `previous`, or else `floor` if the run goes back.
 pub(super) fn to_exceed(previous: u64, floor: u64, now: u64) -> u64 {
-    let is_refused = |last: u64| last >= now.saturating_add(GENERATION_AHEAD_MAX);
     // If even the floor is ahead, the clock is behind.
-    let is_clock_plausible = now >= RELEASE_UNIX_SECONDS && !is_refused(floor);
-    if is_clock_plausible && is_refused(previous) {
+    let is_clock_plausible = now >= RELEASE_UNIX_SECONDS && !is_refused(floor, now);
+    if is_clock_plausible && is_refused(previous, now) {
         floor
     } else {
         previous

@@ -14,9 +14,10 @@ use rusqlite::Connection;
 use super::database::{self, Found};
 use super::error::WriteError;
 use super::generation::{self, Bounds, next_generation};
+use super::renumbering;
 use super::rows::{self, Identity};
 use super::{NO_EVENT_ID, StoreError, check_cluster, clock};
-use crate::member::Generation;
+use crate::member::{Generation, NodeName};
 use crate::node::Restored;
 
 /// The free space without which a failed start is attributed to a full disk.
@@ -46,13 +47,14 @@ pub(super) struct Opened {
 
 /// `dir` must be locked. `random` supplies the node id for a new database.
 pub(super) fn open(
+    local: Option<&NodeName>,
     dir: &Path,
     cluster: &str,
     now: u64,
     random: impl FnOnce() -> u64,
 ) -> Result<Opened, StoreError> {
     let path = dir.join(database::FILE);
-    let error = match open_for_writing(dir, cluster, now, random) {
+    let error = match open_for_writing(local, dir, cluster, now, random) {
         Err(error @ StoreError::File { .. }) => error,
         outcome => return outcome,
     };
@@ -72,6 +74,7 @@ pub(super) fn open(
 }
 
 fn open_for_writing(
+    local: Option<&NodeName>,
     dir: &Path,
     cluster: &str,
     now: u64,
@@ -81,7 +84,14 @@ fn open_for_writing(
     let failed = |error: WriteError| error.at(&path);
 
     let mut opened = match database::find(&path)? {
-        Some(found) => resume(found, dir, cluster, now, Record::Commit)?,
+        Some(mut found) => {
+            if let Some(local) = local {
+                let marked = generation::highest_mark(dir).map_err(|error| failed(error.into()))?;
+                found = renumbering::lower_own_events(found, local, marked, now)
+                    .map_err(|error| failed(error.into()))?;
+            }
+            resume(found, dir, cluster, now, Record::Commit)?
+        }
         None => {
             let identity = Identity {
                 cluster: cluster.into(),
@@ -89,7 +99,7 @@ fn open_for_writing(
                 generation: now,
                 bounds: Bounds {
                     accepted: Some(0),
-                    log: None,
+                    ..Bounds::default()
                 },
             };
             Opened {
@@ -126,7 +136,7 @@ fn resume(
     let previous = stored.generation.max(marked);
     let mut restored = found.restored;
 
-    let accepted = stored.bounds.accepted.unwrap_or(previous).max(marked);
+    let accepted = stored.highest_accepted(marked);
     let last = match record {
         Record::Commit => {
             let of_events = restored.marks.iter().map(|mark| mark.upto.generation.0);
@@ -136,6 +146,8 @@ fn resume(
         Record::Mark => previous,
     };
     let generation = next_generation(last, now, &path)?;
+    let generation = renumbering::first_unused(&found.connection, generation)
+        .map_err(|error| WriteError::from(error).at(&path))?;
     if generation <= previous {
         tracing::warn!(
             previous,
@@ -151,6 +163,7 @@ fn resume(
     let bounds = Bounds {
         accepted: Some(accepted),
         log: (log > generation).then_some(log),
+        older_run: stored.bounds.older_run,
     };
 
     let shutdown_mark = restored.next_event_id;

@@ -23,6 +23,13 @@ pub(super) struct Identity {
     pub(super) bounds: Bounds,
 }
 
+impl Identity {
+    /// The highest generation that a member may have accepted, if `marked` is the highest mark.
+    pub(super) fn highest_accepted(&self, marked: u64) -> u64 {
+        self.bounds.accepted.unwrap_or(self.generation).max(marked)
+    }
+}
+
 /// A member as it is stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct MemberRow {

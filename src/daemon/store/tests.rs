@@ -171,23 +171,65 @@ fn an_accepted_generation_never_goes_back() {
 }
 
 #[test]
-fn a_generation_stays_if_it_numbers_an_event_or_the_clock_is_unset() {
+fn a_generation_stays_if_the_clock_is_unset() {
     let dir = TestDir::new();
     let ahead = NOW + 3 * DAY;
     dir.open(ahead).expect("opened");
     assert_eq!(dir.open(0).expect("opened").generation().0, ahead + 1);
+}
 
-    let mut connection = Connection::open(dir.file()).expect("opened");
-    let transaction = connection.transaction().expect("begun");
-    let event = EventRef {
-        origin: "n1".parse::<NodeName>().expect("valid").hash(),
-        generation: Generation(ahead),
-        delivery: crate::member::Delivery::AtLeastOnce,
-        sequence: 1,
-    };
-    event_rows::write_mark(&transaction, &event).expect("written");
-    transaction.commit().expect("committed");
-    assert_eq!(dir.open(NOW).expect("opened").generation().0, ahead + 2);
+#[test]
+fn only_own_events_that_no_member_can_have_are_renumbered() {
+    let ahead = NOW + 3 * DAY;
+    let local: NodeName = "n1".parse().expect("valid");
+    for (origin, is_accepted, series, generation) in [
+        ("n1", false, NOW, NOW + 1),
+        ("n1", true, ahead, ahead + 1),
+        ("n2", false, ahead, ahead + 1),
+    ] {
+        let dir = TestDir::new();
+        let store = dir.open(ahead).expect("opened");
+        assert!(!is_accepted || store.record_acceptance());
+        drop(store);
+
+        let mut connection = Connection::open(dir.file()).expect("opened");
+        let transaction = connection.transaction().expect("begun");
+        let event = EventRef {
+            origin: origin.parse::<NodeName>().expect("valid").hash(),
+            generation: Generation(ahead),
+            delivery: crate::member::Delivery::AtLeastOnce,
+            sequence: 1,
+        };
+        event_rows::write_mark(&transaction, &event).expect("written");
+        transaction.commit().expect("committed");
+
+        let store = SqliteStore::open_as(Some(&local), &dir.data(), "default", NOW, || 1);
+        let store = store.expect("opened");
+        assert_eq!(store.generation().0, generation, "{origin} {is_accepted}");
+        assert_eq!(store.load().marks[0].upto.generation.0, series);
+        drop(store);
+
+        // A client may have seen uids of that generation.
+        assert!(dir.open(ahead).expect("opened").generation().0 > ahead);
+    }
+}
+
+#[test]
+fn only_a_run_that_stores_no_bounds_counts_as_an_older_release() {
+    let dir = TestDir::new();
+    let store = dir.open(NOW).expect("opened");
+    store
+        .persist_generation(Generation(NOW + 5))
+        .expect("raised");
+    drop(store);
+    assert_eq!(dir.open(NOW).expect("opened").older_run, None);
+
+    let connection = Connection::open(dir.file()).expect("opened");
+    let older_start = "update node set generation = generation + 1";
+    connection.execute(older_start, []).expect("updated");
+    for _ in 0..2 {
+        assert_eq!(dir.open(NOW).expect("opened").older_run, Some(NOW + 7));
+    }
 }
 
 #[test]

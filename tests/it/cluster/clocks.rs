@@ -119,6 +119,53 @@ fn a_host_rejoins_with_its_data_after_one_start_with_a_fast_clock() {
 
 #[test]
 #[ignore = "needs faketime"]
+fn events_that_were_published_alone_under_a_fast_clock_arrive_once() {
+    let dir = Dir::new();
+    let (seed_data, data) = (dir.path("seed"), dir.path("fast"));
+    let mut seed = Agent::start("seed", &["--data-dir", &seed_data]);
+    let mut agent = Agent::start("fast", &["--data-dir", &data, "--join", &seed.gossip]);
+    all_alive([&seed, &agent]);
+    let publish = |agent: &Agent, name: &str| {
+        let body = format!(r#"{{"name": "{name}"}}"#);
+        poll("an accepted event", || {
+            (agent.post("/v1/events", &body)?.status == 201).then_some(())
+        });
+    };
+    let column = |agent: &Agent, field: &str| {
+        Vec::from_iter(user_events(agent).iter().map(|event| event[field].clone()))
+    };
+    publish(&agent, "before");
+    agent.kill();
+    seed.kill();
+
+    let address = agent.gossip.clone();
+    let flags = ["--data-dir", &data, "--bind", &address];
+    let mut ids = Vec::new();
+    for name in ["first", "second"] {
+        agent = start_with_clock("FAKETIME=+3d", "fast", &flags);
+        publish(&agent, name);
+        ids = column(&agent, "id");
+        agent.kill();
+    }
+
+    seed = Agent::start("seed", &["--data-dir", &seed_data, "--bind", &seed.gossip]);
+    agent = Agent::start("fast", &flags);
+    all_alive([&seed, &agent]);
+    publish(&agent, "after");
+    for member in [&seed, &agent] {
+        let names = poll("the last event", || {
+            Some(column(member, "name")).filter(|names| names.contains(&"after".into()))
+        });
+        assert_eq!(names, ["before", "first", "second", "after"]);
+    }
+    assert_eq!(column(&seed, "uid"), column(&agent, "uid"));
+    let later_ids = column(&agent, "id");
+    assert_eq!(later_ids[..3], ids);
+    assert!(later_ids[3].as_u64() > ids[2].as_u64());
+}
+
+#[test]
+#[ignore = "needs faketime"]
 fn an_accepted_generation_stays_although_the_clock_is_now_behind() {
     let dir = Dir::new();
     let data = dir.path("data");

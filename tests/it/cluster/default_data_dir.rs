@@ -131,3 +131,22 @@ fn without_a_usable_home_the_error_names_both_choices() {
     }
     assert!(!Path::new(&dir.path("missing")).exists());
 }
+
+#[test]
+#[ignore = "needs namespaces"]
+fn on_a_full_disk_the_error_names_both_choices() {
+    let home = Dir::new();
+    let script = r#"mount -t tmpfs -o size=4k none "$HOME" && exec "$@""#;
+    let user = as_user(
+        &home.path(""),
+        &["unshare", "-rm", "sh", "-c", script, "sh"],
+    );
+
+    let agent = ["agent", "--name=n1", "--bind=127.0.0.1:0", "--http=off"];
+    let error = failed(&run(&user, &agent), 78);
+    assert!(error.contains("disk is full"), "{error}");
+    assert!(
+        error.contains("--data-dir DIR, or --data-dir off"),
+        "{error}"
+    );
+}

@@ -240,6 +240,36 @@ fn a_restart_that_the_last_release_announces_is_resumed() {
 }
 
 #[test]
+#[ignore = "needs the last release"]
+fn transient_state_does_not_return_after_a_rollback() {
+    let cluster = Cluster::new(&[]).persistent();
+    let mut agent = cluster.launch(0, &[]);
+    for line in [
+        "service add web --port 1",
+        "tags set a=1",
+        "maintenance on --for 1h",
+    ] {
+        tools::clean(&agent.command_line(line));
+    }
+    agent.signal(Signal::USR2);
+    agent.wait_for_end();
+
+    agent = cluster.launch_program(&support::release::last_program(), 0, &[]);
+    agent.signal(Signal::TERM);
+    agent.wait_for_end();
+
+    agent = cluster.launch(0, &[]);
+    assert_eq!(get_json(&agent, "/v1/agent/services"), json!({}));
+    assert_eq!(get_json(&agent, "/v1/self/tags"), json!({}));
+    assert!(get_json(&agent, "/v1/self")["maintenance"].is_null());
+
+    tools::clean(&agent.command_line("tags set a=2"));
+    agent.kill();
+    agent = cluster.launch(0, &[]);
+    assert_eq!(get_json(&agent, "/v1/self/tags"), json!({"a": "2"}));
+}
+
+#[test]
 #[ignore = "needs faketime"]
 fn a_member_receives_no_event_twice_or_from_before_its_first_start() {
     for release in Release::V0_3.and_later() {

@@ -84,7 +84,7 @@ pub(crate) fn join_doc() -> Operation {
 
 /// Responds once the leave has been announced. The agent then stops.
 pub(crate) async fn leave(
-    State(app): State<App>,
+    State(app): State<Agent>,
     audit: Audit,
     query: Parameters,
     JsonBody(EmptyBody {}): JsonBody<EmptyBody>,
@@ -93,9 +93,19 @@ pub(crate) async fn leave(
     Ok(announced(&app, leave_cluster(&app, &audit).await?))
 }
 
-pub(crate) async fn leave_cluster(app: &App, audit: &Audit) -> Result<LeaveReport, Problem> {
+pub(crate) async fn leave_cluster(app: &Agent, audit: &Audit) -> Result<LeaveReport, Problem> {
     audit.record("asked the agent to leave");
-    let report = app.node.leave().await.map_err(stopped)?;
+
+    // The leave has a task of its own, because it must follow the write even if the client gives up.
+    let agent = app.clone();
+    let leave = tokio::spawn(async move {
+        // A node that has stopped for a restart refuses the leave, and keeps its state.
+        if agent.node.stop_cause().is_none() {
+            agent.registry.save_leave().await;
+        }
+        agent.node.leave().await
+    });
+    let report = leave.await.unwrap_or(Err(Stopped)).map_err(stopped)?;
 
     // The caller may start another agent on the same ports as soon as it has the response.
     tokio::select! {

@@ -54,7 +54,7 @@ pub(crate) async fn begin(
     );
     describe(&app, MetadataChange::BeginMaintenance(lease), Expected::Any).await?;
     audit.record(detail.trim_end_matches(": "));
-    app.registry.save_metadata(&app.node).await;
+    app.registry.save_window(&app.node).await?;
 
     let snapshot = app.node.snapshot();
     let own = snapshot.members.iter().find(|member| member.local);

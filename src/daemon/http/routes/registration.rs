@@ -499,7 +499,7 @@ impl From<RegistryError> for Problem {
             }
             RegistryError::Save { .. }
             | RegistryError::NoRoom { .. }
-            | RegistryError::UnsavedDrain(_)
+            | RegistryError::UnsavedDrain(..)
             | RegistryError::DiskTimeout
             | RegistryError::Unsaved(_) => StatusCode::SERVICE_UNAVAILABLE,
             RegistryError::Node(_)

@@ -201,6 +201,12 @@ fn the_last_release_is_upgraded_on_a_full_disk() {
         assert!(error.contains("the drain is in effect"), "{error}");
     }
     assert_eq!(agent.json("/v1/services")["instances"][0]["drained"], true);
+    let error = failed(&agent.command_line("maintenance on --for 1h"), 1);
+    assert!(
+        error.contains("the maintenance window is in effect"),
+        "{error}"
+    );
+    clean(&agent.command_line("maintenance off"));
 
     volume.run("rm disk/filler");
     clean(&agent.command_line("service disable web"));

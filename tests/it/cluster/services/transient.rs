@@ -90,6 +90,40 @@ fn a_leave_that_is_cut_short_ends_them() {
 }
 
 #[test]
+fn an_acknowledged_leave_has_ended_them() {
+    let leaves: [fn(&Agent); 2] = [
+        |agent| drop(run(agent, "leave")),
+        |agent| assert_eq!(agent.put("/v1/agent/leave", "").unwrap().status, 200),
+    ];
+    for leave in leaves {
+        let cluster = Cluster::new(&[]).persistent();
+        let [mut agent, _peer] = cluster.start();
+        set_everything(&agent);
+        leave(&agent);
+        let saved = fs::read_to_string(cluster.dir.path("n1/services.json")).unwrap();
+        assert!(!saved.contains("web"), "{saved}");
+
+        agent.kill();
+        assert_eq!(summary(&cluster.launch(0, &[])), PERSISTENT);
+    }
+}
+
+#[test]
+fn a_start_restores_the_configured_instances() {
+    let cluster = Cluster::new(&["--service=web=80", "--service=db=81"]).persistent();
+    let mut agent = cluster.launch(0, &[]);
+    run(&agent, "service add web --port 90");
+    run(&agent, "service remove db");
+    agent.kill();
+
+    let services = get(&cluster.launch(0, &[]), "/v1/agent/services");
+    assert_eq!(
+        [&services["web"]["Port"], &services["db"]["Port"]],
+        [80, 81]
+    );
+}
+
+#[test]
 #[ignore = "needs namespaces"]
 fn a_reboot_ends_them_unless_a_restart_was_announced() {
     let dir = Dir::new();
@@ -180,6 +214,7 @@ fn they_succeed_on_a_failing_disk() {
             scope.spawn(|| run(&agent, "maintenance on --for 1h --reason deploy"));
         });
         assert_eq!(summary(&agent), r#"web:critical {"rack":"7"} "deploy""#);
+        run(&agent, "leave");
         fs::remove_file(fault).unwrap();
     }
 }
