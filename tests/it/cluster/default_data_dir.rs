@@ -106,7 +106,10 @@ fn off_and_a_check_of_the_settings_write_nothing() {
         assert!(refusal.contains("no data directory"), "{refusal}");
     }
 
-    let config = files.write("named.toml", "name = 'n1'\ncluster = 'shop'");
+    let config = files.write(
+        "named.toml",
+        "name = 'n1'\ncluster = 'shop'\nbind = '127.0.0.1:0'",
+    );
     clean(&run(&user, &["config", "check", &config]));
     assert!(is_empty(&home));
 }
