@@ -112,6 +112,9 @@ mod cli;
 mod connector;
 #[cfg(all(feature = "serde", any(unix, not(feature = "store"))))]
 pub mod daemon;
+#[cfg(feature = "runtime")]
+#[deny(clippy::disallowed_methods, clippy::disallowed_types)]
+mod discovery;
 #[cfg(feature = "follower")]
 pub mod follower;
 #[doc(hidden)]

@@ -71,15 +71,9 @@ pub use snapshot::selection::Selection;
 #[cfg(feature = "serde")]
 pub(crate) use snapshot::service_cache::ServiceCache;
 pub use snapshot::{MemberView, NodeView, Readiness, Snapshot};
-#[cfg(any(feature = "status", feature = "follower"))]
-pub(crate) use snapshot::{
-    doubts::Doubt,
-    tier::{MemberState, Tier},
-};
 #[cfg(feature = "status")]
 pub(crate) use snapshot::{
     doubts::Doubts,
-    faulty_links::{Contender, avoid_faulty_links},
     interests::{Interest, InterestGuard, Interests, ServiceKey},
     loopback::{LOOPBACK_REMEDY, has_remote_seed},
     outages::Loss,
@@ -87,7 +81,7 @@ pub(crate) use snapshot::{
 };
 #[cfg(feature = "follower")]
 pub(crate) use snapshot::{
-    instances::{Candidate, Provider, serving},
+    instances::{KnownInstance, Provider, serving},
     tracker::{Coverage, Observation},
 };
 

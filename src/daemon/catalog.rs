@@ -23,5 +23,5 @@ pub(crate) use self::{
     directory::{Directory, versions::Versions},
     hosts::Catalog,
     indexes::Held,
-    table::{Host, Instance, avoided, drop_replaced, offered, routable},
+    table::{Host, Instance, drop_replaced, routable},
 };

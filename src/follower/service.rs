@@ -14,9 +14,10 @@ use super::client::{RETRY_PAUSE, escape, random};
 use super::table::name;
 use super::{AgentClient, AgentError};
 use crate::api;
+use crate::discovery::Tier;
 use crate::member::{Check, Distance, Generation, Health, ServiceInstance};
 use crate::node::{
-    Candidate, Coverage, DiscoveredInstance, Feed, FollowedService, Observation, Selection, Tier,
+    Coverage, DiscoveredInstance, Feed, FollowedService, KnownInstance, Observation, Selection,
 };
 
 /// The time for which the agent holds a query. It then sends the unchanged list.
@@ -183,7 +184,7 @@ fn check_health(listed: &api::ServiceInstance<'_>) -> Health {
     states.max().unwrap_or(Health::Passing)
 }
 
-fn candidate(listed: api::ServiceInstance<'_>, tier: Tier) -> Result<Candidate, String> {
+fn candidate(listed: api::ServiceInstance<'_>, tier: Tier) -> Result<KnownInstance, String> {
     let health = check_health(&listed);
     let ip: Option<IpAddr> = listed.address.parse().ok();
     let details = listed.details.ok_or("an instance has no details")?;
@@ -215,7 +216,7 @@ fn candidate(listed: api::ServiceInstance<'_>, tier: Tier) -> Result<Candidate, 
         (false, true) => Distance::SameRegion,
         (false, false) => Distance::Remote,
     };
-    Ok(Candidate {
+    Ok(KnownInstance {
         found,
         tier,
         distance,

@@ -5,11 +5,10 @@ use std::net::SocketAddr;
 
 use super::AgentError;
 use crate::api;
+use crate::discovery::{Doubt, MemberState};
 use crate::member::ring::Ring;
 use crate::member::{Attribute, Generation, NodeName, Service, ServiceSet, Status, Tags};
-use crate::node::{
-    Candidate, DiscoveredInstance, Doubt, MemberState, Provider, Selection, serving,
-};
+use crate::node::{DiscoveredInstance, KnownInstance, Provider, Selection, serving};
 
 /// A snapshot of one agent's member table.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -132,7 +131,7 @@ impl View {
         &'a self,
         selection: &Selection,
         state: impl Fn(&'a FollowedMember) -> MemberState<'a>,
-    ) -> Vec<Candidate> {
+    ) -> Vec<KnownInstance> {
         let agent = self
             .agent
             .as_ref()

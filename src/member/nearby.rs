@@ -24,50 +24,19 @@ impl Nearby {
         minimum: NonZeroUsize::MIN,
     };
 
-    /// Keeps the `instances` of the zone if they are enough, or else those of the region, or else all.
-    /// Pass those of one service that receive traffic, after all other filters. An instance of weight 0 does
-    /// not count, because a proxy sends it nothing.
-    pub(crate) fn narrow<T>(
+    /// The greatest distance that a lookup uses: the zone if its `instances` are enough, or else the region, or else
+    /// any. Each has a distance and a weight. One of weight 0 does not count, because a proxy sends it nothing.
+    pub(crate) fn limit(
         self,
-        instances: &mut Vec<T>,
-        distance: impl Fn(&T) -> Distance,
-        weight: impl Fn(&T) -> u16,
-    ) {
+        instances: impl Iterator<Item = (Distance, u16)> + Clone,
+    ) -> Distance {
         let has_enough = |limit: &Distance| {
             let mut within = instances
-                .iter()
-                .filter(|it| distance(it) <= *limit && weight(it) > 0);
+                .clone()
+                .filter(|&(distance, weight)| distance <= *limit && weight > 0);
             within.nth(self.minimum.get() - 1).is_some()
         };
-        let limits = [Distance::SameZone, Distance::SameRegion];
-        if let Some(limit) = limits.into_iter().find(has_enough) {
-            instances.retain(|it| distance(it) <= limit);
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::Distance::{Remote, SameRegion, SameZone};
-    use super::*;
-
-    #[test]
-    fn a_lookup_widens_by_whole_steps_until_it_has_enough() {
-        let all = [Remote, SameZone, SameRegion, SameZone, SameRegion];
-        for (instances, minimum, expected) in [
-            (&all[..], 1, &[SameZone, SameZone][..]),
-            (&all, 2, &[SameZone, SameZone]),
-            (&all, 3, &all[1..]),
-            (&all, 4, &all[1..]),
-            (&all, 5, &all),
-            (&all, usize::MAX, &all),
-            (&[Remote, SameRegion], 1, &[SameRegion]),
-            (&[Remote], 1, &[Remote]),
-            (&[], 1, &[]),
-        ] {
-            let (mut found, minimum) = (instances.to_vec(), minimum.try_into().unwrap());
-            Nearby { minimum }.narrow(&mut found, |it| *it, |_| 1);
-            assert_eq!(found, expected, "{minimum} of {instances:?}");
-        }
+        let mut limits = [Distance::SameZone, Distance::SameRegion].into_iter();
+        limits.find(has_enough).unwrap_or(Distance::Remote)
     }
 }

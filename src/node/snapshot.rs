@@ -2,7 +2,6 @@
 
 pub(super) mod authority;
 pub(super) mod doubts;
-pub(super) mod faulty_links;
 pub(super) mod instances;
 pub(super) mod interests;
 pub(super) mod loopback;
@@ -13,7 +12,6 @@ pub(super) mod rings;
 pub(super) mod row_history;
 pub(super) mod selection;
 pub(super) mod service_cache;
-pub(super) mod tier;
 pub(super) mod tracker;
 
 use std::collections::BTreeMap;

@@ -15,8 +15,9 @@ use std::time::SystemTime;
 pub(super) use self::row::Row;
 use self::row::{Difference, Standing};
 pub(crate) use self::topic::Topic;
+use crate::discovery::{MemberState, Tier};
 use crate::member::{Distance, Site, Status, Tags};
-use crate::node::{Doubts, MemberState, MemberView, ServiceCache, Tier};
+use crate::node::{Doubts, MemberView, ServiceCache};
 
 /// The number of removed services and members whose index is remembered.
 const REMOVED_SCOPES_MAX: usize = 1024;

@@ -13,10 +13,11 @@ use std::net::IpAddr;
 
 use super::directory::{Directory, Row};
 use super::{View, address};
+use crate::discovery::{self, Candidate, Decision, Doubt, Knowledge, Policy, Tier};
 use crate::member::{
     Availability, Check, Distance, Health, IndexedInstance, InstanceRef, NameHash, Status,
 };
-use crate::node::{Contender, Doubt, MemberView, Tier, avoid_faulty_links};
+use crate::node::MemberView;
 
 /// The instances on the members that have not left, by service.
 #[derive(Clone, Copy)]
@@ -72,6 +73,19 @@ impl<'a> ServiceTable<'a> {
         !self.directory.is_partial
     }
 
+    /// Decides which of the `candidates` of one service a lookup offers. Apply all filters first.
+    pub(crate) fn decide(
+        self,
+        candidates: impl IntoIterator<Item = Instance<'a>>,
+        policy: Policy,
+    ) -> Decision<Instance<'a>> {
+        let knowledge = match self.may_deny() {
+            true => Knowledge::Complete,
+            false => Knowledge::Partial,
+        };
+        discovery::decide(candidates, knowledge, policy)
+    }
+
     /// The part of the table that this node's own leave removes, once that has begun.
     ///
     /// No result may be empty only for lack of this part. Local clients keep their last
@@ -108,7 +122,10 @@ impl<'a> ServiceTable<'a> {
     ) -> Vec<Instance<'a>> {
         let names = self.withdrawn().into_iter().flat_map(Self::names);
         names
-            .flat_map(|name| offered(self.candidates(name).filter(&wanted)))
+            .flat_map(|name| {
+                self.decide(self.candidates(name).filter(&wanted), Policy::default())
+                    .into_offered()
+            })
             .filter(Instance::is_withdrawn)
             .collect()
     }
@@ -154,35 +171,11 @@ impl<'a> ServiceTable<'a> {
     }
 }
 
-/// The instances that receive traffic, out of the `candidates` of one service. Apply all other
-/// filters first, so that suspicion never empties the result.
+/// The instances that monitoring counts as healthy, out of the `candidates` of one service.
 pub(crate) fn routable<'a>(
     candidates: impl IntoIterator<Item = Instance<'a>>,
 ) -> Vec<Instance<'a>> {
     Availability::select(candidates.into_iter().map(|one| (one.availability(), one)))
-}
-
-/// Like [`routable`], but falls back on the instances in doubt, and avoids faulty links. Lookups use this, and
-/// monitoring does not.
-pub(crate) fn offered<'a>(candidates: impl IntoIterator<Item = Instance<'a>>) -> Vec<Instance<'a>> {
-    let mut candidates = of_best_tier(candidates);
-    avoid_faulty_links(&mut candidates);
-    candidates
-}
-
-/// The `candidates` that are not [`offered`] only because of their member's faulty link.
-pub(crate) fn avoided<'a>(
-    candidates: impl IntoIterator<Item = Instance<'a>>,
-) -> BTreeSet<InstanceKey> {
-    let avoided = avoid_faulty_links(&mut of_best_tier(candidates));
-    avoided.iter().map(Instance::key).collect()
-}
-
-fn of_best_tier<'a>(candidates: impl IntoIterator<Item = Instance<'a>>) -> Vec<Instance<'a>> {
-    let mut candidates = Vec::from_iter(candidates);
-    candidates.retain(|one| one.host.tier != Some(Tier::Hidden));
-    Tier::select(&mut candidates, Instance::tier);
-    candidates
 }
 
 /// Removes the withdrawn instances from the `candidates` of one service, unless they are offered.
@@ -247,13 +240,28 @@ impl<'a> Host<'a> {
     }
 }
 
-impl Contender for Instance<'_> {
-    fn is_marked(&self) -> bool {
-        self.host.row.standing.is_marked
+impl Candidate for Instance<'_> {
+    fn member_tier(&self) -> Option<Tier> {
+        self.host.tier
     }
 
-    fn can_replace(&self) -> bool {
-        self.check_health() == Health::Passing && self.weight() > 0
+    fn check_health(&self) -> Health {
+        self.indexed.health()
+    }
+
+    fn weight(&self) -> u16 {
+        match self.check_health() {
+            Health::Passing => self.service().weight,
+            Health::Warning | Health::Critical => self.service().warning_weight,
+        }
+    }
+
+    fn distance(&self) -> Distance {
+        self.host.row.distance
+    }
+
+    fn is_marked(&self) -> bool {
+        self.host.row.standing.is_marked
     }
 
     fn tags(&self) -> BTreeSet<&str> {
@@ -279,12 +287,7 @@ impl<'a> Instance<'a> {
         self.indexed.get()
     }
 
-    /// The worst state of the instance's checks and its node's checks.
-    pub(crate) fn check_health(&self) -> Health {
-        self.indexed.health()
-    }
-
-    /// The worst of [`check_health`](Self::check_health) and the member's health.
+    /// The worst of [`check_health`](Candidate::check_health) and the member's health.
     pub(crate) fn health(&self) -> Health {
         self.check_health().max(self.host.health())
     }
@@ -350,13 +353,6 @@ impl<'a> Instance<'a> {
         self.availability() != Availability::Unavailable
     }
 
-    /// The instance's tier, or `None` if no lookup offers it.
-    pub(crate) fn tier(&self) -> Option<Tier> {
-        self.host
-            .tier
-            .filter(|_| self.check_health() != Health::Critical)
-    }
-
     pub(crate) fn is_withdrawn(&self) -> bool {
         self.host.tier == Some(Tier::Withdrawn)
     }
@@ -367,19 +363,6 @@ impl<'a> Instance<'a> {
             self.host.is_in_maintenance(),
             self.check_health(),
         )
-    }
-
-    /// The distance of its member from this node.
-    pub(crate) fn distance(&self) -> Distance {
-        self.host.row.distance
-    }
-
-    /// The load-balancing weight for the state of its checks.
-    pub(crate) fn weight(&self) -> u16 {
-        match self.check_health() {
-            Health::Passing => self.service().weight,
-            Health::Warning | Health::Critical => self.service().warning_weight,
-        }
     }
 
     /// The address with which the instance was registered, or else its member's IP address.

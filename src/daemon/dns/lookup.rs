@@ -12,9 +12,10 @@ use super::consul_service::{self, CONSUL};
 use super::context::Context;
 use super::zone::{ADDRESS, DnsName, NAME_SERVER, NEARBY, NODE, SERVICE, Zone, replace_label};
 use super::{cluster_label, reverse};
-use crate::daemon::catalog::{Catalog, Host, Instance, address, offered};
+use crate::daemon::catalog::{Catalog, Host, Instance, address};
 use crate::daemon::json::full_name;
-use crate::member::{Health, Nearby, Tags};
+use crate::discovery::{Candidate, Policy};
+use crate::member::{Nearby, Tags};
 
 /// The protocol label that matches every instance, whatever its tags.
 const TCP: &str = "tcp";
@@ -109,7 +110,6 @@ enum Location {
 /// Looks `name` up in the catalog.
 pub(super) fn look_up(cx: Context<'_>, catalog: Catalog<'_>, name: &DnsName, kind: Rtype) -> Entry {
     let zone = cx.zone;
-    let policy = cx.policy;
     let Some(labels) = zone.below(name) else {
         let owner = reverse::address(name, kind).and_then(|ip| {
             name_of(zone, catalog, ip).or_else(|| name_of(zone, catalog.withdrawn()?, ip))
@@ -158,25 +158,27 @@ pub(super) fn look_up(cx: Context<'_>, catalog: Catalog<'_>, name: &DnsName, kin
         Target::Port(_) if kind != Rtype::SRV => Vec::new(),
         Target::Service(mut found) | Target::Port(mut found) => {
             found.retain(|one| one.indexed.address() != Some(address::PLACEHOLDER));
-            found.retain(|one| !policy.only_passing || one.check_health() == Health::Passing);
-            let mut found = offered(found);
-
-            let mut plain = None;
-            if relative
+            let is_nearby = relative
                 .last()
-                .is_some_and(|label| label == NEARBY.as_bytes())
-            {
-                Nearby::ANY.narrow(&mut found, Instance::distance, Instance::weight);
-                plain = replace_label(name, relative.len() - 1, SERVICE);
-            }
+                .is_some_and(|label| label == NEARBY.as_bytes());
+            let policy = Policy {
+                only_passing: cx.policy.only_passing,
+                nearby: is_nearby.then_some(Nearby::ANY),
+                ..Policy::default()
+            };
+            let decision = catalog.decide(found, policy);
+
+            let plain = is_nearby
+                .then(|| replace_label(name, relative.len() - 1, SERVICE))
+                .flatten();
             let names = [name, plain.as_ref().unwrap_or(name)];
 
             // A service with instances may lack a record type. Resolvers ask for A and AAAA together,
             // and some fail if either query does.
-            return match found {
-                healthy if !healthy.is_empty() => service_entry(zone, names, &healthy, kind),
-                _ if catalog.may_deny() => Entry::Found(Found::NoData),
-                _ => Entry::Found(Found::Isolated),
+            return match decision.tier {
+                Some(_) => service_entry(zone, names, &decision.into_offered(), kind),
+                None if decision.may_be_empty => Entry::Found(Found::NoData),
+                None => Entry::Found(Found::Isolated),
             };
         }
     };

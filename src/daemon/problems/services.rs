@@ -6,9 +6,10 @@ use super::named;
 use super::planned::{Plans, Symptom};
 use super::reason::{brief, without_markup};
 use crate::api::{Finding, FindingKind as Kind};
-use crate::daemon::catalog::table::{Instance, Rank, ServiceTable, offered, routable};
+use crate::daemon::catalog::table::{Instance, Rank, ServiceTable, routable};
 use crate::daemon::json::timestamp;
 use crate::daemon::telemetry::incidents::Incidents;
+use crate::discovery::{Policy, Tier};
 use crate::member::{Health, NodeName};
 use crate::node::Loss;
 
@@ -34,8 +35,7 @@ pub(in crate::daemon) fn find(
 /// Adds the services that get a last resort to the problem of an isolated node, which lists none as down.
 pub(in crate::daemon) fn name_last_resorts(finding: &mut Finding, table: ServiceTable<'_>) {
     let has_last_resort = |name: &&str| {
-        let offered = offered(table.instances(name));
-        offered.iter().any(Instance::is_last_resort)
+        table.decide(table.instances(name), Policy::default()).tier == Some(Tier::InDoubt)
     };
     let names = Vec::from_iter(table.names().filter(has_last_resort));
     if !names.is_empty() {

@@ -4,11 +4,10 @@ use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
-use super::faulty_links::{Contender, avoid_faulty_links};
 use super::selection::Selection;
 use super::service_cache::ServiceCache;
-use super::tier::{MemberState, Tier};
 use super::{MemberView, Snapshot, position};
+use crate::discovery::{Candidate, Decision, Knowledge, MemberState, Policy, Tier, decide};
 use crate::member::{
     Attribute, Distance, Generation, Health, IndexedInstance, Metadata, NodeName, ServiceInstance,
     ServiceSet, Site, Tags,
@@ -49,7 +48,7 @@ impl DiscoveredInstance {
 
 /// An instance that can receive traffic. Whether it does depends on the other candidates.
 #[derive(Clone, Debug)]
-pub(crate) struct Candidate {
+pub(crate) struct KnownInstance {
     pub(crate) found: DiscoveredInstance,
     pub(crate) tier: Tier,
     pub(crate) distance: Distance,
@@ -57,13 +56,25 @@ pub(crate) struct Candidate {
     pub(crate) is_marked: bool,
 }
 
-impl Contender for Candidate {
-    fn is_marked(&self) -> bool {
-        self.is_marked
+impl Candidate for KnownInstance {
+    fn member_tier(&self) -> Option<Tier> {
+        Some(self.tier)
     }
 
-    fn can_replace(&self) -> bool {
-        self.found.health == Health::Passing && self.found.weight() > 0
+    fn check_health(&self) -> Health {
+        self.found.health
+    }
+
+    fn weight(&self) -> u16 {
+        self.found.weight()
+    }
+
+    fn distance(&self) -> Distance {
+        self.distance
+    }
+
+    fn is_marked(&self) -> bool {
+        self.is_marked
     }
 
     fn tags(&self) -> BTreeSet<&str> {
@@ -115,7 +126,7 @@ impl Selection {
         &self,
         origin: Option<&Tags>,
         providers: impl Iterator<Item = Provider<'a, F>>,
-    ) -> Vec<Candidate> {
+    ) -> Vec<KnownInstance> {
         let Some(name) = self.service() else {
             return Vec::new();
         };
@@ -138,7 +149,7 @@ impl Selection {
                     health,
                 };
                 let tier = provider.state.tier(found.address());
-                candidates.extend(tier.map(|tier| Candidate {
+                candidates.extend(tier.map(|tier| KnownInstance {
                     found,
                     tier,
                     distance: site.distance(Site::of(provider.tags)),
@@ -149,29 +160,33 @@ impl Selection {
         candidates
     }
 
-    /// The `candidates` that receive traffic.
-    pub(crate) fn choose(&self, mut candidates: Vec<Candidate>) -> Vec<DiscoveredInstance> {
-        candidates.retain(|candidate| self.accepts(&candidate.found.instance));
-        Tier::select(&mut candidates, |candidate| match candidate.tier {
-            Tier::Suspect if self.keep_suspects => Some(Tier::Confirmed),
-            tier => Some(tier),
+    pub(super) fn decide(&self, mut candidates: Vec<KnownInstance>) -> Decision<KnownInstance> {
+        candidates.retain(|one| {
+            self.accepts(&one.found.instance)
+                && (!self.needs_address || one.found.address().is_some())
         });
-        if self.needs_address {
-            candidates.retain(|candidate| candidate.found.address().is_some());
-        }
-        avoid_faulty_links(&mut candidates);
-        if let Some(nearby) = self.nearby {
-            nearby.narrow(
-                &mut candidates,
-                |candidate| candidate.distance,
-                |candidate| candidate.found.weight(),
-            );
-        }
-        candidates
-            .into_iter()
-            .map(|candidate| candidate.found)
-            .collect()
+        let policy = Policy {
+            keep_suspects: self.keep_suspects,
+            only_passing: false,
+            accepts_hidden: true,
+            nearby: self.nearby,
+        };
+        // A list cannot be an error, so it needs no permission to be empty.
+        decide(candidates, Knowledge::Partial, policy)
     }
+
+    /// The `candidates` that receive traffic.
+    pub(crate) fn choose(&self, candidates: Vec<KnownInstance>) -> Vec<DiscoveredInstance> {
+        offered(self.decide(candidates))
+    }
+}
+
+pub(super) fn offered(decision: Decision<KnownInstance>) -> Vec<DiscoveredInstance> {
+    decision
+        .into_offered()
+        .into_iter()
+        .map(|one| one.found)
+        .collect()
 }
 
 impl MemberView {
@@ -218,7 +233,7 @@ impl Snapshot {
         selection: &Selection,
         state: impl Fn(&'a MemberView) -> MemberState<'a>,
         cache: &ServiceCache,
-    ) -> Vec<Candidate> {
+    ) -> Vec<KnownInstance> {
         self.candidates(selection, state, &|member, metadata, name| {
             let decode = |one: IndexedInstance<'_>| (one.decode(), one.health());
             cache
@@ -234,7 +249,7 @@ impl Snapshot {
         selection: &Selection,
         state: impl Fn(&'a MemberView) -> MemberState<'a>,
         serving: &impl Fn(&NodeName, &Arc<Metadata>, &str) -> Serving,
-    ) -> Vec<Candidate> {
+    ) -> Vec<KnownInstance> {
         let own = position(&self.members, &self.local).ok();
         let own_metadata = own.and_then(|at| self.members[at].metadata.as_deref());
         let providers = self.members.iter().filter_map(|member| {

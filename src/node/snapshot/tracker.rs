@@ -6,16 +6,16 @@
 use std::collections::BTreeSet;
 
 use super::doubts::{is_hidden_by_isolation, is_isolated};
-use super::instances::{Candidate, DiscoveredInstance};
+use super::instances::{DiscoveredInstance, KnownInstance, offered};
 use super::selection::Selection;
 use super::service_cache::ServiceCache;
-use super::tier::{MemberState, Tier};
 use super::{MemberView, Snapshot};
+use crate::discovery::{MemberState, Tier};
 use crate::member::{NodeName, Status};
 
 /// The instances of a service in one snapshot of a node, or in one response of an agent.
 pub(crate) struct Observation {
-    pub(crate) candidates: Vec<Candidate>,
+    pub(crate) candidates: Vec<KnownInstance>,
     pub(crate) coverage: Coverage,
 }
 
@@ -29,7 +29,9 @@ pub(crate) enum Coverage {
 /// Combines successive observations.
 pub(crate) struct Tracker {
     selection: Selection,
-    candidates: Vec<Candidate>,
+    candidates: Vec<KnownInstance>,
+    /// The tier of the instances that receive traffic.
+    tier: Option<Tier>,
 }
 
 impl Tracker {
@@ -37,6 +39,7 @@ impl Tracker {
         Tracker {
             selection,
             candidates: Vec::new(),
+            tier: None,
         }
     }
 
@@ -46,11 +49,7 @@ impl Tracker {
 
     /// Whether the instances that receive traffic are in doubt.
     pub(crate) fn offers_doubtful(&self) -> bool {
-        let selected = self
-            .candidates
-            .iter()
-            .filter(|candidate| self.selection.accepts(&candidate.found.instance));
-        selected.map(|candidate| candidate.tier).min() >= Some(Tier::InDoubt)
+        self.tier >= Some(Tier::InDoubt)
     }
 
     /// Returns the instances that should receive traffic after `observation`, sorted by member.
@@ -79,7 +78,9 @@ impl Tracker {
         self.candidates
             .sort_by(|one, other| one.found.member.cmp(&other.found.member));
 
-        self.selection.choose(self.candidates.clone())
+        let decision = self.selection.decide(self.candidates.clone());
+        self.tier = decision.tier;
+        offered(decision)
     }
 }
 

@@ -14,7 +14,7 @@ type Layers = &'static [(&'static str, &'static str)];
 const LAYERS: Layers = &[
     (
         "crate",
-        "situation time sorted value member wire protocol api system node connector follower daemon cli \
+        "situation time sorted value member discovery wire protocol api system node connector follower daemon cli \
          internals",
     ),
     (

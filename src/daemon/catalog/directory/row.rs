@@ -6,11 +6,12 @@ use std::sync::Arc;
 
 use super::Topic;
 use super::versions::Versions;
+use crate::discovery::{Doubt, Tier};
 use crate::member::{
     ChangedKey, Distance, Generation, IndexedInstance, Metadata, NodeId, NodeName, ServiceIndex,
     Status, Tags,
 };
-use crate::node::{Doubt, MemberView, ServiceCache, Tier};
+use crate::node::{MemberView, ServiceCache};
 
 /// Everything that the catalog shows of a member, apart from samples.
 pub(in crate::daemon::catalog) struct Row {

@@ -4,7 +4,7 @@
 //! one that the filters exclude, has changed since the response that gave its index.
 
 use std::borrow::Cow;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroUsize;
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,9 +15,7 @@ use axum::response::{IntoResponse, Response};
 use super::health::not_ready;
 use super::members::{INDEX_HEADER, wait_of, wait_parameter};
 use crate::api;
-use crate::daemon::catalog::table::{
-    Instance, Rank, ServiceTable, avoided, drop_replaced, offered, routable,
-};
+use crate::daemon::catalog::table::{Instance, Rank, ServiceTable, drop_replaced, routable};
 use crate::daemon::catalog::{Topic, View};
 use crate::daemon::http::blocking::{Blocking, latest_index};
 use crate::daemon::http::caller::Caller;
@@ -28,9 +26,9 @@ use crate::daemon::http::render::Output;
 use crate::daemon::http::response_cache::Stamp;
 use crate::daemon::http::table::filter::Filter;
 use crate::daemon::http::work::Cause;
+use crate::discovery::{Candidate, Policy, Reason, Tier, Verdict};
 use crate::member::tags::matches_instance_tag;
 use crate::member::{CheckRef, Distance, Health, Nearby, NodeName};
-use crate::node::{Contender, Tier};
 
 const PARAMETERS: [&str; 10] = [
     "service",
@@ -277,32 +275,33 @@ impl Selection {
                 .filter(is_listed)
                 .filter(|one| self.matches(one))
         };
-        let of_service = |name| -> Vec<_> {
-            if self.passing {
-                return offered(matching(name))
+        let look_up = |name| {
+            let policy = Policy {
+                nearby: self.nearby,
+                ..Policy::default()
+            };
+            table.decide(matching(name), policy)
+        };
+        let of_service = |name| match self.passing {
+            true => {
+                let offered = look_up(name)
+                    .verdicts
                     .into_iter()
-                    .map(|one| {
+                    .filter(|(_, verdict)| verdict.is_offered());
+                offered
+                    .map(|(one, verdict)| {
+                        let is_routable = one.is_usable() && !one.is_withdrawn();
                         (
                             one,
                             Traffic {
-                                is_routable: one.is_usable() && !one.is_withdrawn(),
-                                is_avoided: false,
+                                is_routable,
+                                verdict,
                             },
                         )
                     })
-                    .collect();
+                    .collect()
             }
-            let routable = routable(table.instances(name));
-            let routable = BTreeSet::from_iter(routable.iter().map(Instance::key));
-            let avoided = avoided(table.instances(name));
-            let traffic = |one: &Instance<'_>| Traffic {
-                is_routable: !one.is_withdrawn() && routable.contains(&one.key()),
-                is_avoided: avoided.contains(&one.key()),
-            };
-
-            let mut listed = Vec::from_iter(matching(name));
-            drop_replaced(&mut listed);
-            listed.into_iter().map(|one| (one, traffic(&one))).collect()
+            false => with_traffic(table, name, matching(name).collect()),
         };
 
         // A response cannot be refused once it is streamed, and keeping all instances takes much memory.
@@ -318,7 +317,7 @@ impl Selection {
             }
 
             let has_instances = match self.passing {
-                true => !offered(matching(name)).is_empty(),
+                true => look_up(name).tier.is_some(),
                 false => matching(name).next().is_some(),
             };
             if has_instances {
@@ -332,17 +331,8 @@ impl Selection {
             return Err(isolated());
         }
 
-        let selected = names.into_iter().map(of_service).flat_map(|mut found| {
-            found.retain(|(one, _)| !self.failing || one.health() != Health::Passing);
-            if let Some(nearby) = self.nearby {
-                nearby.narrow(
-                    &mut found,
-                    |(one, _)| one.distance(),
-                    |(one, _)| one.weight(),
-                );
-            }
-            found
-        });
+        let selected = names.into_iter().flat_map(of_service);
+        let selected = selected.filter(|(one, _)| !self.failing || one.health() != Health::Passing);
         output.list(selected.map(|(one, traffic)| {
             Ok(api::ServiceInstance {
                 details: self.details.then(|| api::InstanceDetails::new(one)),
@@ -356,7 +346,37 @@ impl Selection {
 #[derive(Clone, Copy)]
 struct Traffic {
     is_routable: bool,
-    is_avoided: bool,
+    verdict: Verdict,
+}
+
+/// The `listed` instances of the service `name`, each with its treatment in a lookup of the whole service.
+fn with_traffic<'a>(
+    table: ServiceTable<'a>,
+    name: &str,
+    mut listed: Vec<Instance<'a>>,
+) -> Vec<(Instance<'a>, Traffic)> {
+    let routable = BTreeSet::from_iter(routable(table.instances(name)).iter().map(Instance::key));
+    let decision = table.decide(table.instances(name), Policy::default());
+    let verdicts = BTreeMap::from_iter(
+        decision
+            .verdicts
+            .iter()
+            .map(|(one, verdict)| (one.key(), *verdict)),
+    );
+
+    let traffic = |one: &Instance<'_>| match one.is_withdrawn() {
+        // A withdrawn instance is listed only if nothing replaces it.
+        true => Traffic {
+            is_routable: false,
+            verdict: Verdict::Offered,
+        },
+        false => Traffic {
+            is_routable: routable.contains(&one.key()),
+            verdict: verdicts[&one.key()],
+        },
+    };
+    drop_replaced(&mut listed);
+    listed.into_iter().map(|one| (one, traffic(&one))).collect()
 }
 
 impl api::InstanceDetails {
@@ -409,7 +429,7 @@ impl<'a> api::ServiceInstance<'a> {
             reason: instance.reason(),
             routable: traffic.is_routable,
             link_fault: host.member.link_fault().map(Cow::from),
-            avoided: traffic.is_avoided,
+            avoided: traffic.verdict == Verdict::Withheld(Reason::FaultyLink),
             doubt: match instance.tier() {
                 Some(Tier::Withdrawn) => Some(Self::LEAVING.into()),
                 Some(Tier::InDoubt) => Some(Self::UNREACHABLE.into()),

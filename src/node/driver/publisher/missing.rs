@@ -20,10 +20,11 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::discovery::Doubt;
 use crate::member::{Generation, Health, NodeName, ServiceIndex, Status};
 use crate::node::net::address_checks::{AddressCheck, AddressChecks, Target};
 use crate::node::options::NodeConfig;
-use crate::node::snapshot::doubts::{Doubt, Doubts, is_hidden_by_isolation, is_isolated};
+use crate::node::snapshot::doubts::{Doubts, is_hidden_by_isolation, is_isolated};
 use crate::node::snapshot::service_cache::ServiceCache;
 use crate::node::snapshot::{MemberView, position};
 use crate::protocol::Node;

@@ -1,5 +1,8 @@
 //! `/v1/health`: instances and checks across the cluster.
 
+use std::cell::LazyCell;
+use std::collections::BTreeSet;
+
 use axum::http::StatusCode;
 use serde_json::json;
 
@@ -7,11 +10,12 @@ use super::doc::{instances_doc, named_node_doc, sorted_doc};
 use super::json::{CheckJson, HealthEntry};
 use super::lookup::{Lookup, Reading};
 use super::{Answer, Named};
-use crate::daemon::catalog::{Instance, Topic, avoided, offered};
+use crate::daemon::catalog::{Instance, Topic};
 use crate::daemon::http::extract::path::path_text;
 use crate::daemon::http::openapi::Operation;
 use crate::daemon::http::problem::Problem;
 use crate::daemon::http::route::Route;
+use crate::discovery::{Candidate, Policy, Reason, Verdict};
 use crate::member::Health;
 
 /// No check is ever `unknown`, but Consul accepts the word.
@@ -47,7 +51,6 @@ fn entries<'a>(reading: &Reading<'a>, name: &str) -> Result<Vec<(Instance<'a>, b
             .filter
             .accepts(&HealthEntry::new(reading.catalog, one, is_bypassed))
     };
-    let is_passing = |one: &Instance<'_>| one.check_health() == Health::Passing;
 
     let mut candidates = Vec::new();
     for one in reading.candidates(name)? {
@@ -56,26 +59,33 @@ fn entries<'a>(reading: &Reading<'a>, name: &str) -> Result<Vec<(Instance<'a>, b
     let matching = candidates
         .iter()
         .filter_map(|&(one, matches)| matches.then_some(one));
+    let decide = |only_passing| {
+        // Without `passing`, an error would freeze all of Traefik's routes, and critical entries would remove this
+        // one for longer than a network outage lasts.
+        let policy = Policy {
+            only_passing,
+            accepts_hidden: !reading.query.passing,
+            ..Policy::default()
+        };
+        reading.catalog.decide(matching.clone(), policy)
+    };
     if reading.query.passing {
-        let chosen = offered(matching.filter(is_passing));
+        let chosen = decide(true).into_offered();
         return Ok(chosen.into_iter().map(|one| (one, false)).collect());
     }
 
-    // This includes the instances that an isolation hides. An error would freeze all of Traefik's routes, and
-    // critical entries would remove this one for longer than a network outage lasts.
-    let best = matching.clone().filter_map(|one| one.tier()).min();
-    let avoided = avoided(matching.clone());
-    let best_passing = matching
-        .filter(is_passing)
-        .filter_map(|one| one.tier())
-        .min();
+    let decision = decide(false);
+    let verdicts = decision.verdicts.iter();
+    let avoided = verdicts.filter(|(_, verdict)| *verdict == Verdict::Withheld(Reason::FaultyLink));
+    let avoided = BTreeSet::from_iter(avoided.map(|(one, _)| one.key()));
+    let best_passing = LazyCell::new(|| decide(true).tier);
+
     let mut entries = Vec::new();
-    for (one, matches) in candidates {
+    for &(one, matches) in &candidates {
         // Some clients drop the entries with a warning, and must not be left empty while this agent is away.
-        let rival = if one.is_withdrawn() && is_passing(&one) {
-            best_passing
-        } else {
-            best
+        let rival = match one.is_withdrawn() && one.check_health() == Health::Passing {
+            true => *best_passing,
+            false => decision.tier,
         };
         let is_bypassed =
             (rival.is_some() && one.host.tier > rival) || avoided.contains(&one.key());

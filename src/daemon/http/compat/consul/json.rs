@@ -12,10 +12,11 @@ use utoipa::ToSchema;
 use crate::daemon::catalog::{Catalog, Host, Instance, Versions, address};
 use crate::daemon::consul_format::TaggedAddress;
 use crate::daemon::json::schema;
+use crate::discovery::Candidate;
 use crate::member::{
     Check, CheckRef, Health, InstanceRef, NodeId, ServiceInstance, Status, Tags, Texts,
 };
-use crate::node::{Contender, MemberView, Snapshot};
+use crate::node::{MemberView, Snapshot};
 
 /// The type of maintenance checks.
 pub(super) const MAINTENANCE: &str = Check::DRAIN_KIND;

@@ -1,11 +1,8 @@
-//! The rule by which every lookup chooses among healthy instances.
-//!
-//! A lookup offers the confirmed instances. If it has none, it offers the suspect ones, and if it has
-//! none of those either, those in [doubt](super::doubts) that can be reached.
+//! Ranks instances by the confidence that they are running.
 
 use std::net::SocketAddr;
 
-use super::doubts::Doubt;
+use super::Doubt;
 use crate::member::{Availability, Health, Status};
 
 /// The confidence that an instance is running, best first.
@@ -14,7 +11,6 @@ pub(crate) enum Tier {
     Confirmed,
     /// Its member is this leaving agent, or leaves with it. This precedes a suspicion, because the
     /// agent's clients keep its last answer while it is away.
-    #[cfg(any(feature = "status", feature = "follower"))]
     Withdrawn,
     Suspect,
     /// Its member is in doubt, and its address accepts connections or cannot be tried.
@@ -55,13 +51,5 @@ impl MemberState<'_> {
     /// The best tier that any of the member's instances can have.
     pub(crate) fn best_tier(self) -> Option<Tier> {
         self.tier(None)
-    }
-}
-
-impl Tier {
-    /// Keeps only the `candidates` of the best tier.
-    pub(crate) fn select<T>(candidates: &mut Vec<T>, tier: impl Fn(&T) -> Option<Self>) {
-        let best = candidates.iter().filter_map(&tier).min();
-        candidates.retain(|candidate| best.is_some() && tier(candidate) == best);
     }
 }

@@ -1,0 +1,202 @@
+//! Decides which instances of a service a lookup offers.
+//!
+//! [`decide`] is the only place with that rule. DNS, the native and the Consul routes, the library and the follower
+//! describe their instances as [`Candidate`]s, apply their own filters, and render the [`Decision`]. The commands and
+//! the page show what the native route has rendered.
+//!
+//! The steps apply in this order, and each sees only what the previous ones have left:
+//!
+//! 1. An instance needs a [`Tier`], so no check may be critical, and its member must be running or in doubt.
+//! 2. Only the best tier is offered. Suspicion and doubt therefore never displace a confirmed instance.
+//! 3. An instance behind a faulty link is left out if others can [replace](links) it.
+//! 4. A nearby lookup keeps the closest zone or region that has enough instances.
+//!
+//! Monitoring counts healthy instances by [`Availability`](crate::member::Availability) instead, because a last resort
+//! must not hide an outage.
+
+// The library needs no reasons, and cannot answer with an error.
+#![cfg_attr(not(feature = "daemon"), allow(dead_code))]
+
+mod doubt;
+mod links;
+#[cfg(test)]
+mod tests;
+mod tier;
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+
+pub(crate) use self::doubt::Doubt;
+pub(crate) use self::tier::{MemberState, Tier};
+use crate::member::{Distance, Health, Nearby};
+
+/// An instance that matches a lookup's filters.
+pub(crate) trait Candidate {
+    /// The tier that its member's state gives it, whatever its checks say.
+    fn member_tier(&self) -> Option<Tier>;
+
+    /// The worst state of its checks and its member's node checks.
+    fn check_health(&self) -> Health;
+
+    /// The load-balancing weight for that state.
+    fn weight(&self) -> u16;
+
+    fn distance(&self) -> Distance;
+
+    /// Whether its member's link is faulty, and that of the member that asks is not.
+    fn is_marked(&self) -> bool;
+
+    fn tags(&self) -> BTreeSet<&str>;
+
+    /// The keys and values in turn, ordered by key.
+    fn meta(&self) -> Vec<&str>;
+
+    /// `None` for a host name.
+    fn ip(&self) -> Option<IpAddr>;
+
+    /// Its tier, or `None` if no lookup offers it.
+    fn tier(&self) -> Option<Tier> {
+        self.member_tier()
+            .filter(|_| self.check_health() != Health::Critical)
+    }
+}
+
+/// The node's knowledge of its cluster.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Knowledge {
+    Complete,
+    /// Members that the node does not see may have further instances.
+    Partial,
+}
+
+/// The choices of a client or an operator.
+#[derive(Clone, Copy, Default, Debug)]
+pub(crate) struct Policy {
+    /// Whether suspect members count as alive.
+    pub(crate) keep_suspects: bool,
+    /// Whether a warning is enough to withhold an instance.
+    pub(crate) only_passing: bool,
+    /// Whether the client cannot take an error, and so prefers the instances of [`Tier::Hidden`] to none.
+    pub(crate) accepts_hidden: bool,
+    pub(crate) nearby: Option<Nearby>,
+}
+
+/// The decision about one instance.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Verdict {
+    Offered,
+    /// The instance counts as failed, but it may be running, and the lookup has nothing better.
+    LastResort,
+    Withheld(Reason),
+}
+
+/// The step that has withheld an instance.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Reason {
+    /// A check fails, or its member is dead or in maintenance.
+    Unhealthy,
+    /// This node is isolated, and has no evidence that the instance runs.
+    OutOfSight,
+    /// Other instances have a better tier.
+    Outranked,
+    FaultyLink,
+    Distant,
+}
+
+/// The result of a lookup.
+pub(crate) struct Decision<T> {
+    /// Every candidate, in the given order.
+    pub(crate) verdicts: Vec<(T, Verdict)>,
+    /// The tier of the offered instances.
+    pub(crate) tier: Option<Tier>,
+    /// Whether an empty answer is true. Otherwise the client must get an error.
+    pub(crate) may_be_empty: bool,
+}
+
+/// Decides about the `candidates` of one service.
+pub(crate) fn decide<T: Candidate>(
+    candidates: impl IntoIterator<Item = T>,
+    knowledge: Knowledge,
+    policy: Policy,
+) -> Decision<T> {
+    let ranked = Vec::from_iter(
+        candidates
+            .into_iter()
+            .map(|one| (policy.tier_of(&one), one)),
+    );
+    let best = ranked.iter().filter_map(|(tier, _)| tier.ok()).min();
+
+    let judge = |(tier, one)| match tier {
+        Err(reason) => (one, Verdict::Withheld(reason)),
+        Ok(tier) if Some(tier) != best => (one, Verdict::Withheld(Reason::Outranked)),
+        Ok(Tier::InDoubt | Tier::Hidden) => (one, Verdict::LastResort),
+        Ok(Tier::Confirmed | Tier::Withdrawn | Tier::Suspect) => (one, Verdict::Offered),
+    };
+    let mut decision = Decision {
+        verdicts: ranked.into_iter().map(judge).collect(),
+        tier: best,
+        may_be_empty: knowledge == Knowledge::Complete,
+    };
+
+    let replaced = links::replaced(decision.offered());
+    decision.withhold(Reason::FaultyLink, |position, _| {
+        replaced.contains(&position)
+    });
+
+    if let Some(nearby) = policy.nearby {
+        let limit = nearby.limit(decision.offered().map(|one| (one.distance(), one.weight())));
+        decision.withhold(Reason::Distant, |_, one| one.distance() > limit);
+    }
+    decision
+}
+
+impl Policy {
+    fn tier_of(self, candidate: &impl Candidate) -> Result<Tier, Reason> {
+        match candidate.tier().ok_or(Reason::Unhealthy)? {
+            _ if self.only_passing && candidate.check_health() != Health::Passing => {
+                Err(Reason::Unhealthy)
+            }
+            Tier::Hidden if !self.accepts_hidden => Err(Reason::OutOfSight),
+            Tier::Suspect if self.keep_suspects => Ok(Tier::Confirmed),
+            tier => Ok(tier),
+        }
+    }
+}
+
+impl Verdict {
+    pub(crate) fn is_offered(self) -> bool {
+        matches!(self, Verdict::Offered | Verdict::LastResort)
+    }
+}
+
+impl<T> Decision<T> {
+    /// The instances that receive traffic.
+    pub(crate) fn offered(&self) -> impl Iterator<Item = &T> + Clone {
+        let offered = self
+            .verdicts
+            .iter()
+            .filter(|(_, verdict)| verdict.is_offered());
+        offered.map(|(one, _)| one)
+    }
+
+    pub(crate) fn into_offered(self) -> Vec<T> {
+        let offered = self
+            .verdicts
+            .into_iter()
+            .filter(|(_, verdict)| verdict.is_offered());
+        offered.map(|(one, _)| one).collect()
+    }
+
+    /// Withholds the offered instances that `selects` accepts, given their position among those.
+    fn withhold(&mut self, reason: Reason, selects: impl Fn(usize, &T) -> bool) {
+        let offered = self
+            .verdicts
+            .iter_mut()
+            .filter(|(_, verdict)| verdict.is_offered());
+        for (position, (one, verdict)) in offered.enumerate() {
+            if selects(position, one) {
+                *verdict = Verdict::Withheld(reason);
+            }
+        }
+    }
+}

@@ -1,0 +1,24 @@
+//! The evidence about a lost member that may still be running.
+//!
+//! To gossip, a blocked port looks the same as hosts that have died. A node that misses most of its cluster
+//! therefore holds the missing members in *doubt*, and connects to their instances. Lookups offer those
+//! that accept as a last resort.
+
+use std::collections::BTreeSet;
+use std::net::{IpAddr, SocketAddr};
+
+/// The evidence about a member in doubt.
+#[derive(Clone, Default, PartialEq, Eq, Debug)]
+pub(crate) struct Doubt {
+    /// The addresses of its instances that accept no connection, in canonical form.
+    pub(crate) unreachable: BTreeSet<IpAddr>,
+    /// Whether this node's isolation hides the member. The failed connections then prove nothing.
+    pub(crate) is_hidden: bool,
+}
+
+impl Doubt {
+    /// Whether connections to the host of an instance have failed. One without an `address` is never tried.
+    pub(crate) fn rules_out(&self, address: Option<SocketAddr>) -> bool {
+        address.is_some_and(|address| self.unreachable.contains(&address.ip().to_canonical()))
+    }
+}

@@ -1,0 +1,58 @@
+//! The rule by which every lookup avoids the members that have marked their link as faulty.
+//!
+//! A marked instance still works, only badly. A lookup therefore avoids it only if others can take its place:
+//! at least as many unmarked instances must have the same tags, meta and kind of address. Clients may choose
+//! by any of these, as between shards.
+//!
+//! A marked node ignores all marks, because every remote instance is behind its own bad link.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+
+use super::Candidate;
+use crate::member::Health;
+
+/// A client may reach only one kind of address, and a DNS query asks for only one.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum AddressKind {
+    Name,
+    Loopback,
+    Ipv4,
+    Ipv6,
+}
+
+/// Equal for the instances that can replace each other.
+fn group(candidate: &impl Candidate) -> (BTreeSet<&str>, Vec<&str>, AddressKind) {
+    let kind = match candidate.ip().map(|ip| ip.to_canonical()) {
+        None => AddressKind::Name,
+        Some(ip) if ip.is_loopback() => AddressKind::Loopback,
+        Some(IpAddr::V4(_)) => AddressKind::Ipv4,
+        Some(IpAddr::V6(_)) => AddressKind::Ipv6,
+    };
+    (candidate.tags(), candidate.meta(), kind)
+}
+
+/// The positions of the marked `candidates` that the others can replace.
+pub(super) fn replaced<'a, T: Candidate + 'a>(
+    candidates: impl Iterator<Item = &'a T> + Clone,
+) -> BTreeSet<usize> {
+    if !candidates.clone().any(T::is_marked) {
+        return BTreeSet::new();
+    }
+
+    // For each group, the unmarked instances less the marked ones.
+    let mut surplus = BTreeMap::<_, isize>::new();
+    for one in candidates.clone() {
+        // Some clients drop an instance with a warning, or with the weight 0.
+        let can_replace = one.check_health() == Health::Passing && one.weight() > 0;
+        *surplus.entry(group(one)).or_default() += match one.is_marked() {
+            true => -1,
+            false => can_replace.into(),
+        };
+    }
+
+    let replaced = candidates
+        .enumerate()
+        .filter(|(_, one)| one.is_marked() && surplus[&group(*one)] >= 0);
+    replaced.map(|(position, _)| position).collect()
+}
