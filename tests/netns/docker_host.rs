@@ -48,11 +48,11 @@ impl DockerHost {
         (clean(&output), notes)
     }
 
-    /// Starts an agent with nothing but `settings`. Returns `None` if it refuses to start.
+    /// Starts an agent with nothing but `settings`, which need no key. Returns `None` if it refuses to start.
     pub fn start(&self, settings: &str) -> Option<Process> {
         let file = self.dir.write("rumord.toml", settings);
         let mut command = binary::command();
-        command.args([
+        command.envs([binary::INSECURE]).args([
             "agent",
             "--name",
             "n1",

@@ -331,9 +331,14 @@ impl Walk {
         for (method, route, statuses) in self.document.operations() {
             if statuses.iter().any(|status| status == "422") {
                 let key = format!("{method} {route}").replace(' ', "-");
-                let event = Request::new("POST", "/v1/events").json("{\"name\": \"x\"}");
-                let event = event.header("Idempotency-Key", &key);
-                self.expect(201, "/v1/events", &event);
+                // The admin token gives changes of keys another client identity than the other writes.
+                let (first, status) = match route.as_str() {
+                    "/v1/keys" => ("/v1/keys", 400),
+                    _ => ("/v1/events", 201),
+                };
+                let request = Request::new("POST", first).json("{\"name\": \"x\"}");
+                self.expect(status, first, &request.header("Idempotency-Key", &key));
+
                 let path = filled(&route, false);
                 let other = Request::new(&method, &path).json("{\"name\": \"y\"}");
                 self.expect(422, &route, &other.header("Idempotency-Key", &key));

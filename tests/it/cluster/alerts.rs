@@ -401,6 +401,9 @@ fn slow_neither_a_drained_neighbour_nor_a_quick_restart_hides_a_loss() {
     agents[0].wait_for("a suspicion", |table| {
         member(table, "n2")["status"] != "alive"
     });
+
+    // The instance would survive the crash, so the host returns without it, as after a reboot.
+    fs::remove_file(cluster.dir.path("n2/services.json")).unwrap();
     cluster.restart(&mut agents, 1);
     poll("the loss", || {
         (agents[0].metric("rumord_service_lost", &["api"]) == 1.0).then_some(())

@@ -190,7 +190,9 @@ fn only_a_ca_signs_for_others_whatever_its_path_length() {
     }
     for (trusted, is_useless) in [("ca", false), ("leaf", true)] {
         let ([own, key], trusted) = (files("leaf"), dir.path(trusted));
-        let text = format!("tls_cert = '{own}'\ntls_key = '{key}'\ntls_client_ca = '{trusted}'");
+        let text = format!(
+            "insecure = true\ntls_cert = '{own}'\ntls_key = '{key}'\ntls_client_ca = '{trusted}'"
+        );
         let check = program(&["config", "check", &dir.write("rumord.toml", &text)], &[]);
         let warnings = String::from_utf8_lossy(&check.stderr);
         assert_eq!(
