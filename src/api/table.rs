@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 
 use serde::{Deserialize, Serialize};
 
@@ -16,7 +16,7 @@ shared_with_followers! {
         /// This node's name.
         pub(crate) local: Cow<'a, str>,
         /// Increases with every change to a name, address, status, generation, incarnation, tag,
-        /// service or maintenance window, and to `in_doubt` and `unreachable_addresses`.
+        /// service or maintenance window, and to `in_doubt`, `unreachable_addresses` and `unreachable_ports`.
         pub(crate) index: u64,
         /// A hash of the table. Nodes with the same table have the same fingerprint.
         #[schema(pattern = "^[0-9a-f]{16}$")]
@@ -39,6 +39,11 @@ shared_with_followers! {
         #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
         #[schema(value_type = BTreeMap<String, Vec<String>>)]
         pub(crate) unreachable_addresses: BTreeMap<String, BTreeSet<IpAddr>>,
+        /// For each member in doubt, the instances that accept no connection although another port at their IP
+        /// address does, as `IP:PORT`. Lookups leave them out too. Present only if there are any.
+        #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+        #[schema(value_type = BTreeMap<String, Vec<String>>)]
+        pub(crate) unreachable_ports: BTreeMap<String, BTreeSet<SocketAddr>>,
         pub(crate) members: Vec<Member<'a>>,
     }
 

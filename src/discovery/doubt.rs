@@ -10,15 +10,23 @@ use std::net::{IpAddr, SocketAddr};
 /// The evidence about a member in doubt.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
 pub(crate) struct Doubt {
-    /// The addresses of its instances that accept no connection, in canonical form.
+    /// The IP addresses of its instances at which no port accepts connections, in canonical form.
     pub(crate) unreachable: BTreeSet<IpAddr>,
+    /// The ports at its other IP addresses that accept none, in the same form.
+    pub(crate) unreachable_ports: BTreeSet<SocketAddr>,
     /// Whether this node's isolation hides the member. The failed connections then prove nothing.
     pub(crate) is_hidden: bool,
 }
 
 impl Doubt {
-    /// Whether connections to the host of an instance have failed. One without an `address` is never tried.
+    /// Whether connections to an instance have failed. One without an `address` is never tried.
     pub(crate) fn rules_out(&self, address: Option<SocketAddr>) -> bool {
-        address.is_some_and(|address| self.unreachable.contains(&address.ip().to_canonical()))
+        address.is_some_and(|address| {
+            let ip = address.ip().to_canonical();
+            self.unreachable.contains(&ip)
+                || self
+                    .unreachable_ports
+                    .contains(&(ip, address.port()).into())
+        })
     }
 }

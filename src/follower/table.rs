@@ -182,8 +182,10 @@ pub(super) fn read(body: &[u8], source: &str) -> Result<View, AgentError> {
 fn view(mut received: api::Table<'_>, source: &str) -> Result<View, String> {
     let doubts = received.in_doubt.into_iter().map(|member| {
         let unreachable = received.unreachable_addresses.remove(&member);
+        let unreachable_ports = received.unreachable_ports.remove(&member);
         let doubt = Doubt {
             unreachable: unreachable.unwrap_or_default(),
+            unreachable_ports: unreachable_ports.unwrap_or_default(),
             ..Doubt::default()
         };
         (member, doubt)

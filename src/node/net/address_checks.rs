@@ -1,20 +1,21 @@
-//! Finds out whether the addresses of a missing member's instances accept TCP connections.
+//! Finds out whether the instances of a missing member accept TCP connections.
 //!
-//! A check sends no data. One open port vouches for its whole IP address, because the member's other
-//! instances may use UDP. A failing address is tried for as long as the doubt lasts, since its service may return.
+//! A check sends no data. It tries all ports of an IP address only after one has accepted or refused, because a
+//! connection to a host that is off holds one of the few slots until it times out. A failing port is tried for as long
+//! as the doubt lasts, since its service may return.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
+use std::io::ErrorKind;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use rand::rngs::Xoshiro256PlusPlus;
 use rand::{RngExt, SeedableRng};
 use tokio::net::TcpStream;
-use tokio::sync::{Notify, Semaphore};
+use tokio::sync::{Notify, Semaphore, watch};
 use tokio::task::{AbortHandle, JoinSet};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::memory::VirtualHost;
 
@@ -25,11 +26,11 @@ const OPEN_MAX: usize = 64;
 const SPACING: Duration = Duration::from_millis(5);
 /// The time for one connection. It covers one lost SYN, and ends before the member's verdict.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
-/// Maximum ports in one attempt.
+/// Maximum connections in progress to one address, and maximum ports in one retry.
 const PORTS_MAX: usize = 16;
-/// The time after which an attempt also tries the next port. A firewall may drop TCP to a UDP service's port.
+/// The time after which the search for an answer also tries the next port. A firewall may drop TCP to a UDP service's port.
 const PORT_DELAY: Duration = Duration::from_millis(100);
-/// The pause after a failed attempt. It doubles with each success.
+/// The pause before failing ports are tried again. The pause for the others doubles with each attempt.
 const PAUSE_MIN: Duration = Duration::from_secs(5);
 const PAUSE_MAX: Duration = Duration::from_secs(300);
 
@@ -57,8 +58,26 @@ struct Shared {
 
 /// The repeated attempts on one target. They end when this is dropped.
 pub(in crate::node) struct AddressCheck {
-    accepts: Arc<AtomicBool>,
+    ports: usize,
+    failing: watch::Receiver<BTreeSet<u16>>,
     task: AbortHandle,
+}
+
+/// The task behind an [`AddressCheck`].
+struct Attempts {
+    shared: Arc<Shared>,
+    target: Target,
+    /// The number of ports that are tried while none has answered.
+    search_width: usize,
+    failing: watch::Sender<BTreeSet<u16>>,
+}
+
+/// The result of one connection.
+#[derive(Clone, Copy, PartialEq)]
+enum Outcome {
+    Accepted,
+    Refused,
+    Unanswered,
 }
 
 impl AddressChecks {
@@ -83,16 +102,23 @@ impl AddressChecks {
         members: usize,
     ) -> AddressCheck {
         let delay = SPACING.mul_f64(members as f64 * self.rng.random::<f64>());
-        let accepts = Arc::new(AtomicBool::new(presumed));
+        let ports = target.ports.len();
+        let presumed_failing = target.ports.iter().copied().filter(|_| !presumed);
+        let (sender, failing) = watch::channel(presumed_failing.collect());
 
-        let shared = Arc::clone(&self.shared);
-        let result = Arc::clone(&accepts);
+        let attempts = Attempts {
+            shared: Arc::clone(&self.shared),
+            target,
+            search_width: (OPEN_MAX / members.max(1)).clamp(1, PORTS_MAX),
+            failing: sender,
+        };
         let task = tokio::spawn(async move {
             sleep(delay).await;
-            shared.repeat(target, &result).await;
+            attempts.repeat().await;
         });
         AddressCheck {
-            accepts,
+            ports,
+            failing,
             task: task.abort_handle(),
         }
     }
@@ -104,69 +130,229 @@ impl AddressChecks {
 }
 
 impl Shared {
-    async fn repeat(self: Arc<Self>, mut target: Target, result: &AtomicBool) {
+    async fn connect(self: Arc<Self>, member: SocketAddr, address: SocketAddr) -> Outcome {
+        if let Some(host) = &self.host {
+            // The in-memory network does not carry the program's own traffic, so no partition stops it.
+            return match host.has_node_at(member) {
+                true => Outcome::Accepted,
+                false => Outcome::Unanswered,
+            };
+        }
+
+        let _permit = self.open.acquire().await;
+        match timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await {
+            Ok(Ok(_)) => Outcome::Accepted,
+            Ok(Err(error)) if error.kind() == ErrorKind::ConnectionRefused => Outcome::Refused,
+            _ => Outcome::Unanswered,
+        }
+    }
+}
+
+impl Attempts {
+    async fn repeat(mut self) {
         let mut pause = PAUSE_MIN;
         loop {
-            let accepts = self.attempt(&mut target).await;
-            if result.swap(accepts, Ordering::Relaxed) != accepts {
-                self.changed.notify_one();
-            }
-
-            if accepts {
-                sleep(pause).await;
-                pause = PAUSE_MAX.min(2 * pause);
-            } else {
+            if !self.find_answering_port().await {
+                for &port in &self.target.ports {
+                    self.record(port, Outcome::Unanswered);
+                }
                 pause = PAUSE_MIN;
                 sleep(pause).await;
+                continue;
             }
+
+            let others = self.target.ports.iter().copied().skip(1);
+            self.try_ports(others.collect()).await;
+
+            let has_recovered = self.retry_failing_ports(pause).await;
+            pause = match has_recovered {
+                true => PAUSE_MIN,
+                false => PAUSE_MAX.min(2 * pause),
+            };
         }
     }
 
-    /// Tries the ports in order until one accepts, which then comes first. Otherwise the next attempt goes on
+    /// Tries the ports in order until one answers, which then comes first. Otherwise the next search goes on
     /// with the remaining ports.
-    async fn attempt(self: &Arc<Self>, target: &mut Target) -> bool {
-        if let Some(host) = &self.host {
-            // The in-memory network does not carry the program's own traffic, so no partition stops it.
-            return host.has_node_at(target.member);
-        }
-
+    async fn find_answering_port(&mut self) -> bool {
+        let tried = self.search_width.min(self.target.ports.len());
         let mut connections = JoinSet::new();
-        for (position, &port) in target.ports.iter().take(PORTS_MAX).enumerate() {
-            let shared = Arc::clone(self);
-            let address = SocketAddr::new(target.ip, port);
+        for (position, &port) in self.target.ports.range(..tried).enumerate() {
+            let connection = self.connect(port);
             connections.spawn(async move {
                 sleep(PORT_DELAY * position as u32).await;
-                shared.connect(address).await.then_some(position)
+                (position, connection.await)
             });
         }
 
-        let tried = connections.len();
-        while let Some(outcome) = connections.join_next().await {
-            if let Ok(Some(position)) = outcome {
-                target.ports.rotate_left(position);
+        while let Some(result) = connections.join_next().await {
+            if let Ok((position, outcome @ (Outcome::Accepted | Outcome::Refused))) = result {
+                self.record(self.target.ports[position], outcome);
+                self.target.ports.rotate_left(position);
                 return true;
             }
         }
-        target.ports.rotate_left(tried);
+        self.target.ports.rotate_left(tried);
         false
     }
 
-    async fn connect(&self, address: SocketAddr) -> bool {
-        let _permit = self.open.acquire().await;
-        let outcome = timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await;
-        matches!(outcome, Ok(Ok(_)))
+    /// Tries the failing ports in turn for this `duration`. Returns early, with `true`, if one accepts.
+    async fn retry_failing_ports(&self, duration: Duration) -> bool {
+        let end = Instant::now() + duration;
+        let mut failing = VecDeque::from_iter(self.failing.borrow().iter().copied());
+        loop {
+            sleep(PAUSE_MIN).await;
+            if Instant::now() >= end {
+                return false;
+            }
+
+            let tried = failing.len().min(PORTS_MAX);
+            self.try_ports(failing.range(..tried).copied().collect())
+                .await;
+            if self.failing.borrow().len() < failing.len() {
+                return true;
+            }
+            failing.rotate_left(tried);
+        }
+    }
+
+    async fn try_ports(&self, mut ports: Vec<u16>) {
+        let mut connections = JoinSet::new();
+        loop {
+            while connections.len() < PORTS_MAX
+                && let Some(port) = ports.pop()
+            {
+                let connection = self.connect(port);
+                connections.spawn(async move { (port, connection.await) });
+            }
+
+            let Some(Ok((port, outcome))) = connections.join_next().await else {
+                return;
+            };
+            self.record(port, outcome);
+        }
+    }
+
+    fn connect(&self, port: u16) -> impl Future<Output = Outcome> + use<> {
+        let address = SocketAddr::new(self.target.ip, port);
+        Arc::clone(&self.shared).connect(self.target.member, address)
+    }
+
+    fn record(&self, port: u16, outcome: Outcome) {
+        let has_changed = self.failing.send_if_modified(|failing| match outcome {
+            Outcome::Accepted => failing.remove(&port),
+            Outcome::Refused | Outcome::Unanswered => failing.insert(port),
+        });
+        if has_changed {
+            self.shared.changed.notify_one();
+        }
     }
 }
 
 impl AddressCheck {
-    /// Whether the latest attempt has succeeded.
-    pub(in crate::node) fn accepts(&self) -> bool {
-        self.accepts.load(Ordering::Relaxed)
+    /// Whether any port has accepted its latest connection.
+    pub(in crate::node) fn accepts_any(&self) -> bool {
+        self.failing.borrow().len() < self.ports
+    }
+
+    /// The ports that have not accepted their latest connection.
+    pub(in crate::node) fn failing_ports(&self) -> BTreeSet<u16> {
+        self.failing.borrow().clone()
     }
 }
 
 impl Drop for AddressCheck {
     fn drop(&mut self) {
         self.task.abort();
+    }
+}
+
+#[cfg(test)]
+#[cfg(target_os = "linux")]
+mod tests {
+    use std::net::Ipv4Addr;
+
+    use tokio::net::{TcpListener, TcpSocket};
+
+    use super::*;
+
+    const IP: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
+
+    /// A socket that refuses connections until it listens.
+    fn bound() -> (TcpSocket, u16) {
+        let socket = TcpSocket::new_v4().unwrap();
+        socket.bind((IP, 0).into()).unwrap();
+        let port = socket.local_addr().unwrap().port();
+        (socket, port)
+    }
+
+    fn accepting() -> (TcpListener, u16) {
+        let (socket, port) = bound();
+        (socket.listen(128).unwrap(), port)
+    }
+
+    /// A listener whose queue is full, so that it does not answer.
+    async fn silent() -> ((TcpListener, TcpStream), u16) {
+        let (socket, port) = bound();
+        let listener = socket.listen(0).unwrap();
+        let queued = TcpStream::connect((IP, port)).await.unwrap();
+        ((listener, queued), port)
+    }
+
+    fn target(ports: impl IntoIterator<Item = u16>) -> Target {
+        Target {
+            member: (IP, 0).into(),
+            ip: IP,
+            ports: ports.into_iter().collect(),
+        }
+    }
+
+    async fn wait_until(checks: &AddressChecks, condition: impl Fn() -> bool) {
+        let changes = async {
+            while !condition() {
+                checks.changed().await;
+            }
+        };
+        timeout(Duration::from_secs(15), changes).await.unwrap();
+    }
+
+    #[tokio::test]
+    async fn each_port_has_its_own_result() {
+        let (_filtered, filtered) = silent().await;
+        let (_closed, closed) = bound();
+        let (_open, open) = accepting();
+
+        for presumed in [false, true] {
+            let mut checks = AddressChecks::new(None, 1);
+            let check = checks.start(target([filtered, closed, open]), presumed, 3);
+            wait_until(&checks, || {
+                check.failing_ports() == [filtered, closed].into()
+            })
+            .await;
+            assert!(check.accepts_any());
+        }
+    }
+
+    #[tokio::test]
+    async fn fifty_hosts_that_are_off_do_not_delay_the_instances_of_fifty_others() {
+        let live = Vec::from_iter((0..50).map(|_| accepting()));
+        let mut off = Vec::new();
+        for _ in 0..50 {
+            off.push(silent().await);
+        }
+
+        // Each presumption is wrong, so every result needs a connection.
+        let mut checks = AddressChecks::new(None, 1);
+        let mut hosts = Vec::new();
+        for _ in 0..50 {
+            let off = checks.start(target(off.iter().map(|(_, port)| *port)), true, 100);
+            let live = checks.start(target(live.iter().map(|(_, port)| *port)), false, 100);
+            hosts.push((off, live));
+        }
+
+        let is_right = |(off, live): &(AddressCheck, AddressCheck)| {
+            !off.accepts_any() && live.failing_ports().is_empty()
+        };
+        wait_until(&checks, || hosts.iter().all(is_right)).await;
     }
 }

@@ -171,6 +171,19 @@ impl Site {
         self.backends.lock().unwrap()[&number].abort();
     }
 
+    /// Registers a further instance on another port, whose listener never closes.
+    pub fn start_exporter(&self, number: usize) {
+        let listener = self
+            .host(number)
+            .inside(|| TcpListener::bind((v4(number), 9100)).unwrap());
+        self.runtime.spawn(serve(listener));
+
+        let register =
+            || http::Client::new(HTTP).put("/v1/self/services/exporter", r#"{"port": 9100}"#);
+        assert_eq!(self.host(number).inside(register).unwrap().status, 201);
+        self.command(number, "wait --converged");
+    }
+
     /// The hosts that glibc finds for `service` on the first host, with n1 and n2 as name servers.
     pub fn look_up(&self, service: &str) -> Vec<usize> {
         let dir = Dir::new();

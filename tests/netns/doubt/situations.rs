@@ -127,6 +127,14 @@ pub const SITUATIONS: &[Situation] = &[
         ..FIVE_HOSTS
     },
     Situation {
+        name: "an_exporter_does_not_vouch_for_a_dead_server_on_its_host",
+        steps: &[
+            failure(leave_only_exporters, 3, [&[], &[1, 2]]).lasting(3),
+            failure(|site| site.start_backend(4), 3, [&[4], &[1, 2]]),
+        ],
+        ..FIVE_HOSTS
+    },
+    Situation {
         name: "a_dead_primary_does_not_return_when_its_successor_is_drained",
         before: [&[1], &[2, 3]],
         steps: &[
@@ -243,6 +251,13 @@ pub const SITUATIONS: &[Situation] = &[
         ..FIVE_HOSTS
     },
 ];
+
+fn leave_only_exporters(site: &Site) {
+    let hosts = [3, 4, 5];
+    hosts.iter().for_each(|&number| site.start_exporter(number));
+    site.freeze(&hosts);
+    hosts.iter().for_each(|&number| site.stop_backend(number));
+}
 
 fn promote(site: &Site, number: usize) {
     site.register(number, "db", &["primary"]);

@@ -21,6 +21,11 @@ impl<'a> api::Table<'a> {
                 .filter(|(_, doubt)| !doubt.unreachable.is_empty())
                 .map(|(member, doubt)| (member.to_string(), doubt.unreachable.clone()))
                 .collect(),
+            unreachable_ports: doubts
+                .iter()
+                .filter(|(_, doubt)| !doubt.unreachable_ports.is_empty())
+                .map(|(member, doubt)| (member.to_string(), doubt.unreachable_ports.clone()))
+                .collect(),
             members: Vec::new(),
         }
     }

@@ -124,7 +124,7 @@ impl Missing {
         self.has_new_evidence
     }
 
-    /// Waits until an address begins or ceases to accept connections.
+    /// Waits until a port begins or ceases to accept connections.
     pub(super) async fn await_evidence(&mut self) {
         self.checks.changed().await;
         self.has_new_evidence = true;
@@ -334,11 +334,20 @@ impl Missing {
 impl Evidence {
     /// The doubt about the member, or `None` if the failed connections have confirmed its death.
     fn doubt(&self, row: &MemberView, is_isolated: bool) -> Option<Doubt> {
-        let failed = self.checks.iter().filter(|(_, check)| !check.accepts());
-        let doubt = Doubt {
-            unreachable: failed.map(|(&ip, _)| ip).collect(),
+        let mut doubt = Doubt {
             is_hidden: is_isolated && is_hidden_by_isolation(row),
+            ..Doubt::default()
         };
+        for (&ip, check) in &self.checks {
+            if check.accepts_any() {
+                let ports = check.failing_ports().into_iter();
+                doubt
+                    .unreachable_ports
+                    .extend(ports.map(|port| SocketAddr::new(ip, port)));
+            } else {
+                doubt.unreachable.insert(ip);
+            }
+        }
 
         let have_all_failed = !self.checks.is_empty()
             && doubt.unreachable.len() == self.checks.len()

@@ -133,7 +133,7 @@ fn doctor_names_the_last_resort_of_an_isolated_agent() {
 }
 
 #[test]
-fn an_open_port_vouches_only_for_its_member_and_ip_address() {
+fn an_open_port_vouches_only_for_its_own_instance() {
     let cluster = Cluster::new(&["--profile=local"]);
     let agent = cluster.launch(0, &["--doubt-timeout=1h"]);
     let peers = [1, 2, 3, 4].map(|index| cluster.launch(index, &["--join", &agent.gossip]));
@@ -157,17 +157,18 @@ fn an_open_port_vouches_only_for_its_member_and_ip_address() {
     all_alive(peers.iter().chain([&agent]));
 
     peers[1..].iter().for_each(|peer| peer.signal(Signal::STOP));
+    let closed = udp.iter().map(|port| format!("127.0.0.1:{}", port.port()));
+    let unreachable = serde_json::json!({"n3": Vec::from_iter(closed)});
     agent.wait_for("the doubt", |table| {
-        count(table, "dead") == 3 && table["in_doubt"] == serde_json::json!(["n3"])
+        count(table, "dead") == 3
+            && table["in_doubt"] == serde_json::json!(["n3"])
+            && table["unreachable_ports"] == unreachable
     });
 
     let offered = agent.json("/v1/services?passing");
     let offered = offered["instances"].as_array().unwrap().iter();
     let offered = Vec::from_iter(offered.map(|instance| instance["port"].clone()));
-    assert_eq!(
-        offered,
-        Vec::from_iter(udp.iter().chain([tcp]).map(Backend::port))
-    );
+    assert_eq!(offered, [tcp.port()]);
 }
 
 #[test]

@@ -420,6 +420,9 @@ impl<'a> CheckJson<'a> {
             for ip in &doubt.unreachable {
                 *text += &format!("; {ip} accepts no connection");
             }
+            for address in &doubt.unreachable_ports {
+                *text += &format!("; {address} accepts no connection");
+            }
         }
         if host.member.link_fault().is_some() {
             *output.to_mut() += "; its link is faulty";
