@@ -288,6 +288,44 @@ async fn an_isolated_node_keeps_unreachable_instances_only_if_it_has_no_others()
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_second_loss_of_all_contact_keeps_the_instances_like_the_first() {
+    for (size, pause) in [(4, 1), (4, 5), (4, 20), (10, 2)] {
+        let site = Site::start(1, size, TIMEOUT).await;
+        site.network.partition(&site.hosts[..1], &site.hosts[1..]);
+        wait_for(&site.nodes[0], Status::Dead, site.nodes.len() - 1).await;
+        site.network.heal();
+        wait_for(&site.nodes[0], Status::Alive, site.nodes.len()).await;
+        sleep(Duration::from_secs(pause)).await;
+
+        // Unlike a partition of this network, crashes also fail the connections to the instances.
+        for node in &site.nodes[1..] {
+            site.network.crash(node).await;
+        }
+        let before_isolation = Duration::from_secs(9);
+        assert_stays(&site.service, &Vec::from_iter(3..=size), before_isolation).await;
+        for _ in 0..100 {
+            sleep(Duration::from_millis(100)).await;
+            assert!(site.service.pick().is_some(), "{size} members, {pause} s");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn members_that_exit_soon_after_an_isolation_are_not_offered() {
+    let site = Site::start(1, 4, TIMEOUT).await;
+    site.network.partition(&site.hosts[..1], &site.hosts[1..]);
+    wait_for(&site.nodes[0], Status::Dead, 3).await;
+    site.network.heal();
+    wait_for(&site.nodes[0], Status::Alive, 4).await;
+    sleep(Duration::from_secs(5)).await;
+
+    for node in &site.nodes[1..] {
+        node.stop().await;
+    }
+    await_ports(&site.service, &[]).await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn members_that_exit_are_not_offered() {
     for (seed, size, survivors) in [(1, 5, 2), (2, 5, 1), (4, 12, 1), (1, 12, 2), (2, 12, 2)] {
         let site = Site::start(seed, size, TIMEOUT).await;

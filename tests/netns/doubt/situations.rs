@@ -103,6 +103,17 @@ pub const SITUATIONS: &[Situation] = &[
         ..FIVE_HOSTS
     },
     Situation {
+        name: "a_second_outage_soon_after_the_first_empties_no_answer",
+        hosts: 4,
+        before: [&[3, 4], &[2]],
+        steps: &[
+            isolation(Site::cut_off_first_host, 3, [&[3, 4], &[2]]),
+            healing([&[3, 4], &[2]]).lasting(2),
+            isolation(Site::cut_off_first_host, 3, [&[3, 4], &[2]]),
+        ],
+        ..FIVE_HOSTS
+    },
+    Situation {
         name: "a_backend_restarts_while_the_gossip_of_one_host_is_blocked",
         steps: &[
             step(|site| site.split(1), 4, [&[3, 4, 5], &[1]]),

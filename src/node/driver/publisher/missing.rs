@@ -11,6 +11,8 @@
 //!    outnumber the others by themselves.
 //! 6. The doubt ends 10 s after the missing members stop outnumbering the others, if one has returned or all
 //!    have been replaced. A join or a forgotten member does not show that gossip passes again.
+//! 7. After a return, rule 3 applies again, so a new silence is not covered before a death. This node's own network
+//!    may be down once more, and the failed connections would then withdraw healthy instances.
 //!
 //! A member is never missing if it has left, is in maintenance, was already dead when this node learned of it, or
 //! has lost its gossip address to a member that responds.
@@ -298,9 +300,13 @@ impl Missing {
     /// Renews the shared doubts, and returns whether they have changed.
     fn publish(&mut self, rows: &[MemberView]) -> bool {
         let mut doubts = BTreeMap::new();
-        if self.episode.is_some() {
+        if let Some(episode) = &self.episode {
             let is_isolated = is_isolated(rows);
-            doubts.extend(self.rows(rows).filter_map(|(row, absence)| {
+            let covered = self.rows(rows).filter(|(row, absence)| {
+                let is_new_silence = row.status.is_active() && absence.since > episode.latest_death;
+                !(episode.has_returns && is_new_silence)
+            });
+            doubts.extend(covered.filter_map(|(row, absence)| {
                 let doubt = absence.evidence.as_ref()?.doubt(row, is_isolated)?;
                 Some((row.name.clone(), doubt))
             }));
