@@ -8,8 +8,10 @@
 //!
 //! 1. An instance needs a [`Tier`], so no check may be critical, and its member must be running or in doubt.
 //! 2. Only the best tier is offered. Suspicion and doubt therefore never displace a confirmed instance.
-//! 3. An instance behind a faulty link is left out if others can [replace](links) it.
-//! 4. A nearby lookup keeps the closest zone or region that has enough instances.
+//! 3. An instance behind a faulty link comes last. It is left out only if its member allows that, and others can
+//!    [replace](links) it.
+//! 4. A nearby lookup keeps the closest zone or region that has enough instances. Those behind a faulty link count
+//!    only if there are no others.
 //!
 //! Monitoring counts healthy instances by [`Availability`](crate::member::Availability) instead, because a last resort
 //! must not hide an outage.
@@ -28,7 +30,7 @@ use std::net::IpAddr;
 
 pub(crate) use self::doubt::Doubt;
 pub(crate) use self::tier::{MemberState, Tier};
-use crate::member::{Distance, Health, Nearby};
+use crate::member::{Distance, Health, MarkEffect, Nearby};
 
 /// An instance that matches a lookup's filters.
 pub(crate) trait Candidate {
@@ -43,8 +45,9 @@ pub(crate) trait Candidate {
 
     fn distance(&self) -> Distance;
 
-    /// Whether its member's link is faulty, and that of the member that asks is not.
-    fn is_marked(&self) -> bool;
+    /// The effect of its member's link mark. The marks of others mean nothing to a node that is marked itself,
+    /// because every remote instance is behind its own bad link.
+    fn mark(&self) -> Option<MarkEffect>;
 
     fn tags(&self) -> BTreeSet<&str>;
 
@@ -53,6 +56,10 @@ pub(crate) trait Candidate {
 
     /// `None` for a host name.
     fn ip(&self) -> Option<IpAddr>;
+
+    fn is_marked(&self) -> bool {
+        self.mark().is_some()
+    }
 
     /// Its tier, or `None` if no lookup offers it.
     fn tier(&self) -> Option<Tier> {
@@ -105,7 +112,7 @@ pub(crate) enum Reason {
 
 /// The result of a lookup.
 pub(crate) struct Decision<T> {
-    /// Every candidate, in the given order.
+    /// Every candidate in the given order, except that the marked ones come last.
     pub(crate) verdicts: Vec<(T, Verdict)>,
     /// The tier of the offered instances.
     pub(crate) tier: Option<Tier>,
@@ -138,13 +145,18 @@ pub(crate) fn decide<T: Candidate>(
         may_be_empty: knowledge == Knowledge::Complete,
     };
 
+    decision.verdicts.sort_by_key(|(one, _)| one.is_marked());
     let replaced = links::replaced(decision.offered());
     decision.withhold(Reason::FaultyLink, |position, _| {
         replaced.contains(&position)
     });
 
     if let Some(nearby) = policy.nearby {
-        let limit = nearby.limit(decision.offered().map(|one| (one.distance(), one.weight())));
+        let are_all_marked = decision.offered().all(T::is_marked);
+        let counted = decision
+            .offered()
+            .filter(|one| are_all_marked || !one.is_marked());
+        let limit = nearby.limit(counted.map(|one| (one.distance(), one.weight())));
         decision.withhold(Reason::Distant, |_, one| one.distance() > limit);
     }
     decision

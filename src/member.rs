@@ -26,6 +26,7 @@ mod tag_tracker;
 pub(crate) mod tags;
 mod user_event;
 
+pub(crate) use attribute::{LinkMark, MarkEffect};
 pub use event_range::EventRange;
 pub use health::Health;
 pub use instance::{Check, ServiceError, ServiceInstance};

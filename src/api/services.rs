@@ -21,7 +21,7 @@ shared_with_followers! {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         #[schema(nullable = false)]
         pub(crate) known_members: Option<Vec<String>>,
-        /// Sorted by service, member and ID.
+        /// Sorted by service, member and ID, except that a service's instances behind a faulty link come last.
         pub(crate) instances: Vec<ServiceInstance<'a>>,
     }
 
@@ -35,7 +35,7 @@ shared_with_followers! {
         pub(crate) address: String,
         /// 0 if the service has no port.
         pub(crate) port: u16,
-        /// The weight for the current health.
+        /// The weight for load balancing. It is the warning weight while a check warns.
         pub(crate) weight: u16,
         #[schema(value_type = Vec<String>)]
         pub(crate) tags: Cow<'a, [String]>,
@@ -49,13 +49,16 @@ shared_with_followers! {
         /// Whether discovery sends traffic to the instance, judging by its health. This ignores `avoided`.
         /// It is false for an instance that the agent's own leave has withdrawn.
         pub(crate) routable: bool,
-        /// Present if the instance was last known to be healthy, and is offered only for lack of others. The
+        /// Present if the instance was last known to be healthy, and can be offered for lack of others. The
         /// value is `unreachable` if this node has lost its member together with most of the cluster and
         /// no connection has ruled it out, or `leaving` if its member is this node during its leave, or a
         /// peer that leaves with it.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         #[schema(nullable = false)]
         pub(crate) doubt: Option<Cow<'static, str>>,
+        /// Present if the instance counts as failed, and this node's lookups offer it all the same.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        pub(crate) last_resort: bool,
         /// Present if the member has found its own link faulty: `loss` or `outages`. Other values may occur.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         #[schema(nullable = false)]
@@ -95,6 +98,9 @@ shared_with_followers! {
         /// Present if the member's link is faulty, and this node's is not.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         pub(crate) prefer_others: bool,
+        /// Present if, in addition, the member lets lookups leave out the instances that others can replace.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        pub(crate) may_omit: bool,
     }
 
     /// The state of a health check.

@@ -39,11 +39,6 @@ impl Instance {
         }
     }
 
-    /// Whether it counts as failed, but lookups offer it for lack of others.
-    pub(super) fn is_last_resort(&self) -> bool {
-        !self.routable && self.doubt.as_deref() == Some(Self::UNREACHABLE)
-    }
-
     /// The reason as people read it.
     pub(super) fn brief_reason(&self) -> String {
         match self.link_fault.as_deref().map(link_fault) {

@@ -30,7 +30,7 @@ use super::process::socket;
 use super::process::supervisor::{self, Supervisor};
 use super::registry::{Registry, Restored};
 use super::seeds;
-use super::settings::{AgentConfig, Loader};
+use super::settings::{AgentConfig, LinkMarking, Loader};
 use super::startup::check::Running;
 use super::startup::next::NextStart;
 use super::startup::{self, Addresses, Listeners, RunError};
@@ -329,7 +329,8 @@ async fn start_node(
         observer,
         addresses: settings.gossip.clone(),
         exit_detection: settings.exit_detection,
-        mark_faulty_link: settings.mark_faulty_link,
+        mark_faulty_link: settings.mark_faulty_link != LinkMarking::Off,
+        omit_when_marked: settings.mark_faulty_link == LinkMarking::Omit,
         doubt_timeout: settings.doubt_timeout,
         expects_scale_downs: settings.restart_on_sigterm,
         dedicated_thread: true,

@@ -56,7 +56,7 @@ pub(crate) use crate::member::tags::split_tag;
 pub(crate) use addresses::{
     DEFAULT_HTTP_PORT, client_address, http_listen_address, join_addresses,
 };
-pub use choices::{HttpWrites, LogFormat, Profile, Sealing, TlsClientAuth};
+pub use choices::{HttpWrites, LinkMarking, LogFormat, Profile, Sealing, TlsClientAuth};
 pub use error::SettingsError;
 pub(crate) use error::without_value;
 pub use flags::Flags;
@@ -144,8 +144,7 @@ pub struct AgentConfig {
     pub(crate) http_connections: Option<usize>,
     /// Whether the agent holds and accepts watches.
     pub(crate) exit_detection: bool,
-    /// Whether the agent publishes a fault of its link.
-    pub(crate) mark_faulty_link: bool,
+    pub(crate) mark_faulty_link: LinkMarking,
     /// Whether the agent may be part of the lock group.
     pub(crate) voter: bool,
     /// The time after its death or leave at which this member is forgotten, in whole seconds.
@@ -218,7 +217,7 @@ impl AgentConfig {
             recipients: Vec::new(),
             protocol: profile.config(),
             exit_detection: true,
-            mark_faulty_link: true,
+            mark_faulty_link: LinkMarking::On,
             voter: false,
             ephemeral: None,
             join_command: None,

@@ -1,16 +1,14 @@
-//! The rule by which every lookup avoids the members that have marked their link as faulty.
+//! Finds the marked instances that a lookup leaves out.
 //!
-//! A marked instance still works, only badly. A lookup therefore avoids it only if others can take its place:
-//! at least as many unmarked instances must have the same tags, meta and kind of address. Clients may choose
-//! by any of these, as between shards.
-//!
-//! A marked node ignores all marks, because every remote instance is behind its own bad link.
+//! A marked instance still works, only badly, and a primary may look exactly like its standby. Its member must therefore
+//! allow the omission. Others must also be able to take its place: at least as many unmarked instances must have the same
+//! tags, meta and kind of address. Clients may choose by any of these, as between shards.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use super::Candidate;
-use crate::member::Health;
+use crate::member::{Health, MarkEffect};
 
 /// A client may reach only one kind of address, and a DNS query asks for only one.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
@@ -36,23 +34,25 @@ fn group(candidate: &impl Candidate) -> (BTreeSet<&str>, Vec<&str>, AddressKind)
 pub(super) fn replaced<'a, T: Candidate + 'a>(
     candidates: impl Iterator<Item = &'a T> + Clone,
 ) -> BTreeSet<usize> {
-    if !candidates.clone().any(T::is_marked) {
+    let may_omit = |one: &T| one.mark() == Some(MarkEffect::Omit);
+    if !candidates.clone().any(may_omit) {
         return BTreeSet::new();
     }
 
-    // For each group, the unmarked instances less the marked ones.
+    // For each group, the unmarked instances less those that may be left out.
     let mut surplus = BTreeMap::<_, isize>::new();
     for one in candidates.clone() {
         // Some clients drop an instance with a warning, or with the weight 0.
         let can_replace = one.check_health() == Health::Passing && one.weight() > 0;
-        *surplus.entry(group(one)).or_default() += match one.is_marked() {
-            true => -1,
-            false => can_replace.into(),
+        *surplus.entry(group(one)).or_default() += match one.mark() {
+            Some(MarkEffect::Omit) => -1,
+            Some(MarkEffect::Demote) => 0,
+            None => can_replace.into(),
         };
     }
 
     let replaced = candidates
         .enumerate()
-        .filter(|(_, one)| one.is_marked() && surplus[&group(*one)] >= 0);
+        .filter(|(_, one)| may_omit(one) && surplus[&group(*one)] >= 0);
     replaced.map(|(position, _)| position).collect()
 }

@@ -47,8 +47,11 @@ impl Candidate for &str {
         }
     }
 
-    fn is_marked(&self) -> bool {
-        has(self, "omit")
+    fn mark(&self) -> Option<MarkEffect> {
+        let effects = [("marked", MarkEffect::Demote), ("omit", MarkEffect::Omit)];
+        effects
+            .into_iter()
+            .find_map(|(word, effect)| has(self, word).then_some(effect))
     }
 
     fn tags(&self) -> BTreeSet<&str> {
@@ -108,6 +111,9 @@ const TRUTH_TABLE: &str = "
     accepts-hidden | dead hidden, dead doubt hidden          | Outranked, LastResort
     accepts-hidden | dead hidden maintenance                 | Unhealthy
 
+                   | marked, alive                           | Offered, Offered
+                   | marked, suspect                         | Offered, Outranked
+                   | omit, marked                            | Offered, Offered
                    | omit, alive                             | FaultyLink, Offered
                    | omit                                    | Offered
                    | omit, omit, alive                       | Offered, Offered, Offered
@@ -128,6 +134,9 @@ const TRUTH_TABLE: &str = "
     nearby=3       | remote, region, alive                   | Offered, Offered, Offered
     nearby=1       | remote, weightless                      | Offered, Offered
     nearby=1       | remote, suspect                         | Offered, Outranked
+    nearby=1       | remote, marked                          | Offered, Offered
+    nearby=1       | remote, marked, alive                   | Distant, Offered, Offered
+    nearby=1       | remote marked, marked                   | Distant, Offered
     nearby=1       | remote, omit                            | Offered, FaultyLink
     nearby=1       | remote dead doubt, dead doubt           | Distant, LastResort
 ";
@@ -139,8 +148,15 @@ fn every_row_of_the_truth_table_holds() {
         else {
             panic!("expected three columns: {row}");
         };
-        let decision = decide(candidates.split(", "), Knowledge::Complete, policy(words));
+        let mut decision = decide(candidates.split(", "), Knowledge::Complete, policy(words));
 
+        let is_ordered = decision
+            .verdicts
+            .is_sorted_by_key(|(one, _)| one.is_marked());
+        assert!(is_ordered, "{row}");
+
+        // Each candidate is a part of the row, so its address gives its column.
+        decision.verdicts.sort_by_key(|(one, _)| one.as_ptr());
         let verdicts = decision.verdicts.iter().map(|(_, verdict)| match verdict {
             Verdict::Withheld(reason) => format!("{reason:?}"),
             verdict => format!("{verdict:?}"),

@@ -15,7 +15,7 @@ use super::table::name;
 use super::{AgentClient, AgentError};
 use crate::api;
 use crate::discovery::Tier;
-use crate::member::{Check, Distance, Generation, Health, ServiceInstance};
+use crate::member::{Check, Distance, Generation, Health, MarkEffect, ServiceInstance};
 use crate::node::{
     Coverage, DiscoveredInstance, Feed, FollowedService, KnownInstance, Observation, Selection,
 };
@@ -209,6 +209,7 @@ fn candidate(listed: api::ServiceInstance<'_>, tier: Tier) -> Result<KnownInstan
         generation: Generation(details.generation),
         instance,
         health,
+        has_faulty_link: details.prefer_others,
     };
 
     let distance = match (details.same_zone, details.same_region) {
@@ -220,7 +221,10 @@ fn candidate(listed: api::ServiceInstance<'_>, tier: Tier) -> Result<KnownInstan
         found,
         tier,
         distance,
-        is_marked: details.prefer_others,
+        mark: details.prefer_others.then_some(match details.may_omit {
+            true => MarkEffect::Omit,
+            false => MarkEffect::Demote,
+        }),
     })
 }
 

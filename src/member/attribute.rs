@@ -23,8 +23,8 @@ pub enum Attribute {
     Ephemeral,
     /// Present while no probe reaches the member's address, so that it stays dead for its peers.
     Unreachable,
-    /// The fault that the member has found in its own network link: `loss` or `outages`. Lookups prefer the
-    /// instances of other members.
+    /// The fault that the member has found in its own network link: `loss` or `outages`. Lookups list its
+    /// instances last. If `,omit` follows, they leave out those that others can replace.
     LinkFault,
     /// The lock group that the member has used, whose leases may still run.
     LockGroup,
@@ -73,6 +73,47 @@ impl Attribute {
         ]
         .map(Attribute::key);
         Self::is_reserved(key) && !counted.contains(&key)
+    }
+}
+
+/// The value of [`Attribute::LinkFault`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct LinkMark<'a> {
+    pub(crate) fault: &'a str,
+    pub(crate) effect: MarkEffect,
+}
+
+/// The treatment of a marked member's instances, which that member chooses.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum MarkEffect {
+    /// They come last.
+    Demote,
+    /// They are left out if others can replace them, and otherwise come last.
+    Omit,
+}
+
+impl<'a> LinkMark<'a> {
+    const OMIT: &'static str = ",omit";
+
+    #[cfg(feature = "runtime")]
+    pub(crate) fn of(tags: &'a Tags) -> Option<Self> {
+        Some(Self::parse(tags.get(Attribute::LinkFault.key())?))
+    }
+
+    #[cfg(feature = "runtime")]
+    pub(crate) fn parse(value: &'a str) -> Self {
+        let (fault, effect) = match value.strip_suffix(Self::OMIT) {
+            Some(fault) => (fault, MarkEffect::Omit),
+            None => (value, MarkEffect::Demote),
+        };
+        LinkMark { fault, effect }
+    }
+
+    pub(crate) fn value(self) -> String {
+        match self.effect {
+            MarkEffect::Demote => self.fault.into(),
+            MarkEffect::Omit => [self.fault, Self::OMIT].concat(),
+        }
     }
 }
 

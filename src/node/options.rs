@@ -39,6 +39,7 @@ pub(crate) struct NodeConfig {
     pub(crate) addresses: GossipAddresses,
     pub(crate) exit_detection: bool,
     pub(crate) mark_faulty_link: bool,
+    pub(crate) omit_when_marked: bool,
     /// The limit on a lost member's time in doubt.
     pub(crate) doubt_timeout: Duration,
     /// Whether members announce a restart even when they are removed for good.
@@ -76,6 +77,7 @@ impl NodeConfig {
             },
             exit_detection: true,
             mark_faulty_link: true,
+            omit_when_marked: false,
             doubt_timeout: DOUBT_TIMEOUT,
             expects_scale_downs: false,
             dedicated_thread: false,

@@ -192,8 +192,8 @@ impl Membership {
     }
 
     /// Makes this node publish a fault of its link.
-    pub fn enable_link_marks(&mut self) {
-        self.link.is_marking = true;
+    pub(crate) fn enable_link_marks(&mut self, effect: crate::member::MarkEffect) {
+        self.link.marking = Some(effect);
     }
 
     /// Runs the round of the link test that was due at `deadline`.

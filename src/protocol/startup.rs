@@ -97,6 +97,8 @@ pub struct Startup {
     pub expects_scale_downs: bool,
     /// Whether the node [marks](crate::member::Attribute::LinkFault) itself if its link is faulty.
     pub marks_faulty_link: bool,
+    /// Whether that mark lets lookups leave out the node's instances, instead of listing them last.
+    pub omits_when_marked: bool,
 }
 
 impl Startup {
@@ -115,6 +117,7 @@ impl Startup {
             serves_queries: false,
             expects_scale_downs: false,
             marks_faulty_link: false,
+            omits_when_marked: false,
         }
     }
 }

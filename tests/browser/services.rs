@@ -48,7 +48,7 @@ fn slow_a_last_resort_is_not_shown_as_without_traffic() {
         mock::member("n2", "dead"),
     ]);
     let mut offered = mock::instance("db", "n2", "critical");
-    offered["doubt"] = "unreachable".into();
+    offered["last_resort"] = true.into();
     offered["reason"] = "offered as a last resort".into();
     api.change(|answers| answers.instances = vec![offered]);
 

@@ -82,8 +82,15 @@ pub fn a_faulty_link_is_a_problem_also_without_a_mark() {
     assert!(explanation["link_fault"].is_null(), "{explanation}");
 }
 
-pub fn a_mark_leaves_the_ring_as_it_is() {
+pub fn a_mark_leaves_the_ring_and_a_primary_in_place() {
     let lab = cluster(3);
+    for host in &lab.hosts[1..] {
+        assert!(
+            host.client(&["service", "add", "db", "--port", "5432"])
+                .status
+                .success()
+        );
+    }
     let owners = |agent: &Agent| {
         let owner = |key| agent.json(&format!("/v1/ring/key-{key}"))["owners"][0]["name"].take();
         Vec::from_iter((0..40).map(owner))
@@ -97,6 +104,11 @@ pub fn a_mark_leaves_the_ring_as_it_is() {
     lab.hosts[2].filter("iif eth0 numgen random mod 100 < 40 drop");
     await_mark(&lab.hosts[0], "n3");
     lab.hosts[2].clear_filter();
+
+    poll("the marked instance beside the other", || {
+        let listing = lab.hosts[0].get("/v1/services?service=db&passing").json();
+        (listing["instances"][1]["link_fault"] == "loss").then_some(())
+    });
 
     poll("the same ring", || {
         let is_same = |host: &Host| host.ask(owners) == before;

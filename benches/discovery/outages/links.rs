@@ -1,5 +1,6 @@
 //! Failed calls while one of six hosts has a bad link. Each host is a network namespace with an agent and a
-//! web server. Each program has a cluster for each fault, and all run at once.
+//! web server. Each program has a cluster for each fault, and this build has a second one with
+//! `mark_faulty_link = "omit"`. All run at once.
 
 use std::net::{IpAddr, Ipv4Addr};
 use std::process::{Command, Stdio};
@@ -9,7 +10,7 @@ use std::time::{Duration, Instant};
 use serde_json::json;
 use support::http::Client;
 use support::netns::{self, Host, Lab, v4};
-use support::{Dir, Process, poll};
+use support::{Dir, Process, binary, poll};
 
 use super::{Column, SETTLING, backend};
 use crate::clients::{DNS_PORT, Dns, HTTP_PORT, Http, address};
@@ -48,6 +49,15 @@ const FAULTS: [(&str, Fault); 5] = [
     ("is down for 3 s of every 6", Fault::Flapping),
 ];
 
+/// A client's way to choose among the addresses of an answer.
+#[derive(Clone, Copy)]
+enum Choice {
+    /// It takes the first, as most programs do.
+    First,
+    /// It takes turns and ignores the order, as a proxy does.
+    InTurn,
+}
+
 /// The outcome of one lookup and the request that followed it.
 struct Call {
     /// The time since the fault began.
@@ -64,17 +74,34 @@ pub fn failed_calls(programs: &[Program], length: Duration) -> Vec<Column> {
         return vec![Column::new(); programs.len()];
     }
 
-    let start_clusters =
-        |program| FAULTS.map(|(label, fault)| (label, fault, Cluster::start(program)));
+    let start_clusters = |program: &Program| {
+        let is_this_build = matches!(program, Program::Rumord(path) if path == binary::path());
+        FAULTS.map(|(label, fault)| {
+            let omitting =
+                is_this_build.then(|| Cluster::start(program, " --mark-faulty-link omit"));
+            (label, fault, Cluster::start(program, ""), omitting)
+        })
+    };
     let clusters = Vec::from_iter(programs.iter().map(start_clusters));
     thread::sleep(2 * SETTLING);
 
     eprintln!("impairing links for {length:?}");
     thread::scope(|scope| {
         let threads = Vec::from_iter(clusters.iter().map(|per_fault| {
-            per_fault.each_ref().map(|(label, fault, cluster)| {
-                scope.spawn(move || rows(label, &cluster.measure(*fault, length)))
-            })
+            per_fault
+                .each_ref()
+                .map(|(label, fault, default, omitting)| {
+                    let omitting = omitting.as_ref().map(|cluster| {
+                        scope.spawn(move || cluster.measure(*fault, length, [Choice::InTurn]))
+                    });
+                    scope.spawn(move || {
+                        let calls =
+                            default.measure(*fault, length, [Choice::First, Choice::InTurn]);
+                        let omitted =
+                            omitting.map(|thread| thread.join().expect("the measurement succeeds"));
+                        rows(label, &calls, omitted.as_ref().map(|[calls]| &calls[..]))
+                    })
+                })
         }));
         let columns = threads.into_iter().map(|per_fault| {
             let results = per_fault.map(|thread| thread.join().expect("the measurement succeeds"));
@@ -85,26 +112,39 @@ pub fn failed_calls(programs: &[Program], length: Duration) -> Vec<Column> {
 }
 
 /// The table rows for one fault.
-fn rows(fault: &str, calls: &[Call]) -> Column {
-    let failed = calls.iter().filter(|call| call.has_failed).count();
-    let percentage = 100.0 * failed as f64 / calls.len() as f64;
-
-    // The host counts as avoided only if no answer in the second half of the run contains it.
-    let last_offer = calls.iter().rposition(|call| call.was_faulty_offered);
-    let avoided_from = last_offer.map_or(0, |index| index + 1);
-    let avoided = if avoided_from <= calls.len() / 2 {
-        format!("{:.0}", calls[avoided_from].at.as_secs_f64())
-    } else {
-        "never".into()
-    };
-
+fn rows(fault: &str, [first, in_turn]: &[Vec<Call>; 2], omitted: Option<&[Call]>) -> Column {
+    let with_omit = |figure: fn(&[Call]) -> String| omitted.map_or("-".into(), figure);
     vec![
         (
-            format!("Failed calls while a host's link {fault}"),
-            format!("{failed} of {} ({percentage:.1} %)", calls.len()),
+            format!("Failed calls to the first address while a host's link {fault}"),
+            failures(first),
         ),
-        ("That host is avoided after, s".into(), avoided),
+        (
+            "The same for a client that takes turns".into(),
+            failures(in_turn),
+        ),
+        ("The same with omit".into(), with_omit(failures)),
+        (
+            "That host is then left out after, s".into(),
+            with_omit(omission_time),
+        ),
     ]
+}
+
+fn failures(calls: &[Call]) -> String {
+    let failed = calls.iter().filter(|call| call.has_failed).count();
+    let percentage = 100.0 * failed as f64 / calls.len() as f64;
+    format!("{failed} of {} ({percentage:.1} %)", calls.len())
+}
+
+/// The host counts as left out only if no answer in the second half of the run contains it.
+fn omission_time(calls: &[Call]) -> String {
+    let last_offer = calls.iter().rposition(|call| call.was_faulty_offered);
+    let omitted_from = last_offer.map_or(0, |index| index + 1);
+    match omitted_from <= calls.len() / 2 {
+        true => format!("{:.0}", calls[omitted_from].at.as_secs_f64()),
+        false => "never".into(),
+    }
 }
 
 /// The hosts on which one program meets one fault.
@@ -116,13 +156,15 @@ struct Cluster {
 }
 
 impl Cluster {
-    fn start(program: &Program) -> Self {
+    fn start(program: &Program, flags: &str) -> Self {
         let lab = Lab::new(HOSTS);
         let dir = Dir::within("/dev/shm");
 
         let mut processes = Vec::new();
         for (index, host) in lab.hosts.iter().enumerate() {
-            processes.extend(host.inside(|| [start_agent(program, index, &dir), start_web(index)]));
+            processes.extend(
+                host.inside(|| [start_agent(program, flags, index, &dir), start_web(index)]),
+            );
         }
 
         lab.hosts[CALLER].inside(|| {
@@ -135,11 +177,20 @@ impl Cluster {
         }
     }
 
-    fn measure(&self, fault: Fault, length: Duration) -> Vec<Call> {
+    fn measure<const N: usize>(
+        &self,
+        fault: Fault,
+        length: Duration,
+        clients: [Choice; N],
+    ) -> [Vec<Call>; N] {
         let start = Instant::now();
         thread::scope(|scope| {
             scope.spawn(|| self.impair(fault, start, length));
-            self.lab.hosts[CALLER].inside(|| call_steadily(start, length))
+            let caller = &self.lab.hosts[CALLER];
+            let threads = clients.map(|choice| {
+                scope.spawn(move || caller.inside(|| call_steadily(choice, start, length)))
+            });
+            threads.map(|thread| thread.join().expect("the calls end"))
         })
     }
 
@@ -183,7 +234,7 @@ fn host_ip(index: usize) -> IpAddr {
 }
 
 /// Starts the agent of the host that this thread is in, and waits until it has joined.
-fn start_agent(program: &Program, index: usize, dir: &Dir) -> Process {
+fn start_agent(program: &Program, flags: &str, index: usize, dir: &Dir) -> Process {
     let ip = host_ip(index);
     let identity = match program {
         Program::Rumord(_) => format!(
@@ -202,7 +253,7 @@ fn start_agent(program: &Program, index: usize, dir: &Dir) -> Process {
         _ => format!(" --join {}", host_ip(0)),
     };
 
-    let arguments = format!("agent --data-dir n{index} {identity}{role}");
+    let arguments = format!("agent --data-dir n{index} {identity}{role}{flags}");
     let mut command = program.command(NORMAL_PRIORITY);
     command.current_dir(dir).args(arguments.split(' '));
     let agent = Process::spawn(
@@ -231,9 +282,9 @@ fn start_web(index: usize) -> Process {
     server
 }
 
-/// Looks the service up before each call, and takes turns among its addresses. Each call has a new
+/// Looks the service up before each call. Each call has a new
 /// connection, and is not retried.
-fn call_steadily(start: Instant, length: Duration) -> Vec<Call> {
+fn call_steadily(choice: Choice, start: Instant, length: Duration) -> Vec<Call> {
     let resolver = Dns::new(LOCAL_AGENT, "web");
     let times = (0..).map(|number| number * CALL_INTERVAL);
 
@@ -242,10 +293,16 @@ fn call_steadily(start: Instant, length: Duration) -> Vec<Call> {
         for (number, at) in times.take_while(|&at| at < length).enumerate() {
             thread::sleep(at.saturating_sub(start.elapsed()));
             let mut offered = resolver.addresses();
-            offered.sort_unstable();
+            let position = match choice {
+                Choice::First => 0,
+                Choice::InTurn => {
+                    offered.sort_unstable();
+                    number % offered.len().max(1)
+                }
+            };
 
             calls.push(scope.spawn(move || {
-                let chosen = offered.get(number % offered.len().max(1));
+                let chosen = offered.get(position);
                 Call {
                     at,
                     was_faulty_offered: offered.iter().any(|&ip| ip == host_ip(FAULTY)),

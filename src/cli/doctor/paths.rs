@@ -5,7 +5,7 @@ use super::causes::{Fault, Role, Subject};
 use super::facts::Facts;
 use super::report::Check;
 use crate::api::{Finding, FindingKind, Path};
-use crate::member::Attribute;
+use crate::member::{Attribute, LinkMark};
 
 pub(super) const NAT_REMEDY: &str =
     "behind NAT, a member needs --advertise with its outside address";
@@ -91,7 +91,7 @@ fn check_path(path: &Path, facts: &Facts) -> Vec<Check> {
 /// Reports the mark of a member whose path has failed a test, because loss fails tests at random.
 fn faulty_link(path: &Path, facts: &Facts) -> Option<Check> {
     let attributes = &facts.member(&path.member)?.attributes;
-    let fault = attributes.get(Attribute::LinkFault.key())?;
+    let fault = LinkMark::parse(attributes.get(Attribute::LinkFault.key())?).fault;
 
     let detail = format!("its link {}", link_fault(fault));
     let remedy = "check that host's network card, cable and switch port";

@@ -68,10 +68,9 @@ impl Group {
     fn new(mut instances: Vec<Instance>) -> Option<Self> {
         let name = instances.first()?.service.to_string();
         let healthy = instances.iter().filter(|one| one.routable).count();
-        let is_last_resort = |one: &Instance| healthy == 0 && one.is_last_resort();
-        let last_resort = instances.iter().filter(|one| is_last_resort(one)).count();
+        let last_resort = instances.iter().filter(|one| one.last_resort).count();
 
-        instances.sort_by_cached_key(|one| Reverse((is_last_resort(one), one.rank)));
+        instances.sort_by_cached_key(|one| Reverse((one.last_resort, one.rank)));
         let worst = instances.first()?;
         let status = match (healthy, worst.severity()) {
             (0, _) => Status::Down,
@@ -140,19 +139,16 @@ pub(in crate::cli) mod tests {
     }
 
     #[test]
-    fn a_last_resort_explains_a_service_only_if_no_instance_is_healthy() {
-        for (health, expected) in [
-            ("critical", (1, "n1: offered")),
-            ("passing", (0, "n1: dead")),
-        ] {
-            let in_doubt = Instance {
-                doubt: Some(Instance::UNREACHABLE.into()),
-                ..instance("db", "db-2", "critical", "offered")
-            };
-            let dead = instance("db", "db-1", "critical", "dead");
-            let groups = Group::all([dead, in_doubt, instance("db", "db-3", health, "")]);
-            assert_eq!((groups[0].last_resort, &*groups[0].reason), expected);
-        }
+    fn a_last_resort_explains_its_service() {
+        let offered = Instance {
+            last_resort: true,
+            ..instance("db", "db-2", "critical", "offered")
+        };
+        let groups = Group::all([instance("db", "db-1", "critical", "dead"), offered]);
+        assert_eq!(
+            (groups[0].last_resort, &*groups[0].reason),
+            (1, "n1: offered")
+        );
     }
 
     #[test]

@@ -198,7 +198,10 @@ impl Directory {
             },
             doubt: doubt.cloned(),
             link_fault: member.link_fault().map(str::to_owned),
-            is_marked: member.link_fault().is_some() && !self.ignores_marks,
+            mark: member
+                .link_mark()
+                .filter(|_| !self.ignores_marks)
+                .map(|mark| mark.effect),
         }
     }
 

@@ -13,9 +13,10 @@ use std::net::IpAddr;
 
 use super::directory::{Directory, Row};
 use super::{View, address};
-use crate::discovery::{self, Candidate, Decision, Doubt, Knowledge, Policy, Tier};
+use crate::discovery::{self, Candidate, Decision, Doubt, Knowledge, Policy, Tier, Verdict};
 use crate::member::{
-    Availability, Check, Distance, Health, IndexedInstance, InstanceRef, NameHash, Status,
+    Availability, Check, Distance, Health, IndexedInstance, InstanceRef, MarkEffect, NameHash,
+    Status,
 };
 use crate::node::MemberView;
 
@@ -251,8 +252,8 @@ impl Candidate for Instance<'_> {
 
     fn weight(&self) -> u16 {
         match self.check_health() {
-            Health::Passing => self.service().weight,
-            Health::Warning | Health::Critical => self.service().warning_weight,
+            Health::Warning => self.service().warning_weight,
+            Health::Passing | Health::Critical => self.service().weight,
         }
     }
 
@@ -260,8 +261,8 @@ impl Candidate for Instance<'_> {
         self.host.row.distance
     }
 
-    fn is_marked(&self) -> bool {
-        self.host.row.standing.is_marked
+    fn mark(&self) -> Option<MarkEffect> {
+        self.host.row.standing.mark
     }
 
     fn tags(&self) -> BTreeSet<&str> {
@@ -304,13 +305,13 @@ impl<'a> Instance<'a> {
         }
     }
 
-    /// The cause of a state other than passing.
-    pub(crate) fn reason(&self) -> String {
+    /// The cause of a state other than passing, given the instance's `verdict` in a lookup.
+    pub(crate) fn reason(&self, verdict: Verdict) -> String {
         match self.host.status {
             _ if self.check_health() > self.host.health() => self.indexed.reason(),
             _ if self.host.is_in_maintenance() => "the member is in maintenance".into(),
             Status::Alive => String::new(),
-            Status::Dead if self.is_last_resort() => {
+            Status::Dead if verdict == Verdict::LastResort => {
                 format!(
                     "the member is dead; offered as a last resort, {}",
                     self.evidence()
@@ -323,15 +324,10 @@ impl<'a> Instance<'a> {
         }
     }
 
-    /// Whether its member is in doubt, and lookups offer it for lack of others.
-    pub(crate) fn is_last_resort(&self) -> bool {
-        self.tier() == Some(Tier::InDoubt)
-    }
-
     /// The reason why a last resort may be running.
     fn evidence(&self) -> &'static str {
         match self.indexed.socket_address(self.host.ip) {
-            Some(_) => "because most members are unreachable but its host accepts connections",
+            Some(_) => "because most members are unreachable but it accepts connections",
             None => "because most members are unreachable and its address cannot be tried",
         }
     }

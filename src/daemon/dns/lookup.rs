@@ -19,6 +19,8 @@ use crate::member::{Nearby, Tags};
 
 /// The protocol label that matches every instance, whatever its tags.
 const TCP: &str = "tcp";
+/// The priority of an SRV record. That of an instance behind a faulty link is one worse.
+const PRIORITY: u16 = 1;
 
 /// The result of a lookup.
 #[derive(Debug, PartialEq, Eq)]
@@ -48,10 +50,13 @@ impl Found {
 pub(super) enum Entry {
     Found(Found),
     /// The host names of a service without IP addresses. One of them becomes its CNAME.
-    Aliases(Vec<DnsName>),
-    /// The addresses and host names of a service with both. A CNAME cannot accompany addresses.
-    Mixed(Vec<Data>, Vec<DnsName>),
+    Aliases(Vec<DnsName>, Demoted),
+    /// The addresses of a service, and the host names whose addresses join them. A CNAME cannot accompany addresses.
+    Mixed(Vec<Data>, Vec<DnsName>, Demoted),
 }
+
+/// The addresses and aliases that only instances behind a faulty link have. They come last.
+pub(super) type Demoted = HashSet<Data>;
 
 /// One record's data.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -60,6 +65,7 @@ pub(super) enum Data {
     Address(IpAddr),
     /// SRV, with the known addresses of its target.
     Service {
+        priority: u16,
         port: u16,
         weight: u16,
         host: DnsName,
@@ -146,6 +152,7 @@ pub(super) fn look_up(cx: Context<'_>, catalog: Catalog<'_>, name: &DnsName, kin
         Target::Host(ip) | Target::Member(ip, _) => addresses([ip].into_iter(), kind),
         Target::Agent(port, ips) | Target::AgentPort(port, ips) if kind == Rtype::SRV => {
             let record = zone.host_name(CONSUL, SERVICE).map(|host| Data::Service {
+                priority: PRIORITY,
                 port,
                 weight: 1,
                 host,
@@ -239,19 +246,32 @@ fn service_entry(
 
     let mut ips = Vec::new();
     let mut aliases = Vec::new();
-    for (_, location) in located {
+    let mut demoted = Demoted::new();
+    // The marked instances come last, so the others have been seen by then.
+    for (one, location) in located {
         match location {
-            Location::Member(ip) | Location::Ip(ip) => ips.push(ip),
-            Location::Name(name) => aliases.push(name),
+            Location::Member(ip) | Location::Ip(ip) => {
+                demoted
+                    .extend((one.is_marked() && !ips.contains(&ip)).then_some(Data::Address(ip)));
+                ips.push(ip);
+            }
+            Location::Name(name) => {
+                demoted.extend(
+                    (one.is_marked() && !aliases.contains(&name))
+                        .then(|| Data::Alias(name.clone())),
+                );
+                aliases.push(name);
+            }
         }
     }
 
     match kind {
-        Rtype::A | Rtype::AAAA | Rtype::CNAME if ips.is_empty() => Entry::Aliases(aliases),
-        Rtype::A | Rtype::AAAA if aliases.iter().any(|name| zone.contains(name)) => {
-            Entry::Mixed(addresses(ips.into_iter(), kind), aliases)
+        Rtype::A | Rtype::AAAA | Rtype::CNAME if ips.is_empty() => Entry::Aliases(aliases, demoted),
+        Rtype::A | Rtype::AAAA => {
+            aliases.retain(|name| zone.contains(name));
+            Entry::Mixed(addresses(ips.into_iter(), kind), aliases, demoted)
         }
-        _ => Entry::Found(Found::of(addresses(ips.into_iter(), kind))),
+        _ => Entry::Found(Found::NoData),
     }
 }
 
@@ -278,6 +298,7 @@ fn srv_record(zone: &Zone, one: &Instance<'_>, location: Location) -> Option<Dat
         Location::Name(name) => (name, Vec::new()),
     };
     Some(Data::Service {
+        priority: PRIORITY + u16::from(one.is_marked()),
         port: one.service().port,
         weight: one.weight(),
         host,

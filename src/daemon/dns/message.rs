@@ -176,8 +176,12 @@ fn rdata((zone, serial): (&Zone, u32), data: &Data) -> Option<Rdata> {
     Some(match data {
         Data::Address(ip) => address(*ip),
         Data::Service {
-            port, weight, host, ..
-        } => Srv::new(1, *weight, *port, host.clone()).into(),
+            priority,
+            port,
+            weight,
+            host,
+            ..
+        } => Srv::new(*priority, *weight, *port, host.clone()).into(),
         Data::Alias(name) => Cname::new(name.clone()).into(),
         Data::Pointer(name) => Ptr::new(name.clone()).into(),
         Data::Text(text) => Txt::<Vec<u8>>::build_from_slice(text.as_bytes())

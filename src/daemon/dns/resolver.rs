@@ -10,7 +10,7 @@ use rand::seq::SliceRandom;
 
 use super::cluster_label;
 use super::context::Context;
-use super::lookup::{Data, Entry, Found, look_up};
+use super::lookup::{Data, Demoted, Entry, Found, look_up};
 use super::zone::{DnsName, Zone};
 use crate::daemon::catalog::Catalog;
 
@@ -94,13 +94,23 @@ struct Resolver<'a> {
 
 impl Resolver<'_> {
     fn resolve(&mut self, name: &DnsName, kind: Rtype) -> Found {
-        let mut data = match look_up(self.cx, self.catalog, name, kind) {
-            Entry::Found(Found::Data(data)) => data,
+        let (mut data, demoted) = match look_up(self.cx, self.catalog, name, kind) {
+            Entry::Found(Found::Data(data)) => (data, Demoted::new()),
             Entry::Found(other) => return other,
-            Entry::Aliases(names) => return Found::of(self.choose_alias(names, kind)),
-            Entry::Mixed(data, names) => self.with_addresses_of(data, names, kind),
+            Entry::Aliases(names, demoted) => {
+                return Found::of(self.choose_alias(names, &demoted, kind));
+            }
+            Entry::Mixed(data, names, demoted) if names.is_empty() => (data, demoted),
+            Entry::Mixed(data, names, mut demoted) => (
+                self.with_addresses_of(data, names, &mut demoted, kind),
+                demoted,
+            ),
         };
         data.shuffle(&mut self.rng);
+        data.sort_by_key(|record| match record {
+            Data::Service { priority, .. } => *priority,
+            other => demoted.contains(other).into(),
+        });
         for record in &mut data {
             if let Data::Service { host, ips, .. } = record
                 && ips.is_empty()
@@ -113,8 +123,14 @@ impl Resolver<'_> {
     }
 
     /// A random one of `names` with its records. A name without records is the last resort.
-    fn choose_alias(&mut self, mut names: Vec<DnsName>, kind: Rtype) -> Vec<Data> {
+    fn choose_alias(
+        &mut self,
+        mut names: Vec<DnsName>,
+        demoted: &Demoted,
+        kind: Rtype,
+    ) -> Vec<Data> {
         names.shuffle(&mut self.rng);
+        names.sort_by_cached_key(|name| demoted.contains(&Data::Alias(name.clone())));
         let mut chosen = Vec::new();
         for name in names {
             if let Some(records) = self.follow(&name, kind) {
@@ -131,11 +147,16 @@ impl Resolver<'_> {
         &mut self,
         mut data: Vec<Data>,
         mut names: Vec<DnsName>,
+        demoted: &mut Demoted,
         kind: Rtype,
     ) -> Vec<Data> {
         names.shuffle(&mut self.rng);
-        for name in &names {
-            data.extend(self.addresses(name, kind).into_iter().map(Data::Address));
+        for name in names {
+            let records = self.addresses(&name, kind).into_iter().map(Data::Address);
+            if demoted.contains(&Data::Alias(name)) {
+                demoted.extend(records.clone());
+            }
+            data.extend(records);
         }
         let mut seen = HashSet::new();
         data.retain(|record| seen.insert(record.clone()));

@@ -76,14 +76,18 @@ impl Response {
 
     /// The data of all answers as text, sorted.
     fn texts(&self) -> Vec<String> {
+        let mut texts = self.texts_in_order();
+        texts.sort();
+        texts
+    }
+
+    fn texts_in_order(&self) -> Vec<String> {
         let text = |record: ParsedRecord<'_, Vec<u8>>| {
             assert_eq!(record.ttl().as_secs(), 0);
             let record = record.into_any_record::<AllRecordData<_, ParsedName<_>>>();
             record.expect("readable").data().to_string()
         };
-        let mut texts: Vec<_> = self.records().into_iter().map(text).collect();
-        texts.sort();
-        texts
+        self.records().into_iter().map(text).collect()
     }
 
     /// Names and addresses in the additional section.

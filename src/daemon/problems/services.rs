@@ -9,7 +9,7 @@ use crate::api::{Finding, FindingKind as Kind};
 use crate::daemon::catalog::table::{Instance, Rank, ServiceTable, routable};
 use crate::daemon::json::timestamp;
 use crate::daemon::telemetry::incidents::Incidents;
-use crate::discovery::{Policy, Tier};
+use crate::discovery::{Policy, Tier, Verdict};
 use crate::member::{Health, NodeName};
 use crate::node::Loss;
 
@@ -100,15 +100,15 @@ pub(in crate::daemon) fn flapping(
 /// A listed service without a healthy instance is down, even if that was planned.
 fn of_service(table: ServiceTable<'_>, name: &str, incidents: &Incidents) -> Option<Finding> {
     let all = Vec::from_iter(table.instances(name));
-    let mut failing = Vec::from_iter(
-        all.iter()
-            .filter(|instance| instance.health() != Health::Passing),
-    );
-    let service = failing.first()?.indexed.name();
+    let mut failing = table
+        .decide(all.iter().copied(), Policy::default())
+        .verdicts;
+    failing.retain(|(instance, _)| instance.health() != Health::Passing);
+    let service = failing.first()?.0.indexed.name();
 
     // An isolated node does not know the health of other members' instances.
     let is_known = !all.iter().any(Instance::is_out_of_sight);
-    failing.retain(|instance| !instance.is_out_of_sight());
+    failing.retain(|(instance, _)| !instance.is_out_of_sight());
 
     let healthy = routable(all.iter().copied()).len();
     let (kind, title) = if healthy == 0 && is_known {
@@ -117,7 +117,7 @@ fn of_service(table: ServiceTable<'_>, name: &str, incidents: &Incidents) -> Opt
             format!("{service} has no healthy instance"),
         )
     } else {
-        failing.retain(|instance| {
+        failing.retain(|(instance, _)| {
             instance.rank() != Rank::Drained
                 && !Plans::of(instance.host.member, incidents).explain(Symptom::FailingChecks)
         });
@@ -129,21 +129,23 @@ fn of_service(table: ServiceTable<'_>, name: &str, incidents: &Incidents) -> Opt
     };
 
     // The reason of a last resort tells the operator that the service still gets traffic.
-    let worst = failing
+    let (worst, verdict) = failing
         .iter()
         .rev()
-        .max_by_key(|instance| (healthy == 0 && instance.is_last_resort(), instance.rank()))?;
+        .max_by_key(|(instance, verdict)| (*verdict == Verdict::LastResort, instance.rank()))?;
     let id = worst.indexed.id();
     let member = &worst.host.member.name;
     let detail = format!(
         "{healthy} of {} healthy; {id} on {member}: {}",
         all.len(),
-        brief(&worst.reason(), id)
+        brief(&worst.reason(*verdict), id)
     );
     let finding = Finding::new(kind, title, detail, "see `rumord service list`").about(member);
 
     // An outage follows from the death of members only if all of these are dead.
-    let hosts = failing.iter().map(|instance| &instance.host.member.name);
+    let hosts = failing
+        .iter()
+        .map(|(instance, _)| &instance.host.member.name);
     let other_hosts =
         BTreeSet::from_iter(hosts.filter(|host| kind == Kind::ServiceDown && *host != member));
     Some(Finding {

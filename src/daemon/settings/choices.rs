@@ -32,6 +32,18 @@ choice! {
 }
 
 choice! {
+    /// The reaction to a fault of the member's own link.
+    LinkMarking {
+        /// Mark the member, so that its instances come last.
+        On = "on",
+        /// Mark the member, so that its instances are left out if others can replace them.
+        Omit = "omit",
+        /// Only list the problem.
+        Off = "off",
+    }
+}
+
+choice! {
     /// Gossip encryption mode. It has no effect without keys.
     Sealing {
         /// Send plaintext; accept both encrypted and plaintext messages.

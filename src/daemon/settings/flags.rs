@@ -97,7 +97,7 @@ fn arg(key: &'static Key) -> Arg {
         .value_hint(value_hint(key));
     match key.kind {
         // A switch without a value means "on".
-        Kind::Choice(["on", "off"]) => arg.num_args(0..=1).default_missing_value("on"),
+        Kind::Choice(["on", ..]) => arg.num_args(0..=1).default_missing_value("on"),
         _ => arg,
     }
 }

@@ -12,7 +12,7 @@ use crate::member::NodeName;
 pub(super) use crate::time::write_duration;
 use crate::value::{self, Choice, InvalidValue, normalize_word};
 
-use super::choices::{HttpWrites, LogFormat, Profile, Sealing, TlsClientAuth};
+use super::choices::{HttpWrites, LinkMarking, LogFormat, Profile, Sealing, TlsClientAuth};
 use super::security::HttpReads;
 
 /// A value that can be parsed from a flag, variable or file.
@@ -95,7 +95,7 @@ macro_rules! choices {
         }
     )+};
 }
-choices!(Profile HttpWrites LogFormat Sealing TlsClientAuth HttpReads);
+choices!(Profile HttpWrites LinkMarking LogFormat Sealing TlsClientAuth HttpReads);
 
 /// Validates and normalises a log filter: comma-separated `LEVEL` or `TARGET=LEVEL` directives.
 ///

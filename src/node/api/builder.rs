@@ -173,9 +173,17 @@ impl Builder {
     }
 
     /// Sets whether the node marks itself while its network link loses packets or keeps dropping out. Lookups
-    /// on other members then prefer other instances. It is on by default.
+    /// on other members then list its instances last. It is on by default.
     pub fn mark_faulty_link(mut self, enabled: bool) -> Self {
         self.options.mark_faulty_link = enabled;
+        self
+    }
+
+    /// Sets whether lookups leave out this node's instances while its link is [marked](Self::mark_faulty_link), if
+    /// enough others have the same tags and meta. It suits interchangeable instances behind a proxy, which ignores
+    /// the order. It is off by default, because it would hide a primary that registers like its standby.
+    pub fn omit_when_marked(mut self, enabled: bool) -> Self {
+        self.options.omit_when_marked = enabled;
         self
     }
 

@@ -13,7 +13,7 @@ use tower::discover::Change;
 use super::followed::FollowedService;
 use super::handle::Node;
 use crate::member::{Generation, NodeName, keyed_hash};
-use crate::node::snapshot::instances::DiscoveredInstance;
+use crate::node::snapshot::instances::{DiscoveredInstance, preferred};
 use crate::node::snapshot::selection::Selection;
 use crate::node::snapshot::tracker::Tracker;
 
@@ -32,7 +32,8 @@ pub struct Endpoint {
 /// Needs the feature `tower`.
 ///
 /// The key is the member's name, followed by a hash for an instance with an ID of its own.
-/// Instances with a critical check, a host name or no port are left out.
+/// Instances with a critical check, a host name or no port are left out. So are those behind a faulty link, while
+/// there are others.
 ///
 /// An endpoint is removed when its member becomes suspect, dies, leaves, enters maintenance or
 /// deregisters the service. It is reinserted when its address or generation changes. If all
@@ -111,7 +112,16 @@ impl Endpoint {
             };
             Some((key(found)?, endpoint))
         };
-        instances.into_iter().filter_map(entry).collect()
+        let usable = Vec::from_iter(
+            instances
+                .into_iter()
+                .filter(|found| found.address().is_some()),
+        );
+        preferred(&usable)
+            .iter()
+            .copied()
+            .filter_map(entry)
+            .collect()
     }
 }
 

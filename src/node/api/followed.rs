@@ -9,7 +9,7 @@ use tokio::sync::watch;
 use super::handle::Node;
 use crate::member::NodeName;
 use crate::node::error::Stopped;
-use crate::node::snapshot::instances::DiscoveredInstance;
+use crate::node::snapshot::instances::{DiscoveredInstance, preferred};
 use crate::node::snapshot::selection::Selection;
 use crate::node::snapshot::tracker::{Coverage, Observation, Tracker};
 
@@ -62,13 +62,13 @@ struct Shared {
 #[derive(Clone, Default, PartialEq, Debug)]
 struct List {
     instances: Arc<[Arc<DiscoveredInstance>]>,
-    /// The sum of the weights up to and including each instance.
+    /// The sum of the weights up to and including each of the [`preferred`] instances.
     cumulative_weights: Vec<u64>,
     stale_reason: Option<String>,
 }
 
 impl FollowedService {
-    /// The latest list, sorted by member. Never blocks.
+    /// The latest list, sorted by member, except that instances behind a faulty link come last. Never blocks.
     #[must_use]
     pub fn instances(&self) -> Arc<[Arc<DiscoveredInstance>]> {
         Arc::clone(&self.shared.list.load().instances)
@@ -77,7 +77,8 @@ impl FollowedService {
     /// Picks an instance for one request, or returns `None` if there is none. Never blocks or allocates.
     ///
     /// Each instance's share of the picks follows its [weight](DiscoveredInstance::weight). If all weights
-    /// are 0, the shares are equal.
+    /// are 0, the shares are equal. An instance behind a [faulty link](DiscoveredInstance::has_faulty_link) gets none
+    /// while there is another.
     #[must_use]
     pub fn pick(&self) -> Option<Arc<DiscoveredInstance>> {
         let list = self.shared.list.load();
@@ -104,12 +105,11 @@ impl FollowedService {
         let list = self.shared.list.load();
         let is_new =
             |found: &&Arc<DiscoveredInstance>| !tried.iter().any(|old| is_same_target(old, found));
-        let left = Vec::from_iter(list.instances.iter().filter(is_new));
+        let left = Vec::from_iter(list.instances.iter().filter(is_new).cloned());
 
-        let sums = cumulative_weights(left.iter().map(|found| found.weight()));
+        let sums = cumulative_weights(preferred(&left).iter().map(|found| found.weight()));
         let point = next_point(&self.shared.retry_position, *sums.last()?);
-        left.get(sums.partition_point(|&sum| sum <= point))
-            .map(|&found| Arc::clone(found))
+        left.get(sums.partition_point(|&sum| sum <= point)).cloned()
     }
 
     /// Whether the list reflects the whole cluster. If not, it is still the best one to use.
@@ -193,11 +193,11 @@ impl Feed {
             false => self.tracker.offers_doubtful().then_some(IN_DOUBT),
         };
 
+        let instances: Arc<[_]> = instances.into_iter().map(Arc::new).collect();
+        let weights = preferred(&instances).iter().map(|found| found.weight());
         self.publish(List {
-            cumulative_weights: cumulative_weights(
-                instances.iter().map(DiscoveredInstance::weight),
-            ),
-            instances: instances.into_iter().map(Arc::new).collect(),
+            cumulative_weights: cumulative_weights(weights),
+            instances,
             stale_reason: stale_reason.map(Into::into),
         });
     }
@@ -326,5 +326,57 @@ impl Node {
     pub(crate) async fn last_until_exit(&self) {
         // A node that has already stopped has no usable table.
         let _ = self.submit(|driver| driver.last_until_exit()).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+    use crate::discovery::Tier;
+    use crate::member::{Distance, Generation, Health, MarkEffect, ServiceInstance};
+    use crate::node::snapshot::instances::KnownInstance;
+
+    /// Follows one instance on each of the `members`, of which the first is marked.
+    fn follow(members: &[&str]) -> FollowedService {
+        let known = |(position, member): (usize, &&str)| KnownInstance {
+            found: DiscoveredInstance {
+                member: member.parse().unwrap(),
+                member_ip: [192, 0, 2, 1].into(),
+                generation: Generation(1),
+                instance: ServiceInstance::new("web", 80),
+                health: Health::Passing,
+                has_faulty_link: position == 0,
+            },
+            tier: Tier::Confirmed,
+            distance: Distance::SameZone,
+            mark: (position == 0).then_some(MarkEffect::Demote),
+        };
+        let mut feed = Feed::new(&Selection::all().with_service("web"), 1);
+        feed.update(Observation {
+            candidates: members.iter().enumerate().map(known).collect(),
+            coverage: Coverage::All,
+        });
+        feed.handle()
+    }
+
+    #[test]
+    fn a_marked_instance_is_picked_only_if_no_other_is_left() {
+        let web = follow(&["n1", "n2", "n3"]);
+        let picked = BTreeSet::from_iter((0..20).map(|_| web.pick().unwrap().member.to_string()));
+        assert!(picked.iter().eq(["n2", "n3"]));
+        #[cfg(feature = "tower")]
+        assert_eq!(
+            crate::node::Endpoint::keyed(web.instances().iter().map(AsRef::as_ref)).len(),
+            2
+        );
+
+        let mut tried = Vec::new();
+        while let Some(next) = web.pick_except(&tried) {
+            tried.push(next);
+        }
+        assert_eq!((tried.len(), tried[2].member.as_str()), (3, "n1"));
+        assert_eq!(follow(&["n1"]).pick().unwrap().member.as_str(), "n1");
     }
 }

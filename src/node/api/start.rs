@@ -224,6 +224,7 @@ fn core(
         serves_queries: true,
         expects_scale_downs: options.expects_scale_downs,
         marks_faulty_link: options.mark_faulty_link,
+        omits_when_marked: options.omit_when_marked,
     };
     let config = options.config.clone();
     let mut effects = Effects::new();

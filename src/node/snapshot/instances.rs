@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
+use std::ops::Deref;
 use std::sync::Arc;
 
 use super::selection::Selection;
@@ -9,8 +10,8 @@ use super::service_cache::ServiceCache;
 use super::{MemberView, Snapshot, position};
 use crate::discovery::{Candidate, Decision, Knowledge, MemberState, Policy, Tier, decide};
 use crate::member::{
-    Attribute, Distance, Generation, Health, IndexedInstance, Metadata, NodeName, ServiceInstance,
-    ServiceSet, Site, Tags,
+    Distance, Generation, Health, IndexedInstance, LinkMark, MarkEffect, Metadata, NodeName,
+    ServiceInstance, ServiceSet, Site, Tags,
 };
 
 /// A service instance and the member that runs it.
@@ -27,6 +28,8 @@ pub struct DiscoveredInstance {
     pub instance: ServiceInstance,
     /// The worst state of its checks and its member's node checks.
     pub health: Health,
+    /// Whether its member has marked its link as faulty. Such instances come last in a list.
+    pub has_faulty_link: bool,
 }
 
 impl DiscoveredInstance {
@@ -40,8 +43,8 @@ impl DiscoveredInstance {
     #[must_use]
     pub fn weight(&self) -> u16 {
         match self.health {
-            Health::Passing => self.instance.weight,
-            Health::Warning | Health::Critical => self.instance.warning_weight,
+            Health::Warning => self.instance.warning_weight,
+            Health::Passing | Health::Critical => self.instance.weight,
         }
     }
 }
@@ -52,8 +55,7 @@ pub(crate) struct KnownInstance {
     pub(crate) found: DiscoveredInstance,
     pub(crate) tier: Tier,
     pub(crate) distance: Distance,
-    /// Whether its member's link is faulty, and that of the member that asks is not.
-    pub(crate) is_marked: bool,
+    pub(crate) mark: Option<MarkEffect>,
 }
 
 impl Candidate for KnownInstance {
@@ -73,8 +75,8 @@ impl Candidate for KnownInstance {
         self.distance
     }
 
-    fn is_marked(&self) -> bool {
-        self.is_marked
+    fn mark(&self) -> Option<MarkEffect> {
+        self.mark
     }
 
     fn tags(&self) -> BTreeSet<&str> {
@@ -131,8 +133,7 @@ impl Selection {
             return Vec::new();
         };
 
-        let is_marked = |tags: &Tags| tags.contains_key(Attribute::LinkFault.key());
-        let ignores_marks = origin.is_some_and(is_marked);
+        let ignores_marks = origin.and_then(LinkMark::of).is_some();
         let site = origin.map(Site::of).unwrap_or_default();
 
         let mut candidates = Vec::new();
@@ -140,6 +141,7 @@ impl Selection {
             if provider.state.best_tier().is_none() || !self.has_tags(provider.tags) {
                 continue;
             }
+            let mark = LinkMark::of(provider.tags).filter(|_| !ignores_marks);
             for (instance, health) in (provider.serving)(name) {
                 let found = DiscoveredInstance {
                     member: provider.name.clone(),
@@ -147,13 +149,14 @@ impl Selection {
                     generation: provider.generation,
                     instance,
                     health,
+                    has_faulty_link: mark.is_some(),
                 };
                 let tier = provider.state.tier(found.address());
                 candidates.extend(tier.map(|tier| KnownInstance {
                     found,
                     tier,
                     distance: site.distance(Site::of(provider.tags)),
-                    is_marked: is_marked(provider.tags) && !ignores_marks,
+                    mark: mark.map(|mark| mark.effect),
                 }));
             }
         }
@@ -181,6 +184,15 @@ impl Selection {
     }
 }
 
+/// The start of a list from which a balancer chooses: the instances without a faulty link, if any of them takes traffic.
+pub(crate) fn preferred<T: Deref<Target = DiscoveredInstance>>(instances: &[T]) -> &[T] {
+    let unmarked = &instances[..instances.partition_point(|one| !one.has_faulty_link)];
+    match unmarked.iter().any(|one| one.weight() > 0) {
+        true => unmarked,
+        false => instances,
+    }
+}
+
 pub(super) fn offered(decision: Decision<KnownInstance>) -> Vec<DiscoveredInstance> {
     decision
         .into_offered()
@@ -190,9 +202,13 @@ pub(super) fn offered(decision: Decision<KnownInstance>) -> Vec<DiscoveredInstan
 }
 
 impl MemberView {
-    /// The [fault](Attribute::LinkFault) that the member has found in its link, if any.
+    pub(crate) fn link_mark(&self) -> Option<LinkMark<'_>> {
+        LinkMark::of(&self.metadata.as_deref()?.tags)
+    }
+
+    /// The fault that the member has found in its link, if any.
     pub(crate) fn link_fault(&self) -> Option<&str> {
-        self.metadata.as_deref()?.attribute(Attribute::LinkFault)
+        Some(self.link_mark()?.fault)
     }
 
     /// The member's state if this node has no doubts.
@@ -270,7 +286,7 @@ impl Snapshot {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::member::{Service, Status};
+    use crate::member::{Attribute, Service, Status};
     use crate::node::snapshot::tests::{empty, member};
 
     /// The members n1 and n2 in this node's zone, and n3 elsewhere. Those from `first` on offer `web`.
@@ -297,15 +313,14 @@ mod tests {
     }
 
     #[test]
-    fn a_mark_outweighs_distance_unless_this_node_is_marked_and_moves_no_key() {
+    fn a_marked_instance_comes_last_unless_this_node_is_marked_and_keeps_its_keys() {
         let web = Selection::all().with_service("web");
         let nearby = web.clone().nearby();
         for (first, marked, selection, expected) in [
-            ("n1", &["n2"][..], &web, &["n1", "n3"][..]),
+            ("n1", &["n2"][..], &web, &["n1", "n3", "n2"][..]),
             ("n1", &["n1"], &web, &["n1", "n2", "n3"]),
-            ("n2", &["n2"], &nearby, &["n3"]),
+            ("n2", &["n2"], &nearby, &["n3", "n2"]),
             ("n2", &["n1", "n2"], &nearby, &["n2"]),
-            ("n3", &["n3"], &web, &["n3"]),
         ] {
             let with_marks = snapshot(first, marked);
             let found = with_marks.instances(selection);

@@ -52,7 +52,7 @@ impl Tracker {
         self.tier >= Some(Tier::InDoubt)
     }
 
-    /// Returns the instances that should receive traffic after `observation`, sorted by member.
+    /// Returns the instances that should receive traffic after `observation`.
     pub(crate) fn update(&mut self, observation: Observation) -> Vec<DiscoveredInstance> {
         let Observation {
             candidates: observed,

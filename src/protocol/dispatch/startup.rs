@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use super::Subsystems;
+use crate::member::MarkEffect;
 use crate::member::MetadataError;
 use crate::protocol::command::MetadataChange;
 use crate::protocol::context::Context;
@@ -33,7 +34,11 @@ impl Subsystems {
             self.lifecycle.expect_scale_downs();
         }
         if startup.marks_faulty_link {
-            self.membership.enable_link_marks();
+            self.membership
+                .enable_link_marks(match startup.omits_when_marked {
+                    true => MarkEffect::Omit,
+                    false => MarkEffect::Demote,
+                });
         }
 
         self.lifecycle.set_join_list(cx, startup.join);

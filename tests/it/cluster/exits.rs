@@ -159,7 +159,9 @@ fn lose_both_peers(signal: Signal) -> (Agent, Vec<Agent>) {
 #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn the_survivor_of_two_exits_declares_them_dead_and_is_not_isolated() {
     let (survivor, _peers) = lose_both_peers(Signal::KILL);
-    let targets = survivor.wait_for_status("/v1/sd/prometheus", 200).json();
+    let targets = survivor
+        .wait_for_status("/v1/sd/prometheus?passing", 200)
+        .json();
     assert_eq!(targets.as_array().unwrap().len(), 1, "{targets:#}");
     poll("one owner", || (owners(&survivor) == 1).then_some(()));
     let readiness = survivor.wait_for_status("/readyz?verbose", 200).body;
@@ -171,9 +173,12 @@ fn the_survivor_of_two_exits_declares_them_dead_and_is_not_isolated() {
 #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn the_survivor_of_two_silent_peers_is_isolated() {
     let (survivor, _peers) = lose_both_peers(Signal::STOP);
-    survivor.wait_for_status("/v1/sd/prometheus", 503);
+    survivor.wait_for_status("/v1/sd/prometheus?passing", 503);
     // Further probes and connection attempts must not change that.
     std::thread::sleep(Duration::from_secs(6));
-    assert_eq!(survivor.get("/v1/sd/prometheus").unwrap().status, 503);
+    assert_eq!(
+        survivor.get("/v1/sd/prometheus?passing").unwrap().status,
+        503
+    );
     assert_eq!(owners(&survivor), 3);
 }

@@ -156,12 +156,12 @@ fn the_last_survivor_forgets_by_force_and_serves_discovery_again() {
     second.signal(Signal::STOP);
     third.signal(Signal::STOP);
     survivor.wait_for("both peers dead", |table| count(table, "dead") == 2);
-    survivor.wait_for_status("/v1/sd/prometheus", 503);
+    survivor.wait_for_status("/v1/sd/prometheus?passing", 503);
     assert!(refused(&survivor, &["n2"]).contains("--force"));
     for name in ["n2", "n3", "n3"] {
         done(&survivor, &[name, "--force"]);
     }
-    survivor.wait_for_status("/v1/sd/prometheus", 200);
+    survivor.wait_for_status("/v1/sd/prometheus?passing", 200);
     survivor.wait_for("no dead peer", |table| count(table, "dead") == 0);
     assert!(survivor.command(&["wait", "--converged"]).status.success());
     assert!(refused(&survivor, &["n1", "--force"]).contains("this node itself"));

@@ -105,7 +105,7 @@ fn a_failing_instance_leaves_discovery_on_other_members_and_returns() {
     fs::remove_file(&flag).unwrap();
     wait_for_states(&n2, "slow:critical web:critical web-5002:passing");
     assert!(run(&n2, "service list web --failing").contains("service:web: disk full"));
-    let targets = get(&n2, "/v1/sd/prometheus?tag=k8s.io/zone=a");
+    let targets = get(&n2, "/v1/sd/prometheus?passing&tag=k8s.io/zone=a");
     assert_eq!(targets.as_array().unwrap().len(), 1);
     assert_eq!(targets[0]["labels"]["__meta_rumord_service_id"], "web-5002");
     assert_eq!(
@@ -293,7 +293,7 @@ fn suspects_are_a_fallback_unless_the_setting_keeps_them() {
             member(table, "n1")["status"] == "suspect"
         });
         let count = |name| {
-            get(agent, &format!("/v1/sd/prometheus?service={name}"))
+            get(agent, &format!("/v1/sd/prometheus?passing&service={name}"))
                 .as_array()
                 .unwrap()
                 .len()

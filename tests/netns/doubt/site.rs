@@ -261,10 +261,12 @@ impl Site {
     }
 }
 
-fn agent_flags(number: usize) -> [String; 6] {
+fn agent_flags(number: usize) -> [String; 7] {
     let dns = format!("{}:53", v4(number));
     let seed = v4(1).to_string();
-    ["--http", HTTP, "--dns", &dns, "--join", &seed].map(String::from)
+    // The clients include proxies, whose recipes have this setting.
+    let marking = "--mark-faulty-link=omit";
+    ["--http", HTTP, "--dns", &dns, "--join", &seed, marking].map(String::from)
 }
 
 /// The rules that drop the gossip for which `condition` holds.

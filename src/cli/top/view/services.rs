@@ -145,7 +145,7 @@ pub(super) fn details(instance: &Instance) -> String {
     let traffic = match instance.routable {
         true if instance.avoided => "is avoided for its member's faulty link",
         true => "receives traffic",
-        false if instance.is_last_resort() => "receives traffic only as a last resort",
+        false if instance.last_resort => "receives traffic only as a last resort",
         false => "receives no traffic",
     };
     let mut text = format!("{id} on {member} at {address} is {health} and {traffic}\n");

@@ -8,8 +8,8 @@ use super::Topic;
 use super::versions::Versions;
 use crate::discovery::{Doubt, Tier};
 use crate::member::{
-    ChangedKey, Distance, Generation, IndexedInstance, Metadata, NodeId, NodeName, ServiceIndex,
-    Status, Tags,
+    ChangedKey, Distance, Generation, IndexedInstance, MarkEffect, Metadata, NodeId, NodeName,
+    ServiceIndex, Status, Tags,
 };
 use crate::node::{MemberView, ServiceCache};
 
@@ -36,8 +36,8 @@ pub(in crate::daemon::catalog) struct Standing {
     pub(in crate::daemon::catalog) tier: Option<Tier>,
     pub(in crate::daemon::catalog) doubt: Option<Doubt>,
     pub(super) link_fault: Option<String>,
-    /// Whether the member's link is faulty, and this node's is not.
-    pub(in crate::daemon::catalog) is_marked: bool,
+    /// The effect of the member's link mark, unless this node is marked too.
+    pub(in crate::daemon::catalog) mark: Option<MarkEffect>,
 }
 
 /// Another row of the same member, and the keys in which it differs.

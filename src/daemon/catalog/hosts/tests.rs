@@ -77,10 +77,10 @@ pub(in crate::daemon) fn place(member: &mut MemberView, site: &str) {
     metadata_mut(member).tags.extend(tags);
 }
 
-/// Marks the link of `member` as faulty.
-pub(in crate::daemon) fn mark_link(member: &mut MemberView) {
+/// Marks the link of `member` as faulty, with this `value`.
+pub(in crate::daemon) fn mark_link(member: &mut MemberView, value: &str) {
     let key = Attribute::LinkFault.key().into();
-    metadata_mut(member).tags.insert(key, "loss".into());
+    metadata_mut(member).tags.insert(key, value.into());
 }
 
 /// Like [`offering`], but n1 offers only `db`. Of the healthy instances of `web`, n2 is in its zone, n3

@@ -2,7 +2,7 @@
 
 use super::aliases::with_instances;
 use super::*;
-use crate::daemon::catalog::tests::in_sites;
+use crate::daemon::catalog::tests::{in_sites, mark_link};
 
 /// The SRV targets of `name`. The zone is left out of both.
 fn targets(snapshot: &Snapshot, name: &str) -> String {
@@ -141,4 +141,23 @@ fn a_target_that_is_too_long_for_the_cluster_is_named_by_its_address() {
         name.unwrap().to_string(),
         format!("0a000001.addr.{label}.{label}.{label}")
     );
+}
+
+#[test]
+fn a_marked_instance_comes_last_and_has_a_worse_priority() {
+    let mut snapshot = in_sites();
+    mark_link(&mut snapshot.members[1], "loss");
+    let records = |kind| {
+        ask(&snapshot, "web.service.rumord.", kind)
+            .0
+            .texts_in_order()
+    };
+
+    let addresses = records(Rtype::A);
+    assert!(
+        addresses.len() > 1 && addresses.ends_with(&["10.0.0.2".into()]),
+        "{addresses:?}"
+    );
+    let priorities = Vec::from_iter(records(Rtype::SRV).iter().map(|text| text[..2].to_owned()));
+    assert_eq!(priorities, ["1 ", "1 ", "2 "]);
 }

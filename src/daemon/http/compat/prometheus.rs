@@ -49,10 +49,16 @@ pub(crate) async fn targets(
     State(app): State<App>,
     query: Parameters,
 ) -> Result<Response, Problem> {
-    query.allow(&["service", "tag", "all"])?;
-    let selection = match query.flag("all")? {
-        true => Selection::All,
-        false => Selection::Routable,
+    query.allow(&["service", "tag", "passing", "all"])?;
+    let selection = match (query.flag("passing")?, query.flag("all")?) {
+        (true, true) => {
+            return Err(Problem::parameter(
+                "all",
+                "it contradicts passing; give one of them",
+            ));
+        }
+        (true, false) => Selection::Routable,
+        (false, _) => Selection::All,
     };
     let filter = Filter::from_query(&query)?;
     let head = [(header::CACHE_CONTROL, HeaderValue::from_static("no-store"))];
@@ -69,7 +75,7 @@ pub(crate) fn targets_doc() -> Operation {
         "List targets for Prometheus HTTP service discovery",
     )
     .description(
-        "Lists the service instances that should receive traffic. Every label \
+        "Lists the instances of all members that have not left, whatever their health. Every label \
                   starts with `__meta_rumord_`. Characters of a tag key that are invalid in a \
                   label become `_`; a changed key that collides with another gets the suffix \
                   `_2`, `_3` and so on.",
@@ -86,9 +92,12 @@ pub(crate) fn targets_doc() -> Operation {
          require several.",
     )
     .flag(
+        "passing",
+        "Only instances that count as healthy. An alert on `up == 0` then misses the others.",
+    )
+    .flag(
         "all",
-        "Also list failing and drained instances, and those of dead members. The label \
-         `__meta_rumord_service_health` is `critical` for them.",
+        "The default, which also lists failing and drained instances, and those of dead members.",
     )
     .json_list::<Group>(200, "The targets, sorted by member and service.")
     .error(

@@ -21,16 +21,11 @@ function service(key, instances) {
   const healthy = count((instance) => instance.routable);
   const passing = count((instance) => instance.health === "passing");
   const drained = count((instance) => instance.drained);
-  const lastResort = healthy === 0 ? count(isLastResort) : 0;
+  const lastResort = count((instance) => instance.last_resort === true);
   const whole = passing === instances.length ? "passing" : "degraded";
   const state = healthy === 0 ? "down" : whole;
   const name = instances[0].service;
   return { key, name, instances, healthy, lastResort, passing, drained, state };
-}
-
-/** Whether an instance counts as failed, but lookups offer it for lack of others. */
-export function isLastResort({ routable, doubt }) {
-  return !routable && doubt === "unreachable";
 }
 
 /** The health of an instance as people read it. */

@@ -1,6 +1,6 @@
 // The row of a service instance, which opens to show its checks and meta.
 
-import { endpoint, isLastResort, stateOf } from "./catalog.js";
+import { endpoint, stateOf } from "./catalog.js";
 import { el } from "./dom.js";
 import { counted, linkFault, visible } from "./format.js";
 import { badge, chips, memberLink } from "./list.js";
@@ -23,7 +23,7 @@ export function instanceRow(instance, site, isOpen, toggle) {
   const fault = instance.link_fault && `the member's link ${linkFault(instance.link_fault)}`;
   const cause = visible(brief(reason, id)) || fault;
   // The reason of a last resort says that it is offered.
-  const effect = isLastResort(instance) ? "" : ` (${traffic})`;
+  const effect = instance.last_resort ? "" : ` (${traffic})`;
   // A click on the row opens it too, unless it follows a link or selects text.
   const onclick = ({ target }) => {
     if (target.closest("button") || (!target.closest("a, .opened") && getSelection().isCollapsed)) {

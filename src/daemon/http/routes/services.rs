@@ -28,7 +28,7 @@ use crate::daemon::http::table::filter::Filter;
 use crate::daemon::http::work::Cause;
 use crate::discovery::{Candidate, Policy, Reason, Tier, Verdict};
 use crate::member::tags::matches_instance_tag;
-use crate::member::{CheckRef, Distance, Health, Nearby, NodeName};
+use crate::member::{CheckRef, Distance, Health, MarkEffect, Nearby, NodeName};
 
 const PARAMETERS: [&str; 10] = [
     "service",
@@ -376,6 +376,7 @@ fn with_traffic<'a>(
         },
     };
     drop_replaced(&mut listed);
+    listed.sort_by_key(Instance::is_marked);
     listed.into_iter().map(|one| (one, traffic(&one))).collect()
 }
 
@@ -391,6 +392,7 @@ impl api::InstanceDetails {
             warning_weight: service.warning_weight,
             hidden_by_isolation: instance.is_hidden_by_isolation(),
             prefer_others: instance.is_marked(),
+            may_omit: instance.mark() == Some(MarkEffect::Omit),
         }
     }
 }
@@ -426,7 +428,8 @@ impl<'a> api::ServiceInstance<'a> {
                     .collect(),
             ),
             health: instance.health().as_str().into(),
-            reason: instance.reason(),
+            reason: instance.reason(traffic.verdict),
+            last_resort: traffic.verdict == Verdict::LastResort,
             routable: traffic.is_routable,
             link_fault: host.member.link_fault().map(Cow::from),
             avoided: traffic.verdict == Verdict::Withheld(Reason::FaultyLink),

@@ -214,9 +214,37 @@ async fn a_suspect_member_is_critical_only_while_another_instance_is_available()
     }
 }
 
+/// n1 and n3 have instances with the same tags, as a primary and its standby may.
+#[tokio::test]
+async fn a_marked_member_comes_last_in_every_list_and_stays_healthy() {
+    let mut snapshot = offering();
+    snapshot.members[2].address = snapshot.members[0].address;
+    snapshot.members[0].local = false;
+    mark_link(&mut snapshot.members[0], "loss");
+    let api = Api::serve(snapshot).await;
+
+    let passing = api.get("/v1/health/service/web?passing").await.json();
+    assert_eq!(each(&passing, "/Node/Node"), ["n2", "n3", "n1"]);
+    for (path, list, name) in [
+        ("/v1/health/service/web", "", "/Node/Node"),
+        ("/v1/catalog/service/web", "", "/Node"),
+        ("/v1/services?service=web", "/instances", "/member"),
+        ("/v1/services?service=web&passing", "/instances", "/member"),
+    ] {
+        let body = api.get(path).await.json();
+        let list = body.pointer(list).unwrap();
+        assert_eq!(each(list, name).last().unwrap(), "n1", "{path}");
+        let last = list.as_array().unwrap().last().unwrap().to_string();
+        assert!(
+            !last.contains("critical") && !last.contains("avoided"),
+            "{path}: {last}"
+        );
+    }
+}
+
 /// n1 and n3 have instances with the same tags, and n2 has one with others.
 #[tokio::test]
-async fn a_marked_member_is_avoided_unless_it_is_needed_or_this_node_is_marked() {
+async fn a_member_that_allows_it_is_omitted_unless_it_is_needed_or_this_node_is_marked() {
     // An instance replaces only those of its own address family.
     let mut snapshot = offering();
     snapshot.members[2].address = snapshot.members[0].address;
@@ -226,7 +254,7 @@ async fn a_marked_member_is_avoided_unless_it_is_needed_or_this_node_is_marked()
     let mark = |position: usize| {
         api.change(|shown| {
             shown.index += 1;
-            mark_link(&mut shown.members[position]);
+            mark_link(&mut shown.members[position], "loss,omit");
         });
     };
     let targets = api.get("/v1/sd/prometheus").await;
@@ -238,15 +266,17 @@ async fn a_marked_member_is_avoided_unless_it_is_needed_or_this_node_is_marked()
     assert_eq!(api.get("/v1/sd/prometheus").await.json(), targets.json());
 
     let entries = api.get("/v1/health/service/web").await.json();
-    assert_eq!(each(&entries[1]["Checks"], "/Status"), ["passing"]);
-    assert_eq!(
-        each(&entries[2]["Checks"], "/Status"),
-        ["passing", "critical"]
-    );
-    assert_eq!(entries[2]["Checks"][1]["CheckID"], "_faulty_link");
+    let [needed, omitted] = entries.as_array().unwrap().last_chunk().unwrap();
+    assert_eq!(each(&needed["Checks"], "/Status"), ["passing"]);
+    assert_eq!(each(&omitted["Checks"], "/Status"), ["passing", "critical"]);
+    assert_eq!(omitted["Checks"][1]["CheckID"], "_faulty_link");
 
     let listing = api.get("/v1/services?service=web").await.json();
-    let [needed, avoided] = [1, 2].map(|position| &listing["instances"][position]);
+    let [needed, avoided] = listing["instances"]
+        .as_array()
+        .unwrap()
+        .last_chunk()
+        .unwrap();
     assert!(needed["link_fault"] == "loss" && needed["avoided"].is_null());
     assert!(avoided["avoided"] == true && avoided["routable"] == true);
 

@@ -19,7 +19,7 @@ fn targets(list: &Value) -> Vec<&str> {
 #[tokio::test]
 async fn the_ready_instances_are_targets_with_all_labels_as_text() {
     let api = Api::serve(offering()).await;
-    let answer = api.get("/v1/sd/prometheus?service=WEB").await;
+    let answer = api.get("/v1/sd/prometheus?passing&service=WEB").await;
     assert_eq!(answer.status, 200);
     assert_eq!(answer.header("content-type"), Some("application/json"));
     let list = answer.json();
@@ -45,7 +45,7 @@ async fn the_ready_instances_are_targets_with_all_labels_as_text() {
             "__meta_rumord_service_tags": ",green,v=2,",
         }})
     );
-    let all = api.get("/v1/sd/prometheus").await.json();
+    let all = api.get("/v1/sd/prometheus?passing").await.json();
     assert_eq!(targets(&all).len(), 4, "db as well");
     let none = api.get("/v1/sd/prometheus?service=nothing").await;
     assert_eq!((none.status, none.body.as_str()), (200, "[]"));
@@ -73,23 +73,30 @@ async fn an_isolated_node_removes_no_targets() {
         shown.members[1].status = Status::Dead;
         shown.members[1].isolated_verdict = true;
     });
-    let answer = api.get("/v1/sd/prometheus?service=web").await;
+    let answer = api.get("/v1/sd/prometheus?passing&service=web").await;
     assert!(answer.problem(503).contains("lost contact"));
     // Purely local services are unaffected.
-    assert_eq!(api.get("/v1/sd/prometheus?service=db").await.status, 200);
+    assert_eq!(
+        api.get("/v1/sd/prometheus?passing&service=db").await.status,
+        200
+    );
     // A death confirmed by peers still removes the target.
     api.change(|shown| shown.members[1].isolated_verdict = false);
-    let list = api.get("/v1/sd/prometheus?service=web").await.json();
+    let list = api
+        .get("/v1/sd/prometheus?passing&service=web")
+        .await
+        .json();
     assert_eq!(targets(&list).len(), 2);
 }
 
 #[tokio::test]
-async fn all_keeps_the_targets_of_members_that_have_not_left() {
+async fn the_instances_of_members_that_have_not_left_stay_targets_by_default() {
     const PATH: &str = "/v1/sd/prometheus?service=web";
     const SECOND: &str = "10.0.0.2:8082";
     let api = Api::serve(offering()).await;
     let health_of_second = async || {
-        let list = api.get(&format!("{PATH}&all")).await.json();
+        let list = api.get(PATH).await.json();
+        assert_eq!(api.get(&format!("{PATH}&all")).await.json(), list);
         let position = targets(&list).iter().position(|&target| target == SECOND)?;
         Some(list[position]["labels"]["__meta_rumord_service_health"].clone())
     };
@@ -97,7 +104,7 @@ async fn all_keeps_the_targets_of_members_that_have_not_left() {
 
     api.change(|shown| shown.members[1].status = Status::Dead);
     assert_eq!(health_of_second().await, Some("critical".into()));
-    assert!(!targets(&api.get(PATH).await.json()).contains(&SECOND));
+    assert!(!targets(&api.get(&format!("{PATH}&passing")).await.json()).contains(&SECOND));
 
     // An isolated node loses no target from this list, so it need not refuse it.
     api.change(|shown| {
@@ -138,7 +145,12 @@ async fn odd_tags_become_good_labels() {
 #[tokio::test]
 async fn a_misspelt_or_empty_filter_is_refused() {
     let api = Api::serve(offering()).await;
-    for query in ["services=web", "service=", "service=a&service=b"] {
+    for query in [
+        "services=web",
+        "service=",
+        "service=a&service=b",
+        "all&passing",
+    ] {
         let answer = api.get(&format!("/v1/sd/prometheus?{query}")).await;
         answer.problem(400);
     }

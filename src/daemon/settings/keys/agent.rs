@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use crate::daemon::settings::addresses::{self, join_addresses};
+use crate::daemon::settings::choices::LinkMarking;
 use crate::daemon::settings::choices::{HttpWrites, LogFormat};
 use crate::daemon::settings::clients::Clients;
 use crate::daemon::settings::values::{
@@ -453,11 +454,11 @@ pub(super) static KEYS: &[Key] = &[
         name: "mark_faulty_link",
         value_name: "MODE",
         heading: METADATA,
-        help: "Mark this member while its network link loses packets or keeps dropping out, so that \
-               lookups prefer other instances",
-        kind: Kind::Choice(&["on", "off"]),
-        example: "on",
-        default: |settings| Some(on_or_off(settings.mark_faulty_link)),
+        help: "Mark this member while its network link loses packets or keeps dropping out. Lookups \
+               then list its instances last, or with omit leave out those that others can replace",
+        kind: Kind::Choice(LinkMarking::WORDS),
+        example: "omit",
+        default: |settings| Some(settings.mark_faulty_link.as_str().into()),
         set: |settings, text| put(&mut settings.mark_faulty_link, text),
     },
     Key {

@@ -25,7 +25,7 @@ use std::time::Duration;
 use rand::seq::SliceRandom;
 
 use super::member_loss::ROUND;
-use crate::member::{Attribute, NameHash, Site};
+use crate::member::{Attribute, LinkMark, MarkEffect, NameHash, Site};
 use crate::protocol::config::Spreading;
 use crate::protocol::context::{Context, Timer};
 use crate::protocol::gossip::{Disseminator, Piggyback};
@@ -56,8 +56,8 @@ const REST_MAX: Duration = Duration::from_secs(240);
 /// The loss measurements, the running test and the fault mark of this node's network link.
 #[derive(Clone, Debug, Default)]
 pub struct Link {
-    /// Whether a fault is published as a mark.
-    pub is_marking: bool,
+    /// The effect of the mark, if a fault is published as one.
+    pub(crate) marking: Option<MarkEffect>,
     misses: Misses,
     outages: Outages,
     test: Option<LinkTest>,
@@ -219,10 +219,10 @@ impl Link {
     }
 
     fn publish(&self, cx: &mut Context, gossip: &mut Disseminator) {
-        let fault = self.mark.fault(cx.now).filter(|_| self.is_marking);
+        let marked = self.mark.fault(cx.now).map(Fault::word).zip(self.marking);
+        let value = marked.map(|(fault, effect)| LinkMark { fault, effect }.value());
         // This fails only if the tags have left no room.
-        let _ =
-            metadata::update_attribute(cx, gossip, Attribute::LinkFault, fault.map(Fault::word));
+        let _ = metadata::update_attribute(cx, gossip, Attribute::LinkFault, value.as_deref());
     }
 }
 

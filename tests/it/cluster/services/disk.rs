@@ -46,7 +46,7 @@ fn drains_apply_at_once_and_are_saved_later(fault: &str) {
     wait_for_states(&peer, "c:critical d:critical e:passing");
     let wait_for_targets = |count: usize| {
         poll("the targets", || {
-            let targets = get(&peer, "/v1/sd/prometheus?service=e");
+            let targets = get(&peer, "/v1/sd/prometheus?passing&service=e");
             (targets.as_array()?.len() == count).then_some(())
         });
     };

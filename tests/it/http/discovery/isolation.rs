@@ -22,7 +22,7 @@ fn an_isolated_agent_returns_errors_until_it_reaches_a_peer() {
 
     let passing = "/v1/health/service/web?passing&tag=green";
     agent.wait_for_status(passing, 503);
-    agent.wait_for_status("/v1/sd/prometheus", 503);
+    agent.wait_for_status("/v1/sd/prometheus?passing", 503);
     let routable = "/v1/services?passing&instance_tag=green";
     agent.wait_for_status(routable, 503);
     let own = agent.json("/v1/services?passing");
@@ -40,7 +40,7 @@ fn an_isolated_agent_returns_errors_until_it_reaches_a_peer() {
     let _peer = offer("n4", Some(&agent.gossip), &[]);
     agent.wait_for_status(passing, 200);
     agent.wait_for_status(routable, 200);
-    agent.wait_for_status("/v1/sd/prometheus", 200);
+    agent.wait_for_status("/v1/sd/prometheus?passing", 200);
 }
 
 #[test]
@@ -95,7 +95,7 @@ fn lookups_offer_the_instances_in_doubt_but_monitoring_does_not() {
     }
     assert_eq!(
         agent
-            .get("/v1/sd/prometheus?service=db")
+            .get("/v1/sd/prometheus?passing&service=db")
             .unwrap()
             .body
             .trim(),
@@ -108,12 +108,29 @@ fn lookups_offer_the_instances_in_doubt_but_monitoring_does_not() {
             .success()
     );
 
-    let explanation = "offered as a last resort, because most members are unreachable but its host";
+    let explanation =
+        "offered as a last resort, because most members are unreachable but it accepts";
     for line in ["service list db", "service summary db", "doctor"] {
         let output = String::from_utf8(agent.command_line(line).stdout).unwrap();
         let words = Vec::from_iter(output.split_whitespace()).join(" ");
         assert!(words.contains(explanation), "{line}: {output}");
     }
+
+    // No lookup offers the lost instances beside a healthy one, so nothing may say that.
+    clean(&agent.command_line("service add db --port 5432 --weight 5"));
+    let listing = agent.json("/v1/services?service=db").to_string();
+    assert!(
+        listing.contains("unreachable") && !listing.contains("resort"),
+        "{listing}"
+    );
+    for line in ["service list db", "service summary db"] {
+        let output = format!("{:?}", agent.command_line(line));
+        assert!(!output.contains("resort"), "{line}: {output}");
+    }
+
+    clean(&agent.command_line("service disable db"));
+    let own = agent.json("/v1/services?service=db&name=n1")["instances"][0].take();
+    assert!(own["health"] == "critical" && own["weight"] == 5, "{own}");
 }
 
 #[test]

@@ -131,6 +131,6 @@ fn the_recipe_keeps_unhealthy_targets_and_reports_a_dead_host_as_down() {
         (down.len() == 1 && down[0]["metric"]["member"] == "n5").then_some(())
     });
 
-    let healthy = agents[0].json("/v1/sd/prometheus?service=web");
+    let healthy = agents[0].json("/v1/sd/prometheus?service=web&passing");
     assert_eq!(healthy.as_array().unwrap().len(), 1, "{healthy}");
 }

@@ -21,6 +21,7 @@ use crate::daemon::http::response_cache::{CachedRead, Stamp};
 use crate::daemon::http::routes::health::not_ready;
 use crate::daemon::http::state::App;
 use crate::daemon::http::work::{Lane, Meter};
+use crate::discovery::Candidate;
 use crate::node::Coordinates;
 
 /// Means this node in `near`.
@@ -139,7 +140,8 @@ impl<'a> Reading<'a> {
         Ok(self.sorted(hosts, |host| host))
     }
 
-    /// The candidates of the service `name` that match `node-meta` and `tag`, sorted by `near`.
+    /// The candidates of the service `name` that match `node-meta` and `tag`, sorted by `near`. Those behind a
+    /// faulty link come last.
     pub(super) fn candidates(&self, name: &str) -> Result<Vec<Instance<'a>>, Problem> {
         // The name is the rest of the path, so the router leaves a trailing slash on it.
         let name = match name.strip_suffix('/') {
@@ -155,7 +157,9 @@ impl<'a> Reading<'a> {
                 instances.push(one);
             }
         }
-        Ok(self.sorted(instances, |one| &one.host))
+        let mut instances = self.sorted(instances, |one| &one.host);
+        instances.sort_by_key(Instance::is_marked);
+        Ok(instances)
     }
 
     /// Like [`candidates`](Self::candidates), without those that this node's leave has withdrawn.
