@@ -7,48 +7,22 @@
 //! therefore needs a default for one release, and an enumerated value is a string, whose known values
 //! are listed by its schema. Types on hot paths borrow from the snapshot through `Cow`.
 
-#[cfg(feature = "status")]
-mod agreement;
-#[cfg(feature = "daemon")]
-mod control;
-#[cfg(feature = "daemon")]
-mod coordinates;
 #[cfg(feature = "serde")]
-mod event;
+mod diagnostics;
 #[cfg(feature = "serde")]
-mod evidence;
-#[cfg(feature = "status")]
-mod explain;
-#[cfg(feature = "status")]
-mod findings;
-#[cfg(feature = "status")]
-mod history;
-#[cfg(feature = "daemon")]
-mod keys;
-#[cfg(feature = "status")]
-mod local;
+mod error;
+#[cfg(feature = "serde")]
+mod events;
 #[cfg(feature = "locks")]
 mod locks;
-#[cfg(feature = "status")]
-mod log;
 mod member;
-#[cfg(feature = "daemon")]
-mod outbox;
-#[cfg(feature = "daemon")]
-mod paths;
-#[cfg(feature = "status")]
-mod problem;
-#[cfg(feature = "daemon")]
-mod queries;
-#[cfg(feature = "status")]
-mod reachability;
-#[cfg(feature = "status")]
-mod ring;
+#[cfg(feature = "serde")]
+mod membership;
+#[cfg(feature = "serde")]
+mod node;
 #[cfg(feature = "serde")]
 pub(crate) mod schema;
-#[cfg(any(feature = "follower", feature = "status"))]
 mod services;
-#[cfg(any(feature = "follower", feature = "status"))]
 mod table;
 
 #[cfg(all(test, feature = "daemon"))]
@@ -57,17 +31,10 @@ pub(crate) mod tests;
 #[cfg(feature = "locks")]
 pub(crate) use self::locks::*;
 pub(crate) use self::member::*;
-#[cfg(feature = "status")]
-pub(crate) use self::{
-    agreement::*, explain::*, findings::*, history::*, local::*, log::*, problem::*,
-    reachability::*, ring::*,
-};
-#[cfg(feature = "daemon")]
-pub(crate) use self::{control::*, coordinates::*, keys::*, outbox::*, paths::*, queries::*};
+pub(crate) use self::services::*;
+pub(crate) use self::table::*;
 #[cfg(feature = "serde")]
-pub(crate) use self::{event::*, evidence::*};
-#[cfg(any(feature = "follower", feature = "status"))]
-pub(crate) use self::{services::*, table::*};
+pub(crate) use self::{diagnostics::*, error::*, events::*, membership::*, node::*};
 
 /// Declares structs that derive `ToSchema` only in builds with utoipa, which followers do not need.
 ///

@@ -1,31 +1,16 @@
-//! The command line. Needs the feature `daemon`.
+//! The command line.
 
-mod agent;
-mod api;
-mod auth;
-mod bench;
 mod client;
-mod colours;
-mod completions;
-mod config;
-mod dev;
-mod doctor;
-mod event;
-mod explain;
-mod forget;
+mod diagnosis;
+mod display;
+mod events;
 mod help;
-mod history;
-mod info;
 mod input;
 mod interrupts;
-mod join;
-mod keys;
-mod leave;
-mod local;
 #[cfg(feature = "locks")]
 mod locks;
-mod problems;
-mod unit;
+mod membership;
+mod operation;
 #[cfg(not(feature = "locks"))]
 mod locks {
     /// A build without locks has no commands for them.
@@ -36,31 +21,9 @@ mod locks {
         match *command {}
     }
 }
-mod maintenance;
-mod man;
-mod members;
-mod names;
-mod outbox;
 mod output;
-mod progress;
-mod query;
-mod reachability;
-mod reconnect;
-#[cfg(all(test, feature = "locks"))]
-mod reference;
-mod reload;
-mod restart;
-mod ring;
-mod rtt;
 mod service;
-mod switching;
-mod table;
-mod tag_filter;
-mod tags;
 mod top;
-mod url;
-mod wait;
-mod watch;
 
 use std::error::Error;
 use std::process::ExitCode;
@@ -70,6 +33,11 @@ use clap::error::{ContextKind, ErrorKind};
 use clap::{Arg, ArgAction, CommandFactory, FromArgMatches, Parser, Subcommand};
 use clap_complete::Shell;
 
+use self::diagnosis::{bench, doctor, explain, info, reachability, rtt};
+use self::events::{event, history, outbox, query, watch};
+use self::help::{completions, man, switching};
+use self::membership::{forget, join, leave, members, ring, tags, wait};
+use self::operation::{agent, config, dev, keys, maintenance, reload, restart};
 use self::output::print;
 use crate::daemon::credentials::redact::redact;
 use crate::daemon::settings::SettingsError;
@@ -291,9 +259,12 @@ fn add_json_flags(command: clap::Command) -> clap::Command {
         .help("Short for --format json");
 
     // Unlike `mut_arg`, this keeps the order of the arguments.
-    let imply = |arg: Arg| match *arg.get_id() == format {
-        true => arg.default_value_if("json", "true", "json"),
-        false => arg,
+    let imply = |arg: Arg| {
+        if *arg.get_id() == format {
+            arg.default_value_if("json", "true", "json")
+        } else {
+            arg
+        }
     };
     command.mut_args(imply).arg(json)
 }

@@ -1,4 +1,4 @@
-//! Outgoing connections for webhooks, health checks and the follower.
+//! Outgoing connections for webhooks, health checks, the follower and the commands.
 //!
 //! Connections are direct: proxy variables are ignored. Nothing is pooled, and dropping a future or
 //! a [`Connection`] closes its socket.
@@ -87,7 +87,16 @@ impl Endpoint {
         tls: Option<&dyn Encryption>,
         protocol: &str,
     ) -> Result<Box<dyn Stream>, Error> {
-        let stream = self.connect().await?;
+        self.prepare(self.connect().await?, tls, protocol).await
+    }
+
+    /// Sets the options of a new connection, and performs the TLS handshake if there is one.
+    async fn prepare(
+        &self,
+        stream: TcpStream,
+        tls: Option<&dyn Encryption>,
+        protocol: &str,
+    ) -> Result<Box<dyn Stream>, Error> {
         stream.set_nodelay(true).map_err(Error::Connect)?;
         let Some(tls) = tls else {
             return Ok(Box::new(stream));
@@ -113,7 +122,9 @@ async fn connect_to_any(addresses: Vec<SocketAddr>) -> io::Result<TcpStream> {
     loop {
         if let Some(address) = addresses.next() {
             // The oldest attempt continues, so a host takes two sockets at most.
-            if let Some(newest) = newest.filter(|_| attempts.len() > 1) {
+            if let Some(newest) = newest
+                && attempts.len() > 1
+            {
                 newest.abort();
             }
             newest = Some(attempts.spawn(TcpStream::connect(address)));

@@ -16,9 +16,6 @@
 //! Monitoring counts healthy instances by [`Availability`](crate::member::Availability) instead, because a last resort
 //! must not hide an outage.
 
-// The library needs no reasons, and cannot answer with an error.
-#![cfg_attr(not(feature = "daemon"), allow(dead_code))]
-
 mod doubt;
 mod links;
 #[cfg(test)]
@@ -29,7 +26,7 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 pub(crate) use self::doubt::Doubt;
-pub(crate) use self::tier::{MemberState, Tier};
+pub(crate) use self::tier::{MemberCondition, Tier};
 use crate::member::{Distance, Health, MarkEffect, Nearby};
 
 /// An instance that matches a lookup's filters.
@@ -63,8 +60,8 @@ pub(crate) trait Candidate {
 
     /// Its tier, or `None` if no lookup offers it.
     fn tier(&self) -> Option<Tier> {
-        self.member_tier()
-            .filter(|_| self.check_health() != Health::Critical)
+        let tier = self.member_tier()?;
+        (self.check_health() != Health::Critical).then_some(tier)
     }
 }
 
@@ -129,15 +126,15 @@ pub(crate) fn decide<T: Candidate>(
     let ranked = Vec::from_iter(
         candidates
             .into_iter()
-            .map(|one| (policy.tier_of(&one), one)),
+            .map(|candidate| (policy.tier_of(&candidate), candidate)),
     );
     let best = ranked.iter().filter_map(|(tier, _)| tier.ok()).min();
 
-    let judge = |(tier, one)| match tier {
-        Err(reason) => (one, Verdict::Withheld(reason)),
-        Ok(tier) if Some(tier) != best => (one, Verdict::Withheld(Reason::Outranked)),
-        Ok(Tier::InDoubt | Tier::Hidden) => (one, Verdict::LastResort),
-        Ok(Tier::Confirmed | Tier::Withdrawn | Tier::Suspect) => (one, Verdict::Offered),
+    let judge = |(tier, candidate)| match tier {
+        Err(reason) => (candidate, Verdict::Withheld(reason)),
+        Ok(tier) if Some(tier) != best => (candidate, Verdict::Withheld(Reason::Outranked)),
+        Ok(Tier::InDoubt | Tier::Hidden) => (candidate, Verdict::LastResort),
+        Ok(Tier::Confirmed | Tier::Withdrawn | Tier::Suspect) => (candidate, Verdict::Offered),
     };
     let mut decision = Decision {
         verdicts: ranked.into_iter().map(judge).collect(),
@@ -145,7 +142,9 @@ pub(crate) fn decide<T: Candidate>(
         may_be_empty: knowledge == Knowledge::Complete,
     };
 
-    decision.verdicts.sort_by_key(|(one, _)| one.is_marked());
+    decision
+        .verdicts
+        .sort_by_key(|(candidate, _)| candidate.is_marked());
     let replaced = links::replaced(decision.offered());
     decision.withhold(Reason::FaultyLink, |position, _| {
         replaced.contains(&position)
@@ -155,9 +154,10 @@ pub(crate) fn decide<T: Candidate>(
         let are_all_marked = decision.offered().all(T::is_marked);
         let counted = decision
             .offered()
-            .filter(|one| are_all_marked || !one.is_marked());
-        let limit = nearby.limit(counted.map(|one| (one.distance(), one.weight())));
-        decision.withhold(Reason::Distant, |_, one| one.distance() > limit);
+            .filter(|candidate| are_all_marked || !candidate.is_marked());
+        let limit =
+            nearby.limit(counted.map(|candidate| (candidate.distance(), candidate.weight())));
+        decision.withhold(Reason::Distant, |_, candidate| candidate.distance() > limit);
     }
     decision
 }
@@ -188,7 +188,7 @@ impl<T> Decision<T> {
             .verdicts
             .iter()
             .filter(|(_, verdict)| verdict.is_offered());
-        offered.map(|(one, _)| one)
+        offered.map(|(candidate, _)| candidate)
     }
 
     pub(crate) fn into_offered(self) -> Vec<T> {
@@ -196,7 +196,7 @@ impl<T> Decision<T> {
             .verdicts
             .into_iter()
             .filter(|(_, verdict)| verdict.is_offered());
-        offered.map(|(one, _)| one).collect()
+        offered.map(|(candidate, _)| candidate).collect()
     }
 
     /// Withholds the offered instances that `selects` accepts, given their position among those.
@@ -205,8 +205,8 @@ impl<T> Decision<T> {
             .verdicts
             .iter_mut()
             .filter(|(_, verdict)| verdict.is_offered());
-        for (position, (one, verdict)) in offered.enumerate() {
-            if selects(position, one) {
+        for (position, (candidate, verdict)) in offered.enumerate() {
+            if selects(position, candidate) {
                 *verdict = Verdict::Withheld(reason);
             }
         }

@@ -37,6 +37,7 @@ mod agent;
 mod checks;
 mod client;
 mod credentials;
+mod error;
 mod registration;
 mod service;
 mod table;
@@ -52,15 +53,14 @@ use tokio::task::JoinHandle;
 use tokio::time::sleep;
 
 pub use crate::node::Stopped;
-use agent::Agent;
-pub use agent::AgentError;
+use agent::{Access, Agent};
 pub use checks::AgentCheck;
 pub use client::AgentClient;
 pub use credentials::Credentials;
+pub use error::AgentError;
 pub use registration::{Registration, RegistrationOptions};
 pub use table::{FollowedMember, View};
 
-use self::credentials::Access;
 use crate::member::Status;
 use crate::node::Selection;
 

@@ -9,27 +9,26 @@
 //!
 //! # Code map
 //!
-//! Imports run only to the right:
-//!
-//! ```text
-//!  main -> cli, daemon -> node -> protocol -> wire -> member -> time, sorted
-//!  simulations -----------------> protocol, wire, member, time
-//! ```
+//! A module imports only those above it in this table.
 //!
 //! | Module | Contents |
 //! |---|---|
 //! | [`time`] | an integer `Instant` supplied by the caller |
-//! | `sorted` | small maps and sets as sorted vectors |
-//! | `value` | parsers for durations, sizes, numbers and words in settings and requests |
+//! | `util` | small tools, such as sorted vectors and the parsers of durations and sizes |
 //! | [`member`] | names, generations, statuses, records and their merge order |
+//! | `discovery` | the rule that decides which instances a lookup offers |
 //! | `wire` | frames, messages, bounded decoding and encryption |
 //! | [`protocol`] | the sans-IO state machine: inputs in, messages and events out |
 //! | `api` | the JSON responses of the HTTP API, for the agent and its clients |
-//! | `system` | the calls that differ between operating systems |
+//! | `system` | files, and the calls that differ between operating systems |
 //! | `node` | the tokio driver and embedding API: sockets, snapshots, the event log |
-//! | `connector` | outgoing TCP, TLS and HTTP for webhooks, checks and the follower |
+//! | `json` | conversions between the library's types and those of `api` |
+//! | `telemetry` | Prometheus metrics |
+//! | `store` | the SQLite database of a data directory |
+//! | `embedded` | a node with the store and the metrics |
+//! | `connector` | outgoing TCP, TLS and HTTP |
 //! | `follower` | HTTP clients for programs that are not members |
-//! | `daemon` | settings, storage, HTTP, DNS, telemetry and signals |
+//! | `daemon` | the agent: settings, HTTP, DNS, checks, handlers and locks |
 //! | `cli` | the commands, which are clients of the HTTP API |
 //!
 //! [`protocol::Node`] documents the contract of the core.
@@ -40,7 +39,7 @@
 //! 1. Nothing under `time`, `member`, `wire` and `protocol` reads a clock, a socket, a file, an
 //!    environment variable or global randomness, or iterates in hash order.
 //! 2. `protocol::Node::handle_command` cannot fail: invalid packets are counted and otherwise ignored.
-//! 3. Only `wire` uses the codec, and only `daemon::telemetry` uses the metrics library.
+//! 3. Only `wire` uses the codec, and only `telemetry` uses the metrics library.
 //! 4. Every queue, list and loop is bounded. [`protocol::limits`] lists the limits and what happens
 //!    when they are reached.
 //! 5. Readers get an immutable snapshot and never wait for the protocol.
@@ -73,9 +72,8 @@
 //! | `serde-config` | serde for [`protocol::Config`] and names, without the runtime |
 //! | `serde` | also for keys, members and events, in the format of the HTTP API |
 //! | `metrics` | `serde`, and the agent's Prometheus metrics |
-//! | `store` | `metrics`, and `daemon::EmbeddedAgent`: a node with the agent's SQLite store |
-//! | `status` | `store`, and the web page and read-only API as an axum router |
-//! | `daemon` (default) | `status`, and settings, DNS, handlers, TLS and the `rumord` binary |
+//! | `store` | `metrics`, and `embedded::EmbeddedAgent`: a node with the agent's SQLite store |
+//! | `daemon` (default), or `status` | `store`, the web page and read-only API as an axum router, and the `rumord` binary |
 //! | `locks` (default) | `daemon`, locks in the agent and its commands, and `daemon::election` |
 //!
 //! Features are additive. CI limits the dependency tree to 35 crates without features and 55 with
@@ -95,7 +93,12 @@
 
 #![deny(missing_docs)]
 #![cfg_attr(docsrs, feature(doc_cfg))]
-#![cfg_attr(all(feature = "store", not(unix)), allow(unused))]
+// Smaller builds keep the helpers that only the agent calls, and leave their removal to the linker. That saves a
+// feature condition on each, and the full build still finds unused code.
+#![cfg_attr(
+    not(all(feature = "locks", feature = "follower", unix)),
+    allow(dead_code, unused_imports)
+)]
 
 // The modules that need Unix are left out below, so that this is the only error.
 #[cfg(all(feature = "store", not(unix)))]
@@ -110,15 +113,19 @@ mod api;
 mod cli;
 #[cfg(any(feature = "daemon", feature = "follower"))]
 mod connector;
-#[cfg(all(feature = "serde", any(unix, not(feature = "store"))))]
+#[cfg(all(feature = "daemon", unix))]
 pub mod daemon;
 #[cfg(feature = "runtime")]
 #[deny(clippy::disallowed_methods, clippy::disallowed_types)]
 mod discovery;
+#[cfg(all(feature = "store", unix))]
+mod embedded;
 #[cfg(feature = "follower")]
 pub mod follower;
 #[doc(hidden)]
 pub mod internals;
+#[cfg(feature = "serde")]
+mod json;
 #[deny(clippy::disallowed_methods, clippy::disallowed_types)]
 pub mod member;
 #[cfg(feature = "runtime")]
@@ -126,18 +133,23 @@ pub mod node;
 #[deny(clippy::disallowed_methods, clippy::disallowed_types)]
 #[deny(clippy::print_stdout, clippy::print_stderr)]
 pub mod protocol;
-mod situation;
-#[deny(clippy::disallowed_methods, clippy::disallowed_types)]
-mod sorted;
+#[cfg(all(feature = "store", unix))]
+mod store;
 #[cfg(feature = "runtime")]
 mod system;
+#[cfg(feature = "metrics")]
+pub mod telemetry;
 #[deny(clippy::disallowed_methods, clippy::disallowed_types)]
 pub mod time;
-#[cfg(feature = "serde-config")]
-#[deny(clippy::disallowed_methods, clippy::disallowed_types)]
-mod value;
+mod util;
 #[deny(clippy::disallowed_methods, clippy::disallowed_types)]
 mod wire;
+
+/// The part of the agent that the feature `store` provides.
+#[cfg(all(feature = "store", not(feature = "daemon"), unix))]
+pub mod daemon {
+    pub use crate::embedded::{EmbeddedAgent, OpenError};
+}
 
 #[cfg(feature = "runtime")]
 #[doc(no_inline)]

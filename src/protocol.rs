@@ -5,14 +5,15 @@
 //!
 //! | Module | Responsibility |
 //! |---|---|
-//! | `heartbeat_phi`, `table`, `common` | The phi of missing heartbeats, the member table and other data structures |
+//! | `table`, `common` | The member table and other data structures |
+//! | `interface` | The commands and inputs that a driver passes in, and the effects that it gets back |
 //! | `context` | Shared state: configuration, time, table, timers, output |
 //! | `coordinates` | Round-trip prediction with Vivaldi coordinates |
 //! | `queries` | Requests to many members, and their responses |
 //! | `keyring` | Distribution of encryption keys |
 //! | `events` | User events and their delivery guarantees |
 //! | `gossip` | Dissemination by push and piggyback; convergence |
-//! | `metadata` | Tags, services and maintenance leases |
+//! | `metadata` | Tags, services and maintenance windows |
 //! | `probe` | SWIM probes and path diagnosis |
 //! | `watch` | Idle TCP connections that reveal process exits |
 //! | `membership` | Failure detection, refutation and eviction |
@@ -22,7 +23,6 @@
 //!
 //! All state is bounded; see [`limits`].
 
-mod command;
 mod common;
 pub(crate) mod config;
 mod context;
@@ -30,18 +30,14 @@ mod coordinates;
 mod dispatch;
 mod events;
 mod gossip;
-mod heartbeat_phi;
-mod input;
+mod interface;
 mod keyring;
 mod lifecycle;
 pub mod limits;
 mod membership;
 mod metadata;
-mod outbox;
 mod probe;
 mod queries;
-mod saved;
-mod startup;
 mod stats;
 mod sync;
 mod table;
@@ -61,44 +57,40 @@ use context::{Context, LossEstimate};
 use dispatch::Subsystems;
 use table::Entry;
 
-pub use command::{Command, MetadataChange, QueryAnswer};
 pub use config::{Config, ConfigError, Schedule, Spreading};
-#[cfg(feature = "store")]
-pub(crate) use context::GENERATION_AHEAD_MAX;
-#[cfg(feature = "runtime")]
-pub(crate) use context::TRANSFER_TIME_MAX;
+pub(crate) use context::{GENERATION_AHEAD_MAX, TRANSFER_TIME_MAX};
 pub use coordinates::Coordinates;
-pub use input::Input;
-pub use lifecycle::{ClusterView, Forgetting};
-pub use outbox::{
+pub use interface::command::{Command, MetadataChange, QueryAnswer};
+pub use interface::effects::{
     Effects, Event, EventKind, Evidence, ExchangeId, JoinOutcome, MemberEvent, MetadataOutcome,
-    Notification, Outbox, QueryToken, ReceivedQuery, RefusalReason, StreamId, Transmit,
+    Notification, Outgoing, QueryToken, ReceivedQuery, RefusalReason, StreamId, Transmit,
     WatchAction, WatchEnd,
 };
-#[cfg(feature = "store")]
-pub(crate) use saved::SEEN_PERIOD;
-pub use saved::SavedState;
-pub use startup::{Identity, JoinEntry, NodeError, Startup};
+pub use interface::input::Input;
+pub(crate) use interface::saved::SEEN_PERIOD;
+pub use interface::saved::SavedState;
+pub use interface::startup::{Identity, JoinEntry, NodeError, Startup};
+pub use lifecycle::{ClusterView, Forgetting};
 pub use view::NodeState;
 
 pub(crate) use internals::*;
 
 /// The items that the rest of the crate uses, and [`crate::internals`] exports.
 pub(crate) mod internals {
-    pub use super::context::{Life, PeriodStart, RELEASE_UNIX_SECONDS};
+    pub use super::common::heartbeat_phi::{ArrivalWindow, PHI_MAX, phi_loss_aware, phi_normal};
+    pub use super::context::{PeriodStart, RELEASE_UNIX_SECONDS, RunState};
     pub use super::events::{DeliveryState, EventBacklog};
     pub use super::gossip::{AgreementState, Laggard, Reach, ReachCause, UnreachedPair};
-    pub use super::heartbeat_phi::{ArrivalWindow, PHI_MAX, phi_loss_aware, phi_normal};
-    pub use super::input::TrafficTally;
-    pub use super::lifecycle::Rival;
-    pub use super::outbox::{
+    pub use super::interface::effects::{
         Accusation, Allowance, AllowanceBasis, CasePhase, CaseReport, Decision, EventStall,
         Explanation, HeartbeatReport, KeyringReport, KeysHeld, OwnReport, PathReport, PathsReport,
         PhiSample, ProbeReport, ProbeWay, Refutation, RefutationReport, Renumbering, Thresholds,
         TrafficReport, VerdictReport, WitnessReport,
     };
+    pub use super::interface::input::TrafficTally;
+    pub use super::interface::saved::{EventMark, LastRun, LastView, Peers, StoredAges};
+    pub use super::lifecycle::Rival;
     pub use super::probe::SharedSettings;
-    pub use super::saved::{EventMark, LastRun, LastView, Peers, StoredAges};
     pub use super::stats::{
         Counts, Direction, EventCount, ProbeKind, ProbeLoad, ProbeOutcome, Queue, Rejection, Stats,
         SuspicionOutcome, Transport,
@@ -170,8 +162,8 @@ impl Node {
         now: Instant,
         effects: &mut Effects,
     ) -> Result<Self, NodeError> {
-        let life = Life::at_start(!startup.join.is_empty());
-        let mut cx = Context::new(identity, config, life, startup.rng_seed, now)?;
+        let run_state = RunState::at_start(!startup.join.is_empty());
+        let mut cx = Context::new(identity, config, run_state, startup.rng_seed, now)?;
         let subsystems = Subsystems::new(&mut cx);
         let mut node = Node { cx, subsystems };
 

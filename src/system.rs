@@ -7,6 +7,10 @@
 //! firewall can do the same, so peers do not take a reset for an exit.
 
 pub(crate) mod clock;
+#[cfg(all(feature = "store", unix))]
+pub(crate) mod files;
 pub(crate) mod host;
 pub(crate) mod packet_info;
+#[cfg(all(feature = "store", unix))]
+pub(crate) mod secret_file;
 pub(crate) mod sockets;

@@ -20,72 +20,63 @@
 //! This module is the only user of bincode; golden bytes in its tests pin the format.
 
 mod checkpoint;
-mod checksum;
 mod codec;
-mod coordinate;
+mod encodings;
 mod event;
 mod exchange;
 mod extension;
-mod fast_path;
-mod fragment;
-mod heartbeats;
-mod holders;
 mod keyring;
 mod large;
-mod list;
 mod message;
 pub(crate) mod packing;
-mod patch;
 mod query;
-mod reach;
 mod sealer;
-mod sealing;
-mod settings;
 mod values;
-mod verdict;
-mod watch;
 
+use self::message::fast_path;
+use self::sealer::sealing;
 use crate::member::{Metadata, UserEvent, keyed_hash};
 
+pub use self::values::peer::{Sender, Target};
+pub use self::values::update::{RecordUpdate, StatusUpdate};
 pub(crate) use checkpoint::{CHECKPOINT_MEMBERS_MAX, Checkpoint, Progress};
-pub use checksum::{add_checksum, has_valid_checksum};
-pub(crate) use coordinate::{CoordinateExchange, PackedCoordinate};
 pub use event::{
     AckHolders, AckSet, EVENT_HEADS_MAX, EVENT_SPANS_MAX, EVENTS_PER_MESSAGE_MAX, EventAcks,
-    EventHead, EventHeads, EventPull, EventSpan, EventValues, Events, ToldEvent, ToldWhat,
+    EventContent, EventHead, EventHeads, EventPull, EventSpan, EventValues, Events, GossipedEvent,
 };
 pub(crate) use event::{Ahead, EVENT_AGES_MAX, EventAges, EventSamples, SeriesAges};
 pub use exchange::{
     Advice, Bucket, DIGEST_BUCKETS, DIGEST_IDS_MAX, Delta, Difference, Digest, IDS_MAX, Place,
     Summary,
 };
+pub(crate) use extension::EXTENSIONS_MAX;
 pub use extension::Extension;
-pub(crate) use fragment::Fragment;
-pub use heartbeats::{HEARTBEATS_MAX, HeartbeatEntry, Heartbeats};
-pub use holders::{HOLDER_BYTES_MAX, HolderMap, HolderPlaces, Holders, Wish};
-pub use keyring::{KeyringHeld, KeyringTold};
+pub(crate) use extension::coordinate::{CoordinateExchange, PackedCoordinate};
+pub(crate) use extension::patch::{Attachment, Attachments, Patch, Span};
+pub(crate) use extension::settings::{RetentionClaim, SettingValues};
+pub(crate) use extension::verdict::{VerdictOrigin, VerdictOrigins};
+pub use keyring::{KeyringPush, KeyringSummary};
 pub use large::{Announcement, Pull, Values};
-pub use list::List;
+pub(crate) use message::fragment::Fragment;
+pub(crate) use message::watch::WatchHandshake;
 pub use message::{
-    Ack, Busy, Gossip, Join, Message, MessageKind, Nack, News, Ping, PingReq, RecordUpdate,
-    Refused, RelayedAck, Sender, StatusUpdate, Superseded, Table, Target, Update, WrongTarget,
+    Ack, Busy, Gossip, Join, Message, MessageKind, Nack, News, Ping, PingReq, Refused, RelayedAck,
+    Superseded, Table, Update, WrongTarget,
 };
-pub(crate) use patch::{Attachment, Attachments, Patch, Span};
 pub(crate) use query::{QueryBody, QueryHeader, QueryRequest, QueryState, QueryStatus};
-pub use reach::{ReachReport, Unreached, Ways};
+pub use sealer::checksum::{add_checksum, has_valid_checksum};
+pub use sealer::sealing::NONCE_BYTES;
+pub(crate) use sealer::sealing::{key_byte, sealed_with};
 pub use sealer::{Opened, Sealer, SealingMode};
-pub use sealing::NONCE_BYTES;
-#[cfg(feature = "runtime")]
-pub(crate) use sealing::key_byte;
-pub(crate) use sealing::sealed_with;
-pub(crate) use settings::{RetentionClaim, SettingValues};
+pub use values::heartbeats::{HEARTBEATS_MAX, HeartbeatEntry, Heartbeats};
+pub use values::holders::{HOLDER_BYTES_MAX, HolderMap, HolderPlaces, Holders, Wish};
+pub use values::list::List;
+pub use values::reach::{ReachReport, Unreached, Ways};
 pub use values::{
     Age, Ask, BucketSum, Centiseconds, Cookie, Fingerprint, Flags, GenerationLow, MetadataDigest,
     MissRate, NameHashHigh, NodeIdLow, PeriodPhase, ProbeSeq, RefusalCode, Salt, ShortId,
     VersionLow,
 };
-pub(crate) use verdict::{VerdictOrigin, VerdictOrigins};
-pub(crate) use watch::WatchHandshake;
 
 /// The first bytes of every frame.
 pub const MAGIC: [u8; 2] = *b"rM";
@@ -99,7 +90,6 @@ pub const SEALING_BYTES: usize = 40;
 /// Largest frame on a stream, its length prefix excluded.
 pub const STREAM_FRAME_BYTES_MAX: usize = 256 * 1024;
 /// The message type of channel frames, which the driver handles without the core.
-#[cfg(feature = "runtime")]
 pub(crate) const CHANNEL_MESSAGE_TYPE: u8 = 64;
 
 const CLUSTER_DOMAIN: u64 = 2;
@@ -166,7 +156,8 @@ pub fn head(cluster: ClusterTag) -> Vec<u8> {
 }
 
 fn put_head(cluster: ClusterTag, kind: u8, bytes: &mut Vec<u8>) {
-    let ([m0, m1], [c0, c1, c2, c3]) = (MAGIC, cluster.0);
+    let [m0, m1] = MAGIC;
+    let [c0, c1, c2, c3] = cluster.0;
     let head: [u8; HEADER_BYTES] = [m0, m1, VERSION, 0, c0, c1, c2, c3, kind];
     bytes.extend_from_slice(&head);
 }
@@ -199,7 +190,7 @@ fn split_frame(cluster: ClusterTag, bytes: &[u8]) -> Result<(u8, &[u8]), DecodeE
 /// The digest that announces `metadata`, as a record carries it. It costs as much as encoding that.
 #[must_use]
 pub fn metadata_digest(metadata: &Metadata) -> MetadataDigest {
-    let bytes = codec::metadata_bytes(metadata);
+    let bytes = encodings::metadata_bytes(metadata);
     MetadataDigest {
         version: metadata.version,
         bytes: u32::try_from(bytes.len()).unwrap_or(u32::MAX),
@@ -213,10 +204,10 @@ pub fn update_bytes(update: &Update) -> usize {
     codec::encoded_bytes(update)
 }
 
-/// Bytes that `told` adds to a message.
+/// Bytes that `event` adds to a message.
 #[must_use]
-pub fn told_event_bytes(told: &ToldEvent) -> usize {
-    codec::encoded_bytes(told)
+pub fn gossiped_event_bytes(event: &GossipedEvent) -> usize {
+    codec::encoded_bytes(event)
 }
 
 /// Bytes that `event` adds to a message; at most 65,536 and some 300 more.
@@ -253,7 +244,11 @@ pub fn holder_bytes(holders: &Holders) -> usize {
 pub fn peek_kind(cluster: ClusterTag, frame: &[u8]) -> Option<MessageKind> {
     sealing::check_head(cluster, frame).ok()?;
     let kind = MessageKind::from_wire(*frame.get(HEADER_BYTES - 1)?);
-    kind.filter(|_| sealed_with(frame).is_none())
+    if sealed_with(frame).is_some() {
+        None
+    } else {
+        kind
+    }
 }
 
 #[cfg(test)]

@@ -41,7 +41,7 @@ pub fn api_address(index: usize) -> String {
 }
 
 /// rumord's log filter. It logs tag changes only at the debug level.
-const LOG_LEVEL: &str = "info,rumord::daemon::telemetry::journal=debug";
+const LOG_LEVEL: &str = "info,rumord::telemetry::journal=debug";
 
 /// The index of the agent with this name.
 fn index_of(name: &str) -> Option<usize> {

@@ -50,7 +50,7 @@ impl Program {
         let mut command = Command::new("nice");
         command.args(["-n", &niceness.to_string()]);
         match self {
-            Program::Rumord(path) => command.arg(path),
+            Program::Rumord(path) => command.arg(path).envs([binary::INSECURE]),
             Program::Consul => command.arg("consul").env("CHECKPOINT_DISABLE", "1"),
         };
         command

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use rumord::internals::member::{
-    Generation, Keyring, Metadata, NodeId, NodeName, Record, Standing, Tags, Version, WireRange,
+    Generation, Keyring, Metadata, NodeId, NodeName, Record, StatusClaim, Tags, Version, WireRange,
 };
 use rumord::internals::wire::{
     self, Age, Carrier, Centiseconds, ClusterTag, Gossip, List, Message, MissRate, NONCE_BYTES,
@@ -121,20 +121,20 @@ impl Templates {
 fn record(row: &Value) -> Option<Record> {
     let name: NodeName = row["name"].as_str()?.parse().ok()?;
     let generation = Generation(row["generation"].as_u64()?);
-    let standing = Standing::alive(generation, NodeId(7));
+    let claim = StatusClaim::alive(generation, NodeId(7));
     let metadata = Metadata {
         generation,
-        node_id: standing.node_id,
+        node_id: claim.node_id,
         version: 1,
         address: row["address"].as_str()?.parse().ok()?,
-        tags: Tags::from([("zone".into(), "a".into())]),
+        tags: Tags::from([("zone".into(), "a".into())]).into(),
         services: Vec::new(),
         wire: WireRange::CURRENT,
         maintenance: None,
     };
     Some(Record {
         name,
-        standing,
+        claim,
         metadata: Some(metadata.into()),
     })
 }
@@ -143,12 +143,12 @@ fn record(row: &Value) -> Option<Record> {
 fn sample_messages(from: &Record, about: &Record, all: &[Record]) -> Vec<Message> {
     let sender = Sender {
         member: from.name.hash(),
-        generation: from.standing.generation,
+        generation: from.claim.generation,
         version: Version(9),
     };
     let target = Target {
         member: about.name.hash(),
-        generation: about.standing.generation,
+        generation: about.claim.generation,
     };
     let seq = ProbeSeq(7);
     let extensions = List::default();
@@ -192,7 +192,7 @@ fn update(record: &Record) -> Update {
         record: record.clone().into(),
         version: Version(9),
         age: Age(0),
-        lease_left: Duration::ZERO,
+        window_left: Duration::ZERO,
     })
 }
 

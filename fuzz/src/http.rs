@@ -1,6 +1,6 @@
 //! Fuzzes the parsers of HTTP targets, headers and bodies.
 
-use rumord::internals::daemon::http::read_untrusted;
+use rumord::internals::daemon::read_untrusted;
 
 /// Parses a request: the target line, header lines, a blank line and the body.
 pub fn run(bytes: &[u8]) {

@@ -9,8 +9,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
 use rumord::internals::protocol::{
-    Command, Config, Effects, Input, MEMBERS_MAX, Node, Notification, Outbox, SavedState, Transmit,
-    WatchAction,
+    Command, Config, Effects, Input, MEMBERS_MAX, Node, Notification, Outgoing, SavedState,
+    Transmit, WatchAction,
 };
 use rumord::internals::wire::{
     self, Carrier, Gossip, Message, RecordUpdate, STREAM_FRAME_BYTES_MAX, Update,
@@ -178,7 +178,13 @@ impl Checker {
     }
 
     /// Checks that non-members are never contacted unprompted or sent more bytes than they sent.
-    fn check_amplification(&mut self, before: &Before, node: &Node, now: Instant, outbox: &Outbox) {
+    fn check_amplification(
+        &mut self,
+        before: &Before,
+        node: &Node,
+        now: Instant,
+        outbox: &Outgoing,
+    ) {
         let members = addresses(node, now);
         if let InputKind::Datagram { from, bytes } = before.input {
             let kind = before.message.as_ref().map_or("other", kind_name);
@@ -254,7 +260,7 @@ impl Before {
     }
 
     /// Checks that malformed input was counted, left the table alone and caused next to no traffic.
-    fn check_rejected(&self, node: &Node, outbox: &Outbox) {
+    fn check_rejected(&self, node: &Node, outbox: &Outgoing) {
         assert_eq!(
             node.revision(),
             self.revision,
@@ -282,7 +288,7 @@ impl Before {
     }
 
     /// Checks that a ping-req made the node ping only addresses that it knew already.
-    fn check_relayed_pings(&self, outbox: &Outbox) {
+    fn check_relayed_pings(&self, outbox: &Outgoing) {
         for to in ping_destinations(outbox) {
             let is_known = self.members.contains(&to) || self.known.contains(&to);
             assert!(
@@ -302,7 +308,7 @@ fn is_broadcast(transmit: &Transmit) -> bool {
 }
 
 /// The destinations of UDP pings.
-fn ping_destinations(outbox: &Outbox) -> impl Iterator<Item = SocketAddr> {
+fn ping_destinations(outbox: &Outgoing) -> impl Iterator<Item = SocketAddr> {
     outbox
         .transmits
         .iter()
@@ -316,7 +322,7 @@ fn ping_destinations(outbox: &Outbox) -> impl Iterator<Item = SocketAddr> {
 }
 
 /// Checks that every outgoing message is valid and fits its transport.
-fn check_outgoing(outbox: &Outbox, members: usize) {
+fn check_outgoing(outbox: &Outgoing, members: usize) {
     let transmits_max = TRANSMITS_MAX + TRANSMITS_PER_MEMBER_MAX * members;
     assert!(
         outbox.transmits.len() <= transmits_max,

@@ -5,8 +5,9 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
-use rumord::internals::daemon::keyring::{self, RingFile, key_text, read_key};
+use rumord::internals::daemon::keyring::{self, key_text, read_key, read_keys};
 use rumord::internals::member::KEYS_MAX;
+use rumord::internals::store::RingFile;
 
 use super::cursor::Cursor;
 use super::temp_dir::TempDir;
@@ -57,9 +58,10 @@ fn write_private(path: &Path, bytes: &[u8]) {
 }
 
 fn check_load(keys: &Path, ring: Option<&RingFile>) {
-    match keyring::load(Some(keys), ring) {
-        Ok(ring) => {
-            let count = ring.expect("a key file was configured").keys().count();
+    match read_keys(keys).and_then(|given| keyring::read(Some((keys, given)), ring)) {
+        Ok(loaded) => {
+            let ring = loaded.expect("a key file was configured").announce();
+            let count = ring.keys().count();
             assert!((1..=KEYS_MAX).contains(&count), "{count} keys");
         }
         Err(error) => {

@@ -9,11 +9,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use rumord::internals::member::{
-    EventRef, Lease, NodeId, Record, ServiceChange, ServiceInstance, Standing, Tags, Version,
-    WireRange,
+    EventRef, MaintenanceWindow, NodeId, Record, ServiceChange, ServiceInstance, SharedTags,
+    StatusClaim, Tags, Version, WireRange,
 };
 use rumord::internals::protocol::{
-    Command, Event, ExchangeId, Input, MetadataChange, Node, Outbox, SavedState, StreamId,
+    Command, Event, ExchangeId, Input, MetadataChange, Node, Outgoing, SavedState, StreamId,
     TrafficTally, Transmit,
 };
 use rumord::internals::wire::{
@@ -272,7 +272,7 @@ impl Machine {
     fn change_metadata(&mut self, choice: u8, text: &str) {
         let put = [ServiceChange::Put(ServiceInstance::new(text, 80))];
         let remove = [ServiceChange::Remove(text.into())];
-        let lease = Lease {
+        let window = MaintenanceWindow {
             length: Duration::from_secs(60),
             reason: text.into(),
         };
@@ -284,7 +284,7 @@ impl Machine {
             )]))),
             1 => Call::ChangeServices(&put),
             2 => Call::ChangeServices(&remove),
-            3 => Call::ChangeMetadata(MetadataChange::BeginMaintenance(lease)),
+            3 => Call::ChangeMetadata(MetadataChange::BeginMaintenance(window)),
             _ => Call::ChangeMetadata(MetadataChange::EndMaintenance),
         });
     }
@@ -304,7 +304,7 @@ impl Machine {
     }
 
     /// Remembers the pings, streams and events that later inputs can refer to.
-    fn remember_pending(&mut self, outbox: &Outbox) {
+    fn remember_pending(&mut self, outbox: &Outgoing) {
         for transmit in &outbox.transmits {
             match transmit {
                 Transmit::Datagram { to, payload } => {
@@ -350,7 +350,7 @@ pub fn announce_incompatible_member() -> [Message; 2] {
         .expect("the record is complete");
     let announcement = Announcement {
         name: name(number),
-        standing: update.record.standing,
+        claim: update.record.claim,
         version: update.version,
         age: update.age,
         address: address(number),
@@ -382,26 +382,26 @@ pub fn sender(number: u16) -> Sender {
 
 /// The record of the alive member with this number.
 fn record_update(number: u16, wire: WireRange) -> RecordUpdate {
-    let standing = Standing::alive(GENERATION, NodeId(number.into()));
+    let claim = StatusClaim::alive(GENERATION, NodeId(number.into()));
     let metadata = Metadata {
         generation: GENERATION,
-        node_id: standing.node_id,
+        node_id: claim.node_id,
         version: 0,
         address: address(number),
-        tags: Tags::new(),
+        tags: SharedTags::default(),
         services: Vec::new(),
         wire,
         maintenance: None,
     };
     let record = Record {
         name: name(number),
-        standing,
+        claim,
         metadata: Some(Arc::new(metadata)),
     };
     RecordUpdate {
         record: record.into(),
         version: Version(1),
         age: Age(0),
-        lease_left: Duration::ZERO,
+        window_left: Duration::ZERO,
     }
 }

@@ -5,8 +5,9 @@
 
 use std::collections::BTreeMap;
 
-use rumord::internals::daemon::keyring::{RingFile, key_text};
+use rumord::internals::daemon::keyring::key_text;
 use rumord::internals::daemon::settings::default_file;
+use rumord::internals::store::RingFile;
 use rumord::internals::wire::{self, HEADER_BYTES};
 
 use super::cluster::{Channel, SentFrame, recorded_traffic, tag};

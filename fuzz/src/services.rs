@@ -73,7 +73,8 @@ pub fn decode(bytes: &[u8]) -> ServiceSet {
     metadata.tags = Tags::from([
         (Attribute::Services.key().into(), definitions),
         (Attribute::Health.key().into(), text(states)),
-    ]);
+    ])
+    .into();
     metadata.service_set()
 }
 
@@ -108,7 +109,7 @@ fn register(changes: &[ServiceChange]) -> Result<Metadata, ServiceError> {
 
 /// The definitions as a node with `metadata` sends them in its join request.
 fn definitions_on_the_wire(metadata: &Metadata) -> String {
-    let mut node = node(1, Bootstrap::Join, metadata.tags.clone());
+    let mut node = node(1, Bootstrap::Join, Tags::from(&metadata.tags));
     let mut effects = Effects::new();
     let addresses = &[address(2)];
     node.handle_command(START, Input::Join { addresses }.into(), &mut effects);

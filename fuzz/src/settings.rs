@@ -7,12 +7,12 @@ use rumord::internals::daemon::settings::check_text_as;
 /// The exit code for a bad configuration.
 const BAD_CONFIGURATION: u8 = 78;
 
-/// Checks a text as `rumord config check` does, as TOML or JSON and as HCL.
+/// Checks a text as `rumord config check` does, in each format.
 pub fn run(bytes: &[u8]) {
     let Ok(text) = std::str::from_utf8(bytes) else {
         return;
     };
-    for name in ["rumord.toml", "services.hcl"] {
+    for name in ["rumord.toml", "services.json", "services.hcl"] {
         check(Path::new(name), text);
     }
 }

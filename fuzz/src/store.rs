@@ -4,8 +4,8 @@ use std::fs;
 use std::path::Path;
 use std::sync::OnceLock;
 
-use rumord::internals::daemon::store::SqliteStore;
 use rumord::internals::node::Store;
+use rumord::internals::store::SqliteStore;
 
 use super::cursor::Cursor;
 use super::temp_dir::TempDir;

@@ -8,7 +8,8 @@ use std::ops::Deref;
 use serde::{Deserialize, Serialize, Serializer};
 
 use super::shared_with_followers;
-use crate::member::{Tags, tags};
+use crate::member::metadata::tags;
+use crate::member::{SharedTags, Tags};
 
 shared_with_followers! {
     /// A cluster member.
@@ -22,7 +23,7 @@ shared_with_followers! {
         /// The gossip address. Null until the member's metadata has arrived.
         #[schema(value_type = Option<String>, required)]
         pub(crate) address: Option<SocketAddr>,
-        #[schema(value_type = super::schema::Status)]
+        #[schema(value_type = crate::api::schema::Status)]
         pub(crate) status: Cow<'static, str>,
         /// Whether this is the node that served the request.
         #[serde(default)]
@@ -49,14 +50,14 @@ shared_with_followers! {
         #[serde(default)]
         #[schema(format = DateTime, required)]
         pub(crate) since: String,
-        #[schema(value_type = super::schema::Tags)]
+        #[schema(value_type = crate::api::schema::Tags)]
         pub(crate) tags: UserTags<'a>,
         /// At most one instance per service, and none with a critical check. `GET /v1/services` lists
         /// all instances.
         pub(crate) services: Vec<Service<'a>>,
         /// Encoded data for followers, such as the instances and checks if `services` is only a summary.
         #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-        #[schema(value_type = super::schema::Tags)]
+        #[schema(value_type = crate::api::schema::Tags)]
         pub(crate) attributes: BTreeMap<Cow<'static, str>, Cow<'a, str>>,
         #[schema(required)]
         pub(crate) maintenance: Option<Maintenance<'a>>,
@@ -70,12 +71,12 @@ shared_with_followers! {
         pub(crate) wire_version: Option<u8>,
         /// Present if the member is shown as dead only because this node is isolated.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-        #[schema(value_type = super::schema::AlwaysTrue)]
+        #[schema(value_type = crate::api::schema::AlwaysTrue)]
         pub(crate) isolated_verdict: bool,
         /// Present if the member was loaded from the store and has not been seen since this node
         /// started. It is shown as dead on this node only.
         #[serde(skip_serializing_if = "Option::is_none")]
-        #[schema(value_type = super::schema::StoredRule)]
+        #[schema(value_type = crate::api::schema::StoredRule)]
         pub(crate) rule: Option<Cow<'static, str>>,
     }
 
@@ -96,15 +97,21 @@ shared_with_followers! {
         pub(crate) name: Cow<'a, str>,
         #[schema(minimum = 1, maximum = 65535)]
         pub(crate) port: u16,
-        #[schema(value_type = super::schema::Tags)]
+        #[schema(value_type = crate::api::schema::Tags)]
         pub(crate) tags: Cow<'a, Tags>,
     }
 }
 
 /// A member's tags. The reserved ones are not written, because they appear as fields of their own.
 #[derive(Deserialize, Clone, Debug, Default)]
-#[serde(transparent)]
-pub(crate) struct UserTags<'a>(pub(crate) Cow<'a, Tags>);
+#[serde(from = "Tags")]
+pub(crate) struct UserTags<'a>(pub(crate) Cow<'a, SharedTags>);
+
+impl From<Tags> for UserTags<'_> {
+    fn from(tags: Tags) -> Self {
+        UserTags(Cow::Owned(tags.into()))
+    }
+}
 
 impl Serialize for UserTags<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
@@ -113,9 +120,9 @@ impl Serialize for UserTags<'_> {
 }
 
 impl Deref for UserTags<'_> {
-    type Target = Tags;
+    type Target = SharedTags;
 
-    fn deref(&self) -> &Tags {
+    fn deref(&self) -> &SharedTags {
         &self.0
     }
 }

@@ -46,6 +46,10 @@ shared_with_followers! {
         pub(crate) health: Cow<'static, str>,
         /// The cause of a state other than passing.
         pub(crate) reason: String,
+        /// The operator's note, if a drain is the reason. It may be empty.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        #[schema(nullable = false)]
+        pub(crate) drain_note: Option<String>,
         /// Whether discovery sends traffic to the instance, judging by its health. This ignores `avoided`.
         /// It is false for an instance that the agent's own leave has withdrawn.
         pub(crate) routable: bool,
@@ -119,7 +123,6 @@ shared_with_followers! {
     }
 }
 
-#[cfg(any(feature = "daemon", feature = "follower"))]
 impl CheckState<'_> {
     /// The `output` of a TTL check that has not been renewed in time. Registered programs rely on this text.
     pub(crate) const TTL_EXPIRED: &'static str = "TTL expired";
@@ -131,6 +134,13 @@ impl ServiceInstance<'_> {
     /// The `doubt` of an instance that its agent's own leave has withdrawn.
     pub(crate) const LEAVING: &'static str = "leaving";
     /// The `doubt` of an instance whose member is missing, like most of the cluster.
-    #[cfg(feature = "status")]
     pub(crate) const UNREACHABLE: &'static str = "unreachable";
+}
+
+/// Describes a drain for people.
+pub(crate) fn describe_drain(note: &str) -> String {
+    match note {
+        "" => "drained".into(),
+        _ => format!("drained: {note}"),
+    }
 }

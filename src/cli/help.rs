@@ -1,5 +1,11 @@
 //! The list of commands in `rumord --help`, grouped by task.
 
+pub(super) mod completions;
+pub(super) mod man;
+#[cfg(all(test, feature = "locks"))]
+mod reference;
+pub(super) mod switching;
+
 use std::fmt::Write as _;
 
 use clap::Command;
@@ -21,7 +27,8 @@ const HELP: &str = "Print this message or the help of a command";
 /// Replaces clap's single list, because it has no headings for commands.
 pub(super) fn group_commands(root: Command) -> Command {
     let styles = root.get_styles();
-    let (header, literal) = (styles.get_header(), styles.get_literal());
+    let header = styles.get_header();
+    let literal = styles.get_literal();
     let names = || GROUPS.iter().flat_map(|(_, names)| names.split(' '));
     let width = names().map(str::len).max().unwrap_or_default();
     let mut list = format!("{header}Commands:{header:#}\n");

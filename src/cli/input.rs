@@ -1,11 +1,14 @@
 //! Argument parsers shared by the client commands.
 
+pub(super) mod tag_filter;
+
 use std::time::Duration;
 
 use super::output::print_stderr;
 use super::{EXIT_FAILED, EXIT_USAGE, Failure};
 use crate::daemon::settings::{Text, add_tag, tag_list_warning};
 use crate::member::Tags;
+use crate::util::text::shorten;
 
 pub(super) fn duration(text: &str) -> Result<Duration, String> {
     Duration::read(text)
@@ -40,7 +43,7 @@ pub(super) fn tags(arguments: &[String]) -> Result<Tags, Failure> {
 
 pub(super) fn warn_of_tag_list(text: &str) {
     if let Some(warning) = tag_list_warning(text) {
-        print_stderr(&format!("warning: {warning}"));
+        print_stderr(&format!("warning: {}", shorten(&warning)));
     }
 }
 

@@ -148,7 +148,8 @@ impl InstanceArguments {
 
 /// Takes the argument as a check ID, or else as an instance ID.
 fn report(arguments: &ReportArguments) -> Result<(), Failure> {
-    let (client, status) = (arguments.target.client()?, arguments.status);
+    let client = arguments.target.client()?;
+    let status = arguments.status;
     let body =
         json!({ "status": status, "output": arguments.reason.as_deref().unwrap_or_default() });
     let put = |check: &str| {

@@ -12,6 +12,7 @@ mod model;
 mod panels;
 mod rows;
 mod screen;
+mod selection;
 mod services;
 mod style;
 mod view;
@@ -28,7 +29,8 @@ use self::rows::Order;
 use self::screen::Screen;
 use self::style::Palette;
 use super::client::Target;
-use super::{EXIT_FAILED, Failure, colours, interrupts};
+use super::display::colours;
+use super::{EXIT_FAILED, Failure, interrupts};
 
 /// Redraw interval while idle, which keeps the displayed ages current.
 const REDRAW_PERIOD: Duration = Duration::from_secs(1);

@@ -38,6 +38,23 @@ impl From<http::Error> for Error {
     }
 }
 
+impl Error {
+    /// The error of the socket or of TLS, if one is the cause.
+    pub(crate) fn io_cause(&self) -> Option<&io::Error> {
+        match self {
+            Error::Connect(error) | Error::Tls(error) => Some(error),
+            Error::Protocol(error) => iter::successors(error.source(), |&cause| cause.source())
+                .find_map(|cause| cause.downcast_ref()),
+            Error::Resolve(_) | Error::Timeout(_) => None,
+        }
+    }
+
+    /// Whether the server has sent something other than HTTP.
+    pub(crate) fn is_not_http(&self) -> bool {
+        matches!(self, Error::Protocol(error) if error.downcast_ref().is_some_and(hyper::Error::is_parse))
+    }
+}
+
 /// hyper's own messages omit the IO error.
 fn with_causes(error: &(dyn StdError + Send + Sync)) -> String {
     let causes = iter::successors(error.source(), |&cause| cause.source());

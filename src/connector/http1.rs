@@ -3,6 +3,7 @@
 use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
 use http_body_util::Full;
 use hyper::body::{Bytes, Incoming};
@@ -11,15 +12,19 @@ use hyper::{Request, Response};
 use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::task::JoinSet;
+use tokio::time::timeout;
 
-use super::{Encryption, Endpoint, Error, Stream};
+use super::{Encryption, Endpoint, Error, Stream, connect_to_any, within};
 
+/// The ALPN name of HTTP/1.1.
+const PROTOCOL: &str = "http/1.1";
 /// Maximum number of headers in a response.
 const HEADERS_MAX: usize = 1024;
 /// Maximum size of the read buffer, and so of a response's head.
 const BUFFER_BYTES_MAX: usize = 64 * 1024;
 
 /// A connection for one request at a time. It must be kept until a response's body has been read.
+#[derive(Debug)]
 pub(crate) struct Connection {
     sender: SendRequest<Full<Bytes>>,
     /// Dropping the set closes the connection.
@@ -31,12 +36,33 @@ impl Connection {
         endpoint: &Endpoint,
         tls: Option<&dyn Encryption>,
     ) -> Result<Self, Error> {
-        let stream = TokioIo::new(Lenient {
-            stream: endpoint.open(tls, "http/1.1").await?,
+        Self::over(endpoint.open(tls, PROTOCOL).await?).await
+    }
+
+    /// Like [`Connection::open`], but connecting and the TLS handshake may each take only `limit`. A host that
+    /// does not answer gives [`Error::Connect`], and a server that accepts and then stalls [`Error::Timeout`].
+    pub(crate) async fn open_within(
+        limit: Duration,
+        endpoint: &Endpoint,
+        tls: Option<&dyn Encryption>,
+    ) -> Result<Self, Error> {
+        let addresses = endpoint.resolve().await?;
+        let connected = timeout(limit, connect_to_any(addresses)).await;
+        let stream = connected
+            .unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
+            .map_err(Error::Connect)?;
+        Self::over(within(limit, endpoint.prepare(stream, tls, PROTOCOL)).await?).await
+    }
+
+    async fn over(stream: Box<dyn Stream>) -> Result<Self, Error> {
+        let stream = TokioIo::new(RequestFirst {
+            stream,
             request: Progress::Unsent,
         });
         let handshake = Builder::new()
+            // Consul's checks accept folded lines, and spaces in the names of headers.
             .allow_obsolete_multiline_headers_in_responses(true)
+            .ignore_invalid_headers_in_responses(true)
             .max_headers(HEADERS_MAX)
             .max_buf_size(BUFFER_BYTES_MAX)
             .handshake(stream);
@@ -44,6 +70,11 @@ impl Connection {
         let mut _driver = JoinSet::new();
         _driver.spawn(connection);
         Ok(Connection { sender, _driver })
+    }
+
+    /// Whether the connection can take another request, which it cannot once the server has closed it.
+    pub(crate) async fn is_reusable(&mut self) -> bool {
+        self.sender.ready().await.is_ok()
     }
 
     /// Sends a request and waits for the head of the response.
@@ -56,11 +87,11 @@ impl Connection {
     }
 }
 
-/// Adapts the responses of careless servers to hyper.
+/// Delays reads until the request has been sent whole.
 ///
-/// Delays reads until the request has been sent whole. Some servers respond sooner. hyper rejects a
-/// response that precedes its request, and dropping a response would cut off the request's body.
-struct Lenient {
+/// Health responders that run under xinetd or `nc -l`, such as Percona's `clustercheck`, respond without reading.
+/// hyper rejects a response that precedes its request, and dropping a response would cut off the request's body.
+struct RequestFirst {
     stream: Box<dyn Stream>,
     request: Progress,
 }
@@ -69,55 +100,23 @@ struct Lenient {
 enum Progress {
     Unsent,
     Sending,
-    Sent(Position),
+    Sent,
 }
 
-/// A position in a response.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Position {
-    LineStart,
-    HeaderName,
-    RestOfLine,
-    Body,
-}
-
-impl Position {
-    /// Advances over `bytes`, and replaces spaces in header names. Go accepts those, whereas hyper
-    /// can only ignore all malformed lines or none.
-    fn repair_names(&mut self, bytes: &mut [u8]) {
-        use Position::{Body, HeaderName, LineStart, RestOfLine};
-        for byte in bytes {
-            match (*self, *byte) {
-                (Body, _) => return,
-                (LineStart, b'\r' | b'\n') => *self = Body,
-                (_, b'\n') => *self = LineStart,
-                (LineStart, b' ' | b'\t') | (_, b':') => *self = RestOfLine,
-                (LineStart, _) => *self = HeaderName,
-                (HeaderName, b' ') => *byte = b'_',
-                (HeaderName | RestOfLine, _) => {}
-            }
-        }
-    }
-}
-
-impl AsyncRead for Lenient {
+impl AsyncRead for RequestFirst {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        let Lenient { stream, request } = &mut *self;
-        let Progress::Sent(position) = request else {
+        if self.request != Progress::Sent {
             return Poll::Pending;
-        };
-        let start = buffer.filled().len();
-        ready!(Pin::new(stream).poll_read(cx, buffer))?;
-        position.repair_names(&mut buffer.filled_mut()[start..]);
-        Poll::Ready(Ok(()))
+        }
+        Pin::new(&mut self.stream).poll_read(cx, buffer)
     }
 }
 
-impl AsyncWrite for Lenient {
+impl AsyncWrite for RequestFirst {
     fn poll_write(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -130,7 +129,7 @@ impl AsyncWrite for Lenient {
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         ready!(Pin::new(&mut self.stream).poll_flush(cx))?;
         if self.request == Progress::Sending {
-            self.request = Progress::Sent(Position::RestOfLine);
+            self.request = Progress::Sent;
             // The same task reads, and its delayed read registered no waker.
             cx.waker().wake_by_ref();
         }

@@ -141,3 +141,18 @@ async fn response_may_precede_the_request() {
     let response = within(LIMIT, connection.send(hyper::Request::default())).await;
     assert_eq!(response.expect("a response").status(), 204);
 }
+
+#[tokio::test]
+async fn invalid_header_lines_are_skipped() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.expect("bind");
+    let endpoint = Endpoint::new("127.0.0.1", listener.local_addr().expect("bound").port());
+    let mut connection = Connection::open(&endpoint, None).await.expect("connect");
+    let (mut stream, _) = listener.accept().await.expect("accept");
+    let response = b"HTTP/1.1 200 OK\r\nA : b\r\nC D: e\r\nno colon\r\nF: g,\r\n h\r\n\r\n";
+    stream.write_all(response).await.expect("write");
+
+    let response = within(LIMIT, connection.send(hyper::Request::default())).await;
+    let response = response.expect("a response");
+    assert_eq!(response.status(), 200);
+    assert_eq!(Vec::from_iter(response.headers().keys()), ["f"]);
+}

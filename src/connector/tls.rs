@@ -17,7 +17,7 @@ use tokio_rustls::TlsConnector;
 
 #[cfg(feature = "daemon")]
 pub(crate) use self::system::Tls;
-use super::Stream;
+use super::{Encryption, Handshake, Stream};
 
 /// Starts the configuration of a client that accepts the servers that `verifier` does.
 pub(crate) fn client(
@@ -31,11 +31,18 @@ pub(crate) fn client(
         .with_custom_certificate_verifier(verifier))
 }
 
-pub(crate) fn server_name(host: &str) -> io::Result<ServerName<'static>> {
+/// Negotiates no protocol, which means HTTP/1.1.
+impl Encryption for Arc<ClientConfig> {
+    fn handshake<'a>(&'a self, stream: TcpStream, host: &'a str, _: &'a str) -> Handshake<'a> {
+        Box::pin(async move { connect(Arc::clone(self), server_name(host)?, stream).await })
+    }
+}
+
+fn server_name(host: &str) -> io::Result<ServerName<'static>> {
     ServerName::try_from(host.to_owned()).map_err(io::Error::other)
 }
 
-pub(crate) async fn connect(
+async fn connect(
     config: Arc<ClientConfig>,
     name: ServerName<'static>,
     stream: TcpStream,

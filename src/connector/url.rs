@@ -53,7 +53,7 @@ impl Url {
         // unescaped. Only the colon that ends a scheme keeps its meaning.
         let escape = |text: &str| {
             let text = text.split_once('#').map_or(text, |(rest, _)| rest);
-            let is_scheme = |it: &str| it.bytes().all(|byte| byte.is_ascii_alphabetic());
+            let is_scheme = |prefix: &str| prefix.bytes().all(|byte| byte.is_ascii_alphabetic());
             let colons = usize::from(text.split(':').next().is_some_and(is_scheme));
             let escaped = utf8_percent_encode(text, OPAQUE).to_string();
             escaped.replacen("%3A", ":", colons)
@@ -94,7 +94,7 @@ impl Url {
     }
 
     /// The host, and the port unless it is the default.
-    pub(super) fn host_header(&self) -> String {
+    pub(crate) fn host_header(&self) -> String {
         if default_port(&self.uri) == Some(self.endpoint.port) {
             return self.endpoint.host.clone();
         }
@@ -102,13 +102,13 @@ impl Url {
     }
 
     /// The path and the query.
-    pub(super) fn target(&self) -> String {
+    pub(crate) fn target(&self) -> String {
         let query = self.uri.query().map(|query| format!("?{query}"));
         format!("{}{}", self.uri.path(), query.unwrap_or_default())
     }
 
     /// The `Authorization` value for the URL's credentials, which are percent-decoded.
-    pub(super) fn basic_auth(&self) -> Option<String> {
+    pub(crate) fn basic_auth(&self) -> Option<String> {
         let userinfo = self.userinfo.as_ref()?;
         let mut credentials: Vec<u8> = percent_decode_str(userinfo).collect();
         if !userinfo.contains(':') {
@@ -136,7 +136,10 @@ fn default_port(uri: &Uri) -> Option<u16> {
 impl Endpoint {
     /// Parses `HOST:PORT`.
     pub(crate) fn parse(text: &str) -> Option<Self> {
-        Self::of(&text.parse().ok()?, None).filter(|_| !text.contains('@'))
+        if text.contains('@') {
+            return None;
+        }
+        Self::of(&text.parse().ok()?, None)
     }
 
     /// Returns `None` if the port is invalid, or is missing and has no default.

@@ -1,8 +1,11 @@
 //! Starts the standalone agent and runs it until shutdown.
 
+pub(super) mod process;
 mod program;
 mod restart;
+mod seeds;
 mod shutdown;
+pub(super) mod startup;
 
 use std::io::{self, Write};
 use std::sync::Arc;
@@ -12,33 +15,32 @@ use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::sync::{oneshot, watch};
 use tokio::task::{JoinHandle, JoinSet};
 
+use self::process::ready::Ready;
+use self::process::reload::{Inbox, Reloader};
+use self::process::signals::{Hangups, Requests, Restarts, StdinRole};
+use self::process::supervisor::Supervisor;
+use self::process::{admin_socket, ready, socket, supervisor};
 use self::restart::Restarter;
 pub(crate) use self::shutdown::Ending;
 use self::shutdown::{OnSigterm, Serving};
-use super::catalog::{Views, retirement};
 use super::credentials::Credentials;
-use super::descriptors;
-use super::dns;
+use super::diagnostics::history::History;
 use super::handlers::Callers;
-use super::history::History;
-use super::http;
-use super::process::admin_socket;
-use super::process::ready::{self, Ready};
-use super::process::reload::{Inbox, Reloader};
-use super::process::signals::{Hangups, Requests, Restarts, StdinRole};
-use super::process::socket;
-use super::process::supervisor::{self, Supervisor};
-use super::registry::{Registry, Restored};
-use super::seeds;
+use super::os::descriptors;
+use super::services::cluster_catalog::{Views, retirement};
+use super::services::local_registry::{Registry, Restored};
+use super::{dns, http, router};
+
+use self::startup::check::Running;
+use self::startup::next::NextStart;
+use self::startup::{Addresses, Listeners, RunError};
 use super::settings::{AgentConfig, LinkMarking, Loader};
-use super::startup::check::Running;
-use super::startup::next::NextStart;
-use super::startup::{self, Addresses, Listeners, RunError};
-use super::store::SqliteStore;
-use super::telemetry::{self, Metrics, Telemetry};
-use crate::api::Finding;
+use crate::api::Problem;
 use crate::member::{Attribute, Keyring, Metadata};
 use crate::node::{Node, NodeConfig, StartError, Store};
+use crate::store::SqliteStore;
+use crate::telemetry;
+use crate::telemetry::{Metrics, Telemetry};
 
 /// Runs an agent until a signal, an HTTP request or the end of stdin makes it leave or restart. When
 /// `hangups` reports SIGHUP, the settings are reloaded with `reread`.
@@ -50,7 +52,7 @@ pub(crate) async fn run(
 ) -> Result<Ending, RunError> {
     startup::require_key(&settings)?;
     let mut requests = Requests::listen(stdin, hangups, restarts).map_err(RunError::System)?;
-    let log = telemetry::init_logging(settings.log_format, &settings.log_level)?;
+    let log = super::logging::init(settings.log_format, &settings.log_level)?;
     log_warnings(&settings);
     descriptors::raise_limit();
     let supervisor = Arc::new(Supervisor::of_environment());
@@ -82,7 +84,7 @@ pub(crate) async fn run(
     let (history, _background) = start_background(&node, &views, &store, &metrics, &credentials);
     let (names, unresolved) = serve_dns(listeners.dns, &bound, &node, &views, &metrics, &settings);
     let next = NextStart::new(&running, &settings, &node);
-    let subsystems = http::Subsystems {
+    let subsystems = router::Subsystems {
         node: node.clone(),
         store: Arc::clone(&store),
         metrics: Arc::clone(&metrics),
@@ -149,7 +151,7 @@ fn problem_sources(
     seeds: &seeds::Follower,
     history: &History,
     next: NextStart,
-    [http, dns]: [watch::Receiver<Option<Finding>>; 2],
+    [http, dns]: [watch::Receiver<Option<Problem>>; 2],
     unresolved: dns::Unresolved,
 ) -> Vec<Box<dyn http::ProblemSource>> {
     vec![
@@ -163,8 +165,8 @@ fn problem_sources(
 }
 
 impl http::ProblemSource for dns::Unresolved {
-    fn problems(&self) -> http::Findings {
-        Box::pin(std::future::ready(Vec::from_iter(self.finding())))
+    fn problems(&self) -> http::PendingProblems {
+        Box::pin(std::future::ready(Vec::from_iter(self.problem())))
     }
 }
 
@@ -215,14 +217,14 @@ struct Server {
 }
 
 impl Server {
-    fn start(listeners: UnboundedReceiver<TcpListener>, subsystems: http::Subsystems) -> Self {
+    fn start(listeners: UnboundedReceiver<TcpListener>, subsystems: router::Subsystems) -> Self {
         let (stop, stopped) = oneshot::channel();
         let shutdown = async {
             let _ = stopped.await;
         };
         Server {
             stop,
-            task: tokio::spawn(http::serve_agent(listeners, subsystems, shutdown)),
+            task: tokio::spawn(router::serve_agent(listeners, subsystems, shutdown)),
         }
     }
 
@@ -316,7 +318,7 @@ async fn start_node(
         name: settings.name.clone(),
         cluster: settings.cluster.clone(),
         join: settings.join.clone(),
-        tags: metadata.tags,
+        tags: (&metadata.tags).into(),
         services: metadata.services,
         generation: store.generation(),
         node_id: store.node_id(),

@@ -8,7 +8,6 @@ use std::sync::OnceLock;
 static COMMIT: OnceLock<&str> = OnceLock::new();
 
 /// Records the commit. Only the first call has an effect.
-#[cfg(feature = "daemon")]
 pub(crate) fn set_commit(commit: &'static str) {
     COMMIT.get_or_init(|| commit);
 }

@@ -1,4 +1,4 @@
-//! An authoritative DNS server for members and services. Needs the feature `daemon`.
+//! An authoritative DNS server for members and services.
 //!
 //! The zone, `rumord.` by default, contains:
 //!
@@ -30,32 +30,25 @@
 //! Source addresses can still be spoofed, so expose the port only to a trusted network.
 
 mod answer;
-mod cluster_label;
 mod completion;
-mod consul_service;
 mod context;
-mod datagrams;
 mod framing;
 mod fuzz;
 mod lookup;
 mod message;
-mod policy;
 mod question;
 mod recursors;
 mod resolver;
-mod responder;
-mod reverse;
 mod server;
-mod unresolved;
 mod upstream;
 mod zone;
 
 #[cfg(test)]
 mod tests;
 
+pub(crate) use self::context::policy::Policy;
 pub use self::fuzz::{answer_untrusted, relay_untrusted};
-pub(crate) use self::policy::Policy;
-pub(super) use self::responder::{Options, Served};
-pub(super) use self::server::{Sockets, serve};
-pub(super) use self::unresolved::Unresolved;
+pub(super) use self::server::responder::{Options, Served};
+pub(super) use self::server::unresolved::Unresolved;
+pub(crate) use self::server::{Sockets, serve};
 pub use self::zone::{Zone, ZoneError};

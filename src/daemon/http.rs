@@ -1,4 +1,4 @@
-//! The HTTP API and the web page. Needs the feature `status`.
+//! The HTTP API and the web page.
 //!
 //! Reads are served from the node's latest snapshot. Only those that show sampled values wait for
 //! the protocol task. Writes go through the node's handle.
@@ -10,70 +10,25 @@
 //! All requests share the three `budgets`, and wait for changes through `caller`. A response whose
 //! size or cost depends on the cluster or the request goes through `render`, which runs it with `work`.
 
-#[cfg(feature = "daemon")]
-mod access;
-#[cfg(feature = "daemon")]
-mod agent;
-#[cfg(feature = "daemon")]
-mod anonymous;
-mod blocking;
-mod budgets;
-mod caller;
-#[cfg(feature = "daemon")]
-mod compat;
-mod extract;
-#[cfg(feature = "daemon")]
-mod fuzz;
-#[cfg(feature = "daemon")]
-mod held;
-#[cfg(feature = "locks")]
-mod locks;
-#[cfg(feature = "daemon")]
-mod middleware;
-mod openapi;
+pub(super) mod access;
+pub(super) mod agent;
+pub(super) mod budgets;
+pub(super) mod caller;
+pub(super) mod error;
+pub(super) mod extract;
+pub(super) mod middleware;
+pub(super) mod openapi;
 mod page;
-#[cfg(feature = "daemon")]
-mod pattern;
-mod problem;
-mod render;
-mod response_cache;
-#[cfg(feature = "daemon")]
-mod route;
-#[cfg(feature = "daemon")]
-mod router;
-mod routes;
-#[cfg(feature = "daemon")]
-mod serve;
-#[cfg(feature = "daemon")]
-mod server;
-mod state;
+pub(super) mod render;
+pub(super) mod route;
+pub(super) mod routes;
+pub(super) mod server;
+pub(super) mod state;
 pub(super) mod status;
-mod table;
-mod work;
 
 #[cfg(test)]
-pub(in crate::daemon) mod tests;
+pub(crate) mod tests;
 
-#[cfg(feature = "daemon")]
+pub(crate) use self::access::anonymous::Rules;
 pub(crate) use self::agent::{Reloads, RestartReply, RestartRequests};
-#[cfg(feature = "daemon")]
-pub(crate) use self::anonymous::Rules;
-#[cfg(feature = "daemon")]
-#[doc(hidden)]
-pub use self::fuzz::read_untrusted;
-#[cfg(feature = "daemon")]
-pub(crate) use self::serve::{Subsystems, serve_agent};
-#[cfg(feature = "daemon")]
-pub(crate) use self::state::{ConfigState, Findings, ProblemSource, Writes};
-
-/// A build without locks has no routes or parsers for them.
-#[cfg(all(feature = "daemon", not(feature = "locks")))]
-mod locks {
-    pub(super) fn routes() -> [super::route::Route; 0] {
-        []
-    }
-
-    pub(super) fn read_untrusted(_: &[u8]) -> [Result<(), super::problem::Problem>; 0] {
-        []
-    }
-}
+pub(crate) use self::state::{ConfigState, PendingProblems, ProblemSource, Writes};

@@ -8,6 +8,7 @@
 //! because replaying a stored response would not renew the lease. Tests check linearizability with
 //! Porcupine under seeded network, process and disk faults.
 
+pub mod election;
 mod error;
 mod format;
 mod fuzz;
@@ -15,13 +16,10 @@ mod gateway;
 mod group;
 pub(crate) mod lease;
 mod message;
-mod monitor;
 mod pin;
 mod service;
-mod single_flight;
 mod store;
 mod table;
-mod tcp;
 mod timing;
 mod transport;
 mod voter;

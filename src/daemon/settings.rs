@@ -1,80 +1,56 @@
-//! The agent's settings. Needs the feature `daemon`.
+//! The agent's settings.
 //!
 //! One table ([`keys()`]) defines every setting. The flags, environment variables, file keys,
-//! default file and `--help` text are all derived from it. Flags override environment variables,
-//! which override files, which override the defaults. The profile is always applied before the
-//! individual protocol settings, whichever source they come from.
+//! default file and `--help` text are all derived from it. [`loader`](super::loader) reads their values.
 
-mod addresses;
-mod bulk;
-mod choices;
-mod clients;
-mod consul;
-mod data_dir;
+pub(super) mod bulk;
+pub(super) mod conversion;
 mod diff;
-mod environment;
-mod error;
-mod file;
-mod flags;
+pub(super) mod error;
 mod gossip_key;
-mod import;
-mod keys;
-mod link;
-mod listen_addresses;
-mod metadata;
-mod optional;
-mod render;
-mod security;
-mod services;
-mod sources;
-mod suggest;
-mod syntax;
-mod targets;
-mod undecided;
-mod validate;
-mod values;
-mod warnings;
-mod write_networks;
+pub(super) mod keys;
+pub(super) mod link;
+pub(super) mod skipped;
+pub(super) mod sources;
+pub(super) mod suggest;
+pub(super) mod targets;
+pub(super) mod undecided;
+pub(super) mod validate;
+pub(super) mod values;
 
-use std::ffi::OsString;
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use crate::member::{Attribute, Keyring, NodeName, Service, Tags};
 use crate::node::{AddressSpec, DEFAULT_GOSSIP_PORT, GossipAddresses};
 use crate::protocol::Config;
-use crate::system::host::host_name;
 
 use super::dns::{Policy, Zone};
-use super::handlers::{Recipient, Target};
-use super::registry::Definitions;
-use super::subprocess::KEY_VARIABLE;
+use super::handlers::Recipient;
+use super::services::local_registry::Definitions;
+use crate::store::outbox::Target;
 
-pub(crate) use crate::member::tags::split_tag;
-pub(crate) use addresses::{
-    DEFAULT_HTTP_PORT, client_address, http_listen_address, join_addresses,
-};
-pub use choices::{HttpWrites, LinkMarking, LogFormat, Profile, Sealing, TlsClientAuth};
+pub(crate) use crate::member::metadata::tags::split_tag;
+pub(crate) use conversion::{Import, Product};
 pub use error::SettingsError;
 pub(crate) use error::without_value;
-pub use flags::Flags;
-pub(crate) use import::{Import, ImportMode, Product};
 pub use keys::{Key, Kind, all as keys};
-pub(crate) use listen_addresses::ListenAddresses;
-pub(crate) use metadata::{add_tag, tag_list_warning};
-pub(crate) use optional::Skipped;
-pub use render::default_file;
-pub(crate) use security::HttpReads;
-pub use security::HttpSecurity;
+pub(crate) use skipped::Skipped;
+pub(crate) use values::addresses::{
+    DEFAULT_HTTP_PORT, client_address, http_listen_address, join_addresses,
+};
+pub use values::choices::{HttpWrites, LinkMarking, LogFormat, Profile, Sealing, TlsClientAuth};
+pub(crate) use values::listen_addresses::ListenAddresses;
+pub(crate) use values::metadata::{add_tag, tag_list_warning};
+pub(crate) use values::security::HttpReads;
+pub use values::security::HttpSecurity;
+pub(crate) use values::write_networks::WriteNetworks;
 pub(crate) use values::{Text, parse_member_name};
-pub(crate) use write_networks::WriteNetworks;
 
-use clients::Clients;
-use data_dir::DEFAULT_DATA_DIR;
 use link::Link;
-use sources::RawSettings;
+use values::clients::Clients;
 
 /// Validated settings of an agent.
 #[derive(Clone, Debug, PartialEq)]
@@ -102,7 +78,7 @@ pub struct AgentConfig {
     /// An agent without one keeps all state in memory.
     pub(crate) data_dir: Option<PathBuf>,
     /// Whether `data_dir` is `off`, so that no default applies.
-    is_data_dir_off: bool,
+    pub(crate) is_data_dir_off: bool,
     /// Whether `data_dir` is the default in the user's state directory.
     pub(crate) is_data_dir_in_home: bool,
     /// File of gossip encryption keys.
@@ -182,7 +158,7 @@ pub(crate) enum Phase {
 
 impl AgentConfig {
     /// The defaults under `profile`; the name is a placeholder.
-    fn preset(profile: Profile) -> Self {
+    pub(crate) fn preset(profile: Profile) -> Self {
         AgentConfig {
             name: NodeName::from_bytes(b"unnamed").expect("a constant that is a valid name"),
             cluster: "default".into(),
@@ -239,71 +215,13 @@ impl AgentConfig {
 
     /// Sets the member name. A name too long for the wire is shortened, and gossiped in full as
     /// an attribute.
-    fn set_name(&mut self, name: &str) -> Result<(), String> {
+    pub(crate) fn set_name(&mut self, name: &str) -> Result<(), String> {
         self.name = parse_member_name(name)?;
         if self.name.as_str() != name {
             self.tags
                 .insert(Attribute::FullName.key().into(), name.into());
         }
         Ok(())
-    }
-
-    /// Loads and validates settings from `flags`, the environment (looked up through `env`) and
-    /// the configuration files that either of them names. A reload also refuses a file that is empty
-    /// or not a regular file.
-    pub(crate) fn load(
-        phase: Phase,
-        flags: &Flags,
-        env: impl Fn(&str) -> Option<OsString>,
-    ) -> Result<Self, SettingsError> {
-        let overrides = environment::read(&env)?.overridden_by(flags.raw()?);
-        let paths = overrides.all("config").iter().map(|path| &path.text);
-        let raw = read_files(paths.clone(), phase, &overrides)?;
-        let mut config = raw.apply()?.with_default_data_dir(&env);
-        config.origin = Origin {
-            paths: paths.flat_map(std::path::absolute).collect(),
-            overrides_http: overrides.last("http").is_some(),
-        };
-        addresses::resolve_listeners(&mut config, &raw)?;
-        let mut config = config.with_key_variable(&raw, &env)?.validated(&raw)?;
-        if raw.last("name").is_none() {
-            config.set_name(&host_name()).map_err(SettingsError::host)?;
-        }
-        Ok(config)
-    }
-
-    /// Loads only what a client needs, from settings that are invalid. `None` if they say nothing of it.
-    pub(crate) fn load_connection(
-        flags: &Flags,
-        env: impl Fn(&str) -> Option<OsString>,
-    ) -> Option<Self> {
-        let names = ["http", "http_token_file", "tls_cert", "tls_key"];
-        let overrides = environment::read(&env)
-            .ok()?
-            .overridden_by(flags.raw().ok()?);
-        let paths = overrides.all("config").iter().map(|path| &path.text);
-        let raw = file::read_only(paths, &names)?.overridden_by(overrides);
-        let mut config = raw.apply().ok()?;
-        addresses::resolve_listeners(&mut config, &raw).ok()?;
-        names
-            .iter()
-            .any(|it| raw.last(it).is_some())
-            .then_some(config)
-    }
-
-    /// Validates files as an agent with `flags` and `env` would, but resolves no addresses. The
-    /// warnings include referenced files and programs that are missing on this host.
-    pub(crate) fn check(
-        paths: &[PathBuf],
-        flags: &Flags,
-        env: impl Fn(&str) -> Option<OsString>,
-    ) -> Result<Self, SettingsError> {
-        let overrides = environment::read(&env)?.overridden_by(flags.raw()?);
-        let raw = read_files(paths, Phase::Startup, &overrides)?;
-        let config = raw.apply()?.with_default_data_dir(&env);
-        let mut config = config.with_key_variable(&raw, &env)?.validated(&raw)?;
-        config.warnings.extend(warnings::missing_files(&raw));
-        Ok(config)
     }
 
     /// The event handlers and webhooks.
@@ -331,72 +249,4 @@ impl AgentConfig {
         (&self.http, &self.dns, &self.gossip) == (&other.http, &other.dns, &other.gossip)
             && (&self.data_dir, &self.cluster) == (&other.data_dir, &other.cluster)
     }
-
-    fn validated(mut self, raw: &RawSettings) -> Result<Self, SettingsError> {
-        validate::all(&self, raw)?;
-        self.warnings = warnings::suspicious_values(&self, raw);
-        self.skipped.clone_from(&raw.skipped);
-        self.is_fragment = raw.is_fragment();
-        Ok(self)
-    }
 }
-
-/// Reads and validates one configuration file or directory, ignoring the environment. The result is
-/// the same on every host: a missing member name becomes a placeholder, and interface and host
-/// names are not resolved.
-///
-/// # Errors
-/// The first invalid line, or the first conflict between values.
-pub fn check_file(path: impl AsRef<Path>) -> Result<AgentConfig, SettingsError> {
-    assemble(&read_files(
-        [path],
-        Phase::Startup,
-        &RawSettings::default(),
-    )?)
-}
-
-/// Like [`check_file`], for the contents of a file. Used for fuzzing.
-///
-/// # Errors
-/// As for [`check_file`].
-#[doc(hidden)]
-pub fn check_text(text: &str) -> Result<AgentConfig, SettingsError> {
-    check_text_as(Path::new("rumord.toml"), text)
-}
-
-/// Like [`check_text`], in the format that `path` selects.
-///
-/// # Errors
-/// As for [`check_file`].
-#[doc(hidden)]
-pub fn check_text_as(path: &Path, text: &str) -> Result<AgentConfig, SettingsError> {
-    assemble(&file::parse(path, text)?)
-}
-
-fn assemble(raw: &RawSettings) -> Result<AgentConfig, SettingsError> {
-    raw.apply()?.validated(raw)
-}
-
-/// Reads the files in `paths`, and those of Consul that they or the `overrides` refer to.
-fn read_files(
-    paths: impl IntoIterator<Item = impl AsRef<Path>>,
-    phase: Phase,
-    overrides: &RawSettings,
-) -> Result<RawSettings, SettingsError> {
-    let mut raw = file::read(paths, phase, overrides)?;
-    link::add_definitions(&mut raw)?;
-    raw.warnings.extend(raw.definition_notes());
-    Ok(raw)
-}
-
-/// Whether the variable `name` supplies what a file may leave to its host: a secret, a certificate, the data
-/// directory, or the permission to run without a key.
-pub(crate) fn is_host_variable(name: &str) -> bool {
-    let is_of_host =
-        |key: &&Key| matches!(key.value_name, "FILE" | "DIR") || key.name == "insecure";
-    [DEFAULT_DATA_DIR, KEY_VARIABLE].contains(&name)
-        || keys().filter(is_of_host).any(|key| key.variable() == name)
-}
-
-#[cfg(test)]
-mod tests;

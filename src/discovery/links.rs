@@ -34,7 +34,7 @@ fn group(candidate: &impl Candidate) -> (BTreeSet<&str>, Vec<&str>, AddressKind)
 pub(super) fn replaced<'a, T: Candidate + 'a>(
     candidates: impl Iterator<Item = &'a T> + Clone,
 ) -> BTreeSet<usize> {
-    let may_omit = |one: &T| one.mark() == Some(MarkEffect::Omit);
+    let may_omit = |candidate: &T| candidate.mark() == Some(MarkEffect::Omit);
     if !candidates.clone().any(may_omit) {
         return BTreeSet::new();
     }
@@ -53,6 +53,6 @@ pub(super) fn replaced<'a, T: Candidate + 'a>(
 
     let replaced = candidates
         .enumerate()
-        .filter(|(_, one)| may_omit(one) && surplus[&group(*one)] >= 0);
+        .filter(|(_, candidate)| may_omit(candidate) && surplus[&group(*candidate)] >= 0);
     replaced.map(|(position, _)| position).collect()
 }

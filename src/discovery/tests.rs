@@ -21,7 +21,7 @@ impl Candidate for &str {
         let status = Status::ALL
             .into_iter()
             .find(|status| has(self, status.as_str()));
-        let state = MemberState {
+        let state = MemberCondition {
             status: status.unwrap_or(Status::Alive),
             in_maintenance: has(self, "maintenance"),
             doubt: has(self, "doubt").then_some(&doubt),

@@ -22,7 +22,7 @@ pub(crate) enum Tier {
 
 /// The facts about a member that decide the tiers of its instances.
 #[derive(Clone, Copy)]
-pub(crate) struct MemberState<'a> {
+pub(crate) struct MemberCondition<'a> {
     pub(crate) status: Status,
     pub(crate) in_maintenance: bool,
     pub(crate) doubt: Option<&'a Doubt>,
@@ -30,7 +30,7 @@ pub(crate) struct MemberState<'a> {
     pub(crate) is_hidden: bool,
 }
 
-impl MemberState<'_> {
+impl MemberCondition<'_> {
     /// The tier of the member's healthy instance at `address`, or `None` if it is never offered.
     pub(crate) fn tier(self, address: Option<SocketAddr>) -> Option<Tier> {
         if self.in_maintenance {

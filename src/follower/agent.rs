@@ -4,14 +4,13 @@ use std::time::Duration;
 
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::Bytes;
+use hyper::header::HeaderValue;
 use hyper::http::request::Builder;
 use hyper::http::uri::Authority;
 use hyper::{Request, Response, StatusCode, header};
-use thiserror::Error;
 
-use super::FollowError;
-use super::credentials::Access;
 use super::table::{View, read};
+use super::{AgentError, FollowError};
 use crate::connector::{self, Connection, Encryption, Endpoint, within};
 
 /// Long-poll timeout.
@@ -29,67 +28,11 @@ pub(super) struct Agent {
     pub(super) is_https: bool,
 }
 
-/// The reason why a request to an agent has failed.
-#[derive(Debug, Clone, PartialEq, Eq, Error)]
-#[non_exhaustive]
-pub enum AgentError {
-    /// The agent is unreachable or closed the connection.
-    #[error("the connection failed ({0})")]
-    Connection(String),
-    /// The request timed out.
-    #[error("the request timed out")]
-    Silent,
-    /// The agent returned an error status.
-    #[error("the agent returned {0}")]
-    Status(StatusCode),
-    /// The response could not be parsed.
-    #[error("invalid member table ({0})")]
-    Table(String),
-    /// The agent is isolated, so another may have a better view.
-    #[error("the agent has lost contact with all other members")]
-    Isolated,
-    /// The agent is not ready or is reconnecting, so its table may lack running members.
-    #[error("the agent does not know the whole cluster at the moment")]
-    Incomplete,
-    /// The agent refused a request of an [`AgentClient`](super::AgentClient).
-    #[error("the agent returned {status}: {detail}")]
-    #[non_exhaustive]
-    Refused {
-        /// The HTTP status.
-        status: StatusCode,
-        /// The cause and the remedy, in the agent's words.
-        detail: String,
-    },
-    /// The response to an [`AgentClient`](super::AgentClient) could not be parsed.
-    #[error("invalid response ({0}); check that this is the HTTP address of an agent")]
-    Response(String),
-    /// A later registration has the same instance ID.
-    #[error(
-        "another process has registered this ID; give instances that run side by side different IDs"
-    )]
-    Replaced,
-}
-
-impl AgentError {
-    pub(super) fn has_status(&self, wanted: StatusCode) -> bool {
-        matches!(self, AgentError::Refused { status, .. } if *status == wanted)
-    }
-
-    /// Whether the same request may succeed later, as after a restart of the agent.
-    pub(super) fn is_temporary(&self) -> bool {
-        match self {
-            AgentError::Connection(_) | AgentError::Silent => true,
-            AgentError::Refused { status, .. } => status.is_server_error(),
-            _ => false,
-        }
-    }
-
-    fn of(error: connector::Error) -> Self {
-        match error {
-            connector::Error::Timeout(_) => AgentError::Silent,
-            other => AgentError::Connection(other.to_string()),
-        }
-    }
+/// Validated [`Credentials`](super::Credentials).
+pub(super) struct Access {
+    pub(super) authorization: Option<HeaderValue>,
+    /// `None` if no agent uses TLS.
+    pub(super) tls: Option<Box<dyn Encryption + Send>>,
 }
 
 impl Agent {
@@ -177,7 +120,11 @@ impl Agent {
     }
 
     pub(super) async fn connect(&self, access: &Access) -> Result<Connection, AgentError> {
-        let tls = access.tls.as_deref().filter(|_| self.is_https);
+        let tls = if self.is_https {
+            access.tls.as_deref()
+        } else {
+            None
+        };
         let tls = tls.map(|tls| tls as &dyn Encryption);
         let opening = Connection::open(&self.endpoint, tls);
         within(TIMEOUT, opening).await.map_err(AgentError::of)

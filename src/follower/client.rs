@@ -13,8 +13,7 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tokio::runtime::Handle;
 
-use super::credentials::Access;
-use super::{Agent, AgentError, Credentials, FollowError};
+use super::{Access, Agent, AgentError, Credentials, FollowError};
 use crate::connector::Connection;
 
 /// The pause after a failed request. The agent is on the same host, so retries are cheap.
@@ -121,9 +120,10 @@ impl AgentClient {
         };
 
         let address = self.agent.address();
-        let security = match self.agent.is_https {
-            true => "that the credentials have its CA certificate",
-            false => "whether it needs https",
+        let security = if self.agent.is_https {
+            "that the credentials have its CA certificate"
+        } else {
+            "whether it needs https"
         };
         AgentError::Connection(format!(
             "{cause}; check that an agent serves its API at {address}, and {security}"

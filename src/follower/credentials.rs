@@ -8,8 +8,7 @@ use std::fmt;
 use hyper::header::HeaderValue;
 use zeroize::Zeroizing;
 
-use super::{Agent, FollowError};
-use crate::connector::Encryption;
+use super::{Access, Agent, FollowError};
 
 /// A follower's token, client certificate and trusted CAs. The default sends no credentials and
 /// verifies `https` agents with the system's CA certificates.
@@ -31,13 +30,6 @@ pub struct Credentials {
     token: Option<Zeroizing<String>>,
     #[cfg(feature = "follower-tls")]
     certificates: tls::Certificates,
-}
-
-/// Validated [`Credentials`].
-pub(super) struct Access {
-    pub(super) authorization: Option<HeaderValue>,
-    /// `None` if no agent uses TLS.
-    pub(super) tls: Option<Box<dyn Encryption + Send>>,
 }
 
 impl Credentials {

@@ -90,10 +90,12 @@ impl Poller {
                 tracing::warn!(agent, service, %error, "cannot follow the service; keeping its last instances");
             }
 
-            match error.is_temporary() {
-                true => sleep(RETRY_PAUSE).await,
-                false => sleep(REFUSAL_PAUSE).await,
-            }
+            let pause = if error.is_temporary() {
+                RETRY_PAUSE
+            } else {
+                REFUSAL_PAUSE
+            };
+            sleep(pause).await;
         }
     }
 
@@ -221,9 +223,10 @@ fn candidate(listed: api::ServiceInstance<'_>, tier: Tier) -> Result<KnownInstan
         found,
         tier,
         distance,
-        mark: details.prefer_others.then_some(match details.may_omit {
-            true => MarkEffect::Omit,
-            false => MarkEffect::Demote,
+        mark: details.prefer_others.then_some(if details.may_omit {
+            MarkEffect::Omit
+        } else {
+            MarkEffect::Demote
         }),
     })
 }

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 
 use super::AgentError;
 use crate::api;
-use crate::discovery::{Doubt, MemberState};
+use crate::discovery::{Doubt, MemberCondition};
 use crate::member::ring::Ring;
 use crate::member::{Attribute, Generation, NodeName, Service, ServiceSet, Status, Tags};
 use crate::node::{DiscoveredInstance, KnownInstance, Provider, Selection, serving};
@@ -33,7 +33,7 @@ pub struct View {
 /// One member.
 #[derive(Clone, Debug, PartialEq)]
 pub struct FollowedMember {
-    /// Name.
+    /// The member's name, which is unique in its cluster.
     pub name: NodeName,
     /// Gossip address, when the agent knows it.
     pub address: Option<SocketAddr>,
@@ -66,8 +66,8 @@ impl FollowedMember {
     }
 
     /// The member's state if the agent has no doubts.
-    fn state(&self) -> MemberState<'_> {
-        MemberState {
+    fn state(&self) -> MemberCondition<'_> {
+        MemberCondition {
             status: self.status,
             in_maintenance: self.in_maintenance,
             doubt: None,
@@ -130,7 +130,7 @@ impl View {
     fn candidates<'a>(
         &'a self,
         selection: &Selection,
-        state: impl Fn(&'a FollowedMember) -> MemberState<'a>,
+        state: impl Fn(&'a FollowedMember) -> MemberCondition<'a>,
     ) -> Vec<KnownInstance> {
         let agent = self
             .agent
@@ -158,7 +158,7 @@ impl View {
         let state = |member: &'a FollowedMember| {
             let is_peer = self.agent.as_ref() != Some(&member.name);
             let awaits_verdict = is_isolated && is_peer && member.status.is_active();
-            MemberState {
+            MemberCondition {
                 doubt: self.doubts.get(member.name.as_str()),
                 is_hidden: member.isolated_verdict || awaits_verdict,
                 ..member.state()
@@ -219,7 +219,7 @@ fn member(received: api::Member<'_>) -> Result<FollowedMember, String> {
         })
     });
     let attributes = received.attributes.into_iter();
-    let mut tags = received.tags.0.into_owned();
+    let mut tags = Tags::from(&*received.tags);
     tags.extend(attributes.map(|(key, value)| (key.into(), value.into())));
     Ok(FollowedMember {
         name: name(&received.name)?,

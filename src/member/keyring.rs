@@ -14,7 +14,7 @@ use thiserror::Error;
 use zeroize::Zeroizing;
 
 use super::{NameHash, keyed_hash};
-use crate::sorted::SortedMap;
+use crate::util::sorted::SortedMap;
 
 /// Key length in bytes.
 pub const KEY_BYTES: usize = 32;
@@ -220,7 +220,9 @@ impl Keyring {
             Some(key) => key.id() == *id,
             None => entry.removed,
         };
-        let sealing = entries.get(&primary).is_some_and(|it| it.key.is_some());
+        let sealing = entries
+            .get(&primary)
+            .is_some_and(|entry| entry.key.is_some());
         if entries.len() > KEYRING_ENTRIES_MAX || !sealing || !entries.iter().all(fits) {
             return Err(MalformedKeyring);
         }
@@ -254,16 +256,30 @@ impl Keyring {
         self.entries.get(&id)?.key.as_ref()
     }
 
+    /// Whether the keyring has or had the key `id`. A configuration with that key first belongs to the same cluster,
+    /// and has only missed a rotation.
+    pub(crate) fn knows(&self, id: KeyId) -> bool {
+        self.key(id).is_some() || self.has_removed(id)
+    }
+
     /// Whether this key was installed, and then removed.
     #[must_use]
     pub fn has_removed(&self, id: KeyId) -> bool {
-        self.entries.get(&id).is_some_and(|it| it.key.is_none())
+        self.entries
+            .get(&id)
+            .is_some_and(|entry| entry.key.is_none())
     }
 
     /// The primary key's id and the timestamp at which it became primary.
     #[must_use]
     pub fn primary(&self) -> (KeyId, Stamp) {
         (self.primary, self.primary_at)
+    }
+
+    /// The id of the key that seals outgoing messages.
+    #[must_use]
+    pub fn primary_id(&self) -> KeyId {
+        self.primary
     }
 
     /// Whether the keyring is unchanged from the key file, and therefore not replicated.
@@ -390,7 +406,8 @@ impl Keyring {
             (self.primary_at, self.primary) = theirs;
         }
         self.leave_forgotten(other);
-        let (primary, forgotten) = (self.primary, self.forgotten);
+        let primary = self.primary;
+        let forgotten = self.forgotten;
         for (&id, theirs) in &other.entries {
             let known = self.entries.contains_key(&id) || id == primary;
             if known || theirs.at.count > forgotten {

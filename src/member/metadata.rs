@@ -1,12 +1,18 @@
 //! Member metadata: address, tags, services and supported wire versions.
 
+pub(super) mod attribute;
+pub(super) mod changed_key;
+pub(super) mod shared_tags;
+pub(super) mod tag_tracker;
+pub(crate) mod tags;
+
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use thiserror::Error;
 
-use super::{Attribute, Generation, NodeId, NodeName};
+use super::{Attribute, Generation, NodeId, NodeName, SharedTags};
 
 /// Maximum number of tags per member.
 pub const TAGS_MAX: usize = 4096;
@@ -28,9 +34,9 @@ pub const METADATA_ENTRIES_TOTAL_MAX: usize = 4096;
 /// Longest tag key on the wire, in bytes. Longer keys are escaped.
 pub const TAG_KEY_BYTES_MAX: usize = 64;
 /// Maximum duration of a maintenance window.
-pub const LEASE_MAX: Duration = Duration::from_secs(24 * 3600);
+pub const MAINTENANCE_MAX: Duration = Duration::from_secs(24 * 3600);
 /// Maximum length of a maintenance reason, in bytes.
-pub const LEASE_REASON_BYTES_MAX: usize = 256;
+pub const MAINTENANCE_REASON_BYTES_MAX: usize = 256;
 
 /// Key-value labels of a member or a service, sorted by key.
 pub type Tags = BTreeMap<String, String>;
@@ -71,8 +77,8 @@ pub struct Service {
 /// The remaining time is sent alongside the record, and each receiver counts it down on its own
 /// clock. The record is therefore identical on all nodes and does not change on expiry.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
-pub struct Lease {
-    /// The duration from the announcement; at most [`LEASE_MAX`].
+pub struct MaintenanceWindow {
+    /// The duration from the announcement; at most [`MAINTENANCE_MAX`].
     pub length: Duration,
     /// A reason for operators to read; may be empty.
     pub reason: String,
@@ -93,7 +99,7 @@ pub struct Metadata {
     /// The gossip address (UDP and TCP).
     pub address: SocketAddr,
     /// The member's tags in their wire form; see [`user_tags`](Self::user_tags).
-    pub tags: Tags,
+    pub tags: SharedTags,
     /// The plain services, sorted by name. They are ignored if [`Attribute::Services`] is set, so
     /// read [`service_set`](Self::service_set) instead.
     pub services: Vec<Service>,
@@ -101,7 +107,7 @@ pub struct Metadata {
     #[doc(hidden)]
     pub wire: WireRange,
     /// The announced maintenance window, which may have expired.
-    pub maintenance: Option<Lease>,
+    pub maintenance: Option<MaintenanceWindow>,
 }
 
 /// A metadata validation error.
@@ -122,12 +128,12 @@ pub enum MetadataError {
     /// A service on port 0.
     #[error("service {0} has port 0; give the port it listens on")]
     ServicePort(NodeName),
-    /// A maintenance window is empty or longer than [`LEASE_MAX`].
+    /// A maintenance window is empty or longer than [`MAINTENANCE_MAX`].
     #[error("invalid maintenance duration {0:?}: expected more than 0 s and at most 24 h")]
-    LeaseLength(Duration),
-    /// A reason longer than [`LEASE_REASON_BYTES_MAX`].
-    #[error("the reason has {0} bytes, at most {LEASE_REASON_BYTES_MAX} fit; shorten it")]
-    LeaseReason(usize),
+    MaintenanceLength(Duration),
+    /// A reason longer than [`MAINTENANCE_REASON_BYTES_MAX`].
+    #[error("the reason has {0} bytes, at most {MAINTENANCE_REASON_BYTES_MAX} fit; shorten it")]
+    MaintenanceReason(usize),
     /// The address cannot be advertised.
     #[error("{0} cannot be reached by others; give an address of this host and a port")]
     Address(SocketAddr),
@@ -142,16 +148,18 @@ pub enum MetadataError {
 }
 
 fn count_limit(count: usize) -> usize {
-    match count > TAGS_MAX {
-        true => TAGS_MAX,
-        false => METADATA_ENTRIES_MAX,
+    if count > TAGS_MAX {
+        TAGS_MAX
+    } else {
+        METADATA_ENTRIES_MAX
     }
 }
 
 fn size_limit(bytes: usize) -> usize {
-    match bytes > TAG_BYTES_MAX {
-        true => TAG_BYTES_MAX,
-        false => METADATA_BYTES_MAX,
+    if bytes > TAG_BYTES_MAX {
+        TAG_BYTES_MAX
+    } else {
+        METADATA_BYTES_MAX
     }
 }
 
@@ -161,11 +169,11 @@ impl Metadata {
     /// # Errors
     /// Returns the first violation found.
     pub fn check(&self) -> Result<(), MetadataError> {
-        check_keys(&self.tags)?;
+        check_keys(self.tags.iter())?;
         check_count(self.services.len(), METADATA_ENTRIES_MAX)?;
         for service in &self.services {
             check_count(service.tags.len(), METADATA_ENTRIES_MAX)?;
-            check_keys(&service.tags)?;
+            check_keys(service.tags.iter())?;
             if service.port == 0 {
                 return Err(MetadataError::ServicePort(service.name.clone()));
             }
@@ -179,8 +187,8 @@ impl Metadata {
             }
         }
 
-        if let Some(lease) = &self.maintenance {
-            lease.check()?;
+        if let Some(window) = &self.maintenance {
+            window.check()?;
         }
         self.check_limits()?;
 
@@ -208,7 +216,7 @@ impl Metadata {
         let mut tags = 0;
         let mut bytes = 0;
         let mut attributes = 0;
-        for (key, value) in &self.tags {
+        for (key, value) in self.tags.iter() {
             if Attribute::is_exempt_from_tag_limits(key) {
                 attributes += value.len();
             } else {
@@ -219,7 +227,7 @@ impl Metadata {
 
         // Escaping does not count, but undoing it takes a hash of every key.
         if bytes > TAG_BYTES_MAX {
-            bytes = super::tags::unescape(&self.tags)
+            bytes = tags::unescape(&self.tags)
                 .map(|(key, value)| key.len() + value.len())
                 .sum();
         }
@@ -233,15 +241,18 @@ impl Metadata {
 
     /// Whether the owner has added to `other`. The health of instances does not count.
     pub(crate) fn is_larger_than(&self, other: &Metadata) -> bool {
-        let size = |it: &Metadata| {
-            it.content_bytes() - it.attribute(Attribute::Health).map_or(0, str::len)
+        let size = |metadata: &Metadata| {
+            metadata.content_bytes() - metadata.attribute(Attribute::Health).map_or(0, str::len)
         };
         self.tags.len() > other.tags.len() || size(self) > size(other)
     }
 
     /// The number of [`services`](Self::services) and their tags.
     fn service_entries(&self) -> usize {
-        self.services.iter().map(|it| 1 + it.tags.len()).sum()
+        self.services
+            .iter()
+            .map(|service| 1 + service.tags.len())
+            .sum()
     }
 
     fn service_bytes(&self) -> usize {
@@ -260,8 +271,8 @@ impl Metadata {
         let reason = self
             .maintenance
             .as_ref()
-            .map_or(0, |lease| lease.reason.len());
-        tags_bytes(&self.tags) + self.service_bytes() + reason
+            .map_or(0, |window| window.reason.len());
+        tags_bytes(self.tags.iter()) + self.service_bytes() + reason
     }
 }
 
@@ -271,14 +282,14 @@ impl Service {
     }
 }
 
-impl Lease {
+impl MaintenanceWindow {
     pub(crate) fn check(&self) -> Result<(), MetadataError> {
         // The wire format has millisecond resolution.
-        if self.length < Duration::from_millis(1) || self.length > LEASE_MAX {
-            return Err(MetadataError::LeaseLength(self.length));
+        if self.length < Duration::from_millis(1) || self.length > MAINTENANCE_MAX {
+            return Err(MetadataError::MaintenanceLength(self.length));
         }
-        if self.reason.len() > LEASE_REASON_BYTES_MAX {
-            return Err(MetadataError::LeaseReason(self.reason.len()));
+        if self.reason.len() > MAINTENANCE_REASON_BYTES_MAX {
+            return Err(MetadataError::MaintenanceReason(self.reason.len()));
         }
         Ok(())
     }
@@ -296,9 +307,11 @@ pub(super) fn check_size(bytes: usize, limit: usize) -> Result<(), MetadataError
         .ok_or(MetadataError::TooLarge(bytes))
 }
 
-fn check_keys(tags: &Tags) -> Result<(), MetadataError> {
-    match tags.keys().find(|key| !is_wire_key(key)) {
-        Some(key) => Err(MetadataError::TagKey(key.clone())),
+fn check_keys<'a>(
+    mut tags: impl Iterator<Item = (&'a String, &'a String)>,
+) -> Result<(), MetadataError> {
+    match tags.find(|(key, _)| !is_wire_key(key)) {
+        Some((key, _)) => Err(MetadataError::TagKey(key.clone())),
         None => Ok(()),
     }
 }
@@ -307,7 +320,8 @@ fn check_keys(tags: &Tags) -> Result<(), MetadataError> {
 pub(crate) fn is_wire_key(key: &str) -> bool {
     // Comparisons would be mispredicted throughout the hashes of escaped keys.
     static ALLOWED: [bool; 256] = {
-        let (mut table, mut byte) = ([false; 256], 0_u8);
+        let mut table = [false; 256];
+        let mut byte = 0_u8;
         while byte.is_ascii() {
             table[byte as usize] =
                 byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'.' | b'-');
@@ -315,7 +329,8 @@ pub(crate) fn is_wire_key(key: &str) -> bool {
         }
         table
     };
-    (1..=TAG_KEY_BYTES_MAX).contains(&key.len()) && key.bytes().all(|it| ALLOWED[usize::from(it)])
+    (1..=TAG_KEY_BYTES_MAX).contains(&key.len())
+        && key.bytes().all(|byte| ALLOWED[usize::from(byte)])
 }
 
 pub(super) fn tags_bytes<'a>(tags: impl IntoIterator<Item = (&'a String, &'a String)>) -> usize {
@@ -343,7 +358,7 @@ mod tests {
             node_id: NodeId(1),
             version: 0,
             address: "127.0.0.1:7480".parse().expect("valid"),
-            tags: Tags::new(),
+            tags: SharedTags::default(),
             services: Vec::new(),
             wire: WireRange::CURRENT,
             maintenance: None,
@@ -396,9 +411,10 @@ mod tests {
 
     #[test]
     fn a_record_limits_entries_one_by_one_and_together() {
-        let tags = |count: usize| (0..count).map(|n| (n.to_string(), String::new())).collect();
+        let tags =
+            |count: usize| Tags::from_iter((0..count).map(|n| (n.to_string(), String::new())));
         let mut many = metadata();
-        many.tags = tags(METADATA_ENTRIES_MAX);
+        many.tags = tags(METADATA_ENTRIES_MAX).into();
         many.services = (1..=16)
             .map(|n| Service {
                 tags: tags(METADATA_ENTRIES_MAX - 17),
@@ -412,7 +428,7 @@ mod tests {
             Err(MetadataError::TooMany(4097))
         );
         many.services.clear();
-        many.tags = tags(METADATA_ENTRIES_MAX + 1);
+        many.tags = tags(METADATA_ENTRIES_MAX + 1).into();
         assert_eq!(many.check_record_limits(), Err(MetadataError::TooMany(257)));
     }
 
@@ -420,11 +436,14 @@ mod tests {
     fn the_limits_apply_to_the_tags_as_they_were_set() {
         let with = |count: usize, bytes: usize| {
             let tags = (0..count).map(|n| (format!("k:{n:04}"), "v".repeat(bytes - 6)));
-            let mut tags = crate::member::tags::escape(&tags.collect());
+            let mut tags = tags::escape(&tags.collect());
             tags.insert(Attribute::Voter.key().into(), "1".into());
-            Metadata { tags, ..metadata() }
-                .check()
-                .map_err(|it| it.to_string())
+            Metadata {
+                tags: tags.into(),
+                ..metadata()
+            }
+            .check()
+            .map_err(|it| it.to_string())
         };
         assert_eq!(with(4096, 128), Ok(()));
         assert!(with(4097, 6).unwrap_err().contains("limit of 4096"));
@@ -434,21 +453,24 @@ mod tests {
     #[test]
     fn a_lease_has_a_length_and_a_short_reason() {
         let with = |length, reason: usize| {
-            let lease = Lease {
+            let window = MaintenanceWindow {
                 length,
                 reason: "r".repeat(reason),
             };
             Metadata {
-                maintenance: Some(lease),
+                maintenance: Some(window),
                 ..metadata()
             }
             .check()
         };
-        assert_eq!(with(LEASE_MAX, LEASE_REASON_BYTES_MAX), Ok(()));
-        for wrong in [Duration::ZERO, LEASE_MAX + Duration::from_millis(1)] {
-            assert_eq!(with(wrong, 0), Err(MetadataError::LeaseLength(wrong)));
+        assert_eq!(with(MAINTENANCE_MAX, MAINTENANCE_REASON_BYTES_MAX), Ok(()));
+        for wrong in [Duration::ZERO, MAINTENANCE_MAX + Duration::from_millis(1)] {
+            assert_eq!(with(wrong, 0), Err(MetadataError::MaintenanceLength(wrong)));
         }
-        assert_eq!(with(LEASE_MAX, 257), Err(MetadataError::LeaseReason(257)));
+        assert_eq!(
+            with(MAINTENANCE_MAX, 257),
+            Err(MetadataError::MaintenanceReason(257))
+        );
     }
 
     #[test]

@@ -46,7 +46,7 @@ impl QueryOutcome {
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct QueryReply {
-    /// The member.
+    /// The member that was asked.
     pub member: NodeName,
     /// The response, or the reason why there is none.
     pub outcome: QueryOutcome,

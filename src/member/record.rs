@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::{Generation, Metadata, NodeName, Standing, Version};
+use super::{Generation, Metadata, NodeName, StatusClaim, Version};
 
 /// How far a heartbeat version may run ahead of the last one seen in a generation.
 const VERSION_JUMP_MAX: u64 = 1 << 32;
@@ -34,15 +34,15 @@ impl HeartbeatState {
 ///
 /// [`merge`](Record::merge) is commutative, associative and idempotent, so records may arrive in
 /// any order and any number of times. It takes the maximum of two independent parts: the
-/// [`Standing`], with the name's spelling, and the metadata. Metadata is visible only while it
-/// belongs to the instance in the standing, so tags from an earlier generation never show.
+/// [`StatusClaim`], with the name's spelling, and the metadata. Metadata is visible only while it
+/// belongs to the instance in the claim, so tags from an earlier generation never show.
 /// Heartbeats differ between observers and are kept outside the record, which lets it be shared.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Record {
     /// The member's name.
     pub name: NodeName,
     /// The winning claim.
-    pub standing: Standing,
+    pub claim: StatusClaim,
     /// The newest metadata.
     pub metadata: Option<Arc<Metadata>>,
 }
@@ -53,21 +53,21 @@ impl Record {
         debug_assert_eq!(self.name.hash(), other.name.hash());
         // The winning claim sets the spelling, so a restart can change the name's case. Ties must
         // break the same way on every node.
-        let claims = other.standing.cmp(&self.standing);
+        let claims = other.claim.cmp(&self.claim);
         if claims.then_with(|| self.name.cmp(&other.name)).is_gt() {
             self.name = other.name.clone();
         }
-        self.standing = self.standing.max(other.standing);
+        self.claim = self.claim.max(other.claim);
         if other.metadata > self.metadata {
             self.metadata.clone_from(&other.metadata);
         }
     }
 
-    /// Merges two shared records, reusing `held` if `told` adds nothing.
+    /// Merges two shared records, reusing `held` if `incoming` adds nothing.
     #[must_use]
-    pub fn joined(held: &Arc<Record>, told: &Arc<Record>) -> Arc<Record> {
+    pub fn joined(held: &Arc<Record>, incoming: &Arc<Record>) -> Arc<Record> {
         let mut joined = (**held).clone();
-        joined.merge(told);
+        joined.merge(incoming);
         if joined == **held {
             Arc::clone(held)
         } else {
@@ -78,11 +78,13 @@ impl Record {
     /// The metadata of the current instance. `None` if it is unknown or the member was forgotten.
     #[must_use]
     pub fn current_metadata(&self) -> Option<&Arc<Metadata>> {
-        let instance = self.standing.instance();
+        if self.claim.forgotten {
+            return None;
+        }
+        let instance = self.claim.process();
         self.metadata
             .as_ref()
             .filter(|metadata| (metadata.generation, metadata.node_id) == instance)
-            .filter(|_| !self.standing.forgotten)
     }
 }
 
@@ -90,19 +92,19 @@ impl Record {
 mod tests {
     use proptest::prelude::*;
 
-    use super::super::{Incarnation, NodeId, Status, Tags, WireRange};
+    use super::super::{Incarnation, NodeId, SharedTags, Status, WireRange};
     use super::*;
 
     prop_compose! {
-        fn standing()(
+        fn claim()(
             generation in 0..3u64,
             forgotten: bool,
             strikes in 0..2u16,
             node_id in 0..2u64,
             incarnation in 0..3u32,
             status in 0..4usize,
-        ) -> Standing {
-            Standing {
+        ) -> StatusClaim {
+            StatusClaim {
                 generation: Generation(generation),
                 forgotten,
                 strikes,
@@ -125,7 +127,7 @@ mod tests {
                 node_id: NodeId(node_id),
                 version,
                 address: ([127, 0, 0, 1], port).into(),
-                tags: Tags::new(),
+                tags: SharedTags::default(),
                 services: Vec::new(),
                 wire: WireRange::CURRENT,
         maintenance: None,
@@ -136,12 +138,12 @@ mod tests {
     prop_compose! {
         fn record()(
             upper: bool,
-            standing in standing(),
+            claim in claim(),
             metadata in prop::option::of(metadata()),
         ) -> Record {
             Record {
                 name: if upper { "N1" } else { "n1" }.parse().expect("valid"),
-                standing,
+                claim,
                 metadata,
             }
         }
@@ -170,7 +172,7 @@ mod tests {
             let merged = join(&a, &b);
             prop_assert_eq!(&join(&merged, &b), &merged);
             prop_assert_eq!(&join(&merged, &a), &merged);
-            prop_assert!(merged.standing >= a.standing && merged.standing >= b.standing);
+            prop_assert!(merged.claim >= a.claim && merged.claim >= b.claim);
         }
     }
 
@@ -183,26 +185,26 @@ mod tests {
             node_id: NodeId(1),
             version,
             address: "127.0.0.1:1".parse().expect("valid"),
-            tags: Tags::new(),
+            tags: SharedTags::default(),
             services: Vec::new(),
             maintenance: None,
             wire: WireRange::CURRENT,
         };
-        let claim = |standing, metadata: Option<Metadata>| Record {
+        let claimed = |claim, metadata: Option<Metadata>| Record {
             name: "n1".parse().expect("valid"),
-            standing,
+            claim,
             metadata: metadata.map(Arc::new),
         };
-        let first = Standing::alive(Generation(1), NodeId(1));
-        let second = Standing::alive(Generation(2), NodeId(1));
+        let first = StatusClaim::alive(Generation(1), NodeId(1));
+        let second = StatusClaim::alive(Generation(2), NodeId(1));
         let claims = [
-            claim(first, None),
-            claim(first.with_status(Status::Left), None),
-            claim(first.with_status(Status::Left).forgotten(), None),
-            claim(second, Some(said(0))),
-            claim(second, Some(said(5))),
+            claimed(first, None),
+            claimed(first.with_status(Status::Left), None),
+            claimed(first.with_status(Status::Left).forgotten(), None),
+            claimed(second, Some(said(0))),
+            claimed(second, Some(said(5))),
         ];
-        let newest = claim(second, Some(said(5)));
+        let newest = claimed(second, Some(said(5)));
         for order in 0..claims.len().pow(5) {
             // Use the number's digits as indexes, to try every order and omission.
             let mut merged = claims[4].clone();
@@ -217,7 +219,7 @@ mod tests {
     fn spelling_changes_only_with_a_new_generation() {
         let spelt = |name: &str, generation| Record {
             name: name.parse().expect("valid"),
-            standing: Standing::alive(Generation(generation), NodeId(1)),
+            claim: StatusClaim::alive(Generation(generation), NodeId(1)),
             metadata: None,
         };
         let mut held = spelt("N1", 1);
@@ -236,19 +238,19 @@ mod tests {
             node_id: NodeId(1),
             version: 500,
             address: "127.0.0.1:1".parse().expect("valid"),
-            tags: Tags::from([("b".into(), "1".into())]),
+            tags: SharedTags::from_iter([("b".into(), "1".into())]),
             services: Vec::new(),
             wire: WireRange::CURRENT,
             maintenance: None,
         });
         let mut record = Record {
             name: "n3".parse().expect("valid"),
-            standing: Standing::alive(Generation(1), NodeId(1)),
+            claim: StatusClaim::alive(Generation(1), NodeId(1)),
             metadata: Some(old.clone()),
         };
-        let reborn = Standing::alive(Generation(2), NodeId(1));
+        let reborn = StatusClaim::alive(Generation(2), NodeId(1));
         record.merge(&Record {
-            standing: reborn,
+            claim: reborn,
             metadata: None,
             ..record.clone()
         });
@@ -256,7 +258,7 @@ mod tests {
         let new = Arc::new(Metadata {
             generation: Generation(2),
             version: 0,
-            tags: Tags::new(),
+            tags: SharedTags::default(),
             ..(*old).clone()
         });
         record.merge(&Record {

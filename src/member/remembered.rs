@@ -8,7 +8,7 @@ use super::{Generation, NodeId, NodeName};
 /// A previously known member, cached for reconnecting.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Remembered {
-    /// Name.
+    /// The name under which it was last known.
     pub name: NodeName,
     /// Its last gossip address.
     pub address: SocketAddr,

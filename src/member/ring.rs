@@ -29,7 +29,7 @@ use std::cmp::Ordering;
 use std::sync::Arc;
 
 use super::{NodeName, keyed_hash};
-use crate::sorted::SortedSet;
+use crate::util::sorted::SortedSet;
 
 /// The tag that holds a member's zone.
 #[doc(hidden)]
@@ -154,8 +154,11 @@ impl Ring {
     pub fn new(members: impl IntoIterator<Item = RingMember>) -> Self {
         let mut members: Vec<RingMember> = members.into_iter().collect();
         members.sort_by_key(|member| member.name.hash());
-        members.dedup_by(|one, other| one.name.hash() == other.name.hash());
-        let zones: SortedSet<Option<&str>> = members.iter().map(|it| it.zone.as_deref()).collect();
+        members.dedup_by(|a, b| a.name.hash() == b.name.hash());
+        let zones: SortedSet<Option<&str>> = members
+            .iter()
+            .map(|member| member.zone.as_deref())
+            .collect();
         let zones: Vec<Option<&str>> = zones.into_iter().collect();
         let numbers: Vec<usize> = members
             .iter()

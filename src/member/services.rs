@@ -3,12 +3,12 @@
 //! If [`Metadata::services`] can represent every instance, nothing else is sent. Otherwise two
 //! attributes carry the whole set, and `services` is empty.
 
-pub(crate) mod compression;
+pub(super) mod compression;
 pub(super) mod encoding;
 pub(super) mod entries;
-#[cfg(feature = "runtime")]
+pub(super) mod health;
 pub(super) mod index;
-#[cfg(any(feature = "runtime", test))]
+pub(super) mod instance;
 pub(super) mod summary;
 #[cfg(test)]
 mod tests;
@@ -17,12 +17,12 @@ use std::cmp::Ordering;
 use std::net::{IpAddr, SocketAddr};
 
 use self::compression::{Compression, DEFINITION_BYTES_MAX};
-use super::instance::{APPLICATION_CHECK, within};
+use self::instance::{APPLICATION_CHECK, within};
 use super::metadata::{check_size, tags_bytes};
 use super::{
-    Attribute, CHECKS_MAX, Check, Health, INSTANCES_MAX, LEASE_REASON_BYTES_MAX,
+    Attribute, CHECKS_MAX, Check, Health, INSTANCES_MAX, MAINTENANCE_REASON_BYTES_MAX,
     METADATA_BYTES_MAX, METADATA_ENTRIES_MAX, Metadata, Service, ServiceError, ServiceInstance,
-    Tags,
+    TagMap, Tags,
 };
 
 /// The service instances and node checks of one member.
@@ -78,13 +78,13 @@ impl ServiceSet {
     }
 
     /// Decodes the attributes in `tags`. Falls back to `services` if they are absent or malformed.
-    pub(crate) fn decode(tags: &Tags, services: &[Service]) -> Self {
+    pub(crate) fn decode(tags: &impl TagMap, services: &[Service]) -> Self {
         Self::from_attributes(tags)
             .unwrap_or_else(|| Self::new(services.iter().map(Into::into).collect(), Vec::new()))
     }
 
-    fn from_attributes(tags: &Tags) -> Option<Self> {
-        let attribute = |attribute: Attribute| tags.get(attribute.key());
+    fn from_attributes(tags: &impl TagMap) -> Option<Self> {
+        let attribute = |attribute: Attribute| tags.value(attribute.key());
         attribute(Attribute::Services)
             .zip(attribute(Attribute::Health))
             .and_then(|(definitions, states)| encoding::decode(definitions, states))
@@ -175,8 +175,12 @@ impl ServiceSet {
 
     fn validate(&self) -> Result<(), ServiceError> {
         within("service instances", self.instances.len(), INSTANCES_MAX)?;
-        let is_reported =
-            |it: &&ServiceInstance| it.checks.iter().any(|it| it.kind == APPLICATION_CHECK);
+        let is_reported = |instance: &&ServiceInstance| {
+            instance
+                .checks
+                .iter()
+                .any(|check| check.kind == APPLICATION_CHECK)
+        };
         let reported = self.instances.iter().filter(is_reported).count();
         within(
             "health checks",
@@ -227,7 +231,8 @@ impl Metadata {
         compression: &mut Compression,
     ) -> Result<(), ServiceError> {
         set.validate()?;
-        let (definitions, states) = (Attribute::Services.key(), Attribute::Health.key());
+        let definitions = Attribute::Services.key();
+        let states = Attribute::Health.key();
         if let Some(services) = set.as_plain() {
             self.tags.remove(definitions);
             self.tags.remove(states);
@@ -263,10 +268,10 @@ impl Metadata {
     ) -> Result<(), ServiceError> {
         let text = self.attribute(Attribute::Services);
         // The binary form is at most twice as long.
-        let text = text.filter(|it| 2 * it.len() > DEFINITION_BYTES_MAX);
+        let text = text.filter(|text| 2 * text.len() > DEFINITION_BYTES_MAX);
         let bytes = text
             .and_then(compression::to_binary)
-            .map_or(0, |it| it.len());
+            .map_or(0, |binary| binary.len());
         within("bytes of service definitions", bytes, DEFINITION_BYTES_MAX)?;
         let states = self.attribute(Attribute::Health).unwrap_or_default();
         within("health checks", states.matches('|').count(), CHECKS_MAX)?;
@@ -279,7 +284,11 @@ impl Metadata {
     /// The size of the attributes in a record. If an upper bound leaves the `wanted` bytes free, that
     /// is returned instead, which saves compressing every unreleased version.
     fn attribute_bytes(&self, compression: &mut Compression, wanted: usize) -> usize {
-        let all = tags_bytes(self.tags.iter().filter(|it| Attribute::is_reserved(it.0)));
+        let all = tags_bytes(
+            self.tags
+                .iter()
+                .filter(|(key, _)| Attribute::is_reserved(key)),
+        );
         let Some(text) = self.attribute(Attribute::Services) else {
             return all;
         };
@@ -294,25 +303,28 @@ impl Metadata {
     /// reason. A part that does not fit is sent separately and takes none. A result above `wanted` may
     /// be too low.
     fn spare_bytes(&self, compression: &mut Compression, wanted: usize) -> usize {
-        let tags = tags_bytes(self.tags.iter().filter(|it| !Attribute::is_reserved(it.0)));
-        let wanted = wanted + tags + LEASE_REASON_BYTES_MAX;
+        let tags = tags_bytes(
+            self.tags
+                .iter()
+                .filter(|(key, _)| !Attribute::is_reserved(key)),
+        );
+        let wanted = wanted + tags + MAINTENANCE_REASON_BYTES_MAX;
         let parts = [self.attribute_bytes(compression, wanted), tags].into_iter();
         let room = parts.fold(METADATA_BYTES_MAX, |room, part| {
             room.checked_sub(part).unwrap_or(room)
         });
-        room.saturating_sub(LEASE_REASON_BYTES_MAX)
+        room.saturating_sub(MAINTENANCE_REASON_BYTES_MAX)
     }
 }
 
 /// Validates the `tags` and services of a node that has not started, and returns their wire form.
-#[cfg(any(feature = "runtime", test))]
 pub(crate) fn initial_metadata(tags: &Tags, set: &ServiceSet) -> Result<Metadata, ServiceError> {
     let mut metadata = Metadata {
         generation: super::Generation(1),
         node_id: super::NodeId(1),
         version: 0,
         address: ([127, 0, 0, 1], 1).into(),
-        tags: super::tags::escape(tags),
+        tags: super::metadata::tags::escape(tags).into(),
         services: Vec::new(),
         wire: super::WireRange::CURRENT,
         maintenance: None,

@@ -1,6 +1,8 @@
 //! The place of a member, according to its tags `region` and `zone`.
 
-use super::Tags;
+pub(super) mod nearby;
+
+use super::TagMap;
 use super::ring::ZONE_TAG;
 
 const REGION_TAG: &str = "region";
@@ -22,12 +24,8 @@ pub(crate) enum Distance {
 }
 
 impl<'a> Site<'a> {
-    pub(crate) fn of(tags: &'a Tags) -> Self {
-        let tag = |key| {
-            tags.get(key)
-                .map(String::as_str)
-                .filter(|it| !it.is_empty())
-        };
+    pub(crate) fn of(tags: &'a impl TagMap) -> Self {
+        let tag = |key| tags.value(key).filter(|value| !value.is_empty());
         Site {
             region: tag(REGION_TAG),
             zone: tag(ZONE_TAG),
@@ -51,7 +49,6 @@ impl<'a> Site<'a> {
     }
 
     /// `REGION/ZONE` or `ZONE`, if the site has a zone.
-    #[cfg(feature = "status")]
     pub(crate) fn zone_name(self) -> Option<String> {
         let zone = self.zone?;
         Some(
@@ -64,6 +61,7 @@ impl<'a> Site<'a> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::member::Tags;
 
     #[test]
     fn only_tags_that_both_members_have_bring_them_closer() {

@@ -1,5 +1,7 @@
 //! User events and their identifiers.
 
+pub(super) mod event_range;
+
 use std::fmt;
 use std::sync::Arc;
 
@@ -207,7 +209,7 @@ pub struct UserEvent {
     pub unix_ms: u64,
     /// The event name.
     pub name: EventName,
-    /// The payload.
+    /// The publisher's data, which the cluster does not interpret.
     pub payload: Vec<u8>,
 }
 
@@ -246,7 +248,6 @@ impl UserEvent {
     /// Whether this event uses its key anew, although a node has `held` it for `age` by its wall clock.
     /// Nodes forget a key at different times, because downtime does not count. Wall clocks can be wrong,
     /// so the events' times need support: from `age`, or from an origin that has forgotten its own key.
-    #[cfg(feature = "runtime")]
     pub(crate) fn reuses_expired_key(&self, held: &Precedence, age: std::time::Duration) -> bool {
         /// A key's retention, less an hour for the skew of clocks and the time in transit.
         const REUSE_MS: u64 = 23 * 3600 * 1000;

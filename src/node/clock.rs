@@ -14,7 +14,7 @@ const VIRTUAL_EPOCH: Duration = Duration::from_secs(2_208_988_800);
 
 /// Where a node reads the time.
 #[derive(Clone, Copy, Debug)]
-pub(in crate::node) enum TimeSource {
+pub(super) enum TimeSource {
     System,
     /// Tokio's clock, counted from this instant.
     Virtual(tokio::time::Instant),
@@ -28,7 +28,7 @@ impl TimeSource {
         }
     }
 
-    pub(in crate::node) fn wall(self) -> SystemTime {
+    pub(super) fn wall(self) -> SystemTime {
         match self {
             TimeSource::System => SystemTime::now(),
             TimeSource::Virtual(start) => SystemTime::UNIX_EPOCH + VIRTUAL_EPOCH + start.elapsed(),
@@ -36,7 +36,7 @@ impl TimeSource {
     }
 
     /// The current Unix time.
-    pub(in crate::node) fn since_epoch(self) -> Duration {
+    pub(super) fn since_epoch(self) -> Duration {
         let since = self.wall().duration_since(SystemTime::UNIX_EPOCH);
         since.unwrap_or_default()
     }
@@ -51,15 +51,15 @@ impl TimeSource {
 
 /// Reads both clocks.
 #[derive(Debug)]
-pub(in crate::node) struct Clock {
-    pub(in crate::node) source: TimeSource,
+pub(super) struct Clock {
+    pub(super) source: TimeSource,
     /// The source's origin as of the last clock step.
     origin: SystemTime,
 }
 
 /// How the wall clock has moved against the monotonic one.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(in crate::node) enum WallClock {
+pub(super) enum WallClock {
     /// As expected.
     Steady,
     /// The clock was set.
@@ -71,7 +71,7 @@ const STEP_MIN: Duration = Duration::from_secs(1);
 
 impl Clock {
     /// Records the current offset between the two clocks.
-    pub(in crate::node) fn start(source: TimeSource) -> Result<Self, StartError> {
+    pub(super) fn start(source: TimeSource) -> Result<Self, StartError> {
         if source.monotonic().as_nanos() == 0 {
             return Err(StartError::Clock(io::Error::other("it reads zero")));
         }
@@ -82,22 +82,22 @@ impl Clock {
     }
 
     /// The current monotonic time.
-    pub(in crate::node) fn now(&self) -> Instant {
+    pub(super) fn now(&self) -> Instant {
         self.source.monotonic()
     }
 
     /// Converts `instant` to wall time. The result is stable until a clock step is detected.
-    pub(in crate::node) fn wall_time(&self, instant: Instant) -> SystemTime {
+    pub(super) fn wall_time(&self, instant: Instant) -> SystemTime {
         self.origin + Duration::from_nanos(instant.as_nanos())
     }
 
     /// The current wall time.
-    pub(in crate::node) fn wall_now(&self) -> SystemTime {
+    pub(super) fn wall_now(&self) -> SystemTime {
         self.wall_time(self.now())
     }
 
     /// Detects a wall clock step and updates the offset.
-    pub(in crate::node) fn check_wall_clock(&mut self) -> WallClock {
+    pub(super) fn check_wall_clock(&mut self) -> WallClock {
         let origin = self.source.origin();
         let apart = match origin.duration_since(self.origin) {
             Ok(ahead) => ahead,

@@ -21,21 +21,14 @@
 
 mod core;
 pub(super) mod events;
-pub(super) mod inbox;
-mod introductions;
 pub(super) mod logging;
-mod metadata;
 mod output;
 mod panics;
-mod peers;
 pub(super) mod publisher;
 mod queries;
-mod requests;
-pub(super) mod results;
-mod streams;
+pub(super) mod requests;
 pub(super) mod traffic;
 pub(super) mod transport;
-mod waiters;
 
 use std::io;
 use std::sync::Arc;
@@ -46,9 +39,10 @@ use tokio::task::yield_now;
 use tokio::time::{Sleep, sleep};
 
 use self::core::Core;
+use self::transport::peers;
+use super::seeds::joins::{Joined, Joins, Lookup};
+use super::seeds::resolve::Family;
 use crate::node::clock::{Clock, WallClock};
-use crate::node::discovery::joins::{Joined, Joins, Lookup};
-use crate::node::discovery::resolve::Family;
 use crate::node::error::StopCause;
 use crate::node::events::store::{Durable, Store};
 use crate::node::last_run::RunRecorder;
@@ -59,13 +53,13 @@ use crate::node::queries::responder::{Answer, Responders};
 use crate::protocol::{Command, Coordinates, Effects, Input, Node, Renumbering};
 use crate::time::Instant;
 use events::{EventPipeline, EventsRead, StoreInput};
-use inbox::{Inbox, Request};
 use logging::ConditionLog;
 use publisher::Publisher;
 use queries::QueryRouter;
+use requests::inbox::{Inbox, Request};
+use requests::waiters::Waiters;
 use traffic::Traffic;
 use transport::Transport;
-use waiters::Waiters;
 
 /// Maximum datagrams per wake-up. A flood cannot starve the timers, yet after a stall the queued
 /// acks are read before probes time out.

@@ -17,6 +17,5 @@ pub(super) mod log;
 pub(super) mod marks;
 pub(super) mod memory_store;
 pub(super) mod store;
-#[cfg(feature = "daemon")]
 pub(super) mod unlogged;
 pub(super) mod update;

@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 use std::time::SystemTime;
 
-use super::discovery::resolve;
 use super::events::store::{Restored, Store};
 use super::options::NodeConfig;
+use super::seeds::resolve;
 use crate::member::{Remembered, keyed_hash};
 use crate::protocol::{JoinEntry, LastRun, Node, SavedState};
 
@@ -22,11 +22,11 @@ pub(super) fn join_list(options: &NodeConfig) -> Vec<JoinEntry> {
             resolve::literals(std::slice::from_ref(text)).pop(),
         )
     });
-    let hash = |it: &String| format!("{:016x}", keyed_hash(COMMAND_DOMAIN, it.as_bytes()));
+    let hash = |word: &String| format!("{:016x}", keyed_hash(COMMAND_DOMAIN, word.as_bytes()));
     let command = options
         .join_command
         .iter()
-        .map(|it| JoinEntry::new(hash(it), None));
+        .map(|word| JoinEntry::new(hash(word), None));
     addresses.chain(command).collect()
 }
 
@@ -59,11 +59,11 @@ pub(super) fn saved_state(
 
 /// Tells the operator how to return to the `former` peers, since a replaced seed looks like a move.
 pub(super) fn warn_of_move(mut former: Vec<Remembered>) {
-    former.sort_by_key(|it| it.silence);
+    former.sort_by_key(|peer| peer.silence);
     let (names, addresses): (Vec<_>, Vec<_>) = former
         .iter()
         .take(NAMED_MAX)
-        .map(|it| (it.name.as_str(), it.address.to_string()))
+        .map(|peer| (peer.name.as_str(), peer.address.to_string()))
         .unzip();
     tracing::warn!(
         peers = former.len(),

@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use rand::RngExt;
 
-use crate::member::{Generation, Keyring, Lease, NodeId, NodeName, Service, Tags};
+use super::net::udp::send_failures::SendFailures;
+use crate::member::{Generation, Keyring, MaintenanceWindow, NodeId, NodeName, Service, Tags};
 use crate::node::clock::TimeSource;
 use crate::node::error::StartError;
 use crate::node::events::health::HealthEvent;
@@ -14,7 +15,6 @@ use crate::node::events::memory_store::MemoryStore;
 use crate::node::events::store::Store;
 use crate::node::net::address::AddressSpec;
 use crate::node::net::memory::VirtualHost;
-use crate::node::net::send_failures::SendFailures;
 use crate::node::snapshot::doubts::DOUBT_TIMEOUT;
 use crate::protocol::{Config, Event};
 use crate::wire::SealingMode;
@@ -46,7 +46,7 @@ pub(crate) struct NodeConfig {
     pub(crate) expects_scale_downs: bool,
     pub(crate) dedicated_thread: bool,
     /// A maintenance window that is in force before the first gossip.
-    pub(crate) maintenance: Option<Lease>,
+    pub(crate) maintenance: Option<MaintenanceWindow>,
     /// The source of join addresses that will be set later, so that an empty list starts no cluster.
     pub(crate) join_command: Option<String>,
     /// Replaces the system's network, clocks and random numbers.
@@ -90,7 +90,7 @@ impl NodeConfig {
     pub(super) fn time(&self) -> TimeSource {
         self.host
             .as_ref()
-            .map_or(TimeSource::System, |it| it.switch.time)
+            .map_or(TimeSource::System, |host| host.switch.time)
     }
 
     pub(super) fn random(&self) -> Result<u64, StartError> {

@@ -5,7 +5,6 @@ pub(super) mod doubts;
 pub(super) mod instances;
 pub(super) mod interests;
 pub(super) mod loopback;
-#[cfg(feature = "status")]
 pub(super) mod outages;
 pub(super) mod quality;
 pub(super) mod rings;
@@ -123,7 +122,6 @@ impl Snapshot {
     }
 
     /// Whether the table lists another member that this run has learned of.
-    #[cfg(feature = "daemon")]
     pub(crate) fn has_met_members(&self) -> bool {
         self.members
             .iter()
@@ -179,7 +177,7 @@ pub(super) fn position(members: &[MemberView], name: &NodeName) -> Result<usize,
 /// One row of the table.
 #[derive(Clone, Debug, PartialEq)]
 pub struct MemberView {
-    /// Name.
+    /// The name that identifies the member in the cluster.
     pub name: NodeName,
     /// Gossip address; unknown until the member's metadata has arrived or is overdue.
     pub address: Option<SocketAddr>,
@@ -230,14 +228,12 @@ impl MemberView {
     }
 
     /// The generation to which the metadata belongs.
-    #[cfg(feature = "status")]
     pub(crate) fn described_generation(&self) -> Generation {
         self.metadata
             .as_ref()
             .map_or(self.generation, |metadata| metadata.generation)
     }
 
-    #[cfg(feature = "status")]
     pub(crate) fn is_ephemeral(&self) -> bool {
         self.metadata
             .as_deref()
@@ -334,7 +330,7 @@ pub enum Readiness {
 /// A cached peer: a former member, or one loaded from the store.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Remembered {
-    /// Name.
+    /// The name under which it was last known.
     pub name: NodeName,
     /// Gossip address.
     pub address: SocketAddr,
@@ -364,7 +360,7 @@ pub struct StoreCondition {
 #[cfg(test)]
 pub(super) mod tests {
     use super::*;
-    use crate::member::WireRange;
+    use crate::member::{SharedTags, WireRange};
 
     /// A member without tags or services.
     pub(in crate::node) fn member(name: &str, status: Status) -> MemberView {
@@ -387,7 +383,7 @@ pub(super) mod tests {
                 node_id,
                 version: 0,
                 address,
-                tags: BTreeMap::new(),
+                tags: SharedTags::default(),
                 services: Vec::new(),
                 wire: WireRange { min: 1, max: 1 },
                 maintenance: None,

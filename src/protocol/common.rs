@@ -1,6 +1,7 @@
 //! Data structures that several subsystems use. Each user owns its own instance.
 
 mod fanout;
+pub(super) mod heartbeat_phi;
 mod holders;
 mod recency;
 mod sync_trigger;

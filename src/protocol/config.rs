@@ -325,7 +325,8 @@ impl Config {
 impl Config {
     fn check_events(&self) -> Result<(), ConfigError> {
         let second = Duration::from_secs(1);
-        let (link, minute) = (self.event_link, 60 * second);
+        let link = self.event_link;
+        let minute = 60 * second;
         length("event_link", link, second / 10_000, second)?;
         length("event_patience", self.event_patience, link, minute)?;
         let hours = 10_000 * 60 * minute;

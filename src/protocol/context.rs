@@ -4,72 +4,55 @@
 //! and the random number generators. It takes no protocol decisions. Effects apply immediately and
 //! in call order; nothing is queued for later.
 
-mod announcements;
-mod backoff;
-mod contacts;
-mod health;
-mod heartbeats;
-mod leases;
-mod life;
+mod estimates;
 mod local;
-mod loss;
-mod member_events;
 mod members;
-mod origins;
-mod packing;
-mod push_peers;
-mod records;
-mod restarts;
 mod rngs;
-mod round_trip;
-mod stalls;
+mod run_state;
 #[cfg(test)]
 pub mod testing;
 mod timers;
 mod transport;
-mod versions;
 mod wall_clock;
 
 use std::num::NonZeroU8;
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::common::heartbeat_phi::ArrivalWindow;
 use super::config::Config;
-use super::heartbeat_phi::ArrivalWindow;
-use super::outbox::{Effects, Event, ExchangeId, Notification};
-use super::startup::{Identity, NodeError};
+use super::interface::effects::{Effects, Event, ExchangeId, Notification};
+use super::interface::startup::{Identity, NodeError};
 use super::stats::{Queue, Rejection, Stats};
 use super::table::Table;
-use crate::member::{Metadata, NameHash, Standing};
-use crate::sorted::SortedMap;
+use crate::member::{Metadata, NameHash, StatusClaim};
 use crate::time::{Instant, nanos};
+use crate::util::sorted::SortedMap;
 use crate::wire::{ClusterTag, PeriodPhase, VerdictOrigin};
-use backoff::Backoff;
-use health::Health;
-use leases::Leases;
+use estimates::backoff::Backoff;
+use estimates::local_health::LocalHealth;
+use estimates::stalls::OwnStalls;
 use local::Local;
-use packing::PackingCache;
+use members::packing::PackingCache;
+use members::windows::Windows;
 use rngs::Rngs;
-use stalls::OwnStalls;
 use timers::Timers;
 use wall_clock::WallClock;
 
-pub use announcements::{Announcements, ProcessKey};
-pub use contacts::{Contact, Contacts, PeriodStart};
-pub use health::Punctuality;
-pub use life::Life;
-pub use loss::{LossEstimate, miss_phi};
-pub use packing::with_metadata;
-pub use records::{restated, state_update};
+pub use estimates::local_health::Punctuality;
+pub use estimates::loss::{LossEstimate, miss_phi};
+pub use members::announcements::{Announcements, ProcessKey};
+pub use members::contacts::{Contact, Contacts, PeriodStart};
+pub use members::packing::with_metadata;
+pub use members::records::{restated, state_update};
+pub use run_state::RunState;
 pub use timers::Timer;
 pub use transport::{Exchange, RequestSource, TABLE_TIMEOUT, TRANSFER_TIME_MAX};
-#[cfg(feature = "store")]
-pub use wall_clock::GENERATION_AHEAD_MAX;
-pub use wall_clock::RELEASE_UNIX_SECONDS;
+pub use wall_clock::{GENERATION_AHEAD_MAX, RELEASE_UNIX_SECONDS};
 
 // For the test of the table in `limits`.
 #[cfg(test)]
-pub use announcements::WANTED_MAX;
+pub use members::announcements::WANTED_MAX;
 
 /// The shared state, passed to every subsystem as `cx`.
 #[derive(Clone, Debug)]
@@ -77,7 +60,7 @@ pub struct Context {
     pub config: Config,
     pub cluster: ClusterTag,
     pub local: Local,
-    pub life: Life,
+    pub run_state: RunState,
     pub now: Instant,
     /// The member table. Records are changed through [`Context::merge`].
     pub table: Table<ArrivalWindow>,
@@ -90,7 +73,7 @@ pub struct Context {
     pub timers: Timers,
     pub rngs: Rngs,
     pub wall: WallClock,
-    pub health: Health,
+    pub health: LocalHealth,
     pub backoff: Backoff,
     pub loss: LossEstimate,
     /// Overrides the number of peers in the first push round.
@@ -99,11 +82,11 @@ pub struct Context {
     /// The sender of the message being handled or answered.
     pub current_sender: Option<NameHash>,
     /// At most one verdict origin per member, with the state that it explains.
-    origins: SortedMap<NameHash, (Standing, VerdictOrigin)>,
+    origins: SortedMap<NameHash, (StatusClaim, VerdictOrigin)>,
     /// At most one announced restart per member: its process, and the end of its grace period.
     restarts: SortedMap<NameHash, (ProcessKey, Instant)>,
     own_stalls: OwnStalls,
-    leases: Leases,
+    windows: Windows,
     packing: PackingCache,
     exchanges: SortedMap<ExchangeId, Exchange>,
     next_exchange: u64,
@@ -122,7 +105,7 @@ impl Context {
     pub fn new(
         identity: Identity,
         config: Config,
-        life: Life,
+        run_state: RunState,
         rng_seed: u64,
         now: Instant,
     ) -> Result<Self, NodeError> {
@@ -142,7 +125,7 @@ impl Context {
                 identity.node_id,
                 first_period,
             ),
-            life,
+            run_state,
             now,
             table,
             contacts: Contacts::default(),
@@ -151,7 +134,7 @@ impl Context {
             timers: Timers::with_timer(Timer::Period, now, first_period.since(now)),
             rngs,
             wall: WallClock::new(now, identity.generation),
-            health: Health::new(
+            health: LocalHealth::new(
                 config.late_threshold,
                 config.probe_period,
                 config.pause_tolerance,
@@ -164,7 +147,7 @@ impl Context {
             origins: SortedMap::new(),
             restarts: SortedMap::new(),
             own_stalls: OwnStalls::default(),
-            leases: Leases::default(),
+            windows: Windows::default(),
             packing: PackingCache::default(),
             exchanges: SortedMap::new(),
             bytes_to_other_zones: 0,
@@ -187,7 +170,7 @@ impl Context {
         self.contacts.clear();
         self.exchanges.clear();
         for &member in self.table.active() {
-            self.leases.drop(member);
+            self.windows.drop(member);
             self.origins.remove(&member);
             self.restarts.remove(&member);
             self.packing.drop(member);
@@ -228,7 +211,7 @@ impl Context {
 
     /// Whether the node has yielded its name to another process.
     pub fn is_silent(&self) -> bool {
-        self.life == Life::Silent
+        self.run_state == RunState::Silent
     }
 
     /// The time at which the node next needs a deadline.
@@ -272,7 +255,8 @@ impl Context {
 
     /// The start of the next probe period.
     fn next_period(&self) -> Instant {
-        let (first, period) = (self.local.first_period, self.config.probe_period);
+        let first = self.local.first_period;
+        let period = self.config.probe_period;
         if self.now < first {
             return first;
         }

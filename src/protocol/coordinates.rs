@@ -21,12 +21,13 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use super::context::Context;
-use super::outbox::Event;
+use super::interface::effects::Event;
 use super::stats::Rejection;
 use crate::member::{Coordinate, NameHash};
-use crate::sorted::SortedMap;
 use crate::time::Instant;
-use crate::wire::{self, Ack, CoordinateExchange, Extension, List, Message, PackedCoordinate};
+use crate::util::sorted::SortedMap;
+use crate::wire;
+use crate::wire::{Ack, CoordinateExchange, EXTENSIONS_MAX, Extension, Message, PackedCoordinate};
 use refresh::Refresh;
 use vivaldi::MedianFilter;
 
@@ -87,7 +88,7 @@ impl Locator {
         let extension = Extension::coordinate(PackedCoordinate::new(&self.local(cx)));
         if wire::encode(cx.cluster, reply).len() + extension.encoded_bytes() <= budget
             && let Message::Ack(ack) = reply
-            && ack.gossip.extensions.len() < List::<Extension, 16>::MAX
+            && ack.gossip.extensions.len() < EXTENSIONS_MAX
         {
             ack.gossip.extensions.push(extension);
         }
@@ -131,19 +132,31 @@ impl Locator {
         message: &CoordinateExchange,
     ) {
         if message.is_request && cx.table.is_active(message.sender) {
-            self.send(cx, from, false);
+            self.send_reply(cx, from);
         } else if self.awaits(message.sender) {
             self.store(cx, message.sender, message.coordinate);
         }
     }
 
-    fn send(&self, cx: &mut Context, to: SocketAddr, is_request: bool) {
-        let message = Message::Coordinate(CoordinateExchange {
+    fn send_request(&self, cx: &mut Context, to: SocketAddr) {
+        let request = CoordinateExchange {
+            is_request: true,
+            ..self.reply(cx)
+        };
+        cx.send(to, &Message::Coordinate(request));
+    }
+
+    fn send_reply(&self, cx: &mut Context, to: SocketAddr) {
+        let reply = self.reply(cx);
+        cx.send(to, &Message::Coordinate(reply));
+    }
+
+    fn reply(&self, cx: &Context) -> CoordinateExchange {
+        CoordinateExchange {
             sender: cx.local.hash,
             coordinate: PackedCoordinate::new(&self.local(cx)),
-            is_request,
-        });
-        cx.send(to, &message);
+            is_request: false,
+        }
     }
 
     /// Validates and caches the coordinate of another member.

@@ -16,20 +16,21 @@ mod watches;
 
 use std::time::Duration;
 
-use super::command::Command;
-use super::context::{Context, Life};
+use super::context::{Context, RunState};
 use super::coordinates::Locator;
 use super::events::fits_datagram;
 use super::gossip::Piggyback;
-use super::input::Input;
-use super::lifecycle::{self, ClusterView, Departure, Lifecycle};
+use super::interface::command::Command;
+use super::interface::effects::Event;
+use super::interface::input::Input;
+use super::lifecycle::{ClusterView, Departure, Lifecycle};
 use super::membership::Membership;
-use super::metadata::{self, Fragments, MetadataServer, Parts, Patcher};
-use super::outbox::Event;
+use super::metadata::{Fragments, MetadataServer, Parts, Patcher};
 use super::probe::Prober;
 use super::queries::Queries;
 use super::sync::{AntiEntropy, Checkpoints};
 use super::watch::Watches;
+use super::{lifecycle, metadata};
 use crate::member::Delivery;
 use crate::time::Instant;
 
@@ -261,7 +262,7 @@ impl Subsystems {
     /// Resets and rejoins after a long suspension. Records that went unverified for so long could
     /// resurrect members whose tombstones have expired.
     fn wake_up(&mut self, cx: &mut Context, slept: Duration) {
-        if cx.life == Life::Leaving {
+        if cx.run_state == RunState::Leaving {
             return;
         }
 

@@ -34,67 +34,56 @@
 //! - A node acknowledges an event only when it is durable, and a gap only when the origin has
 //!   confirmed the gap report. An acknowledgement therefore also covers all earlier series.
 
-mod acks;
-mod ages;
-mod anti_entropy;
-mod at_most_once;
 mod broadcast;
-mod broadcast_queue;
-mod cache;
-mod departed;
-mod fetch;
-mod fetch_queue;
-mod first_start;
-mod gaps;
-mod handover;
-mod pending_acks;
+mod catch_up;
+mod origin;
 mod receive;
 mod restore;
-mod retry;
 mod revert;
-mod sequencer;
 mod series;
-mod serve;
 mod stalls;
 #[cfg(test)]
 mod tests;
-mod write_window;
 
 use super::common::SyncTrigger;
 use super::config::Config;
 use super::context::{Context, Timer};
-use super::outbox::StreamId;
+use super::interface::effects::StreamId;
 use super::stats::EventCount;
 use crate::member::{EventRef, NameHash, NodeName};
-use crate::sorted::SortedMap;
 use crate::time::{Instant, TokenBucket};
+use crate::util::sorted::SortedMap;
 use crate::wire::{EventPull, HEADER_BYTES};
-use acks::Collection;
-use anti_entropy::{CachedChecksums, HeadExchange, JoinHeads};
-use at_most_once::AtMostOnce;
-use broadcast_queue::BroadcastQueue;
-use cache::EventCache;
-use departed::Origins;
-use fetch_queue::{FetchKey, FetchQueue};
-use first_start::FirstStarts;
-use gaps::Gaps;
-use pending_acks::PendingAcks;
+use broadcast::queue::BroadcastQueue;
+use catch_up::anti_entropy::{CachedChecksums, HeadExchange, JoinHeads};
+use catch_up::departed::Origins;
+use catch_up::fetch_queue::{FetchKey, FetchQueue};
+use catch_up::first_start::FirstStarts;
+use catch_up::gaps::Gaps;
+use origin::acks::Collection;
+use origin::pending_acks::PendingAcks;
+use origin::retry::{AckRequest, Revisions};
 use receive::Route;
-use retry::{AckRequest, Revisions};
 use revert::Reverts;
-use sequencer::Sequencer;
 use series::Series;
+use series::at_most_once::AtMostOnce;
+use series::cache::EventCache;
+use series::sequencer::Sequencer;
+use series::write_window::WriteWindow;
 use stalls::Stalls;
-use write_window::WriteWindow;
 
 pub use broadcast::fits_datagram;
 
 // For the test of the table in `limits`.
 #[cfg(test)]
 pub use {
-    acks::COLLECTIONS_MAX, broadcast_queue::FORWARDED_MAX, broadcast_queue::OWN_MAX,
-    cache::CACHE_MAX, fetch_queue::WANTED_MAX, receive::ANNOUNCED_MAX, retry::ACK_REQUESTS_MAX,
-    sequencer::SERIES_MAX,
+    broadcast::queue::{FORWARDED_MAX, OWN_MAX},
+    catch_up::fetch_queue::WANTED_MAX,
+    origin::acks::COLLECTIONS_MAX,
+    origin::retry::ACK_REQUESTS_MAX,
+    receive::ANNOUNCED_MAX,
+    series::cache::CACHE_MAX,
+    series::sequencer::SERIES_MAX,
 };
 
 /// Upper bound of a message's size without its events.

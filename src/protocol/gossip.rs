@@ -37,7 +37,7 @@ use tree::Tree;
 
 pub use coalescing::Pace;
 pub use convergence::{AgreementState, Laggard};
-pub use payload::bare_gossip;
+pub use payload::{bare_gossip, fitting_gossip};
 pub use piggyback::{Fill, Piggyback};
 pub use push::send_update;
 pub use queue::{Form, Urgency};

@@ -16,11 +16,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::context::Context;
-use super::outbox::KeysHeld;
+use super::interface::effects::KeysHeld;
 use crate::member::{Keyring, NameHash, NodeName};
-use crate::sorted::{SortedMap, SortedSet};
 use crate::time::Instant;
-use crate::wire::KeyringHeld;
+use crate::util::sorted::{SortedMap, SortedSet};
+use crate::wire::KeyringSummary;
 
 /// The number of messages that carry the checksum after startup or a change.
 const EAGER_CHECKSUMS: u32 = 32;
@@ -110,7 +110,7 @@ impl KeyManager {
     }
 
     /// Records an answer. Returns whether it was expected.
-    fn note_held(&mut self, held: &KeyringHeld) -> bool {
+    fn note_held(&mut self, held: &KeyringSummary) -> bool {
         let Some(poll) = &mut self.poll else {
             return false;
         };

@@ -29,7 +29,7 @@
 //! retention has not ended. It is *missing* if the table neither lists it nor has its tombstone. These words describe
 //! the peers that a node knows of outside its table:
 //!
-//! - A *saved* peer is one that a run passes to the next in its [`SavedState`](super::saved::SavedState).
+//! - A *saved* peer is one that a run passes to the next in its [`SavedState`](super::interface::saved::SavedState).
 //! - A *cached* peer is one whose address this run keeps in the [`peer_cache`], in order to ping it. Saved members
 //!   are cached at the start, and dead members when their retention ends. Each cached peer is stored or hidden.
 //! - A *stored* peer is a cached peer that readers see, as dead with the rule `stored`. Saved members start as stored
@@ -46,59 +46,46 @@
 //! *View* has two uses. The *last view* is what a run saves about its cluster. The *cluster view* says whether the
 //! table is complete enough to answer queries from.
 //!
-//! Only this subsystem changes the node's [`Life`](super::Life) and generation.
+//! Only this subsystem changes the node's [`RunState`](super::RunState) and generation.
 
 mod address;
-mod admission;
-mod claims;
 mod cluster_view;
 mod conflict;
 mod forget;
-mod founding;
-mod generation;
-mod handover;
 mod join;
-mod join_list;
-mod last_view;
 mod leave;
-mod left_together;
-mod peer_cache;
-mod refused_clock;
 mod rejoin;
-mod renames;
-mod saved_peers;
 mod scale_down;
-mod search;
 mod seeds;
 #[cfg(test)]
 mod tests;
 
-use super::context::{Context, Life};
-use super::outbox::{ExchangeId, StreamId};
-use super::saved::LastView;
-use super::startup::JoinEntry;
+use super::context::{Context, RunState};
+use super::interface::effects::{ExchangeId, StreamId};
+use super::interface::saved::LastView;
+use super::interface::startup::JoinEntry;
 use super::stats::Rejection;
 use crate::member::{NameHash, NodeId};
-use crate::sorted::{SortedMap, SortedSet};
 use crate::time::{Instant, TokenBucket};
+use crate::util::sorted::{SortedMap, SortedSet};
 use crate::wire::{Join, RefusalCode};
-use admission::Admission;
 use conflict::Conflict;
-use forget::Stage;
-use generation::{Presence, RaiseBackoff};
-use handover::Handover;
+use forget::{Confirmations, Stage};
+use join::admission::Admission;
+use join::generation::{Presence, RaiseBackoff};
+use join::refused_clock::RefusedClock;
 use leave::Leaving;
-use left_together::LeftTogether;
-use peer_cache::PeerCache;
-use refused_clock::RefusedClock;
-use saved_peers::SavedPeers;
-use search::{ContactSeries, Search};
+use leave::handover::Handover;
+use rejoin::left_together::LeftTogether;
+use rejoin::peer_cache::PeerCache;
+use rejoin::saved_peers::SavedPeers;
+use rejoin::search::{ContactSeries, Search};
 use seeds::Seeds;
 
-pub use admission::{JOINS_PER_SECOND, check_generation, redirect_joiner};
 pub use cluster_view::ClusterView;
 pub use conflict::Rival;
 pub use forget::Forgetting;
+pub use join::admission::{JOINS_PER_SECOND, check_generation, redirect_joiner};
 pub use join::{JoinRoute, become_ready};
 pub use leave::{Departure, notify_successor};
 pub use rejoin::active_peers;
@@ -106,8 +93,9 @@ pub use rejoin::active_peers;
 // For the test of the table in `limits`.
 #[cfg(test)]
 pub use {
-    admission::ADMISSIONS_MAX, forget::REMOVALS_MAX, left_together::LEFT_TOGETHER_MAX,
-    peer_cache::ADDRESSES_MAX, seeds::JOIN_ADDRESSES_MAX,
+    forget::LIVENESS_CHECKS_MAX, forget::REMOVALS_MAX, join::admission::ADMISSIONS_MAX,
+    rejoin::left_together::LEFT_TOGETHER_MAX, rejoin::peer_cache::ADDRESSES_MAX,
+    seeds::JOIN_ADDRESSES_MAX,
 };
 
 /// Joins, admits, leaves and forgets.
@@ -167,13 +155,14 @@ pub struct Lifecycle {
     leaving: Option<Leaving>,
     /// The members that this node was asked to forget.
     removals: SortedMap<NameHash, Stage>,
+    confirmations: Confirmations,
 }
 
 impl Lifecycle {
     /// Creates the state of a node that has not contacted anybody.
     pub fn new(cx: &Context) -> Self {
-        let view = match cx.life {
-            Life::Ready => ClusterView::Whole,
+        let view = match cx.run_state {
+            RunState::Ready => ClusterView::Whole,
             _ => ClusterView::Outsider,
         };
 
@@ -185,10 +174,10 @@ impl Lifecycle {
             awaits_lookup: false,
             admitted: false,
             has_known_others: false,
-            is_new_member: cx.life == Life::Joining,
+            is_new_member: cx.run_state == RunState::Joining,
             view,
             lookup_view: view,
-            has_table: cx.life == Life::Ready,
+            has_table: cx.run_state == RunState::Ready,
             last_view: None,
             search: None,
             contact_series: None,
@@ -212,6 +201,7 @@ impl Lifecycle {
             events_given_up: 0,
             leaving: None,
             removals: SortedMap::new(),
+            confirmations: Confirmations::new(),
         }
     }
 
@@ -225,6 +215,7 @@ impl Lifecycle {
         }
 
         self.removals.clear();
+        self.confirmations.reset();
     }
 
     /// The reason to reject all incoming messages, if there is one.

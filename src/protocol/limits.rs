@@ -22,7 +22,8 @@
 //! | open suspicions | 64 | retried at the next miss | `cases` |
 //! | suspicions during maintenance | 1,024 | not opened | `cases` |
 //! | deferred verdicts | 16,384 | dropped until the next sync | `held-verdicts` |
-//! | members being forgotten | 64 | finished ones are evicted, else refused | `forget` |
+//! | members being forgotten | 4,096 | finished ones are evicted, else refused | `forget` |
+//! | of those, being probed | 64 | refused | `forget` |
 //! | table streams being served | 8 | answered as busy | |
 //! | joins per second | 20 | redirected, counted as busy | |
 //! | records hashed per second | 2,000,000 | no answer | `digest` |
@@ -51,7 +52,7 @@
 //! | concurrent TCP call-backs | 16 | request dropped | `relays` |
 //!
 //! [`wire`](crate::wire) and [`member`](crate::member) bound the sizes of names, tags, services,
-//! events, records and messages. Contacts, coordinates, leases, announced restarts, queued
+//! events, records and messages. Contacts, coordinates, windows, announced restarts, queued
 //! updates, broadcasts, probe schedules and query replay windows hold at most one entry per member.
 
 #[cfg(test)]
@@ -98,6 +99,10 @@ mod tests {
         ),
         ("deferred verdicts", membership::KEPT_MAX as u64),
         ("members being forgotten", lifecycle::REMOVALS_MAX as u64),
+        (
+            "of those, being probed",
+            lifecycle::LIVENESS_CHECKS_MAX as u64,
+        ),
         ("table streams being served", sync::TABLES_SERVED_MAX as u64),
         ("joins per second", lifecycle::JOINS_PER_SECOND as u64),
         ("records hashed per second", sync::HASHED_PER_SECOND as u64),

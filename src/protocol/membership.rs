@@ -17,7 +17,7 @@
 //! | miss rate | The share of an observer's probes that time out. One miss adds at most 2 | [`miss_phi`](super::context::miss_phi) |
 //! | sum | Each observer adds a limited amount, at a limited pace | [`suspicion`] |
 //! | witness | A relay that this node reaches, and that gets no ack either. Fewer suffice if fewer are reachable | [`suspicion`] |
-//! | heartbeat phi | The excess over the other members' median, at most 2. It counts only for a death, among 3 to 20 members | [`heartbeat_phi`](super::heartbeat_phi), [`probe_rounds`] |
+//! | heartbeat phi | The excess over the other members' median, at most 2. It counts only for a death, among 3 to 20 members | [`heartbeat_phi`](super::common::heartbeat_phi), [`probe_rounds`] |
 //! | allowance | The silence that one of the member's usual stalls could explain | [`allowance`] |
 //! | pause tolerance | Starts when phi and the witnesses suffice for `suspect`. False deaths extend it | [`probe_rounds`], [`flaps`] |
 //! | death threshold | `phi_dead`, or more where the cluster would expect over one false death a year | [`detector`] |
@@ -77,8 +77,8 @@ use super::context::Context;
 use super::gossip::{Disseminator, Piggyback};
 use super::probe::Prober;
 use crate::member::NameHash;
-use crate::sorted::SortedMap;
 use crate::time::Instant;
+use crate::util::sorted::SortedMap;
 use explanation::ledger::Ledgers;
 use links::member_loss::{ClosedSuspicion, LossTest};
 use links::own_link::Link;
@@ -91,7 +91,7 @@ use status::suspicion::Suspicion;
 
 pub use explanation::origins::{decision, receive_origins};
 pub use status::partition::{answer_accuser, invite_refutation};
-pub use status::updates::{Source, set_own_standing};
+pub use status::updates::{Source, set_own_claim};
 
 // For the test of the table in `limits`.
 #[cfg(test)]
@@ -168,7 +168,6 @@ impl Membership {
     }
 
     /// The time of the first missed probe, if this node has an open suspicion of `member`.
-    #[cfg(feature = "runtime")]
     pub fn suspicion_start(&self, member: NameHash) -> Option<Instant> {
         Some(self.suspicions.get(&member)?.began)
     }

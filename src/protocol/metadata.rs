@@ -1,4 +1,4 @@
-//! Member metadata: address, tags, services and maintenance leases.
+//! Member metadata: address, tags, services and maintenance windows.
 //!
 //! Only its owner changes metadata, and raises its version each time ([`local`]). Metadata too
 //! large for a datagram is announced by digest. Receivers build it from the attached patch

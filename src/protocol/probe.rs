@@ -14,23 +14,17 @@
 //! [`diagnosis`] of all paths on request. Where UDP is blocked, pings take the [`tcp_fallback`].
 
 mod budget;
+mod deadlines;
 mod diagnosis;
 mod early;
-mod findings;
 mod indirect;
 mod monitor;
-mod paths;
 mod pending;
 mod ping;
 mod relay_limiter;
-mod round_robin;
 mod schedule;
-mod shared_settings;
 mod skew;
-mod slots;
-mod tcp_check;
-mod tcp_fallback;
-mod tcp_relay;
+mod tcp;
 #[cfg(test)]
 mod tests;
 mod timeout;
@@ -38,37 +32,39 @@ mod timeout;
 use std::time::Duration;
 
 use super::context::{Context, Timer};
-use super::outbox::Event;
-use super::outbox::ExchangeId;
+use super::interface::effects::{Event, ExchangeId};
 use super::stats::{ProbeLoad, Queue};
 use crate::wire::{Extension, Ping, ProbeSeq, Target};
 use budget::Budget;
+use diagnosis::findings::Diagnosis;
 use early::EarlyProbes;
-use findings::Diagnosis;
-use paths::Paths;
+use monitor::paths::Paths;
 use pending::PendingProbes;
 use relay_limiter::RelayLimiter;
-use round_robin::RoundRobin;
+use schedule::round_robin::RoundRobin;
+use schedule::slots::Slots;
 use skew::Skew;
-use slots::Slots;
-use tcp_check::TcpCheck;
-use tcp_fallback::TcpFallback;
+use tcp::check::TcpCheck;
+use tcp::fallback::TcpFallback;
 
+pub use self::deadlines::{ack_timeout, relay_timeout};
 pub use budget::Priority;
+pub use diagnosis::shared_settings::SharedSettings;
 pub use diagnosis::{complete_stream_ack, confirm_call_back};
 pub use indirect::{forward_ack, may_relay, send_nack};
 pub use pending::{Probe, Purpose};
 pub use ping::{build_ack, build_wrong_target, probe_kind};
-pub use shared_settings::SharedSettings;
-pub use slots::{RINGS, observers, successor};
-pub use timeout::{ack_timeout, relay_timeout};
+pub use schedule::slots::{RINGS, observers, successor};
 
 // For the test of the table in `limits`.
 #[cfg(test)]
 pub use {
-    budget::BURST, early::EARLY_PROBES_MAX, findings::CALL_BACKS_MAX, findings::DIAGNOSED_MAX,
-    pending::PROBES_MAX, ping::STREAMS_MAX, relay_limiter::ASKER_BURST, relay_limiter::ASKERS_MAX,
-    relay_limiter::RELAYING_MAX, relay_limiter::TOTAL_BURST,
+    budget::BURST,
+    diagnosis::findings::{CALL_BACKS_MAX, DIAGNOSED_MAX},
+    early::EARLY_PROBES_MAX,
+    pending::PROBES_MAX,
+    ping::STREAMS_MAX,
+    relay_limiter::{ASKER_BURST, ASKERS_MAX, RELAYING_MAX, TOTAL_BURST},
 };
 
 /// Sends probes and matches replies and timeouts to them.
@@ -222,9 +218,12 @@ impl Prober {
         // the timers that the stall has delayed.
         let are_timers_late = cx.now.since(cx.next_deadline()) >= cx.config.probe_period;
         let is_fresh = !are_timers_late && !self.skew.has_backlog(cx.now);
-        let Some((theirs, own)) = clocks.filter(|_| is_fresh && cx.table.is_active(member)) else {
+        let Some((theirs, own)) = clocks else {
             return;
         };
+        if !is_fresh || !cx.table.is_active(member) {
+            return;
+        }
 
         let own_low_bits = (own & 0xffff) as u16;
         let ahead = self.skew.sample(cx.now, member, theirs, own_low_bits);

@@ -13,9 +13,9 @@ mod tests;
 
 use std::time::Duration;
 
-use super::command::QueryAnswer;
 use super::context::{Context, RequestSource};
-use super::outbox::QueryToken;
+use super::interface::command::QueryAnswer;
+use super::interface::effects::QueryToken;
 use crate::member::{EventName, NodeName, QUERY_BYTES_MAX, QUERY_TIMEOUT_MAX, QueryError};
 use crate::wire::{Message, QueryBody, QueryRequest, QueryState, QueryStatus};
 use origin::Origin;

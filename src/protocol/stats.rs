@@ -221,7 +221,7 @@ labels! {
         /// Local events waiting to be pushed.
         EventOwn = "event-own",
         /// Events waiting to be forwarded.
-        EventToldOn = "event-told-on",
+        EventForwarding = "event-told-on",
         /// Announced events that have not arrived.
         EventAnnounced = "event-announced",
         /// Origins waiting for an ack.

@@ -25,14 +25,14 @@ use rand::{Rng, RngExt};
 
 use super::common::{Comparison, SyncTrigger};
 use super::config::{DEAD_RETENTION_MAX, Spreading};
-use super::context::{Context, Life, Timer};
+use super::context::{Context, RunState, Timer};
 use super::gossip::Piggyback;
-use super::outbox::StreamId;
+use super::interface::effects::StreamId;
 use super::probe::{Probe, Prober, Purpose};
 use crate::member::NameHash;
-use crate::sorted::SortedMap;
 use crate::time::{Instant, TokenBucket};
-use crate::wire::{Extension, Gossip, List, RetentionClaim, Sender};
+use crate::util::sorted::SortedMap;
+use crate::wire::{EXTENSIONS_MAX, Extension, Gossip, List, RetentionClaim, Sender};
 use batch_check::BatchCheck;
 use digest::RecordHash;
 use session::{Path, Session};
@@ -183,7 +183,7 @@ impl AntiEntropy {
             return;
         }
 
-        if cx.life == Life::Ready {
+        if cx.run_state == RunState::Ready {
             check_random_member(cx, piggyback, prober);
         }
         if self.batch_check.checked() {
@@ -229,6 +229,6 @@ fn compare_retention(cx: &mut Context, extensions: &[Extension]) -> Option<Reten
 }
 
 /// The extensions that state `claim`.
-fn retention_extensions(claim: Option<RetentionClaim>) -> List<Extension, 16> {
+fn retention_extensions(claim: Option<RetentionClaim>) -> List<Extension, EXTENSIONS_MAX> {
     Vec::from_iter(claim.map(Extension::retention)).into()
 }

@@ -156,8 +156,10 @@ impl<A> Table<A> {
     /// Whether `member` is among the active ones.
     #[must_use]
     pub fn is_active(&self, member: NameHash) -> bool {
-        let entry = self.get(member).filter(|_| member != self.local);
-        entry.is_some_and(|entry| entry.record.standing.status.is_active())
+        member != self.local
+            && self
+                .get(member)
+                .is_some_and(|entry| entry.record.claim.status.is_active())
     }
 
     /// The active member at `position` on the ring.
@@ -192,7 +194,9 @@ impl<A> Table<A> {
 
     /// Whether an active member of another zone has `address`.
     pub fn is_in_other_zone(&self, address: SocketAddr) -> bool {
-        self.zones.as_ref().is_some_and(|it| it.is_remote(address))
+        self.zones
+            .as_ref()
+            .is_some_and(|zones| zones.is_remote(address))
     }
 
     /// The listed dead members, sorted.
@@ -218,7 +222,7 @@ impl<A> Table<A> {
     #[must_use]
     pub fn is_local_alive(&self) -> bool {
         let own = self.own.map(|slot| &self.entries[slot].record);
-        own.is_none_or(|own| own.standing.status.is_active())
+        own.is_none_or(|own| own.claim.status.is_active())
     }
 
     /// The sum of the keyed hashes of all listed records. It ignores heartbeats and counts suspect
@@ -309,15 +313,14 @@ impl<A> Table<A> {
         let entry = &mut self.entries[slot];
         let record_before = Arc::clone(&entry.record);
         let hash_before = entry.listed_hash();
-        let was_served =
-            record_before.standing.status.is_active() && entry.shown_metadata().is_some();
+        let was_served = record_before.claim.status.is_active() && entry.shown_metadata().is_some();
 
         entry.record = Record::joined(&record_before, &incoming.record);
-        entry.keeps_metadata = was_served && entry.record.standing.status.is_active();
+        entry.keeps_metadata = was_served && entry.record.claim.status.is_active();
         entry.join_version(&record_before, incoming);
 
-        let before = record_before.standing;
-        let claim = incoming.record.standing;
+        let before = record_before.claim;
+        let claim = incoming.record.claim;
         let since = entry.since;
         let another = entry.note_since(before, claim, now, decided);
         // A newer death is listed again, as on every other node, unless it has expired too.
@@ -353,7 +356,7 @@ impl<A> Table<A> {
         decided: Instant,
         arrivals: A,
     ) -> Option<Change> {
-        let after = incoming.record.standing;
+        let after = incoming.record.claim;
         let since = if after.status.is_active() {
             now
         } else {
@@ -427,10 +430,8 @@ impl<A> Table<A> {
         let Some(moved) = self.entries.get(slot) else {
             return;
         };
-        let (moved, active) = (
-            moved.record.name.hash(),
-            moved.record.standing.status.is_active(),
-        );
+        let active = moved.record.claim.status.is_active();
+        let moved = moved.record.name.hash();
         if moved == self.local {
             self.own = Some(slot);
         } else if active {
@@ -458,7 +459,7 @@ impl<A> Table<A> {
 
     /// The place of a member among the zones. This node keeps its own while it leaves.
     fn place(&self, record: &Record) -> Option<Place> {
-        let takes_part = record.standing.status.is_active() || record.name.hash() == self.local;
+        let takes_part = record.claim.status.is_active() || record.name.hash() == self.local;
         takes_part.then(|| Place::of(record))
     }
 
@@ -466,8 +467,12 @@ impl<A> Table<A> {
     fn relocate(&mut self, member: NameHash, before: Option<Place>, after: Option<Place>) {
         match &mut self.zones {
             Some(zones) if before != after => {
-                before.into_iter().for_each(|it| zones.remove(member, it));
-                after.into_iter().for_each(|it| zones.insert(member, it));
+                if let Some(place) = before {
+                    zones.remove(member, place);
+                }
+                if let Some(place) = after {
+                    zones.insert(member, place);
+                }
             }
             None if after.is_some_and(Place::is_tagged) => self.zones = Some(self.group_by_zone()),
             _ => {}
@@ -477,7 +482,7 @@ impl<A> Table<A> {
     fn group_by_zone(&self) -> Zones {
         let places = self
             .iter()
-            .filter_map(|(member, it)| Some((member, self.place(&it.record)?)));
+            .filter_map(|(member, entry)| Some((member, self.place(&entry.record)?)));
         Zones::new(self.local, places)
     }
 

@@ -6,13 +6,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::Node;
-use super::context::{Life, PeriodStart};
+use super::common::heartbeat_phi::ArrivalWindow;
+use super::context::{PeriodStart, RunState};
 use super::events::{DeliveryState, EventBacklog};
 use super::gossip::{AgreementState, UnreachedPair};
-use super::heartbeat_phi::ArrivalWindow;
+use super::interface::effects::{EventStall, Explanation};
 use super::lifecycle::{ClusterView, Forgetting, Rival};
-use super::outbox::EventStall;
-use super::outbox::Explanation;
 use super::stats::{Queue, Stats};
 use super::table::Entry;
 use crate::member::{
@@ -122,7 +121,7 @@ impl NodeState {
     #[doc(hidden)]
     pub fn queues(&self) -> [(Queue, usize); 8] {
         [
-            (Queue::EventToldOn, self.queued_events),
+            (Queue::EventForwarding, self.queued_events),
             (Queue::EventPulls, self.wanted_events),
             (Queue::MetadataPulls, self.wanted_metadata),
             (Queue::HeldVerdicts, self.held_verdicts),
@@ -147,7 +146,6 @@ impl Node {
     }
 
     /// Whether a member has accepted this run's generation, by admitting or probing this node.
-    #[cfg(feature = "runtime")]
     pub(crate) fn was_accepted(&self) -> bool {
         self.subsystems.lifecycle.was_accepted()
     }
@@ -157,11 +155,12 @@ impl Node {
     pub fn state(&self) -> NodeState {
         let isolated = self.view() == ClusterView::Alone;
         NodeState {
-            ready: (self.cx.life == Life::Ready || isolated)
+            ready: (self.cx.run_state == RunState::Ready || isolated)
                 && self.view() != ClusterView::Outsider
                 && !self.subsystems.lifecycle.is_handing_over(),
             returning: self.subsystems.lifecycle.is_returning(&self.cx),
-            leaving: self.cx.life == Life::Leaving || self.subsystems.lifecycle.is_handing_over(),
+            leaving: self.cx.run_state == RunState::Leaving
+                || self.subsystems.lifecycle.is_handing_over(),
             clock_ahead: self.subsystems.lifecycle.is_clock_ahead(&self.cx),
             isolated,
             quarantine_ends: self.subsystems.membership.quarantine_ends(),
@@ -230,12 +229,12 @@ impl Node {
             name: entry.record.name.clone(),
             status: entry.shown_status(),
             local,
-            node_id: entry.record.standing.node_id,
-            incarnation: entry.record.standing.incarnation,
-            generation: entry.record.standing.generation,
+            node_id: entry.record.claim.node_id,
+            incarnation: entry.record.claim.incarnation,
+            generation: entry.record.claim.generation,
             heartbeat: entry.heartbeat(),
             metadata: entry.shown_metadata().cloned(),
-            maintenance_ends: self.cx.lease_end(member, now),
+            maintenance_ends: self.cx.window_end(member, now),
             since: self.subsystems.membership.shown_since(member, entry),
             phi: if local {
                 0.0
@@ -301,20 +300,20 @@ impl Node {
     }
 
     /// The longest round trip that is not taken for congestion.
-    #[cfg(feature = "daemon")]
     pub(crate) fn round_trip_max(&self) -> Duration {
         self.cx.backoff.path_max()
     }
 
     /// The announced address of `member`, if its metadata should have arrived by now.
-    #[cfg(feature = "runtime")]
     pub(crate) fn address_without_metadata(
         &self,
         member: NameHash,
     ) -> Option<std::net::SocketAddr> {
-        self.cx
-            .address_of(member)
-            .filter(|_| self.cx.announced.is_overdue(member))
+        if self.cx.announced.is_overdue(member) {
+            self.cx.address_of(member)
+        } else {
+            None
+        }
     }
 
     /// A hash that is equal on nodes with equal tables. Suspect members count as alive.
@@ -471,16 +470,14 @@ impl Node {
     pub fn exited_members(&self) -> impl Iterator<Item = NodeName> {
         self.cx
             .exited_members()
-            .filter_map(|it| self.cx.name_of(it))
+            .filter_map(|member| self.cx.name_of(member))
     }
 
-    #[cfg(feature = "runtime")]
     pub(crate) fn has_announced_restart(&self, member: NameHash) -> bool {
         self.cx.has_announced_restart(member)
     }
 
     /// Whether `member` has answered none of this node's probes for a probe period, whatever its status.
-    #[cfg(feature = "runtime")]
     pub(crate) fn is_silent(&self, member: NameHash) -> bool {
         let began = self.subsystems.membership.suspicion_start(member);
         began.is_some_and(|began| self.cx.now.since(began) >= self.cx.config.probe_period)
@@ -528,7 +525,6 @@ impl Node {
     }
 
     /// The members of which the table holds only a tombstone.
-    #[cfg(feature = "runtime")]
     pub(crate) fn forgotten_members(&self) -> impl Iterator<Item = &NodeName> {
         let entries = self.cx.table.iter().map(|(_, entry)| entry);
         entries

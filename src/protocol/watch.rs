@@ -12,9 +12,9 @@ mod tests;
 
 use std::time::Duration;
 
-use super::context::{Context, Life};
+use super::context::{Context, RunState};
 use super::gossip::bare_gossip;
-use super::outbox::{Notification, WatchAction};
+use super::interface::effects::{Notification, WatchAction};
 use crate::member::NameHash;
 use crate::wire::{Gossip, WatchHandshake};
 use incoming::IncomingWatches;
@@ -43,7 +43,7 @@ pub struct Watches {
 impl Watches {
     /// Brings the watches into line with the member table.
     pub fn follow_table(&mut self, cx: &mut Context) {
-        if self.enabled && cx.life == Life::Ready {
+        if self.enabled && cx.run_state == RunState::Ready {
             self.is_outdated = false;
             self.outgoing.follow_ring(cx);
             self.incoming.sweep(cx);
@@ -60,7 +60,7 @@ impl Watches {
     /// Watches new successors without waiting for the next period. A node that watches nobody could not
     /// tell the exits of its peers from a firewall.
     pub fn follow_arrivals(&mut self, cx: &mut Context) {
-        if self.is_outdated && cx.life == Life::Ready {
+        if self.is_outdated && cx.run_state == RunState::Ready {
             self.follow_table(cx);
         }
     }

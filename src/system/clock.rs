@@ -16,15 +16,17 @@ compile_error!(
 /// so that a node notices a long sleep and a lease expires during one.
 #[cfg(unix)]
 pub(crate) fn uptime() -> Duration {
-    use rustix::time::{ClockId, clock_gettime};
+    use nix::time::{ClockId, clock_gettime};
 
     #[cfg(target_os = "linux")]
-    const CLOCK: ClockId = ClockId::Boottime;
+    const CLOCK: ClockId = ClockId::CLOCK_BOOTTIME;
     // On macOS this clock counts sleep, unlike the one behind `std::time::Instant`.
     #[cfg(not(target_os = "linux"))]
-    const CLOCK: ClockId = ClockId::Monotonic;
+    const CLOCK: ClockId = ClockId::CLOCK_MONOTONIC;
 
-    Duration::try_from(clock_gettime(CLOCK)).unwrap_or_default()
+    clock_gettime(CLOCK)
+        .expect("the system has this clock")
+        .into()
 }
 
 /// The time since a day before the first call, which leaves room for earlier instants.

@@ -8,9 +8,10 @@ pub(crate) const USES_RESOLV_CONF: bool = cfg!(unix);
 
 /// The program that opens an address in the user's browser, and the package that has it.
 #[cfg(feature = "daemon")]
-pub(crate) const OPENER: (&str, &str) = match cfg!(target_os = "macos") {
-    true => ("open", "macOS"),
-    false => ("xdg-open", "xdg-utils"),
+pub(crate) const OPENER: (&str, &str) = if cfg!(target_os = "macos") {
+    ("open", "macOS")
+} else {
+    ("xdg-open", "xdg-utils")
 };
 
 /// Bytes that stay the same until the host reboots, if the system has any.
@@ -27,8 +28,9 @@ pub(crate) fn boot_id() -> Option<Vec<u8>> {
 #[cfg(unix)]
 mod platform {
     pub(crate) fn host_name() -> String {
-        let system = rustix::system::uname();
-        system.nodename().to_string_lossy().into_owned()
+        nix::sys::utsname::uname()
+            .map(|system| system.nodename().to_string_lossy().into_owned())
+            .unwrap_or_default()
     }
 
     pub(crate) fn interface_index(name: &str) -> Option<u32> {

@@ -2,9 +2,9 @@
 
 use bincode::{Decode, Encode};
 
-use super::list::List;
 use super::values::Fingerprint;
-use crate::member::{NameHash, Standing};
+use super::values::list::List;
+use crate::member::{NameHash, StatusClaim};
 
 /// The maximum number of members that a question lists.
 pub const CHECKPOINT_MEMBERS_MAX: usize = 4096;
@@ -12,7 +12,7 @@ pub const CHECKPOINT_MEMBERS_MAX: usize = 4096;
 /// The part of a record that only moves forward.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
 pub struct Progress {
-    pub standing: Standing,
+    pub claim: StatusClaim,
     /// The version of the metadata, if there is any.
     pub version: Option<u32>,
 }

@@ -16,9 +16,9 @@ use std::sync::Arc;
 
 use bincode::{Decode, Encode};
 
-use super::holders::Holders;
-use super::list::List;
-use super::message::Sender;
+use super::values::holders::Holders;
+use super::values::list::List;
+use super::values::peer::Sender;
 use super::values::{Fingerprint, GenerationLow};
 use crate::member::{
     Delivery, EventRef, Generation, NameHash, NodeId, NodeName, UserEvent, Version,
@@ -76,18 +76,18 @@ pub struct EventSpan {
 
 /// An event as gossiped.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
-pub struct ToldEvent {
+pub struct GossipedEvent {
     /// The hop count, including this hop.
     pub hop: u8,
     /// Whether the origin collects acknowledgements for this and all earlier events.
     pub collects: bool,
     /// The event.
-    pub what: ToldWhat,
+    pub what: EventContent,
 }
 
 /// An event or its announcement.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
-pub enum ToldWhat {
+pub enum EventContent {
     /// The complete event.
     Whole(Arc<UserEvent>),
     /// A reference for receivers to fetch. Used if the event is too large for a datagram or most
@@ -95,13 +95,13 @@ pub enum ToldWhat {
     Announced(EventRef),
 }
 
-impl ToldWhat {
+impl EventContent {
     /// The event's origin and sequence number.
     #[must_use]
     pub fn event_ref(&self) -> EventRef {
         match self {
-            ToldWhat::Whole(event) => event.event_ref(),
-            ToldWhat::Announced(event) => *event,
+            EventContent::Whole(event) => event.event_ref(),
+            EventContent::Announced(event) => *event,
         }
     }
 }
@@ -114,7 +114,7 @@ pub struct Events {
     /// The sender's own heads that the receiver is to acknowledge to it.
     pub asked: List<EventHead, 4>,
     /// The events.
-    pub told: List<ToldEvent, EVENTS_PER_MESSAGE_MAX>,
+    pub items: List<GossipedEvent, EVENTS_PER_MESSAGE_MAX>,
 }
 
 /// Acknowledges events for the sender and for other members.

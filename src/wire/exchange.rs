@@ -14,9 +14,10 @@
 
 use bincode::{Decode, Encode};
 
-use super::extension::Extension;
-use super::list::List;
-use super::message::{RecordUpdate, Sender};
+use super::extension::{EXTENSIONS_MAX, Extension};
+use super::values::list::List;
+use super::values::peer::Sender;
+use super::values::update::RecordUpdate;
 use super::values::{Ask, BucketSum, Cookie, Salt, ShortId};
 
 /// Maximum number of records that a digest lists individually.
@@ -40,7 +41,7 @@ pub struct Digest {
     /// A summary of the member table.
     pub summary: Summary,
     /// The sender's [retention](Extension::RETENTION).
-    pub extensions: List<Extension, 16>,
+    pub extensions: List<Extension, EXTENSIONS_MAX>,
 }
 
 /// A summary of the member table.
@@ -114,7 +115,7 @@ pub struct Difference {
     /// Records that the requester lacks.
     pub records: List<RecordUpdate, 4096>,
     /// The sender's [retention](Extension::RETENTION), if that of the request is shorter.
-    pub extensions: List<Extension, 16>,
+    pub extensions: List<Extension, EXTENSIONS_MAX>,
 }
 
 /// Sends the records that the responder lacks and lists those that the requester lacks. The last
@@ -131,10 +132,10 @@ pub struct Delta {
     pub salt: Salt,
     /// The ids of the requested records.
     pub wanted: List<ShortId, IDS_MAX>,
-    /// Records.
+    /// The records that the sender passes on.
     pub records: List<RecordUpdate, 4096>,
     /// Whether it is the last part.
     pub last: bool,
     /// Optional fields. Receivers skip unknown tags.
-    pub extensions: List<Extension, 16>,
+    pub extensions: List<Extension, EXTENSIONS_MAX>,
 }

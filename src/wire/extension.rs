@@ -1,15 +1,22 @@
 //! Optional tagged fields at the end of a message.
 
+pub(super) mod coordinate;
+pub(super) mod patch;
+pub(super) mod settings;
+pub(super) mod verdict;
+
 use std::time::Duration;
 
 use bincode::{Decode, Encode};
 
 use super::event::{Ahead, EventSpan};
-use super::list::List;
-use super::reach::ReachReport;
+use super::values::list::List;
+use super::values::reach::ReachReport;
 use super::{Carrier, Centiseconds, codec};
 use crate::member::NameHash;
 
+/// Maximum extensions per message.
+pub(crate) const EXTENSIONS_MAX: usize = 16;
 /// Maximum reachability reports per extension.
 const REPORTS_MAX: usize = 8;
 /// Maximum length of an extension's content.
@@ -32,7 +39,7 @@ pub struct Extension {
 impl<const MAX: usize> List<Extension, MAX> {
     /// Whether one of the extensions has this `tag`.
     pub(crate) fn has(&self, tag: u16) -> bool {
-        self.iter().any(|it| it.tag == tag)
+        self.iter().any(|extension| extension.tag == tag)
     }
 }
 
@@ -237,9 +244,12 @@ impl Extension {
             length += codec::encoded_bytes(*report);
             length <= room
         });
-        let told: Vec<ReachReport> = fitting.cloned().collect();
-        let count = told.len();
-        let extension = Self::encoded(Self::REACH, &List::<ReachReport, REPORTS_MAX>::from(told));
+        let included: Vec<ReachReport> = fitting.cloned().collect();
+        let count = included.len();
+        let extension = Self::encoded(
+            Self::REACH,
+            &List::<ReachReport, REPORTS_MAX>::from(included),
+        );
         (count > 0).then_some((extension, count))
     }
 
@@ -297,10 +307,10 @@ impl Extension {
 
 #[cfg(test)]
 mod tests {
-    use super::super::reach::{Unreached, Ways};
     use super::super::values::{Age, Centiseconds, GenerationLow};
     use super::*;
     use crate::member::NameHash;
+    use crate::wire::values::reach::{Unreached, Ways};
 
     fn report(subjects: u8) -> ReachReport {
         let unreached = |n: u8| Unreached {

@@ -11,13 +11,13 @@
 
 use bincode::{Decode, Encode};
 
-use super::list::List;
-use super::message::Sender;
+use super::values::list::List;
+use super::values::peer::Sender;
 use crate::member::{KEYRING_ENTRIES_MAX, KeyId, Keyring};
 
 /// Carries a complete keyring.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
-pub struct KeyringTold {
+pub struct KeyringPush {
     /// The sending member.
     pub sender: Sender,
     /// The keyring.
@@ -28,7 +28,7 @@ pub struct KeyringTold {
 
 /// Reports the sender's installed keys.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
-pub struct KeyringHeld {
+pub struct KeyringSummary {
     /// The sending member.
     pub sender: Sender,
     /// The keyring checksum.
@@ -39,15 +39,15 @@ pub struct KeyringHeld {
     pub primary: KeyId,
 }
 
-impl KeyringHeld {
+impl KeyringSummary {
     /// Creates the report for `ring`.
     #[must_use]
     pub fn of(sender: Sender, ring: &Keyring) -> Self {
-        KeyringHeld {
+        KeyringSummary {
             sender,
             sum: ring.sum(),
             keys: ring.keys().map(|key| key.id()).collect::<Vec<_>>().into(),
-            primary: ring.primary().0,
+            primary: ring.primary_id(),
         }
     }
 }

@@ -4,10 +4,11 @@ use std::net::SocketAddr;
 
 use bincode::{Decode, Encode};
 
-use super::list::List;
-use super::message::{RecordUpdate, Sender};
+use super::values::list::List;
+use super::values::peer::Sender;
+use super::values::update::RecordUpdate;
 use super::values::{Age, MetadataDigest};
-use crate::member::{Generation, NameHash, NodeId, NodeName, Standing, Version};
+use crate::member::{Generation, NameHash, NodeId, NodeName, StatusClaim, Version};
 
 /// A record with a digest in place of metadata that is too large for a datagram.
 #[derive(Clone, PartialEq, Debug)]
@@ -15,7 +16,7 @@ pub struct Announcement {
     /// The member's name.
     pub name: NodeName,
     /// The winning claim.
-    pub standing: Standing,
+    pub claim: StatusClaim,
     /// The latest heartbeat version in this generation; 0 if unknown.
     pub version: Version,
     /// For dead, left and forgotten members: seconds since that was decided.

@@ -39,8 +39,8 @@
 //!
 //!  events     A --Events------> some   user events, in rounds; see `event`
 //!
-//!  keys       A --KeyringTold-> B      in encrypted clusters; see `keyring`
-//!             A <--KeyringHeld- B
+//!  keys       A --KeyringPush-> B      in encrypted clusters; see `keyring`
+//!             A <-KeyringSummary B
 //!
 //!  query      A --QueryRequest-> B     repeated until B has an answer; see `query`
 //!             A <--QueryStatus-- B
@@ -49,73 +49,35 @@
 //! Ping, PingReq, Ack and News carry [`Gossip`]: the sender's table fingerprint, updates, and the
 //! members known to hold that table.
 
+pub(super) mod fast_path;
+pub(super) mod fragment;
+pub(super) mod watch;
+
 use std::net::SocketAddr;
-use std::sync::Arc;
-use std::time::Duration;
 
 use bincode::{Decode, Encode};
 
 use super::checkpoint::Checkpoint;
-use super::codec;
-use super::coordinate::CoordinateExchange;
 use super::event::{
     EventAcks, EventAges, EventHeads, EventPull, EventSamples, EventValues, Events,
 };
 use super::exchange::{Delta, Difference, Digest};
-use super::extension::Extension;
-use super::heartbeats::Heartbeats;
-use super::holders::Holders;
-use super::keyring::{KeyringHeld, KeyringTold};
+use super::extension::coordinate::CoordinateExchange;
+use super::extension::{EXTENSIONS_MAX, Extension};
+use super::keyring::{KeyringPush, KeyringSummary};
 use super::large::{Announcement, Pull, Values};
-use super::list::List;
 use super::packing::PART_BYTES_MAX;
 use super::query::{QueryRequest, QueryStatus};
+use super::values::heartbeats::Heartbeats;
+use super::values::holders::Holders;
+use super::values::list::List;
+use super::values::peer::{Sender, Target};
+use super::values::update::{RecordUpdate, StatusUpdate};
 use super::values::{
-    Age, Centiseconds, Fingerprint, Flags, MissRate, NodeIdLow, PeriodPhase, ProbeSeq, RefusalCode,
+    Centiseconds, Fingerprint, Flags, MissRate, PeriodPhase, ProbeSeq, RefusalCode,
 };
-use super::{Carrier, DecodeError};
-use crate::member::{
-    Generation, HeartbeatState, Incarnation, NameHash, NodeId, Record, Standing, Status, Version,
-};
-
-/// The sending instance and its latest heartbeat.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
-pub struct Sender {
-    /// Name hash.
-    pub member: NameHash,
-    /// The member's generation, which increases with each restart.
-    pub generation: Generation,
-    /// Heartbeat version: with the generation, the sender's `HeartbeatState`.
-    pub version: Version,
-}
-
-impl Sender {
-    /// The sender's heartbeat.
-    #[must_use]
-    pub fn heartbeat(&self) -> HeartbeatState {
-        HeartbeatState {
-            generation: self.generation,
-            version: self.version,
-        }
-    }
-
-    /// The sender as the target of a probe.
-    pub(crate) fn target(&self) -> Target {
-        Target {
-            member: self.member,
-            generation: self.generation,
-        }
-    }
-}
-
-/// The target of a probe. No other instance may acknowledge it.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
-pub struct Target {
-    /// Name hash.
-    pub member: NameHash,
-    /// The expected generation.
-    pub generation: Generation,
-}
+use super::{Carrier, DecodeError, codec};
+use crate::member::{Generation, NodeId};
 
 /// Piggybacked gossip.
 #[derive(Clone, PartialEq, Debug, Default, Encode, Decode)]
@@ -131,7 +93,7 @@ pub struct Gossip {
     /// Other members known to hold the sender's table.
     pub holders: Holders,
     /// Optional fields. Receivers skip unknown tags.
-    pub extensions: List<Extension, 16>,
+    pub extensions: List<Extension, EXTENSIONS_MAX>,
 }
 
 /// A direct probe.
@@ -187,7 +149,7 @@ pub struct Nack {
     /// Time since the target last answered the sender.
     pub answered: Centiseconds,
     /// Optional fields. Receivers skip unknown tags.
-    pub extensions: List<Extension, 16>,
+    pub extensions: List<Extension, EXTENSIONS_MAX>,
 }
 
 /// Reports that an indirect probe was acknowledged.
@@ -198,7 +160,7 @@ pub struct RelayedAck {
     /// The sequence number of the ping-req.
     pub seq: ProbeSeq,
     /// Optional fields. Receivers skip unknown tags.
-    pub extensions: List<Extension, 16>,
+    pub extensions: List<Extension, EXTENSIONS_MAX>,
 }
 
 /// Rejects a ping meant for another member or generation.
@@ -227,7 +189,7 @@ pub struct Join {
     /// The joiner's own record.
     pub record: RecordUpdate,
     /// Optional fields. Receivers skip unknown tags.
-    pub extensions: List<Extension, 16>,
+    pub extensions: List<Extension, EXTENSIONS_MAX>,
 }
 
 /// Part of a table: answers a join.
@@ -247,13 +209,13 @@ pub struct Busy {
     /// Addresses of random alive members to try instead.
     pub others: List<SocketAddr, 8>,
     /// Optional fields. Receivers skip unknown tags.
-    pub extensions: List<Extension, 16>,
+    pub extensions: List<Extension, EXTENSIONS_MAX>,
 }
 
 /// Rejects a join.
 #[derive(Clone, PartialEq, Debug, Encode, Decode)]
 pub struct Refused {
-    /// The reason.
+    /// Why the joiner is not admitted.
     pub reason: RefusalCode,
     /// The conflicting record, in a name conflict.
     pub holder: List<RecordUpdate, 1>,
@@ -275,73 +237,6 @@ pub enum Update {
     Status(StatusUpdate),
     /// All but tags and services, which are too large for a datagram.
     Announced(Announcement),
-}
-
-/// A whole record.
-#[derive(Clone, PartialEq, Debug)]
-pub struct RecordUpdate {
-    /// The record. Only metadata of the current instance is sent.
-    pub record: Arc<Record>,
-    /// The latest heartbeat version in this generation; 0 if unknown.
-    pub version: Version,
-    /// For dead, left and forgotten members: seconds since that was decided.
-    pub age: Age,
-    /// The remaining maintenance time in whole milliseconds, or zero. It is outside the record
-    /// because each node counts it from a different instant.
-    pub lease_left: Duration,
-}
-
-/// A status without name and metadata.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct StatusUpdate {
-    /// The member described.
-    pub member: NameHash,
-    /// The member's generation, which increases with each restart.
-    pub generation: Generation,
-    /// Distinguishes two processes with the same generation.
-    pub node_id: NodeIdLow,
-    /// The owner's refutation counter.
-    pub incarnation: Incarnation,
-    /// The number of evictions for packet loss in this generation.
-    pub strikes: u16,
-    /// The claimed status.
-    pub status: Status,
-    /// Whether the member was removed permanently.
-    pub forgotten: bool,
-    /// For dead, left and forgotten members: seconds since that was decided.
-    pub age: Age,
-}
-
-impl StatusUpdate {
-    /// The claim of `standing` about `member`.
-    #[must_use]
-    pub fn of(member: NameHash, standing: &Standing, age: Age) -> Self {
-        StatusUpdate {
-            member,
-            generation: standing.generation,
-            node_id: NodeIdLow::of(standing.node_id),
-            incarnation: standing.incarnation,
-            strikes: standing.strikes,
-            status: standing.status,
-            forgotten: standing.forgotten,
-            age,
-        }
-    }
-
-    /// The claim as a standing; `None` when it is not about the instance that `held` names.
-    #[must_use]
-    pub fn standing(&self, held: &Standing) -> Option<Standing> {
-        let told = (self.generation, self.node_id);
-        let same = told == (held.generation, NodeIdLow::of(held.node_id));
-        same.then_some(Standing {
-            generation: self.generation,
-            forgotten: self.forgotten,
-            strikes: self.strikes,
-            node_id: held.node_id,
-            incarnation: self.incarnation,
-            status: self.status,
-        })
-    }
 }
 
 impl MessageKind {
@@ -480,10 +375,10 @@ messages! {
     EventValues(EventValues) = 44, "event-values";
 
     // Keys.
-    /// See [`KeyringTold`].
-    KeyringTold(KeyringTold) = 48, "keyring-told";
-    /// See [`KeyringHeld`].
-    KeyringHeld(KeyringHeld) = 49, "keyring-held";
+    /// See [`KeyringPush`].
+    KeyringPush(KeyringPush) = 48, "keyring-told";
+    /// See [`KeyringSummary`].
+    KeyringSummary(KeyringSummary) = 49, "keyring-held";
 
     // Queries.
     /// See [`QueryRequest`].

@@ -5,11 +5,11 @@
 
 use std::sync::Arc;
 
-use super::list::{List, Text};
+use super::values::list::{List, Text};
 use super::{Carrier, codec};
 use crate::member::{
     Attribute, Compression, METADATA_BYTES_MAX, METADATA_ENTRIES_MAX, METADATA_ENTRIES_TOTAL_MAX,
-    Metadata, Service, TAG_KEY_BYTES_MAX, TAGS_MAX, Tags, keyed_hash,
+    Metadata, Service, SharedTags, TAG_KEY_BYTES_MAX, TAGS_MAX, keyed_hash,
 };
 
 /// The tag that marks an excerpt. Its value is a hash of the whole content.
@@ -52,7 +52,8 @@ fn with_definitions(
 
 /// The metadata for a record, and the whole content if that is only an excerpt.
 pub fn pack(metadata: &Arc<Metadata>, compression: &mut Compression) -> (Arc<Metadata>, Vec<u8>) {
-    let (whole, mut content) = (compress(metadata, compression), Vec::new());
+    let whole = compress(metadata, compression);
+    let mut content = Vec::new();
     if whole.check_record_limits().is_ok() && !is_excerpt(&whole) {
         return (whole, content);
     }
@@ -70,7 +71,7 @@ pub fn complete(excerpt: &Metadata, content: &[u8]) -> Option<Metadata> {
     excerpt
         .tags
         .get(EXCERPT_KEY)
-        .filter(|it| **it == hash(content))?;
+        .filter(|stated| **stated == hash(content))?;
     let (tags, services): Content = codec::decode(content, Carrier::Stream).ok()?;
     Some(Metadata {
         tags: tags
@@ -91,7 +92,7 @@ fn hash(content: &[u8]) -> String {
 /// As much of `whole` as fits into a record. Discovery comes before the tags.
 fn excerpt(whole: &Metadata, content: &[u8]) -> Metadata {
     let mut excerpt = Metadata {
-        tags: Tags::from([(EXCERPT_KEY.into(), hash(content))]),
+        tags: SharedTags::from_iter([(EXCERPT_KEY.into(), hash(content))]),
         services: Vec::new(),
         maintenance: whole.maintenance.clone(),
         ..*whole
@@ -133,7 +134,7 @@ fn excerpt(whole: &Metadata, content: &[u8]) -> Metadata {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::member::{Health, ServiceInstance, ServiceSet, initial_metadata};
+    use crate::member::{Health, ServiceInstance, ServiceSet, Tags, initial_metadata};
 
     #[test]
     fn a_record_has_all_instances_and_the_content_restores_the_rest() {

@@ -8,8 +8,8 @@
 
 use bincode::{Decode, Encode};
 
-use super::list::List;
-use super::message::Target;
+use super::values::list::List;
+use super::values::peer::Target;
 use crate::member::{EventName, QUERY_BYTES_MAX};
 
 /// The maximum length of the reason for a failure.

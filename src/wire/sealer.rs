@@ -1,13 +1,16 @@
 //! Encryption policy and key selection for frames.
 
+pub(super) mod checksum;
+pub(super) mod sealing;
+
 use std::net::SocketAddr;
 use std::ops::Range;
 use std::sync::Arc;
 
-use super::sealing::{self, NONCE_BYTES};
+use self::sealing::NONCE_BYTES;
 use super::{Carrier, ClusterTag, DecodeError};
 use crate::member::{KeyId, Keyring};
-use crate::sorted::SortedMap;
+use crate::util::sorted::SortedMap;
 
 /// Maximum number of peers tracked as using a non-primary key. Further peers get replies under the
 /// primary key, which they may not have.
@@ -93,7 +96,7 @@ impl Sealer {
 
     /// Replaces the keyring.
     pub fn set_ring(&mut self, ring: Arc<Keyring>) {
-        let primary = ring.primary().0;
+        let primary = ring.primary_id();
         self.peers
             .retain(|_, key| *key != primary && ring.key(*key).is_some());
         self.ring = Some(ring);
@@ -123,7 +126,7 @@ impl Sealer {
                 let parts = (carrier, self.cluster.as_str());
                 let (frame, key) = sealing::open(ring.keys(), parts, bytes)?;
                 if let Some(from) = from {
-                    let primary = ring.primary().0;
+                    let primary = ring.primary_id();
                     self.note_peer(from, key, primary);
                 }
                 let key = Some(key);
@@ -162,11 +165,12 @@ impl Sealer {
         nonce: [u8; NONCE_BYTES],
         frame: Vec<u8>,
     ) -> Vec<u8> {
-        let Some(ring) = self.ring.as_ref().filter(|_| self.seals()) else {
-            return frame;
+        let ring = match &self.ring {
+            Some(ring) if self.seals() => ring,
+            _ => return frame,
         };
         let key = wanted.and_then(|id| ring.key(id));
-        match key.or_else(|| ring.key(ring.primary().0)) {
+        match key.or_else(|| ring.key(ring.primary_id())) {
             Some(key) => sealing::seal((key, nonce), (carrier, &self.cluster), &frame),
             // Unreachable, since a keyring has its primary key. Never fall back to plaintext.
             None => Vec::new(),
@@ -178,7 +182,7 @@ impl Sealer {
     #[must_use]
     pub fn mark(&self) -> Vec<u8> {
         match &self.ring {
-            Some(ring) if self.seals() => sealing::mark(self.tag, ring.primary().0),
+            Some(ring) if self.seals() => sealing::mark(self.tag, ring.primary_id()),
             _ => super::head(self.tag),
         }
     }

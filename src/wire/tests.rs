@@ -8,8 +8,8 @@ use zeroize::Zeroizing;
 
 use crate::member::{
     Delivery, EVENT_PAYLOAD_BYTES_MAX, EventKey, EventName, Generation, Incarnation, KEY_BYTES,
-    Key, Keyring, KeyringChange, Lease, METADATA_BYTES_MAX, METADATA_ENTRIES_MAX, Metadata,
-    NameHash, NodeId, Record, Service, Standing, Status, Tags, Version, WireRange,
+    Key, Keyring, KeyringChange, METADATA_BYTES_MAX, METADATA_ENTRIES_MAX, MaintenanceWindow,
+    Metadata, NameHash, NodeId, Record, Service, Status, StatusClaim, Tags, Version, WireRange,
 };
 
 const SENDER_GENERATION: Generation = Generation(1_764_516_000);
@@ -28,24 +28,24 @@ fn sender() -> Sender {
 }
 
 fn record() -> RecordUpdate {
-    let standing = Standing {
+    let claim = StatusClaim {
         incarnation: Incarnation(2),
         status: Status::Suspect,
-        ..Standing::alive(SENDER_GENERATION, NodeId(0x0102_0304_0506_0708))
+        ..StatusClaim::alive(SENDER_GENERATION, NodeId(0x0102_0304_0506_0708))
     };
     let metadata = Metadata {
-        generation: standing.generation,
-        node_id: standing.node_id,
+        generation: claim.generation,
+        node_id: claim.node_id,
         version: 3,
         address: "10.0.0.1:7480".parse().expect("valid"),
-        tags: Tags::from([("zone".into(), "a".into())]),
+        tags: Tags::from([("zone".into(), "a".into())]).into(),
         services: vec![Service {
             name: "web".parse().expect("valid"),
             port: 8080,
             tags: Tags::new(),
         }],
         wire: WireRange { min: 1, max: 1 },
-        maintenance: Some(Lease {
+        maintenance: Some(MaintenanceWindow {
             length: Duration::from_secs(60),
             reason: "deploy".into(),
         }),
@@ -53,25 +53,25 @@ fn record() -> RecordUpdate {
     RecordUpdate {
         record: Record {
             name: "n1".parse().expect("valid"),
-            standing,
+            claim,
             metadata: Some(metadata.into()),
         }
         .into(),
         version: Version(345),
         age: Age(0),
-        lease_left: Duration::from_millis(59_500),
+        window_left: Duration::from_millis(59_500),
     }
 }
 
 fn status_update() -> StatusUpdate {
-    StatusUpdate::of(sender().member, &record().record.standing, Age(7))
+    StatusUpdate::of(sender().member, &record().record.claim, Age(7))
 }
 
 fn announcement() -> Announcement {
     let told = record();
     Announcement {
         name: told.record.name.clone(),
-        standing: told.record.standing,
+        claim: told.record.claim,
         version: told.version,
         age: Age(0),
         address: "10.0.0.1:7480".parse().expect("valid"),
@@ -203,7 +203,7 @@ fn messages_of_events() -> [Message; 5] {
         first: 3,
         last: 300,
     };
-    let told = |hop, collects, what| ToldEvent {
+    let told = |hop, collects, what| GossipedEvent {
         hop,
         collects,
         what,
@@ -213,9 +213,9 @@ fn messages_of_events() -> [Message; 5] {
         Message::Events(Events {
             sender: sender(),
             asked: vec![head].into(),
-            told: vec![
-                told(1, true, ToldWhat::Whole(Arc::clone(&event))),
-                told(255, false, ToldWhat::Announced(event.event_ref())),
+            items: vec![
+                told(1, true, EventContent::Whole(Arc::clone(&event))),
+                told(255, false, EventContent::Announced(event.event_ref())),
             ]
             .into(),
         }),
@@ -338,12 +338,12 @@ fn ring() -> Keyring {
 
 fn messages_of_keys() -> [Message; 2] {
     [
-        Message::KeyringTold(KeyringTold {
+        Message::KeyringPush(KeyringPush {
             sender: sender(),
             ring: ring(),
             asks: true,
         }),
-        Message::KeyringHeld(KeyringHeld::of(sender(), &ring())),
+        Message::KeyringSummary(KeyringSummary::of(sender(), &ring())),
     ]
 }
 
@@ -536,14 +536,14 @@ fn messages_of_tables() -> [Message; 4] {
         member, generation, ..
     } = sender();
     let progress = Progress {
-        standing: record().record.standing,
+        claim: record().record.claim,
         version: Some(7),
     };
     let checkpoint = Checkpoint {
         changed: vec![(member, Some(progress))].into(),
         others: Fingerprint(9),
     };
-    let node_id = record().record.standing.node_id;
+    let node_id = record().record.claim.node_id;
     [
         Message::MetadataPart(vec![1, 2, 3].into()),
         Message::Checkpoint(checkpoint),
@@ -742,10 +742,10 @@ fn invalid_values_inside_a_body_are_refused() {
 /// The largest metadata fits one frame of a stream, and an announcement of it any datagram.
 #[test]
 fn the_largest_metadata_fits_a_frame() {
-    let tags = |count: usize| (0..count).map(|n| (n.to_string(), String::new())).collect();
+    let tags = |count: usize| Tags::from_iter((0..count).map(|n| (n.to_string(), String::new())));
     let mut record = Record::clone(&record().record);
     let mut metadata = (**record.metadata.as_ref().expect("given")).clone();
-    metadata.tags = tags(METADATA_ENTRIES_MAX);
+    metadata.tags = tags(METADATA_ENTRIES_MAX).into();
     metadata.services = (1..=16)
         .map(|n| Service {
             name: format!("s{n}").parse().expect("valid"),
@@ -759,7 +759,12 @@ fn the_largest_metadata_fits_a_frame() {
         service.name.as_str().len() + tags
     };
     let bytes = metadata.services.iter().map(named).sum::<usize>();
-    let bytes = bytes + metadata.tags.keys().map(String::len).sum::<usize>();
+    let bytes = bytes
+        + metadata
+            .tags
+            .iter()
+            .map(|(key, _)| key.len())
+            .sum::<usize>();
     let rest = "v".repeat(METADATA_BYTES_MAX - bytes);
     metadata.tags.insert("0".into(), rest);
     assert_eq!(
@@ -782,8 +787,8 @@ fn the_largest_metadata_fits_a_frame() {
     let expected = match message {
         Message::Values(mut values) => {
             let mut records = std::mem::take(&mut values.records).into_vec();
-            // The remaining time is not encoded without a lease.
-            records[0].lease_left = Duration::ZERO;
+            // The remaining time is not encoded without a window.
+            records[0].window_left = Duration::ZERO;
             values.records = records.into();
             Message::Values(values)
         }

@@ -1,5 +1,12 @@
 //! Small values that messages are made of.
 
+pub(super) mod heartbeats;
+pub(super) mod holders;
+pub(super) mod list;
+pub(super) mod peer;
+pub(super) mod reach;
+pub(super) mod update;
+
 use std::time::Duration;
 
 use bincode::{Decode, Encode};

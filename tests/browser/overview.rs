@@ -46,8 +46,8 @@ fn slow_every_problem_is_listed_by_severity_with_a_link_to_its_view() {
 fn slow_only_the_agents_list_decides_whether_all_is_well() {
     let mock = scenes::calm();
     let browser = Browser::open(&mock.address);
-    let standing = "9 members alive · 3 services available · 2 locks held";
-    browser.wait_for_texts("#verdict > *", &["All is well", standing]);
+    let claim = "9 members alive · 3 services available · 2 locks held";
+    browser.wait_for_texts("#verdict > *", &["All is well", claim]);
     let window = json!({"until": AT, "reason": "new disk"});
     mock.change(|answers| {
         answers.members[1]["status"] = "dead".into();

@@ -100,18 +100,17 @@ fn slow_an_instance_opens_to_its_checks_and_stays_open_while_they_change() {
     ]}"#;
     agent.put("/v1/self/services/web-2", service);
     clean(&agent.command_line("service disable web --reason deploy"));
-    let reason = "HTTP GET /ready: 502 Bad Gateway";
-    let output = format!("{reason} Output: <html><h1>Oops</h1></html>");
+    let output = "<h1>Oops</h1>";
     agent.put(
         "/v1/self/checks/ready",
         &format!(r#"{{"status": "critical", "output": "{output}"}}"#),
     );
     browser.wait_for_texts("#instances .badge", &["critical", "drained"]);
-    let failure = format!("ready: {reason} (no traffic)");
+    let failure = format!("ready: {output} (no traffic)");
     browser.wait_for_texts("#instances .reason", &[&failure, "deploy (no traffic)"]);
 
     browser.click("#instances button");
-    for text in ["Readiness", "<i>See the runbook", &output, "commit<b>4f2a"] {
+    for text in ["Readiness", "<i>See the runbook", output, "commit<b>4f2a"] {
         browser.wait_for_text("#instances .opened", text);
     }
     browser.screenshot("instance");
@@ -128,7 +127,7 @@ fn slow_an_instance_opens_to_its_checks_and_stays_open_while_they_change() {
         "#tail p",
         &[
             "web-2 on n1 is passing",
-            &format!("web-2 on n1 is critical ready: {reason}"),
+            &format!("web-2 on n1 is critical ready: {output}"),
             "web on n1 is drained deploy",
             "n1 was updated changed instance:web",
             "n1 was updated added instance:web-2",

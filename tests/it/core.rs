@@ -13,11 +13,11 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use rumord::internals::member::{
-    Generation, Incarnation, Metadata, NodeId, NodeName, Record, Standing, Status, Tags, Version,
-    WireRange,
+    Generation, Incarnation, Metadata, NodeId, NodeName, Record, SharedTags, Status, StatusClaim,
+    Tags, Version, WireRange,
 };
 use rumord::internals::protocol::{
-    Command, Config, Effects, Identity, Input, Node, Outbox, RELEASE_UNIX_SECONDS, Rejection,
+    Command, Config, Effects, Identity, Input, Node, Outgoing, RELEASE_UNIX_SECONDS, Rejection,
     Startup, Transmit,
 };
 use rumord::internals::wire::{
@@ -44,11 +44,11 @@ pub fn cluster() -> ClusterTag {
 /// Runs a core one call at a time.
 pub trait Feed {
     /// Passes in a command or an input, and returns the output.
-    fn feed<'a>(&mut self, now: Instant, command: impl Into<Command<'a>>) -> Outbox;
+    fn feed<'a>(&mut self, now: Instant, command: impl Into<Command<'a>>) -> Outgoing;
 }
 
 impl Feed for Node {
-    fn feed<'a>(&mut self, now: Instant, command: impl Into<Command<'a>>) -> Outbox {
+    fn feed<'a>(&mut self, now: Instant, command: impl Into<Command<'a>>) -> Outgoing {
         let mut effects = Effects::new();
         self.handle_command(now, command.into(), &mut effects);
         effects.outbox
@@ -71,17 +71,17 @@ pub fn node() -> Node {
 }
 
 pub fn record(text: &str, generation: Generation, port: u16) -> Record {
-    let standing = Standing::alive(generation, NodeId(port.into()));
+    let claim = StatusClaim::alive(generation, NodeId(port.into()));
     Record {
         name: name(text),
-        standing,
+        claim,
         metadata: Some(
             Metadata {
                 generation,
-                node_id: standing.node_id,
+                node_id: claim.node_id,
                 version: 0,
                 address: address(port),
-                tags: Tags::new(),
+                tags: SharedTags::default(),
                 services: Vec::new(),
                 wire: WireRange::CURRENT,
                 maintenance: None,
@@ -105,7 +105,7 @@ fn telling(records: Vec<Record>) -> Gossip {
             record: record.into(),
             version: Version(1),
             age: Age(0),
-            lease_left: Duration::ZERO,
+            window_left: Duration::ZERO,
         })
     };
     Gossip {
@@ -221,7 +221,7 @@ fn generations_are_judged_by_the_clock_and_not_by_the_stored_one() {
     let old = Generation(GENERATION.0 - 400 * 24 * 3600);
     hand(&mut node, &news(vec![record("n2", old, 2)]));
     hand(&mut node, &news(vec![record("n2", GENERATION, 2)]));
-    let held = node.record_of(&name("n2")).unwrap().standing.generation;
+    let held = node.record_of(&name("n2")).unwrap().claim.generation;
     assert_eq!(held, GENERATION);
     let ahead = Generation(GENERATION.0 + 2 * 24 * 3600);
     hand(
@@ -229,7 +229,7 @@ fn generations_are_judged_by_the_clock_and_not_by_the_stored_one() {
         &news(vec![record("n2", ahead, 2), record("n4", ahead, 4)]),
     );
     assert_eq!(rejected(&node, Rejection::FutureGeneration), 2);
-    let held = node.record_of(&name("n2")).unwrap().standing.generation;
+    let held = node.record_of(&name("n2")).unwrap().claim.generation;
     assert_eq!((held, listed(&node).len()), (GENERATION, 2));
 }
 
@@ -240,24 +240,24 @@ fn stale_or_hostile_state_about_oneself_is_never_adopted() {
     let own = || record("n1", GENERATION, 1);
     let mut claims = vec![
         Record {
-            standing: own().standing.with_status(Status::Dead),
+            claim: own().claim.with_status(Status::Dead),
             ..own()
         },
         Record {
-            standing: own().standing.with_status(Status::Left),
+            claim: own().claim.with_status(Status::Left),
             ..own()
         },
         record("n1", Generation(3), 1),
         record("n1", GENERATION, 77),
     ];
-    claims[1].standing.incarnation = Incarnation(5);
-    claims[2].standing.status = Status::Left;
-    for claim in claims {
-        hand(&mut node, &news(vec![claim]));
+    claims[1].claim.incarnation = Incarnation(5);
+    claims[2].claim.status = Status::Left;
+    for claimed in claims {
+        hand(&mut node, &news(vec![claimed]));
         assert_eq!(node.status_of(&name("n1")), Some(Status::Alive));
     }
-    let held = node.record_of(&name("n1")).unwrap().standing;
-    assert_eq!(held.instance(), (GENERATION, NodeId(1)));
+    let held = node.record_of(&name("n1")).unwrap().claim;
+    assert_eq!(held.process(), (GENERATION, NodeId(1)));
     assert_eq!(
         held.incarnation,
         Incarnation(6),
@@ -317,12 +317,12 @@ fn claims_about_others_follow_the_precedence() {
     let about = record("n2", GENERATION, 2);
     hand(&mut node, &news(vec![about.clone()]));
     let mut tell = |status: Status, incarnation: u32| {
-        let standing = Standing {
+        let claim = StatusClaim {
             incarnation: Incarnation(incarnation),
             status,
-            ..about.standing
+            ..about.claim
         };
-        let update = StatusUpdate::of(name("n2").hash(), &standing, Age(0));
+        let update = StatusUpdate::of(name("n2").hash(), &claim, Age(0));
         let gossip = Gossip {
             updates: vec![Update::Status(update)].into(),
             ..Gossip::default()
@@ -350,7 +350,7 @@ fn claims_about_others_follow_the_precedence() {
 fn announcement(text: &str, port: u16, holder: &str) -> Update {
     Update::Announced(Announcement {
         name: name(text),
-        standing: Standing::alive(GENERATION, NodeId(port.into())),
+        claim: StatusClaim::alive(GENERATION, NodeId(port.into())),
         version: Version(1),
         age: Age(0),
         address: address(port),

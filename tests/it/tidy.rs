@@ -1,6 +1,7 @@
 //! Repository checks that Clippy cannot express: import direction and links between documents.
 
 mod imports;
+mod interfaces;
 mod links;
 mod tutorial;
 

@@ -111,6 +111,7 @@ fn slow_cases() -> Vec<Case> {
         problems::only_a_lossy_host_reports_packet_loss,
         problems::a_faulty_link_is_a_problem_also_without_a_mark,
         problems::a_mark_leaves_the_ring_and_a_primary_in_place,
+        link_marks::haproxy_uses_a_marked_backend_while_the_other_restarts,
         problems::failed_udp_sends_are_a_problem,
         problems::the_lost_route_of_an_ephemeral_member_is_no_problem,
         problems::an_isolated_agent_reports_no_remote_service_as_down,

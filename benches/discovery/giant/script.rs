@@ -204,7 +204,7 @@ pub fn address(member: usize) -> SocketAddr {
 pub fn sender(member: &RecordUpdate) -> Sender {
     Sender {
         member: member.record.name.hash(),
-        generation: member.record.standing.generation,
+        generation: member.record.claim.generation,
         version: member.version,
     }
 }

@@ -4,6 +4,7 @@
 
 use std::net::{IpAddr, Ipv4Addr};
 use std::process::{Command, Stdio};
+use std::sync::mpsc;
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -288,8 +289,9 @@ fn call_steadily(choice: Choice, start: Instant, length: Duration) -> Vec<Call> 
     let resolver = Dns::new(LOCAL_AGENT, "web");
     let times = (0..).map(|number| number * CALL_INTERVAL);
 
+    // A thread keeps its stack until it is joined or its handle is dropped, and all clients together make 36,000 calls.
+    let (ended, calls) = mpsc::channel();
     thread::scope(|scope| {
-        let mut calls = Vec::new();
         for (number, at) in times.take_while(|&at| at < length).enumerate() {
             thread::sleep(at.saturating_sub(start.elapsed()));
             let mut offered = resolver.addresses();
@@ -301,20 +303,21 @@ fn call_steadily(choice: Choice, start: Instant, length: Duration) -> Vec<Call> 
                 }
             };
 
-            calls.push(scope.spawn(move || {
+            let ended = ended.clone();
+            scope.spawn(move || {
                 let chosen = offered.get(position);
-                Call {
+                ended.send(Call {
                     at,
                     was_faulty_offered: offered.iter().any(|&ip| ip == host_ip(FAULTY)),
                     has_failed: !chosen.is_some_and(|&ip| answers_in_time(ip)),
-                }
-            }));
+                })
+            });
         }
-        let ended = calls
-            .into_iter()
-            .map(|call| call.join().expect("the call ends"));
-        ended.collect()
-    })
+    });
+
+    let mut calls = Vec::from_iter(calls.try_iter());
+    calls.sort_by_key(|call| call.at);
+    calls
 }
 
 /// Whether the web server at `ip` answers in time.

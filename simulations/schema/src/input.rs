@@ -2,7 +2,7 @@
 
 use std::fmt::Display;
 use std::fs::File;
-use std::io::Read;
+use std::io::{self, Read};
 use std::ops::Range;
 use std::path::Path;
 
@@ -11,6 +11,14 @@ use serde::de::DeserializeOwned;
 /// Maximum file size, so that a wrong path cannot exhaust memory.
 const BYTES_MAX: u64 = 256 << 20;
 
+/// Decodes UTF-8, or UTF-16 after a byte order mark, which Windows PowerShell writes. The mark is removed.
+pub fn decode(bytes: &[u8]) -> io::Result<String> {
+    match encoding_rs::UTF_8.decode(bytes) {
+        (text, _, false) => Ok(text.into_owned()),
+        (_, _, true) => Err(io::Error::other("invalid encoding; save it as UTF-8")),
+    }
+}
+
 /// A text file and its name for messages.
 pub struct Input {
     pub name: String,
@@ -18,7 +26,7 @@ pub struct Input {
 }
 
 impl Input {
-    /// Reads UTF-8, or the UTF-16 that PowerShell writes when it redirects output.
+    /// Reads a file in an encoding that [`decode`] accepts.
     pub fn read(path: &Path) -> Result<Self, String> {
         let name = path.display().to_string();
         let mut bytes = Vec::new();
@@ -28,18 +36,7 @@ impl Input {
         if bytes.len() as u64 > BYTES_MAX {
             return Err(format!("{name}: larger than 256 MiB; check the path"));
         }
-        let text = if bytes.starts_with(&[0xff, 0xfe]) {
-            let units = bytes
-                .as_chunks()
-                .0
-                .iter()
-                .map(|&unit| u16::from_le_bytes(unit));
-            char::decode_utf16(units).map(Result::ok).collect()
-        } else {
-            String::from_utf8(bytes).ok()
-        };
-        let text = text.ok_or_else(|| format!("{name}: invalid encoding; save it as UTF-8"))?;
-        let text = text.trim_start_matches('\u{feff}').to_owned();
+        let text = decode(&bytes).map_err(|error| format!("{name}: {error}"))?;
         Ok(Input { name, text })
     }
 
@@ -58,5 +55,23 @@ impl Input {
             .filter(|&byte| byte == b'\n')
             .count();
         format!("{}:{line}: {problem}", self.name)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_byte_order_mark_selects_the_encoding() {
+        for bytes in [
+            &b"\xef\xbb\xbf\xc3\xbc"[..],
+            b"\xff\xfe\xfc\0",
+            b"\xfe\xff\0\xfc",
+        ] {
+            assert_eq!(decode(bytes).unwrap(), "ü", "{bytes:?}");
+        }
+        let error = decode(b"\xfc").unwrap_err().to_string();
+        assert!(error.contains("save it as UTF-8"), "{error}");
     }
 }

@@ -17,6 +17,6 @@ mod timeline;
 
 pub use duration::parse_duration;
 pub use format::{Bounds, Expected, File, Kind, Percent, Restart, Runner, Status, Transport};
-pub use input::Input;
+pub use input::{Input, decode};
 pub use names::{Names, index};
 pub use timeline::{Check, Command, Fault, Timeline, has};

@@ -125,9 +125,11 @@ fn flatten(column: &str, value: &Value) -> Vec<(String, String)> {
     vec![(column.to_owned(), text)]
 }
 
-/// Reads a file.
+/// Reads a text file.
 pub fn read(path: &Path) -> Result<String, CommandError> {
-    fs::read_to_string(path).map_err(file_error(path))
+    fs::read(path)
+        .and_then(|bytes| rumord_scenario::decode(&bytes))
+        .map_err(file_error(path))
 }
 
 /// The sorted entries of a directory.

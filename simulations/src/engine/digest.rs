@@ -7,7 +7,7 @@ use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 
 use rumord::internals::member::keyed_hash;
-use rumord::internals::protocol::{Event, Node, Outbox, Transmit};
+use rumord::internals::protocol::{Event, Node, Outgoing, Transmit};
 use rumord::time::Instant;
 
 /// The number of members per node whose explanations enter the digest.
@@ -24,7 +24,7 @@ pub struct Digest(u64);
 
 impl Digest {
     /// Adds the result of one input to `node`.
-    pub(crate) fn add_step(&mut self, node: &Node, outbox: &Outbox) {
+    pub(crate) fn add_step(&mut self, node: &Node, outbox: &Outgoing) {
         self.add_number(node.next_deadline().as_nanos());
         self.add_number(node.revision());
         self.add_number(node.evidence_revision());

@@ -4,8 +4,8 @@
 //! The checker compares successive observations of each process. It does not depend on the
 //! internals of the core, the protocol state machine.
 //!
-//! A [`Standing`] is a claim about a member (status, generation and incarnation), ordered by
-//! precedence. The owner of a standing is the member that it is about.
+//! A [`StatusClaim`] is a claim about a member (status, generation and incarnation), ordered by
+//! precedence. The owner of a status claim is the member that it is about.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -13,7 +13,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 use std::time::Duration;
 
-use rumord::internals::member::{Generation, NameHash, NodeId, Record, Standing, Status};
+use rumord::internals::member::{Generation, NameHash, NodeId, Record, Status, StatusClaim};
 use rumord::internals::protocol::{Config, Direction, Event, EventKind, MemberEvent, Transport};
 use rumord::internals::wire::{
     self, Ack, Carrier, ClusterTag, Message, MessageKind, News, Ping, PingReq, SEALING_BYTES,
@@ -54,7 +54,7 @@ impl fmt::Display for Violation {
 struct TableSnapshot {
     revision: u64,
     at: Instant,
-    standings: BTreeMap<NameHash, Standing>,
+    claims: BTreeMap<NameHash, StatusClaim>,
 }
 
 /// Meters the probes of one process against its budget.
@@ -75,7 +75,7 @@ struct Instance {
 
 impl Instance {
     fn of(record: &Record) -> Self {
-        let (generation, node_id) = record.standing.instance();
+        let (generation, node_id) = record.claim.process();
         Instance {
             member: record.name.hash(),
             generation,
@@ -88,8 +88,8 @@ impl Instance {
 #[derive(Debug, Default)]
 pub struct Checker {
     snapshots: BTreeMap<ProcessId, TableSnapshot>,
-    /// The highest standing that each instance has given itself.
-    own_standings: BTreeMap<Instance, Standing>,
+    /// The highest claim that each instance has made about itself.
+    own_claims: BTreeMap<Instance, StatusClaim>,
     /// The [`digest`] of the first table that had each fingerprint.
     table_digests: BTreeMap<u64, u64>,
     /// Every fingerprint that each generation of a member has had.
@@ -120,10 +120,10 @@ impl Checker {
 
         // The remaining checks read the whole table, so they are rate-limited for large ones.
         let is_too_soon = snapshot.is_some_and(|snapshot| {
-            snapshot.standings.len() > SMALL_TABLE && now.since(snapshot.at) < LARGE_TABLE_INTERVAL
+            snapshot.claims.len() > SMALL_TABLE && now.since(snapshot.at) < LARGE_TABLE_INTERVAL
         });
-        // The checks of other processes need this standing, so it is recorded in any case.
-        self.note_own_standing(process);
+        // The checks of other processes need this claim, so it is recorded in any case.
+        self.note_own_claim(process);
         if is_too_soon {
             return Ok(());
         }
@@ -132,30 +132,30 @@ impl Checker {
         self.invariant_only_the_owner_refutes(now, process)?;
         self.invariant_equal_fingerprints_mean_equal_tables(now, process)?;
 
-        let standings = process
+        let claims = process
             .node
             .records()
-            .map(|record| (record.name.hash(), record.standing));
+            .map(|record| (record.name.hash(), record.claim));
         let snapshot = TableSnapshot {
             revision,
             at: now,
-            standings: standings.collect(),
+            claims: claims.collect(),
         };
         self.snapshots.insert(process.id, snapshot);
         Ok(())
     }
 
-    /// Records the standing that a process gives itself.
-    fn note_own_standing(&mut self, process: &Process) {
+    /// Records the claim that a process makes about itself.
+    fn note_own_claim(&mut self, process: &Process) {
         let Some(record) = process.node.record_of(&process.name) else {
             return;
         };
         // Clones of one identity share a generation, and each may have refuted, so the highest counts.
         let own = self
-            .own_standings
+            .own_claims
             .entry(Instance::of(record))
-            .or_insert(record.standing);
-        *own = record.standing.max(*own);
+            .or_insert(record.claim);
+        *own = record.claim.max(*own);
     }
 
     fn note_fingerprint(&mut self, process: &Process, fingerprint: u64) {
@@ -282,9 +282,9 @@ impl Checker {
             return Ok(());
         };
         for record in process.node.records() {
-            let before = snapshot.standings.get(&record.name.hash());
-            if before.is_some_and(|before| *before > record.standing) {
-                let detail = format!("{}: {before:?} became {:?}", record.name, record.standing);
+            let before = snapshot.claims.get(&record.name.hash());
+            if before.is_some_and(|before| *before > record.claim) {
+                let detail = format!("{}: {before:?} became {:?}", record.name, record.claim);
                 return violation("view-never-moves-back", now, process, detail);
             }
         }
@@ -303,9 +303,9 @@ impl Checker {
             return Ok(());
         }
         for record in process.node.records() {
-            let own = self.own_standings.get(&Instance::of(record));
-            if own.is_none_or(|own| own.incarnation < record.standing.incarnation) {
-                let detail = format!("{}: {:?}, owner {own:?}", record.name, record.standing);
+            let own = self.own_claims.get(&Instance::of(record));
+            if own.is_none_or(|own| own.incarnation < record.claim.incarnation) {
+                let detail = format!("{}: {:?}, owner {own:?}", record.name, record.claim);
                 return violation("only-the-owner-refutes", now, process, detail);
             }
         }
@@ -344,7 +344,7 @@ impl Checker {
         }
 
         for record in process.node.known_holders() {
-            let key = (record.name.hash(), record.standing.generation);
+            let key = (record.name.hash(), record.claim.generation);
             let past = self.past_fingerprints.get(&key);
             if !past.is_some_and(|past| past.contains(&fingerprint)) {
                 let detail = format!("{} never held {fingerprint:016x}", record.name);
@@ -501,13 +501,13 @@ fn tag(process: &Process) -> ClusterTag {
 pub(crate) fn digest<'a>(records: impl Iterator<Item = &'a Record>) -> u64 {
     let mut hasher = DefaultHasher::new();
     for record in records {
-        let mut standing = record.standing;
-        if standing.status == Status::Suspect {
-            standing.status = Status::Alive;
+        let mut claim = record.claim;
+        if claim.status == Status::Suspect {
+            claim.status = Status::Alive;
         }
         let metadata = record.current_metadata();
         let version_and_address = metadata.map(|metadata| (metadata.version, metadata.address));
-        (record.name.hash(), standing, version_and_address).hash(&mut hasher);
+        (record.name.hash(), claim, version_and_address).hash(&mut hasher);
     }
     hasher.finish()
 }

@@ -8,8 +8,8 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use rumord::internals::member::{
-    Generation, Incarnation, Metadata, NodeId, NodeName, Record, Standing, Status, Tags, Version,
-    WireRange,
+    Generation, Incarnation, Metadata, NodeId, NodeName, Record, SharedTags, Status, StatusClaim,
+    Tags, Version, WireRange,
 };
 use rumord::internals::protocol::{
     Config, Effects, ExchangeId, Identity, Input, Node, Startup, StreamId, Transmit,
@@ -386,30 +386,30 @@ fn update(record: &std::sync::Arc<Record>) -> RecordUpdate {
         record: record.clone(),
         version: Version(77),
         age: Age(60),
-        lease_left: Default::default(),
+        window_left: Default::default(),
     }
 }
 
 /// The record of a member that has left. The two sides do not probe such members.
 fn departed_record(number: usize, incarnation: Incarnation) -> RecordUpdate {
-    let standing = Standing {
+    let claim = StatusClaim {
         incarnation,
-        ..Standing::alive(GENERATION, NodeId(number as u64 + 100)).with_status(Status::Left)
+        ..StatusClaim::alive(GENERATION, NodeId(number as u64 + 100)).with_status(Status::Left)
     };
     let [high, low] = (number as u16).to_be_bytes();
     let metadata = Metadata {
         generation: GENERATION,
-        node_id: standing.node_id,
+        node_id: claim.node_id,
         version: 0,
         address: ([10, 1, high, low], 7480).into(),
-        tags: Tags::new(),
+        tags: SharedTags::default(),
         services: Vec::new(),
         wire: WireRange::CURRENT,
         maintenance: None,
     };
     let record = Record {
         name: name(&format!("member-{number:04}")),
-        standing,
+        claim,
         metadata: Some(metadata.into()),
     };
     update(&record.into())

@@ -422,7 +422,7 @@ impl Cluster {
             None => format!("{} has stopped", slot.name),
             Some(node) => {
                 let entries = node.records().map(|record| {
-                    let claim = record.standing;
+                    let claim = record.claim;
                     let suffix = if claim.forgotten { " forgotten" } else { "" };
                     format!(
                         "{} {} {}/{}{suffix}",

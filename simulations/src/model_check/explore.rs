@@ -364,8 +364,8 @@ mod tests {
 
         let [first, second, third] = [0, 1, 2].map(|index| &cluster.seats[index]);
         let node = first.node.as_deref().expect("runs");
-        let stored = |name| node.record_of(name).expect("listed").standing;
-        let claim = rumord::internals::member::Standing {
+        let stored = |name| node.record_of(name).expect("listed").claim;
+        let claim = rumord::internals::member::StatusClaim {
             incarnation: Incarnation(3),
             ..stored(&third.name)
         };

@@ -166,7 +166,7 @@ impl Cluster {
             Some(subject) => {
                 let generation = observer
                     .record_of(name)
-                    .map(|record| record.standing.generation);
+                    .map(|record| record.claim.generation);
                 status == Some(Status::Alive) && generation == Some(subject.state().generation)
             }
             None => !status.is_some_and(Status::is_active),

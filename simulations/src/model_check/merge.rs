@@ -1,6 +1,6 @@
 //! Exhaustively checks that merging is monotonic and converges in any order, with any repetition.
 //!
-//! A claim is a [`Standing`]: what a record says about a member's status, generation and
+//! A claim is a [`StatusClaim`]: what a record says about a member's status, generation and
 //! incarnation. A replica is one node's copy of a record, and a sync merges one replica into
 //! another.
 
@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use rumord::internals::member::{
-    Generation, Incarnation, Metadata, NodeId, Record, Standing, Status, Tags, WireRange,
+    Generation, Incarnation, Metadata, NodeId, Record, SharedTags, Status, StatusClaim, WireRange,
 };
 
 use super::snapshot::rank;
@@ -40,15 +40,15 @@ impl MergeStats {
 /// All claims about one member: every status and a removal, for each combination of two
 /// generations, node ids, eviction counts and incarnations.
 #[must_use]
-pub fn claims() -> Vec<Standing> {
+pub fn claims() -> Vec<StatusClaim> {
     let mut claims = Vec::new();
     for bits in 0..16_u32 {
         let bit = |index: u32| bits >> index & 1;
         let [generation, node_id, evictions, incarnation] = [0, 1, 2, 3].map(bit);
-        let claim = Standing {
+        let claim = StatusClaim {
             strikes: evictions as u16,
             incarnation: Incarnation(incarnation),
-            ..Standing::alive(Generation(generation.into()), NodeId(node_id.into()))
+            ..StatusClaim::alive(Generation(generation.into()), NodeId(node_id.into()))
         };
         claims.extend(Status::ALL.map(|status| claim.with_status(status)));
         claims.push(claim.forgotten());
@@ -69,17 +69,17 @@ pub fn bare() -> Vec<Record> {
 #[must_use]
 pub fn described() -> Vec<Record> {
     let mut updates = bare();
-    for standing in claims() {
-        let with_metadata = [1, 2].map(|port| record(standing, Some(metadata(standing, port))));
+    for claim in claims() {
+        let with_metadata = [1, 2].map(|port| record(claim, Some(metadata(claim, port))));
         updates.extend(with_metadata);
     }
     updates
 }
 
-fn record(standing: Standing, metadata: Option<Arc<Metadata>>) -> Record {
+fn record(claim: StatusClaim, metadata: Option<Arc<Metadata>>) -> Record {
     Record {
         name: name(),
-        standing,
+        claim,
         metadata,
     }
 }
@@ -91,13 +91,13 @@ fn name() -> rumord::member::NodeName {
     }
 }
 
-fn metadata(standing: Standing, port: u16) -> Arc<Metadata> {
+fn metadata(claim: StatusClaim, port: u16) -> Arc<Metadata> {
     Arc::new(Metadata {
-        generation: standing.generation,
-        node_id: standing.node_id,
+        generation: claim.generation,
+        node_id: claim.node_id,
         version: 1,
         address: ([10, 0, 0, 1], port).into(),
-        tags: Tags::new(),
+        tags: SharedTags::default(),
         services: Vec::new(),
         wire: WireRange::CURRENT,
         maintenance: None,
@@ -184,8 +184,7 @@ fn checked_merge(
     let mut result = stored.clone();
     result.merge(received);
 
-    let has_highest_claim =
-        rank(&result.standing) == rank(&stored.standing).max(rank(&received.standing));
+    let has_highest_claim = rank(&result.claim) == rank(&stored.claim).max(rank(&received.claim));
     // Absent metadata (`None`) is older than any version.
     let has_latest_metadata =
         result.metadata >= stored.metadata && result.metadata >= received.metadata;

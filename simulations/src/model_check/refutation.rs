@@ -1,10 +1,10 @@
 //! Checks that a node refutes the claims that call it suspect or dead, and raises its incarnation
 //! for no other reason.
 //!
-//! A claim is a [`Standing`] in a message, and an accusation is one that calls its receiver suspect
+//! A claim is a [`StatusClaim`] in a message, and an accusation is one that calls its receiver suspect
 //! or dead. A node refutes it by raising its incarnation just past the accusation's.
 
-use rumord::internals::member::{NameHash, Standing, Status};
+use rumord::internals::member::{NameHash, Status, StatusClaim};
 use rumord::internals::wire::{self, Carrier, ClusterTag, Gossip, Message, RecordUpdate, Update};
 use rumord::protocol::Input;
 
@@ -21,7 +21,7 @@ pub fn check(
         return Ok(());
     };
     // Incarnations of different generations or node ids cannot be compared.
-    if old.instance() != new.instance() {
+    if old.process() != new.process() {
         return Ok(());
     }
 
@@ -30,13 +30,10 @@ pub fn check(
         .as_ref()
         .and_then(|message| strongest_accusation(message, old));
 
-    let has_raised = old.standing.incarnation != new.standing.incarnation;
-    let is_just_past = |claim: Standing| new.standing.incarnation == claim.incarnation.past();
+    let has_raised = old.claim.incarnation != new.claim.incarnation;
+    let is_just_past = |claim: StatusClaim| new.claim.incarnation == claim.incarnation.past();
     if has_raised && !strongest.is_some_and(is_just_past) {
-        let detail = format!(
-            "{:?} to {:?} after {strongest:?}",
-            old.standing, new.standing
-        );
+        let detail = format!("{:?} to {:?} after {strongest:?}", old.claim, new.claim);
         return Err(Violation::new("refutation-is-one-jump", detail));
     }
 
@@ -45,9 +42,9 @@ pub fn check(
         !new.apart && message.is_some_and(|message| is_always_processed(&message, old));
     if must_refute
         && let Some(claim) = strongest
-        && rank(&new.standing) < rank(&claim)
+        && rank(&new.claim) < rank(&claim)
     {
-        let detail = format!("{claim:?} left {:?}", new.standing);
+        let detail = format!("{claim:?} left {:?}", new.claim);
         return Err(Violation::new("the-accused-refutes", detail));
     }
     Ok(())
@@ -68,19 +65,19 @@ fn is_always_processed(message: &Message, own: &Own) -> bool {
     match message {
         Message::News(_) => true,
         Message::Ping(ping) => {
-            ping.target.member == own.member && ping.target.generation == own.standing.generation
+            ping.target.member == own.member && ping.target.generation == own.claim.generation
         }
         _ => false,
     }
 }
 
 /// The highest claim in `message` that calls this node suspect or dead and outranks its own.
-fn strongest_accusation(message: &Message, own: &Own) -> Option<Standing> {
-    let is_accusation = |claim: &Standing| {
-        claim.instance() == own.standing.instance()
-            && claim.strikes == own.standing.strikes
+fn strongest_accusation(message: &Message, own: &Own) -> Option<StatusClaim> {
+    let is_accusation = |claim: &StatusClaim| {
+        claim.process() == own.claim.process()
+            && claim.strikes == own.claim.strikes
             && matches!(claim.status, Status::Suspect | Status::Dead)
-            && rank(claim) > rank(&own.standing)
+            && rank(claim) > rank(&own.claim)
     };
     claims_in_message(message, own)
         .into_iter()
@@ -89,7 +86,7 @@ fn strongest_accusation(message: &Message, own: &Own) -> Option<Standing> {
 }
 
 /// All claims that `message` makes about this node.
-fn claims_in_message(message: &Message, own: &Own) -> Vec<Standing> {
+fn claims_in_message(message: &Message, own: &Own) -> Vec<StatusClaim> {
     match message {
         Message::Ping(ping) => claims_in_gossip(&ping.gossip, own),
         Message::Ack(ack) => claims_in_gossip(&ack.gossip, own),
@@ -105,26 +102,26 @@ fn claims_in_message(message: &Message, own: &Own) -> Vec<Standing> {
     }
 }
 
-fn claims_in_gossip(gossip: &Gossip, own: &Own) -> Vec<Standing> {
+fn claims_in_gossip(gossip: &Gossip, own: &Own) -> Vec<StatusClaim> {
     claims_in_updates(gossip.updates.iter(), own)
 }
 
-fn claims_in_updates<'a>(updates: impl Iterator<Item = &'a Update>, own: &Own) -> Vec<Standing> {
+fn claims_in_updates<'a>(updates: impl Iterator<Item = &'a Update>, own: &Own) -> Vec<StatusClaim> {
     let claim = |update: &Update| match update {
         Update::Record(update) => {
-            (update.record.name.hash() == own.member).then_some(update.record.standing)
+            (update.record.name.hash() == own.member).then_some(update.record.claim)
         }
-        Update::Status(update) if update.member == own.member => update.standing(&own.standing),
+        Update::Status(update) if update.member == own.member => update.claim(&own.claim),
         Update::Status(_) => None,
-        Update::Announced(update) => (update.name.hash() == own.member).then_some(update.standing),
+        Update::Announced(update) => (update.name.hash() == own.member).then_some(update.claim),
     };
     updates.filter_map(claim).collect()
 }
 
-fn claims_in_records(updates: &[RecordUpdate], member: NameHash) -> Vec<Standing> {
+fn claims_in_records(updates: &[RecordUpdate], member: NameHash) -> Vec<StatusClaim> {
     updates
         .iter()
         .filter(|update| update.record.name.hash() == member)
-        .map(|update| update.record.standing)
+        .map(|update| update.record.claim)
         .collect()
 }

@@ -1,6 +1,6 @@
 //! Snapshots of a node's state, which the invariants compare.
 //!
-//! A claim is a [`Standing`]: what a record says about a member's status, generation and
+//! A claim is a [`StatusClaim`]: what a record says about a member's status, generation and
 //! incarnation. Its owner is the member that it is about.
 //!
 //! [`rank`] implements the precedence of claims from the specification, independently of the
@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use rumord::internals::member::{
-    Generation, Incarnation, NameHash, NodeId, NodeName, Standing, Status, Version,
+    Generation, Incarnation, NameHash, NodeId, NodeName, Status, StatusClaim, Version,
 };
 use rumord::internals::protocol::Node;
 use rumord::time::Instant;
@@ -30,8 +30,8 @@ pub(super) struct Instance {
 
 impl Instance {
     /// The process of `member` that `claim` is about.
-    pub(super) fn of(member: NameHash, claim: &Standing) -> Self {
-        let (generation, node_id) = claim.instance();
+    pub(super) fn of(member: NameHash, claim: &StatusClaim) -> Self {
+        let (generation, node_id) = claim.process();
         Instance {
             member,
             generation,
@@ -48,17 +48,17 @@ pub struct OwnerVersions(BTreeMap<Instance, (Incarnation, Version)>);
 impl OwnerVersions {
     /// Records a node's own counters.
     pub fn note(&mut self, own: &Own) {
-        let (incarnation, heartbeat) = self.0.entry(own.instance()).or_default();
-        *incarnation = own.standing.incarnation.max(*incarnation);
+        let (incarnation, heartbeat) = self.0.entry(own.process()).or_default();
+        *incarnation = own.claim.incarnation.max(*incarnation);
         *heartbeat = own.version.max(*heartbeat);
     }
 
     /// Whether [`note`](Self::note) would change anything.
     #[must_use]
     pub fn lacks(&self, own: &Own) -> bool {
-        self.reached(own.instance())
+        self.reached(own.process())
             .is_none_or(|(incarnation, heartbeat)| {
-                incarnation < own.standing.incarnation || heartbeat < own.version
+                incarnation < own.claim.incarnation || heartbeat < own.version
             })
     }
 
@@ -87,7 +87,7 @@ impl OwnerVersions {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Own {
     pub(super) member: NameHash,
-    pub(super) standing: Standing,
+    pub(super) claim: StatusClaim,
     /// The heartbeat counter.
     pub(super) version: Version,
     /// The gossip address.
@@ -99,8 +99,8 @@ pub struct Own {
 }
 
 impl Own {
-    pub(super) fn instance(&self) -> Instance {
-        Instance::of(self.member, &self.standing)
+    pub(super) fn process(&self) -> Instance {
+        Instance::of(self.member, &self.claim)
     }
 }
 
@@ -109,7 +109,7 @@ impl Own {
 pub(super) struct StoredClaim {
     pub(super) member: NameHash,
     pub(super) name: NodeName,
-    pub(super) standing: Standing,
+    pub(super) claim: StatusClaim,
 }
 
 /// The heartbeat that a node stores for one member.
@@ -150,7 +150,7 @@ impl NodeSnapshot {
         let claims = node.records().map(|record| StoredClaim {
             member: record.name.hash(),
             name: record.name.clone(),
-            standing: record.standing,
+            claim: record.claim,
         });
         let mut snapshot = NodeSnapshot {
             claims: claims.collect(),
@@ -177,7 +177,7 @@ impl NodeSnapshot {
             {
                 snapshot.own = Some(Own {
                     member: instance.member,
-                    standing: record.standing,
+                    claim: record.claim,
                     version,
                     place: metadata.address.to_string(),
                     metadata: metadata.version,
@@ -194,15 +194,15 @@ impl NodeSnapshot {
         self.own.as_ref()
     }
 
-    pub(super) fn standing(&self, member: NameHash) -> Option<Standing> {
+    pub(super) fn claim(&self, member: NameHash) -> Option<StatusClaim> {
         let claim = self.claims.iter().find(|claim| claim.member == member)?;
-        Some(claim.standing)
+        Some(claim.claim)
     }
 }
 
 /// A claim's sort key: generation, removal, evictions, node id, left, incarnation, status.
 #[must_use]
-pub fn rank(claim: &Standing) -> [u64; 7] {
+pub fn rank(claim: &StatusClaim) -> [u64; 7] {
     let status = match claim.status {
         Status::Alive => 0,
         Status::Suspect => 1,

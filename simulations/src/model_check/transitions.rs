@@ -52,21 +52,21 @@ fn check_claims(before: &NodeSnapshot, after: &NodeSnapshot) -> Result<(), Viola
     for StoredClaim {
         member,
         name,
-        standing: old,
+        claim: old,
     } in &before.claims
     {
         let violated = |invariant, new: &dyn fmt::Debug| {
             let detail = format!("{name}: {old:?} became {new:?}");
             Err(Violation::new(invariant, detail))
         };
-        let Some(new) = after.standing(*member) else {
+        let Some(new) = after.claim(*member) else {
             return violated("nobody-is-lost", &"unknown");
         };
         if rank(&new) < rank(old) {
             return violated("claims-only-rise", &new);
         }
 
-        let same_instance_is_active = new.instance() == old.instance() && new.status.is_active();
+        let same_instance_is_active = new.process() == old.process() && new.status.is_active();
         if old.status == Status::Dead
             && same_instance_is_active
             && new.incarnation <= old.incarnation
@@ -88,12 +88,12 @@ fn check_owners(owners: &OwnerVersions, after: &NodeSnapshot) -> Result<(), Viol
     for StoredClaim {
         member,
         name,
-        standing,
+        claim,
     } in &after.claims
     {
-        let reached = owners.reached(Instance::of(*member, standing));
-        if reached.is_none_or(|(incarnation, _)| incarnation < standing.incarnation) {
-            let detail = format!("{name}: {standing:?}, and the owner {reached:?}");
+        let reached = owners.reached(Instance::of(*member, claim));
+        if reached.is_none_or(|(incarnation, _)| incarnation < claim.incarnation) {
+            let detail = format!("{name}: {claim:?}, and the owner {reached:?}");
             return Err(Violation::new("only-the-owner-refutes", detail));
         }
     }
@@ -140,12 +140,12 @@ fn check_self(
         .any(|event| matches!(event, Event::GenerationRaised(_)));
     let changed_metadata = matches!(cause, Cause::MetadataChange);
 
-    let is_instance_valid = old.instance() == new.instance() || raised_generation;
+    let is_instance_valid = old.process() == new.process() || raised_generation;
     // No step of the search changes an address.
     let is_address_valid = old.place == new.place;
     let is_metadata_valid = old.metadata == new.metadata || changed_metadata;
     // A node lists itself as alive, unless it is leaving or knows of another process with its name.
-    let is_status_valid = new.standing.status == Status::Alive || new.apart;
+    let is_status_valid = new.claim.status == Status::Alive || new.apart;
     if is_instance_valid && is_address_valid && is_metadata_valid && is_status_valid {
         return Ok(());
     }

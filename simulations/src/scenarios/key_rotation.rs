@@ -225,7 +225,7 @@ fn no_false_deaths(stage: &Stage, running: &[ProcessId]) -> Result<(), String> {
 
         for name in &names {
             let record = process.node.record_of(name);
-            if record.is_none_or(|record| record.standing.status != Status::Alive) {
+            if record.is_none_or(|record| record.claim.status != Status::Alive) {
                 return Err(format!("{} does not list {name} as alive", process.name));
             }
         }

@@ -2,7 +2,7 @@
 //! twice.
 
 use rumord::internals::wire::{
-    self, ClusterTag, Events, List, Message, Sender, ToldEvent, ToldWhat,
+    self, ClusterTag, EventContent, Events, GossipedEvent, List, Message, Sender,
 };
 use rumord::member::Delivery;
 
@@ -49,15 +49,15 @@ fn play(stage: &mut Stage) -> Result<(), String> {
 fn replay(stage: &mut Stage, sender: ProcessId, to: &[ProcessId]) {
     let process = stage.world.process(sender);
     let from = process.address;
-    let events: Vec<ToldEvent> = process
+    let events: Vec<GossipedEvent> = process
         .store
         .events()
         .iter()
         .rev()
-        .map(|event| ToldEvent {
+        .map(|event| GossipedEvent {
             hop: 1,
             collects: true,
-            what: ToldWhat::Whole(event.clone()),
+            what: EventContent::Whole(event.clone()),
         })
         .collect();
     let header = Sender {
@@ -71,7 +71,7 @@ fn replay(stage: &mut Stage, sender: ProcessId, to: &[ProcessId]) {
         let message = Message::Events(Events {
             sender: header,
             asked: List::default(),
-            told: vec![event].into(),
+            items: vec![event].into(),
         });
         let payload = wire::encode(cluster, &message);
         for &id in to {

@@ -11,6 +11,7 @@ mod half_known;
 mod identity;
 mod join;
 mod leave;
+mod minority;
 mod off_for_maintenance;
 mod peer_cache;
 mod rejoin;

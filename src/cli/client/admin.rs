@@ -4,7 +4,7 @@ use std::net::{SocketAddr, ToSocketAddrs};
 
 use http::Uri;
 
-use super::{HTTP, HTTPS};
+use super::url::{HTTP, HTTPS};
 use crate::daemon::admin_socket;
 use crate::daemon::credentials::secret::Secret;
 use crate::node::is_of_this_host;
@@ -25,9 +25,10 @@ pub(super) fn find(base: &str) -> Option<(String, Secret)> {
 
     addresses.into_iter().find_map(|address| {
         let token = admin_socket::fetch(address)?;
-        match has_tls {
-            true => Some((base.to_owned(), token)),
-            false => Some((format!("{HTTP}{address}"), token)),
+        if has_tls {
+            Some((base.to_owned(), token))
+        } else {
+            Some((format!("{HTTP}{address}"), token))
         }
     })
 }

@@ -4,10 +4,8 @@
 //! confirms it on its socket.
 
 use arc_swap::ArcSwapOption;
-use ureq::Body;
-use ureq::http::Response;
 
-use super::{Client, Endpoint, Request, Target};
+use super::{Client, Endpoint, Request, Response, Target, block_on};
 use crate::cli::{EXIT_UNREACHABLE, Failure};
 use crate::daemon::credentials::secret::Secret;
 
@@ -41,18 +39,13 @@ impl Source {
     ///
     /// # Errors
     /// The agent is unreachable, or it rejects credentials that may be half-written.
-    pub(super) fn call(
-        &self,
-        client: &Client,
-        request: &Request<'_>,
-    ) -> Result<Response<Body>, Failure> {
+    pub(super) fn call(&self, client: &Client, request: &Request<'_>) -> Result<Response, Failure> {
         let response = match self.attempt(client, request) {
             Ok(response) if !is_rejection(&response) => return Ok(response),
             failed => failed,
         };
 
-        // The command has printed any warnings about the settings at its start.
-        match self.target.endpoint(|_| {}) {
+        match self.target.endpoint() {
             Ok(endpoint)
                 if self.affinity == Affinity::AnyAgent || self.is_same_agent(&endpoint) =>
             {
@@ -80,9 +73,9 @@ impl Source {
         Ok(response)
     }
 
-    fn attempt(&self, client: &Client, request: &Request<'_>) -> Result<Response<Body>, Failure> {
+    fn attempt(&self, client: &Client, request: &Request<'_>) -> Result<Response, Failure> {
         let endpoint = client.endpoint.load_full();
-        let response = endpoint.call(request)?;
+        let response = block_on(endpoint.call(request))?;
         if !is_rejection(&response) {
             self.accepted.store(Some(endpoint));
         }
@@ -105,6 +98,6 @@ impl Source {
     }
 }
 
-fn is_rejection(response: &Response<Body>) -> bool {
-    matches!(response.status().as_u16(), 401 | 403)
+fn is_rejection(response: &Response) -> bool {
+    matches!(response.status, 401 | 403)
 }

@@ -8,8 +8,8 @@ use serde_json::json;
 use crate::api::LockList;
 use crate::cli::Failure;
 use crate::cli::client::Target;
+use crate::cli::display::table::align;
 use crate::cli::output::{Format, escape, show};
-use crate::cli::table::align;
 use crate::daemon::locks::{Lock, lease};
 
 /// Arguments of `rumord locks`.

@@ -7,8 +7,8 @@ use serde_json::{Value, json};
 
 use crate::cli::Failure;
 use crate::cli::client::{Request, Target};
+use crate::cli::display::table::align;
 use crate::cli::output::{Format, escape, show};
-use crate::cli::table::align;
 
 /// Longer than the agent's own timeouts for all steps.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(90);

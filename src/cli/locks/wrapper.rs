@@ -171,11 +171,12 @@ impl Wrapper<'_> {
 
         self.check_signal()?;
         let message = format!("not acquired: {}", refusal.reason());
-        Err(match (refusal, arguments.conflict_exit_code) {
+        let failure = match (refusal, arguments.conflict_exit_code) {
             (Refusal::Held(_), 0) => Failure::new(0, ""),
             (Refusal::Held(_), code) => Failure::new(code, message),
             _ => Failure::new(EXIT_NOT_ACQUIRED, message),
-        })
+        };
+        Err(failure)
     }
 
     /// Renews the lease and runs the guard. No process of the command is left afterwards.

@@ -1,6 +1,7 @@
 //! `rumord service add`: registers an instance and its health check.
 
 use clap::{ArgGroup, Args};
+use http::StatusCode;
 use serde::Serialize;
 use serde_json::{Value, json};
 
@@ -9,7 +10,7 @@ use crate::cli::client::{Request, Target};
 use crate::cli::output::{Format, escape, show};
 use crate::cli::{Failure, input};
 use crate::member::NodeName;
-use crate::member::tags::{is_wire_key, split_tag};
+use crate::member::metadata::tags::{is_wire_key, split_tag};
 
 /// Arguments of `rumord service add`.
 #[derive(Args, Debug)]
@@ -91,7 +92,8 @@ struct CheckArguments {
 }
 
 pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
-    let (name, port) = (arguments.name.as_str(), arguments.port);
+    let name = arguments.name.as_str();
+    let port = arguments.port;
     let id = arguments.id.as_deref().unwrap_or(name);
     let body = arguments.body()?;
     let path = path(id) + if arguments.persist { "?persist" } else { "" };
@@ -101,7 +103,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
         .send(Request::put(&path, &body, WAIT))?
         .done()
         .map_err(with_flag_name)?;
-    let done = if answer.status == 201 {
+    let done = if answer.status == StatusCode::CREATED {
         "added"
     } else {
         "replaced"
@@ -133,9 +135,10 @@ impl Arguments {
     fn body(&self) -> Result<Value, Failure> {
         // Simple tags are pairs, which are sorted and have unique keys. Any others stay as written.
         let mut keys = self.tag.iter().map(|tag| split_tag(tag).0);
-        let tags = match keys.all(|key| key.is_empty() || is_wire_key(key)) {
-            true => json!(input::tags(&self.tag)?),
-            false => json!(self.tag),
+        let tags = if keys.all(|key| key.is_empty() || is_wire_key(key)) {
+            json!(input::tags(&self.tag)?)
+        } else {
+            json!(self.tag)
         };
         let fields = [
             ("port", json!(self.port)),

@@ -8,8 +8,8 @@ use serde_json::Value;
 use super::list::PATH;
 use crate::api::ServiceInstances;
 use crate::cli::Failure;
-use crate::cli::api::{blocking, read};
 use crate::cli::client::Client;
+use crate::cli::client::requests::{blocking, read};
 use crate::member::NodeName;
 
 /// The pause after a refusal, which the agent sends without blocking.

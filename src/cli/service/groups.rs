@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 
-use crate::cli::api::Instance;
-use crate::cli::names::natural_order;
+use crate::cli::client::requests::Instance;
+use crate::cli::display::names::natural_order;
 use crate::cli::output::escape;
 use crate::member::Health;
 
@@ -44,7 +44,7 @@ pub(in crate::cli) struct Group {
     pub(in crate::cli) total: usize,
     /// The member and reason of the worst instance. Empty if all are passing.
     pub(in crate::cli) reason: String,
-    /// The worst first, unless there is a last resort.
+    /// The worst first, unless there is a last resort. A [`Summary`] keeps only the first.
     #[serde(skip)]
     pub(in crate::cli) instances: Vec<Instance>,
 }
@@ -55,54 +55,93 @@ impl Group {
 
     /// Groups by service name, ignoring case as discovery does. The worst service comes first.
     pub(in crate::cli) fn all(instances: impl IntoIterator<Item = Instance>) -> Vec<Self> {
-        let mut by_name = BTreeMap::<_, Vec<_>>::new();
+        let mut summary = Summary::default();
         for instance in instances {
-            let name = instance.service.to_ascii_lowercase();
-            by_name.entry(name).or_default().push(instance);
+            summary.count(&instance).push(instance);
         }
-        let mut groups: Vec<_> = by_name.into_values().filter_map(Group::new).collect();
-        groups.sort_by(|a, b| (a.status.cmp(&b.status)).then(natural_order(&a.name, &b.name)));
-        groups
+        summary.into_groups()
     }
 
-    fn new(mut instances: Vec<Instance>) -> Option<Self> {
-        let name = instances.first()?.service.to_string();
-        let healthy = instances.iter().filter(|one| one.routable).count();
-        let last_resort = instances.iter().filter(|one| one.last_resort).count();
+    fn new(name: &str) -> Self {
+        Group {
+            name: name.to_owned(),
+            status: Status::Down,
+            healthy: 0,
+            last_resort: 0,
+            total: 0,
+            reason: String::new(),
+            instances: Vec::with_capacity(1),
+        }
+    }
 
-        instances.sort_by_cached_key(|one| Reverse((one.last_resort, one.rank)));
-        let worst = instances.first()?;
-        let status = match (healthy, worst.severity()) {
+    /// Sets the status and the reason, once all instances have been counted.
+    fn finish(mut self) -> Option<Self> {
+        self.instances
+            .sort_by_cached_key(|instance| Reverse(urgency(instance)));
+        let worst = self.instances.first()?;
+        self.status = match (self.healthy, worst.severity()) {
             (0, _) => Status::Down,
             (_, Health::Passing) => Status::Passing,
             _ => Status::Degraded,
         };
-        Some(Group {
-            name,
-            status,
-            healthy,
-            last_resort,
-            total: instances.len(),
-            reason: match status {
-                Status::Passing => String::new(),
-                _ => format!("{}: {}", worst.member, worst.reason),
-            },
-            instances,
-        })
+        if self.status != Status::Passing {
+            self.reason = format!("{}: {}", worst.member, worst.reason);
+        }
+        Some(self)
     }
 
     pub(in crate::cli) fn cells(&self) -> [String; 5] {
+        let reason = match self.instances.first() {
+            Some(worst) if !self.reason.is_empty() => {
+                escape(&format!("{}: {}", worst.member, worst.brief_reason()))
+            }
+            _ => "-".into(),
+        };
         [
             escape(&self.name),
             self.status.as_str().into(),
             self.healthy.to_string(),
             self.total.to_string(),
-            match self.instances.first().filter(|_| !self.reason.is_empty()) {
-                Some(worst) => escape(&format!("{}: {}", worst.member, worst.brief_reason())),
-                None => "-".into(),
-            },
+            reason,
         ]
     }
+}
+
+/// Groups instances as they arrive, and keeps only the worst of each service.
+#[derive(Default)]
+pub(super) struct Summary {
+    by_name: BTreeMap<String, Group>,
+}
+
+impl Summary {
+    pub(super) fn add(&mut self, instance: Instance) {
+        let kept = self.count(&instance);
+        if kept.first().map(urgency) < Some(urgency(&instance)) {
+            kept.clear();
+            kept.push(instance);
+        }
+    }
+
+    /// Returns the kept instances of the service.
+    fn count(&mut self, instance: &Instance) -> &mut Vec<Instance> {
+        let group = self.by_name.entry(instance.service.to_ascii_lowercase());
+        let group = group.or_insert_with(|| Group::new(&instance.service));
+        group.total += 1;
+        group.healthy += usize::from(instance.routable);
+        group.last_resort += usize::from(instance.last_resort);
+        &mut group.instances
+    }
+
+    /// The worst service comes first.
+    pub(super) fn into_groups(self) -> Vec<Group> {
+        let mut groups = Vec::from_iter(self.by_name.into_values().filter_map(Group::finish));
+        groups.sort_by(|a, b| (a.status.cmp(&b.status)).then(natural_order(&a.name, &b.name)));
+        groups
+    }
+}
+
+fn urgency(instance: &Instance) -> (bool, u8) {
+    (instance.last_resort, instance.rank)
 }
 
 fn is_zero(count: &usize) -> bool {
@@ -136,6 +175,30 @@ pub(in crate::cli) mod tests {
             "rank": ranks.iter().position(|rank| *rank == health),
         });
         serde_json::from_value(instance).expect("an instance")
+    }
+
+    #[test]
+    fn a_summary_keeps_one_instance_of_each_service_and_shows_the_same() {
+        let instances = || {
+            (0..300).map(|number| {
+                let service = ["Web", "web", "db"][number % 3];
+                let health = ["passing", "warning", "critical", "passing"][number % 4];
+                instance(service, &number.to_string(), health, &number.to_string())
+            })
+        };
+        let mut summary = Summary::default();
+        instances().for_each(|instance| summary.add(instance));
+        let kept = summary.into_groups();
+        let all = Group::all(instances());
+
+        assert!(kept.iter().all(|group| group.instances.len() == 1));
+        assert_eq!(json!(kept), json!(all));
+        assert!(
+            kept.iter()
+                .map(Group::cells)
+                .eq(all.iter().map(Group::cells))
+        );
+        assert_eq!(kept[0].cells().join(" "), "Web degraded 150 200 n1: 6");
     }
 
     #[test]

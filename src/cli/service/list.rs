@@ -3,16 +3,18 @@
 use std::time::Duration;
 
 use clap::Args;
+use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use super::groups::{self, Group, Status};
+use super::groups;
+use super::groups::{Group, Status, Summary};
 use crate::api::ServiceInstances;
-use crate::cli::api::{Instance, read};
+use crate::cli::client::requests::{Instance, read};
 use crate::cli::client::{Client, Target};
-use crate::cli::output::{Format, escape, print_stderr, show};
-use crate::cli::table::align;
-use crate::cli::{Failure, names};
-use crate::daemon::problems::reason;
+use crate::cli::display::names;
+use crate::cli::display::table::align;
+use crate::cli::output::{Format, escape, print_stderr};
+use crate::cli::{Failure, print};
 
 pub(in crate::cli) const PATH: &str = "/v1/services";
 /// Maximum number of services named in a warning.
@@ -59,13 +61,47 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     query.extend(arguments.name.clone().map(|name| ("service", name)));
     query.extend(arguments.member.clone().map(|name| ("name", name)));
     query.extend(arguments.nearby.parameter());
-    let (body, list) = fetch(&arguments.target.client()?, &query)?;
-    show(arguments.format, &body, |_| table(&list.instances))?;
+    let client = arguments.target.client()?;
+    if arguments.format == Format::Json {
+        return print(&json(&client, &query)?);
+    }
+
+    let mut rows =
+        vec![["SERVICE", "ID", "MEMBER", "ADDRESS", "HEALTH", "REASON"].map(String::from)];
+    let mut summary = Summary::default();
+    fetch(&client, &query, |instance: Instance| {
+        rows.push(instance.cells());
+        summary.add(instance);
+    })?;
+    print(&align(&rows))?;
+
     // A filter may hide the healthy instances of a service.
-    if arguments.format == Format::Text && arguments.member.is_none() && !arguments.failing {
-        warn_of_down_services(arguments, &Group::all(list.instances));
+    if arguments.member.is_none() && !arguments.failing {
+        warn_of_down_services(arguments, &summary.into_groups());
     }
     Ok(())
+}
+
+/// The response as indented JSON. Each instance is formatted as it arrives, because a `Value` takes far more
+/// memory than its text.
+fn json(client: &Client, query: &[(&str, String)]) -> Result<String, Failure> {
+    const OPENING: &str = "\n  \"instances\": [";
+
+    let mut text = String::new();
+    let rest = fetch(client, query, |instance: Value| {
+        if !text.is_empty() {
+            text.push(',');
+        }
+        text += &format!("\n{instance:#}").replace('\n', "\n    ");
+    })?;
+    if !text.is_empty() {
+        text += "\n  ";
+    }
+
+    let rest = format!("{rest:#}\n");
+    let (before, after) = rest.split_at(rest.find(OPENING).map_or(0, |at| at + OPENING.len()));
+    text.insert_str(0, before);
+    Ok(text + after)
 }
 
 fn warn_of_down_services(arguments: &Arguments, groups: &[Group]) {
@@ -96,25 +132,17 @@ fn warn_of_down_services(arguments: &Arguments, groups: &[Group]) {
     }
 }
 
-/// Reads the instances as JSON and as values, and warns if some may be missing.
-pub(super) fn fetch(
+/// Passes each instance to `on_instance`, and warns if some may be missing. Returns the rest of the response.
+pub(super) fn fetch<T: DeserializeOwned>(
     client: &Client,
     query: &[(&str, String)],
-) -> Result<(Value, ServiceInstances<'static>), Failure> {
-    let body: Value = client.get_blocking(PATH, query, Duration::ZERO)?;
-    let list: ServiceInstances<'_> = read(&body)?;
-    if !list.complete {
+    on_instance: impl FnMut(T),
+) -> Result<Value, Failure> {
+    let rest = client.get_items(PATH, query, Duration::ZERO, "instances", on_instance)?;
+    if !read::<ServiceInstances<'_>>(&rest)?.complete {
         print_stderr("warning: the agent is not ready or is isolated; the list may be incomplete");
     }
-    Ok((body, list))
-}
-
-/// Formats a heading and one line per instance.
-fn table(instances: &[Instance]) -> String {
-    let mut rows =
-        vec![["SERVICE", "ID", "MEMBER", "ADDRESS", "HEALTH", "REASON"].map(String::from)];
-    rows.extend(instances.iter().map(Instance::cells));
-    align(&rows)
+    Ok(rest)
 }
 
 impl Instance {
@@ -126,8 +154,10 @@ impl Instance {
             }
             (host, port) => format!("{host}:{port}"),
         };
-        let note = reason::drain_note(&self.reason, &self.id).filter(|_| self.drained);
-        let reason = note.map_or_else(|| self.brief_reason(), String::from);
+        let reason = match &self.drain_note {
+            Some(note) if self.drained => String::from(note),
+            _ => self.brief_reason(),
+        };
         [
             &*self.service,
             &self.id,

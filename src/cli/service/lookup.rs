@@ -1,10 +1,13 @@
 //! Finds what the user meant by an ID that the agent does not know.
 
-use crate::api::ServiceInstances;
-use crate::cli::api::{AgentInfo, Instance};
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use crate::cli::client::requests::{AgentInfo, Instance};
 use crate::cli::client::{Answer, Client};
+use crate::cli::display::names;
 use crate::cli::output::escape;
-use crate::cli::{EXIT_FAILED, Failure, names};
+use crate::cli::{EXIT_FAILED, Failure};
 
 use super::list;
 
@@ -16,20 +19,36 @@ const NAMES_MAX: usize = 5;
 pub(super) struct Namesakes {
     id: String,
     local: Vec<Instance>,
-    remote: Vec<Instance>,
+    /// The members that run such an instance, unless this node does.
+    remote: BTreeSet<String>,
 }
 
 impl Namesakes {
     /// Finds none if the catalog cannot be read, as with a token that may only write.
     pub(super) fn find(client: &Client, id: &str) -> Self {
+        let search = |query: &[(&str, String)], on_match: &mut dyn FnMut(Instance)| {
+            let on_instance = |instance: Instance| {
+                if instance.id.eq_ignore_ascii_case(id) || instance.service.eq_ignore_ascii_case(id)
+                {
+                    on_match(instance);
+                }
+            };
+            client
+                .get_items(list::PATH, query, Duration::ZERO, "instances", on_instance)
+                .ok()
+        };
         let read = || {
             let own: AgentInfo = client.get("/v1/self").ok()?;
-            let list: ServiceInstances<'_> = client.get(list::PATH).ok()?;
-            let (local, remote) = list
-                .instances
-                .into_iter()
-                .filter(|it| it.id.eq_ignore_ascii_case(id) || it.service.eq_ignore_ascii_case(id))
-                .partition(|it| it.member == own.name);
+            let mut local = Vec::new();
+            search(&[("name", own.name)], &mut |instance| local.push(instance))?;
+
+            // The agent has no filter for an ID, so only an error is worth reading the whole catalog.
+            let mut remote = BTreeSet::new();
+            if local.is_empty() {
+                search(&[], &mut |instance| {
+                    remote.insert(instance.member.into_owned());
+                })?;
+            }
             let id = id.to_owned();
             Some(Namesakes { id, local, remote })
         };
@@ -41,7 +60,7 @@ impl Namesakes {
     /// # Errors
     /// The instance has no TTL check, or several.
     pub(super) fn ttl_check(&self) -> Result<Option<String>, Failure> {
-        let has_id = |it: &&Instance| it.id.eq_ignore_ascii_case(&self.id);
+        let has_id = |instance: &&Instance| instance.id.eq_ignore_ascii_case(&self.id);
         let Some(instance) = self.local.iter().find(has_id) else {
             return Ok(None);
         };
@@ -64,13 +83,11 @@ impl Namesakes {
     pub(super) fn failure(&self, answer: &Answer) -> Failure {
         let id = escape(&self.id);
         let message = if !self.local.is_empty() {
-            let ids = Vec::from_iter(self.local.iter().map(|it| it.id.to_string()));
+            let ids = Vec::from_iter(self.local.iter().map(|instance| instance.id.to_string()));
             let ids = names::list(&ids, NAMES_MAX);
             format!("{id} is a service name; use the ID of an instance on this node: {ids}")
         } else if !self.remote.is_empty() {
-            let mut members = Vec::from_iter(self.remote.iter().map(|it| it.member.to_string()));
-            members.sort();
-            members.dedup();
+            let members = Vec::from_iter(self.remote.iter().cloned());
             let members = names::list(&members, NAMES_MAX);
             format!(
                 "this node has no service {id}; it runs on {members}, so run the command there or \

@@ -5,10 +5,11 @@ use clap::builder::NonEmptyStringValueParser;
 
 use super::WAIT;
 use crate::api::Retirement;
-use crate::cli::api::read;
+use crate::cli::client::requests::read;
 use crate::cli::client::{Request, Target, path_segment};
+use crate::cli::display::names;
 use crate::cli::output::{Format, count, escape, show};
-use crate::cli::{EXIT_FAILED, Failure, names};
+use crate::cli::{EXIT_FAILED, Failure};
 
 /// Members that an error names; the rest are counted.
 const NAMED_MAX: usize = 5;
@@ -34,7 +35,8 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
         .client()?
         .send(Request::delete(&path, WAIT))?;
     let body = answer.done()?.body;
-    let (result, name): (Retirement, _) = (read(&body)?, escape(&arguments.name));
+    let result: Retirement = read(&body)?;
+    let name = escape(&arguments.name);
     show(arguments.format, &body, |_| match result.retired_by {
         0 => format!("no member lists service {name} as down\n"),
         members => format!("service {name} retired on {}\n", count(members, "member")),

@@ -3,12 +3,12 @@
 use clap::Args;
 use serde_json::json;
 
-use super::groups::Group;
+use super::groups::{Group, Summary};
 use super::list;
 use crate::cli::Failure;
 use crate::cli::client::Target;
+use crate::cli::display::table::align;
 use crate::cli::output::{Format, escape, print_stderr, show};
-use crate::cli::table::align;
 
 const AFTER_HELP: &str = "\
 HEALTHY counts the instances that discovery returns, except for a last resort. A service is down if \
@@ -29,9 +29,12 @@ pub(in crate::cli) struct Arguments {
 
 pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let query = Vec::from_iter(arguments.name.clone().map(|name| ("service", name)));
-    let (_, list) = list::fetch(&arguments.target.client()?, &query)?;
-    let groups = Group::all(list.instances);
-    let body = json!({"complete": list.complete, "services": groups});
+    let mut summary = Summary::default();
+    let client = arguments.target.client()?;
+    let rest = list::fetch(&client, &query, |instance| summary.add(instance))?;
+    let groups = summary.into_groups();
+
+    let body = json!({"complete": rest["complete"], "services": groups});
     show(arguments.format, &body, |_| {
         let mut rows = vec![Group::HEADING.map(String::from)];
         rows.extend(groups.iter().map(Group::cells));

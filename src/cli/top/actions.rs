@@ -3,6 +3,7 @@
 use ratatui::crossterm::event::{KeyCode, KeyEvent, KeyEventKind, KeyModifiers};
 
 use super::rows::Order;
+use super::selection::Move;
 
 /// The effect of a key press.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -35,29 +36,6 @@ pub(super) enum Action {
     DropFilter,
 }
 
-/// Which row to select.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Move {
-    /// This many rows down.
-    By(i32),
-    /// The first.
-    First,
-    /// The last.
-    Last,
-}
-
-impl Move {
-    /// The position after this move in a list of `count` rows.
-    pub(super) fn apply(self, position: usize, count: usize) -> usize {
-        let last = count.saturating_sub(1);
-        match self {
-            Move::By(by) => position.saturating_add_signed(by as isize).min(last),
-            Move::First => 0,
-            Move::Last => last,
-        }
-    }
-}
-
 /// Rows moved by Page Up and Page Down.
 const PAGE: i32 = 10;
 /// Lines per scroll step in the explanation.
@@ -88,9 +66,10 @@ pub(super) fn of(key: KeyEvent, editing: bool) -> Option<Action> {
     if key.modifiers.contains(KeyModifiers::CONTROL) {
         return (key.code == KeyCode::Char('c')).then_some(Action::Quit);
     }
-    match editing {
-        true => while_editing(key.code),
-        false => while_browsing(key.code),
+    if editing {
+        while_editing(key.code)
+    } else {
+        while_browsing(key.code)
     }
 }
 

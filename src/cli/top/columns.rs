@@ -9,9 +9,9 @@ use super::model::Model;
 use super::rows::Order;
 use super::services::Services;
 use super::style::Palette;
-use crate::cli::api::Member;
+use crate::cli::client::requests::Member;
+use crate::cli::display::table::tag_labels;
 use crate::cli::output::{escape, or_dash};
-use crate::cli::table::tag_labels;
 
 /// Space between columns.
 pub(super) const GAP: u16 = 2;
@@ -197,7 +197,7 @@ fn labels(member: &Member, services: &Services) -> String {
     let critical = services.critical_on(&member.name).filter(|_| is_running);
     let critical = critical.map(|service| format!("{service}:critical"));
     let maintenance = member.maintenance.iter();
-    let maintenance = maintenance.map(|lease| format!("maintenance until {}", lease.until));
+    let maintenance = maintenance.map(|window| format!("maintenance until {}", window.until));
     let services = member.services.iter();
     let services = services.map(|service| format!("{}:{}", service.name, service.port));
     let tags = tag_labels(&member.tags);
@@ -291,7 +291,7 @@ mod tests {
             "web:80 zone=a\\u{1b}[2J"
         );
         member.services.clear();
-        member.tags.0.to_mut().clear();
+        member.tags.0.to_mut().remove("zone");
         let until = "2026-01-01T00:01:00.000Z".to_owned();
         member.maintenance = Some(crate::api::Maintenance {
             until,

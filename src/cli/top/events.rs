@@ -2,10 +2,10 @@
 
 use serde_json::Value;
 
-use crate::cli::history::{changes, health_change};
-use crate::cli::names::abbreviate;
+use crate::cli::display::names::abbreviate;
+use crate::cli::events::history::{changes, health_change};
+use crate::cli::events::watch;
 use crate::cli::output::escape;
-use crate::cli::watch;
 
 /// An entry of the events panel. Unlike `rumord watch`, it has no date, ID or address.
 #[derive(Debug)]
@@ -29,7 +29,8 @@ impl Event {
             return None;
         }
         let (_, time) = event["time"].as_str()?.split_once('T')?;
-        let (time, kind) = (time.get(.."00:00:00".len())?, event["kind"].as_str()?);
+        let time = time.get(.."00:00:00".len())?;
+        let kind = event["kind"].as_str()?;
         let text = |field: &str| event[field].as_str();
         let details =
             health_change(event).unwrap_or_else(|| watch::details(event) + &changes(event));
@@ -51,7 +52,7 @@ impl Event {
 
 /// Whether `event` is an update of nothing but health, which `service-health` events describe.
 fn repeats_health(event: &Value) -> bool {
-    let is_health = |key: &Value| key.as_str().is_some_and(|it| it.starts_with("health:"));
+    let is_health = |key: &Value| key.as_str().is_some_and(|key| key.starts_with("health:"));
     event["from"] == event["to"]
         && event["keys"]
             .as_array()
@@ -97,6 +98,7 @@ mod tests {
         let drain = json!({
             "time": time, "kind": "service-health", "member": "n1", "instance": "web",
             "previous": "passing", "health": "critical", "reason": "_service_maintenance:web: deploy",
+            "drain_note": "deploy",
         });
         let events = [
             update("alive", "health:web"),

@@ -10,13 +10,14 @@ use super::events::Event;
 use super::model::Update;
 use super::services::Catalog;
 use crate::api::ServiceInstances;
-use crate::cli::EXIT_UNREACHABLE;
-use crate::cli::api::{AgentInfo, blocking};
-use crate::cli::client::Client;
-use crate::cli::names::FullNames;
+use crate::cli::client::requests::{AgentInfo, blocking};
+use crate::cli::client::{Client, problems};
+use crate::cli::diagnosis::explain;
+use crate::cli::display::names::FullNames;
+use crate::cli::events::watch;
 use crate::cli::output::escape;
 use crate::cli::service::list;
-use crate::cli::{EXIT_FAILED, Failure, explain, problems, watch};
+use crate::cli::{EXIT_FAILED, EXIT_UNREACHABLE, Failure};
 
 /// The agent refreshes phi and RTT at this interval. Table changes arrive immediately.
 const SAMPLE_PERIOD: Duration = Duration::from_secs(1);

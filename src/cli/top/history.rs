@@ -1,10 +1,9 @@
 //! Sparklines of recent phi and RTT samples.
 
-use std::collections::BTreeMap;
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use crate::cli::api::Member;
+use crate::cli::client::requests::Member;
 
 /// Samples per member, which is the width of a sparkline.
 pub(super) const SAMPLES_MAX: usize = 16;

@@ -5,13 +5,15 @@ use std::time::{Duration, SystemTime};
 
 use ratatui::crossterm::event::KeyEvent;
 
-use super::actions::{self, Action, Move};
+use super::actions::Action;
 use super::events::Event;
 use super::history::Histories;
-use super::rows::{self, Order};
+use super::rows::Order;
+use super::selection::Move;
 use super::services::{Catalog, Services};
-use crate::api::Finding;
-use crate::cli::api::{AgentInfo, Member, Table};
+use super::{actions, rows};
+use crate::api::Problem;
+use crate::cli::client::requests::{AgentInfo, Member, Table};
 
 /// Events kept.
 const EVENTS_MAX: usize = 200;
@@ -28,7 +30,7 @@ pub(super) enum Update {
     /// The service instances, or an error message.
     Services(Result<Catalog, String>),
     /// The agent's problems, or `None` if they cannot be read.
-    Problems(Option<Vec<Finding>>),
+    Problems(Option<Vec<Problem>>),
     /// New events.
     Events(Vec<Event>),
     /// The explanation of a member's status.
@@ -64,7 +66,6 @@ pub(super) enum Step {
 /// The panels that are open.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(super) struct Open {
-    /// The help.
     pub(super) help: bool,
     /// The explanation of the selected member or instance.
     pub(super) explanation: bool,
@@ -93,7 +94,7 @@ pub(super) struct Model {
     /// The services, and the selection among them.
     pub(super) services: Services,
     /// `None` while they are unknown.
-    pub(super) problems: Option<Vec<Finding>>,
+    pub(super) problems: Option<Vec<Problem>>,
     /// Set while the agent is unreachable and the data is stale.
     pub(super) lost: Option<Lost>,
     /// Recent phi and RTT samples.
@@ -275,8 +276,8 @@ impl Model {
 
     /// The member whose explanation should be fetched.
     pub(super) fn wanted_explanation(&self) -> Option<&str> {
-        self.selected()
-            .filter(|_| self.open.explanation && !self.open.services)
+        let is_shown = self.open.explanation && !self.open.services;
+        if is_shown { self.selected() } else { None }
     }
 
     /// The selected member's explanation, once it has arrived.

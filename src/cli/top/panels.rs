@@ -28,7 +28,6 @@ Example: rumord top --http http://10.0.0.7:7481 --sort phi";
 pub(super) struct Panels {
     /// The cluster and the agent's node; one line, or three and more for services and problems.
     pub(super) header: Rect,
-    /// The members.
     pub(super) members: Option<Rect>,
     /// The latest events.
     pub(super) events: Option<Rect>,
@@ -69,11 +68,16 @@ impl Panels {
         };
         let panel = |from, count| (count > 0).then(|| lines(from, count));
         let lower = panel(header + middle - below, below);
+        let (events, explanation) = if explaining {
+            (None, lower)
+        } else {
+            (lower, None)
+        };
         Some(Panels {
             header: lines(0, header),
             members: panel(header, middle - below),
-            events: lower.filter(|_| !explaining),
-            explanation: lower.filter(|_| explaining),
+            events,
+            explanation,
             keys: panel(header + middle, keys),
         })
     }

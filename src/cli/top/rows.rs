@@ -5,8 +5,8 @@ use std::cmp::Ordering;
 use clap::ValueEnum;
 
 use super::services::Services;
-use crate::cli::api::Member;
-use crate::cli::names::natural_order;
+use crate::cli::client::requests::Member;
+use crate::cli::display::names::natural_order;
 
 /// The sort order. Ties are broken by name.
 #[derive(ValueEnum, Clone, Copy, PartialEq, Eq, Debug)]

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::actions::Move;
-use crate::cli::api::Instance;
+use super::selection::Move;
+use crate::cli::client::requests::Instance;
 use crate::cli::service::groups::Group;
 use crate::cli::service::short_reason;
 use crate::member::Health;
@@ -21,11 +21,11 @@ pub(super) struct Catalog {
 impl Catalog {
     pub(super) fn new(mut instances: Vec<Instance>, complete: bool) -> Self {
         let mut critical = BTreeMap::<_, BTreeSet<_>>::new();
-        for one in &mut instances {
-            one.reason = short_reason(&one.reason, &one.id).to_owned();
-            if one.severity() == Health::Critical {
-                let services = critical.entry(one.member.to_string()).or_default();
-                services.insert(one.service.to_string());
+        for instance in &mut instances {
+            instance.reason = short_reason(&instance.reason, &instance.id).to_owned();
+            if instance.severity() == Health::Critical {
+                let services = critical.entry(instance.member.to_string()).or_default();
+                services.insert(instance.service.to_string());
             }
         }
         Catalog {
@@ -59,20 +59,27 @@ impl Services {
     }
 
     pub(super) fn groups(&self) -> &[Group] {
-        self.catalog.as_ref().map_or(&[], |it| &it.groups)
+        self.catalog.as_ref().map_or(&[], |catalog| &catalog.groups)
     }
 
     /// The services that have a critical instance on `member`.
     pub(super) fn critical_on(&self, member: &str) -> impl Iterator<Item = &str> {
-        let services = self.catalog.as_ref().and_then(|it| it.critical.get(member));
+        let services = self
+            .catalog
+            .as_ref()
+            .and_then(|catalog| catalog.critical.get(member));
         services.into_iter().flatten().map(String::as_str)
     }
 
     /// The services that match `filter`, and the position of the selected one.
     pub(super) fn service_rows(&self, filter: &str) -> (Vec<&Group>, usize) {
         let filter = filter.to_lowercase();
-        let has_match =
-            |group: &&Group| group.instances.iter().any(|it| matches(group, it, &filter));
+        let has_match = |group: &&Group| {
+            group
+                .instances
+                .iter()
+                .any(|instance| matches(group, instance, &filter))
+        };
         let rows: Vec<_> = self.groups().iter().filter(has_match).collect();
         let is_selected = |row: &&Group| self.service.as_ref() == Some(&row.name);
         let position = rows.iter().position(is_selected);
@@ -92,7 +99,9 @@ impl Services {
         };
         let filter = filter.to_lowercase();
         let rows = group.instances.iter();
-        let rows: Vec<_> = rows.filter(|it| matches(group, it, &filter)).collect();
+        let rows: Vec<_> = rows
+            .filter(|instance| matches(group, instance, &filter))
+            .collect();
         let position = self.instance.as_ref().and_then(|(member, id)| {
             rows.iter()
                 .position(|row| row.member == *member && row.id == *id)

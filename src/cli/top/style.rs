@@ -18,9 +18,10 @@ impl Palette {
     }
 
     fn colour(self, colour: Color) -> Style {
-        match self.coloured {
-            true => Style::new().fg(colour),
-            false => Style::new(),
+        if self.coloured {
+            Style::new().fg(colour)
+        } else {
+            Style::new()
         }
     }
 

@@ -17,8 +17,8 @@ use super::events;
 use super::model::Model;
 use super::panels::{HEIGHT_MIN, Panels, WIDTH_MIN};
 use super::style::Palette;
-use crate::cli::api::Member;
-use crate::cli::names::abbreviate;
+use crate::cli::client::requests::Member;
+use crate::cli::display::names::abbreviate;
 use crate::cli::output::{count, escape};
 
 /// Key hints. The first of a list that fits is shown.
@@ -114,9 +114,10 @@ fn draw_members(frame: &mut Frame<'_>, area: Rect, model: &Model, palette: Palet
                 .iter()
                 .map(|(column, _)| cell(*column, member, name, model, palette)),
         );
-        match selected == Some(first + position) {
-            true => row.style(palette.selected()),
-            false => row,
+        if selected == Some(first + position) {
+            row.style(palette.selected())
+        } else {
+            row
         }
     };
 
@@ -162,9 +163,10 @@ fn range_title(noun: &str, range: &Range<usize>, total: usize) -> String {
 
 /// The end of a title, which names the filter if there is one.
 fn matching(model: &Model) -> String {
-    match model.filter.is_empty() {
-        true => String::new(),
-        false => format!(", matching \"{}\"", escape(&model.filter)),
+    if model.filter.is_empty() {
+        String::new()
+    } else {
+        format!(", matching \"{}\"", escape(&model.filter))
     }
 }
 
@@ -190,9 +192,10 @@ fn draw_events(frame: &mut Frame<'_>, area: Rect, model: &Model, palette: Palett
         .map(|line| Line::from(clipped(line, area.width)))
         .collect();
     let block = titled("events (UTC)".into(), palette);
-    let text = match lines.is_empty() {
-        true => Text::styled("none yet", palette.dim()),
-        false => Text::from(lines),
+    let text = if lines.is_empty() {
+        Text::styled("none yet", palette.dim())
+    } else {
+        Text::from(lines)
     };
     frame.render_widget(Paragraph::new(text).block(block), area);
 }
@@ -224,12 +227,13 @@ fn draw_keys(frame: &mut Frame<'_>, area: Rect, model: &Model, palette: Palette)
         (true, Some(_)) => &INSTANCE_KEYS,
     };
     let hint = hints.iter().find(|hint| hint.len() <= area.width.into());
-    let line = match model.open.filter {
-        true => Line::from(format!(
+    let line = if model.open.filter {
+        Line::from(format!(
             "filter: {}_   Enter applies, Esc clears",
             escape(&model.filter)
-        )),
-        false => Line::styled(*hint.unwrap_or(&""), palette.dim()),
+        ))
+    } else {
+        Line::styled(*hint.unwrap_or(&""), palette.dim())
     };
     frame.render_widget(Paragraph::new(line), area);
 }

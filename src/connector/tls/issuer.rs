@@ -31,7 +31,7 @@ fn is_marked_as_ca(der: &[u8]) -> Option<bool> {
     {
         return Some(issuer == subject);
     }
-    let extensions = fields.iter().find(|it| it.tag() == EXTENSIONS)?;
+    let extensions = fields.iter().find(|field| field.tag() == EXTENSIONS)?;
     let extensions = children(AnyRef::from_der(extensions.value()).ok()?)?;
     let constraints = values_of(&extensions, ID_CE_BASIC_CONSTRAINTS)?;
     match (
@@ -61,7 +61,8 @@ fn values_of<'a>(extensions: &[AnyRef<'a>], id: ObjectIdentifier) -> Option<Vec<
 }
 
 fn children(sequence: AnyRef<'_>) -> Option<Vec<AnyRef<'_>>> {
-    let (mut reader, mut found) = (SliceReader::new(sequence.value()).ok()?, Vec::new());
+    let mut reader = SliceReader::new(sequence.value()).ok()?;
+    let mut found = Vec::new();
     while !reader.is_finished() {
         found.push(AnyRef::decode(&mut reader).ok()?);
     }

@@ -11,10 +11,12 @@ use std::collections::BTreeSet;
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
-use rustls::crypto::{self, WebPkiSupportedAlgorithms};
+use rustls::crypto::WebPkiSupportedAlgorithms;
 use rustls::pki_types::{CertificateDer, ServerName, SubjectPublicKeyInfoDer, UnixTime};
 use rustls::server::ParsedCertificate;
-use rustls::{CertificateError, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
+use rustls::{
+    CertificateError, DigitallySignedStruct, Error, RootCertStore, SignatureScheme, crypto,
+};
 use sha2::{Digest, Sha256};
 use webpki::RawPublicKeyEntity;
 use x509_cert::der::oid::ObjectIdentifier;
@@ -52,7 +54,6 @@ impl TrustStore {
     }
 
     /// Also accepts a server that has the key of `pinned`, or a valid certificate for its name.
-    #[cfg(feature = "daemon")]
     pub(crate) fn pinning(self, pinned: Option<CertificateDer<'static>>) -> Self {
         TrustStore { pinned, ..self }
     }
@@ -238,11 +239,12 @@ fn explain_signature(der: &CertificateDer<'_>, signed: &DigitallySignedStruct) -
         key.algorithm.oid == rfc5912::RSA_ENCRYPTION
             && key.subject_public_key.raw_bytes().len() < RSA_KEY_BYTES_MIN
     });
-    Error::General(match is_weak {
-        true => "RSA keys of under 2048 bits are not supported; use a longer key".into(),
-        false => format!(
+    Error::General(if is_weak {
+        "RSA keys of under 2048 bits are not supported; use a longer key".into()
+    } else {
+        format!(
             "the server's {:?} signature does not match its certificate",
             signed.scheme
-        ),
+        )
     })
 }

@@ -9,7 +9,7 @@ use rustix::fs::{Access, access};
 use tokio::io::AsyncReadExt;
 use tokio::net::unix::pipe;
 
-use crate::daemon::subprocess::{self, Child, KEY_VARIABLE};
+use crate::daemon::os::subprocess::{self, Child, KEY_VARIABLE};
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 const OUTPUT_BYTES_MAX: u64 = 1 << 20;
@@ -58,7 +58,8 @@ async fn dry_run(program: &str) -> io::Result<String> {
         command.stderr(writer.into_blocking_fd()?);
         Ok(reader)
     });
-    let ((mut child, reader), mut output) = (spawned.map_err(io::Error::other)?, String::new());
+    let (mut child, reader) = spawned.map_err(io::Error::other)?;
+    let mut output = String::new();
     reader
         .take(OUTPUT_BYTES_MAX)
         .read_to_string(&mut output)

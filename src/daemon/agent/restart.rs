@@ -3,9 +3,9 @@
 use tokio::sync::mpsc;
 
 use super::program;
+use super::startup::check::Running;
 use crate::daemon::http::{RestartReply, RestartRequests};
-use crate::daemon::registry::Registry;
-use crate::daemon::startup::check::Running;
+use crate::daemon::services::local_registry::Registry;
 use crate::node::{Node, Readiness};
 
 const NO_DATA_DIR: &str =
@@ -43,7 +43,10 @@ impl Restarter {
 
     /// Checks that the agent would return with its services.
     async fn check(&self, node: &Node) -> Result<(), String> {
-        self.running.data_dir.as_ref().ok_or(NO_DATA_DIR)?;
+        if self.running.data_dir.is_none() {
+            return Err(NO_DATA_DIR.into());
+        }
+
         let checked = async {
             let next = self.running.next_start().await?;
             program::check().await.map(|()| next)

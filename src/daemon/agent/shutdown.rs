@@ -7,17 +7,17 @@ use std::time::{Duration, SystemTime};
 
 use tokio::task::JoinSet;
 
+use super::process::signals::{Request, Requests};
+use super::process::supervisor::Supervisor;
 use super::restart::Restarter;
 use super::{RunError, Server};
-use crate::daemon::catalog::Views;
 use crate::daemon::http::RestartReply;
-use crate::daemon::process::signals::{Request, Requests};
-use crate::daemon::process::supervisor::Supervisor;
-use crate::daemon::registry::{Departure, Registry};
+use crate::daemon::services::cluster_catalog::Views;
+use crate::daemon::services::local_registry::{Departure, Registry};
 use crate::daemon::settings::AgentConfig;
-use crate::daemon::store::SqliteStore;
 use crate::member::Status;
 use crate::node::{LeaveReport, Node, StopCause, Stopped};
+use crate::store::SqliteStore;
 
 /// Extra time allowed beyond the node's own leave timeout.
 const LEAVE_MARGIN: Duration = Duration::from_secs(1);
@@ -149,7 +149,9 @@ impl Serving {
                 tracing::info!(cause = "HTTP", "announcing a restart");
                 let report = announce("restart", node.announce_restart(), limit).await;
                 // A leave that arrives during the announcement overrides it.
-                if let Some(report) = report.filter(|_| !has_left(node)) {
+                if let Some(report) = report
+                    && !has_left(node)
+                {
                     let _ = reply.send(Ok(report));
                     outcome = Ok(Ending::Restart);
                 }

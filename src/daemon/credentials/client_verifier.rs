@@ -25,14 +25,14 @@ pub(super) struct ClientVerifier {
 }
 
 impl ClientVerifier {
-    pub(super) fn new(
+    pub(crate) fn new(
         listed: Vec<CertificateDer<'static>>,
         is_mandatory: bool,
         provider: &Arc<CryptoProvider>,
     ) -> Result<Self, String> {
         let trusting = |is_issuer: fn(&CertificateDer<'_>) -> bool| {
             let mut roots = RootCertStore::empty();
-            for certificate in listed.iter().filter(|it| is_issuer(it)) {
+            for certificate in listed.iter().filter(|certificate| is_issuer(certificate)) {
                 roots
                     .add(certificate.clone())
                     .map_err(|error| error.to_string())?;

@@ -6,10 +6,10 @@ use std::time::{Duration, SystemTime};
 use x509_cert::certificate::{CertificateInner, Raw};
 use x509_cert::der::Decode;
 
+use super::pem::certificates;
 use super::server_files::HttpSecurity;
-use super::tls::certificates;
-use crate::api::{Finding, FindingKind};
-use crate::daemon::files::is_special;
+use crate::api::{Problem, ProblemKind};
+use crate::system::files::is_special;
 
 /// The warning covers the last fifth of the validity, by when automatic renewal is overdue.
 const NOTICE_SHARE: u32 = 5;
@@ -32,9 +32,9 @@ impl Expiry {
         // The next client CA may be installed before its time.
         let client_ca = Validity::all_in(files.client_ca.as_ref())
             .max()
-            .map(|it| Validity {
+            .map(|validity| Validity {
                 from: SystemTime::UNIX_EPOCH,
-                ..it
+                ..validity
             });
         let mut all = Vec::from_iter(Validity::all_in(files.certificate.as_ref()).chain(client_ca));
         all.sort();
@@ -43,17 +43,17 @@ impl Expiry {
 
     /// The first expiry, or `None` without TLS.
     pub(crate) fn at(&self) -> Option<SystemTime> {
-        self.0.first().map(|it| it.until)
+        self.0.first().map(|validity| validity.until)
     }
 
     /// The most urgent problem of any of the certificates.
-    pub(crate) fn finding(&self) -> Option<Finding> {
-        self.finding_at(SystemTime::now())
+    pub(crate) fn problem(&self) -> Option<Problem> {
+        self.problem_at(SystemTime::now())
     }
 
-    fn finding_at(&self, now: SystemTime) -> Option<Finding> {
-        let findings = self.0.iter().filter_map(|it| it.finding(now));
-        findings.min_by_key(Finding::kind)
+    fn problem_at(&self, now: SystemTime) -> Option<Problem> {
+        let problems = self.0.iter().filter_map(|validity| validity.problem(now));
+        problems.min_by_key(Problem::kind)
     }
 }
 
@@ -71,24 +71,24 @@ impl Validity {
     fn all_in(file: Option<&PathBuf>) -> impl Iterator<Item = Self> {
         // A pipe can be read only once.
         let found = file
-            .filter(|it| !is_special(it))
-            .and_then(|it| certificates(it).ok());
+            .filter(|path| !is_special(path))
+            .and_then(|path| certificates(path).ok());
         found.into_iter().flatten().filter_map(move |der| {
             let certificate = CertificateInner::<Raw>::from_der(&der).ok()?;
             let validity = certificate.tbs_certificate().validity();
             let [from, until] = [validity.not_before, validity.not_after]
-                .map(|it| SystemTime::UNIX_EPOCH + it.to_unix_duration());
+                .map(|time| SystemTime::UNIX_EPOCH + time.to_unix_duration());
             Some(Validity::new(from, until, file?.clone()))
         })
     }
 
     /// The problem, before the validity begins and once the expiry is near.
-    fn finding(&self, now: SystemTime) -> Option<Finding> {
+    fn problem(&self, now: SystemTime) -> Option<Problem> {
         let file = self.file.display();
         if self.from > now {
             let from = humantime::format_rfc3339_seconds(self.from);
-            return Some(Finding::new(
-                FindingKind::CertificateExpired,
+            return Some(Problem::new(
+                ProblemKind::CertificateExpired,
                 "An HTTP certificate is not yet valid",
                 format!("{file} is valid from {from}"),
                 "check the clocks of this host and of the issuer",
@@ -97,16 +97,16 @@ impl Validity {
         let (kind, title) = match self.until.duration_since(now) {
             Ok(left) if left > self.notice => return None,
             Ok(_) => (
-                FindingKind::CertificateExpiring,
+                ProblemKind::CertificateExpiring,
                 "An HTTP certificate expires soon",
             ),
             Err(_) => (
-                FindingKind::CertificateExpired,
+                ProblemKind::CertificateExpired,
                 "An HTTP certificate has expired",
             ),
         };
         let until = humantime::format_rfc3339_seconds(self.until);
-        Some(Finding::new(
+        Some(Problem::new(
             kind,
             title,
             format!("{file} is valid until {until}"),
@@ -126,8 +126,8 @@ mod tests {
         let time = |minute: u64| SystemTime::UNIX_EPOCH + Duration::from_secs(minute * 60);
         let validity =
             |&(from, until): &(u64, u64)| Validity::new(time(from), time(until), "a".into());
-        let finding = Expiry(periods.iter().map(validity).collect()).finding_at(time(now));
-        finding.map(|it| it.title).unwrap_or_default()
+        let problem = Expiry(periods.iter().map(validity).collect()).problem_at(time(now));
+        problem.map(|it| it.title).unwrap_or_default()
     }
 
     #[test]

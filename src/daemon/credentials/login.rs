@@ -4,9 +4,10 @@ use rustls::pki_types::CertificateDer;
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
+use super::pem::certificates;
 use super::secret::Secret;
 use super::server_files::HttpSecurity;
-use super::{tls, tokens};
+use super::tokens;
 
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Login {
@@ -17,8 +18,8 @@ pub(crate) struct Login {
 }
 
 impl Login {
-    pub(super) fn new(chain: Option<Vec<Vec<u8>>>, token: Option<Secret>) -> Self {
-        let token = token.map(|it| it.reveal().to_owned().into());
+    pub(crate) fn new(chain: Option<Vec<Vec<u8>>>, token: Option<Secret>) -> Self {
+        let token = token.map(|token| token.reveal().to_owned().into());
         Login { chain, token }
     }
 
@@ -29,7 +30,7 @@ impl Login {
     }
 
     pub(crate) fn token(&self) -> Option<Secret> {
-        self.token.as_ref().map(|it| Secret::new(it))
+        self.token.as_ref().map(|token| Secret::new(token))
     }
 
     pub(crate) fn has_tls(&self) -> bool {
@@ -45,7 +46,7 @@ impl Login {
 /// The chain is empty if its file is unreadable, or a pipe.
 pub(super) fn read_chain(files: &HttpSecurity) -> Option<Vec<Vec<u8>>> {
     let path = files.certificate.as_deref()?;
-    let found = path.is_file().then(|| tls::certificates(path).ok());
+    let found = path.is_file().then(|| certificates(path).ok());
     let found = found.flatten().unwrap_or_default();
     Some(found.iter().map(|der| der.to_vec()).collect())
 }

@@ -1,5 +1,6 @@
 //! Removes secrets from text that is logged, stored or shown to API clients.
 
+use std::borrow::Cow;
 use std::collections::HashSet;
 
 use hyper::header::{ACCEPT, CONTENT_TYPE, HOST, USER_AGENT};
@@ -7,16 +8,20 @@ use percent_encoding::percent_decode_str;
 
 use crate::connector::request::Request;
 use crate::connector::url::Url;
+use crate::util::text::shorten;
 
 const HIDDEN: &str = "[hidden]";
 /// The shortest part of a secret that is masked. Shorter ones are likely to be ordinary text.
 const ECHO_BYTES: usize = 7;
 
-/// Cleans an error that may quote configuration. It loses the credentials and queries of URLs, and
-/// the value that serde quotes when it has the wrong type.
+/// Cleans an error that may quote configuration. It loses the credentials and queries of URLs, the
+/// value that serde quotes when it has the wrong type, and most of a long quotation.
 pub(crate) fn redact(message: &str) -> String {
     let message = without_mistyped_value(message).unwrap_or_else(|| message.to_owned());
-    message.split_inclusive(ends_word).map(redact_url).collect()
+    // Shortening comes last, because it could remove the @ that marks a password.
+    shorten(&String::from_iter(
+        message.split_inclusive(ends_word).map(redact_url),
+    ))
 }
 
 /// Shortens `invalid type: string "x", expected a map` to `invalid type: string, expected a map`.
@@ -31,7 +36,10 @@ fn ends_word(character: char) -> bool {
     character.is_whitespace() || character == '"'
 }
 
-fn redact_url(word: &str) -> String {
+fn redact_url(word: &str) -> Cow<'_, str> {
+    if !word.contains(['@', '?']) {
+        return word.into();
+    }
     let (word, end) = word.split_at(word.trim_end_matches(ends_word).len());
     let (scheme, rest) = word.split_at(word.find("://").map_or(0, |at| at + 3));
     let is_url = !scheme.is_empty();
@@ -40,8 +48,8 @@ fn redact_url(word: &str) -> String {
         _ => rest.to_owned(),
     };
     match rest.split_once('?') {
-        Some((path, _)) if is_url => format!("{scheme}{path}?{HIDDEN}{end}"),
-        _ => format!("{scheme}{rest}{end}"),
+        Some((path, _)) if is_url => format!("{scheme}{path}?{HIDDEN}{end}").into(),
+        _ => format!("{scheme}{rest}{end}").into(),
     }
 }
 
@@ -102,9 +110,10 @@ impl<'a> UrlParts<'a> {
         let (authority, target) =
             text.split_at(text.find(['/', '?', '#', ';']).unwrap_or(text.len()));
         // The delimiter could be part of a password, or the @ part of a token.
-        let (credentials, host) = match target.contains('@') {
-            true => (authority, ""),
-            false => authority.rsplit_once('@').unwrap_or(("", authority)),
+        let (credentials, host) = if target.contains('@') {
+            (authority, "")
+        } else {
+            authority.rsplit_once('@').unwrap_or(("", authority))
         };
         UrlParts {
             credentials,
@@ -205,6 +214,16 @@ mod tests {
         ] {
             assert_eq!(redact(message), expected);
         }
+    }
+
+    #[test]
+    fn a_long_password_is_hidden_before_the_error_is_shortened() {
+        let shown = redact(&format!(
+            "not pg://u:{}@{}",
+            "X".repeat(9000),
+            "h".repeat(9000)
+        ));
+        assert!(shown.len() < 600 && !shown.contains('X'), "{shown}");
     }
 
     #[test]

@@ -64,7 +64,10 @@ impl Pattern {
 
 /// A scope and the names that it covers, in lower case.
 #[derive(Debug, PartialEq)]
-struct Grant(Scope, Pattern);
+struct Grant {
+    scope: Scope,
+    names: Pattern,
+}
 
 impl Grant {
     /// Errors quote nothing: the word may be part of a token.
@@ -78,7 +81,10 @@ impl Grant {
                  space within a token",
             ),
             Some(scope) if names == WILDCARD || matches!(scope, Scope::Services | Scope::Locks) => {
-                Ok(Grant(scope, Pattern::parse(&names.to_ascii_lowercase())?))
+                Ok(Grant {
+                    scope,
+                    names: Pattern::parse(&names.to_ascii_lowercase())?,
+                })
             }
             Some(_) => Err("only the scopes services and locks take a name; remove it"),
         }
@@ -99,7 +105,10 @@ pub(crate) struct MissingScope(String);
 
 impl Scopes {
     pub(crate) fn all() -> Self {
-        Scopes(Arc::new([Grant(Scope::Admin, Pattern(WILDCARD.into()))]))
+        Scopes(Arc::new([Grant {
+            scope: Scope::Admin,
+            names: Pattern(WILDCARD.into()),
+        }]))
     }
 
     /// Parses words such as `read services:web locks:job-*`.
@@ -132,8 +141,8 @@ impl Scopes {
     fn patterns(&self, scope: Scope) -> impl Iterator<Item = &Pattern> {
         let grants = self.0.iter();
         grants
-            .filter(move |grant| [scope, Scope::Admin].contains(&grant.0))
-            .map(|grant| &grant.1)
+            .filter(move |grant| [scope, Scope::Admin].contains(&grant.scope))
+            .map(|grant| &grant.names)
     }
 }
 

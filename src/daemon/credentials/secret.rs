@@ -4,7 +4,7 @@ use std::fmt;
 
 use zeroize::Zeroizing;
 
-use super::CredentialError;
+use crate::system::secret_file::CredentialError;
 
 /// Largest file with tokens or certificates, in bytes.
 pub(crate) const FILE_BYTES_MAX: usize = 1024 * 1024;

@@ -9,12 +9,12 @@ use rustls::ServerConfig;
 use tokio::sync::Notify;
 
 use super::expiry::Expiry;
-use super::file::NOT_REGULAR;
 use super::login::{Login, read_chain};
 use super::server_files::HttpSecurity;
 use super::tokens::Tokens;
-use super::{AdminToken, CredentialError, tls};
-use crate::daemon::files::is_special;
+use super::{AdminToken, tls};
+use crate::system::files::is_special;
+use crate::system::secret_file::{CredentialError, NOT_REGULAR};
 
 /// The result of reading the files again.
 pub(crate) struct Contents {

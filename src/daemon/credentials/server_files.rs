@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use crate::daemon::choice::choice;
+use crate::util::choice::choice;
 
 choice! {
     /// Whether TLS clients must present a certificate when a client CA is configured.

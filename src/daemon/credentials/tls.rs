@@ -4,17 +4,16 @@ use std::path::Path;
 use std::sync::Arc;
 
 use rustls::crypto::{CryptoProvider, ring};
-use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::pki_types::CertificateDer;
 use rustls::{ClientConfig, ServerConfig};
 
-use super::CredentialError;
 use super::client_verifier::ClientVerifier;
-use super::file::{Access, read};
 use super::login::Login;
-use super::secret::FILE_BYTES_MAX;
+use super::pem::{certificates, private_key, unusable};
 use super::server_files::{HttpSecurity, TlsClientAuth};
-use crate::connector::tls::{self, verifier::TrustStore};
+use crate::connector::tls;
+use crate::connector::tls::verifier::TrustStore;
+use crate::system::secret_file::CredentialError;
 
 /// The usual location of the system's CA certificates.
 const SYSTEM: &str = "/etc/ssl/certs";
@@ -106,37 +105,6 @@ fn of_system() -> Result<Vec<CertificateDer<'static>>, CredentialError> {
         return Err(CredentialError::new(Path::new(SYSTEM), problem));
     }
     Ok(found)
-}
-
-/// The certificates of a PEM file, at least one.
-pub(super) fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, CredentialError> {
-    let bytes = read(path, Access::Any, FILE_BYTES_MAX)?;
-    let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&bytes).collect();
-    // The parser's error could quote a private key in the same file.
-    let found = found.map_err(|_| unusable(path, "malformed PEM"))?;
-    if found.is_empty() {
-        let problem = "contains no certificate; expected a PEM file with BEGIN CERTIFICATE";
-        return Err(CredentialError::new(path, problem));
-    }
-    Ok(found)
-}
-
-/// The first private key of a PEM file.
-fn private_key(path: &Path) -> Result<PrivateKeyDer<'static>, CredentialError> {
-    let bytes = read(path, Access::Any, FILE_BYTES_MAX)?;
-    PrivateKeyDer::from_pem_slice(&bytes).map_err(|_| no_key(path))
-}
-
-/// Omits the parser's error, which could quote part of the key.
-fn no_key(path: &Path) -> CredentialError {
-    let problem = "contains no usable private key; expected a PEM file with BEGIN PRIVATE KEY and no \
-         passphrase";
-    CredentialError::new(path, problem)
-}
-
-fn unusable(path: &Path, reason: &str) -> CredentialError {
-    let problem = format!("cannot be used ({reason}); expected a PEM file of certificates");
-    CredentialError::new(path, problem)
 }
 
 fn mismatch(key: &Path, certificate: &Path, error: &rustls::Error) -> CredentialError {

@@ -10,11 +10,10 @@ use sha2::{Digest, Sha256};
 use subtle::{ConditionallySelectable, ConstantTimeEq};
 use zeroize::Zeroizing;
 
-use super::CredentialError;
-use super::file::{Access, read};
 use super::scope::{Pattern, Scope, Scopes};
 use super::secret::{FILE_BYTES_MAX, Secret};
 use crate::member::NodeName;
+use crate::system::secret_file::{Access, CredentialError, read_text};
 
 /// Longest token, in bytes.
 const TOKEN_BYTES_MAX: usize = 1024;
@@ -47,9 +46,13 @@ impl Tokens {
     /// # Errors
     /// Reports unsafe permissions or the first invalid line, without quoting it.
     pub fn read(path: &Path) -> Result<Self, CredentialError> {
-        let bytes = read(path, Access::Owner, FILE_BYTES_MAX)?;
-        let (mut tokens, weak) = parse(path, &bytes)?;
-        tokens.operator = operator_in(&bytes).filter(|_| path.is_file());
+        let text = read_text(path, Access::Owner, FILE_BYTES_MAX)?;
+        let (mut tokens, weak) = parse(path, &text)?;
+        tokens.operator = if path.is_file() {
+            operator_in(&text)
+        } else {
+            None
+        };
         if let Some(line) = weak {
             let file = path.display();
             tracing::warn!(
@@ -62,8 +65,8 @@ impl Tokens {
     }
 
     /// Fails like [`read`](Self::read), but logs no warnings.
-    pub(super) fn check(path: &Path) -> Result<(), CredentialError> {
-        parse(path, &read(path, Access::Owner, FILE_BYTES_MAX)?).map(drop)
+    pub(crate) fn check(path: &Path) -> Result<(), CredentialError> {
+        parse(path, &read_text(path, Access::Owner, FILE_BYTES_MAX)?).map(drop)
     }
 
     /// Returns the principal of `token`, comparing in constant time.
@@ -95,9 +98,10 @@ impl Tokens {
             return scopes.clone();
         }
         let mut entries = self.entries.iter();
-        match self.certificates.is_empty() && entries.all(|entry| entry.scopes.is_none()) {
-            true => Scopes::all(),
-            false => Scopes::default(),
+        if self.certificates.is_empty() && entries.all(|entry| entry.scopes.is_none()) {
+            Scopes::all()
+        } else {
+            Scopes::default()
         }
     }
 
@@ -123,14 +127,14 @@ impl fmt::Debug for Tokens {
 /// # Errors
 /// The file cannot be read, or holds no token.
 pub(crate) fn of_client(path: &Path) -> Result<Secret, CredentialError> {
-    let bytes = read(path, Access::Any, FILE_BYTES_MAX)?;
-    let Some((number, line)) = lines(&bytes).find(|(_, line)| certificate_line(line).is_none())
+    let text = read_text(path, Access::Any, FILE_BYTES_MAX)?;
+    let Some((number, line)) = lines(&text).find(|(_, line)| certificate_line(line).is_none())
     else {
         return Err(CredentialError::new(path, EMPTY));
     };
     let token = match entry(line) {
         Ok((_, token, _)) => Ok(token),
-        Err(problem) if line.contains(&b':') => check(line).or(Err(problem)),
+        Err(problem) if line.contains(':') => check(line).or(Err(problem)),
         Err(_) => check(line),
     };
     let token = token.map_err(|problem| CredentialError::new(path, problem).at(number))?;
@@ -139,11 +143,11 @@ pub(crate) fn of_client(path: &Path) -> Result<Secret, CredentialError> {
 
 /// Reads the first token with full rights in an agent's token file, or else its first token.
 pub(super) fn of_operator(path: &Path) -> Option<Secret> {
-    operator_in(&read(path, Access::Any, FILE_BYTES_MAX).ok()?)
+    operator_in(&read_text(path, Access::Any, FILE_BYTES_MAX).ok()?)
 }
 
-fn operator_in(bytes: &[u8]) -> Option<Secret> {
-    let entries = lines(bytes).filter_map(|(_, line)| entry(line).ok());
+fn operator_in(text: &str) -> Option<Secret> {
+    let entries = lines(text).filter_map(|(_, line)| entry(line).ok());
     let is_limited = |scopes: &Scopes| scopes.require(Scope::Admin).is_err();
     let (_, token, _) =
         entries.min_by_key(|(.., scopes)| scopes.as_ref().is_some_and(is_limited))?;
@@ -154,11 +158,11 @@ const EMPTY: &str =
     "contains no token; add a NAME:TOKEN line (generate a token with: openssl rand -hex 32)";
 
 /// Returns the tokens and the line number of the first weak one.
-fn parse(path: &Path, bytes: &[u8]) -> Result<(Tokens, Option<usize>), CredentialError> {
+fn parse(path: &Path, text: &str) -> Result<(Tokens, Option<usize>), CredentialError> {
     let mut entries: Vec<Entry> = Vec::new();
     let mut certificates = Vec::new();
     let mut weak = None;
-    for (number, line) in lines(bytes) {
+    for (number, line) in lines(text) {
         let wrong = |problem: &str| CredentialError::new(path, problem).at(number);
         if let Some(rest) = certificate_line(line) {
             certificates.push(certificate(rest).map_err(wrong)?);
@@ -196,29 +200,28 @@ fn parse(path: &Path, bytes: &[u8]) -> Result<(Tokens, Option<usize>), Credentia
 }
 
 /// Returns the numbered lines that are neither blank nor comments.
-fn lines(bytes: &[u8]) -> impl Iterator<Item = (usize, &[u8])> {
-    let lines = (1..).zip(bytes.split(|&byte| byte == b'\n'));
+fn lines(text: &str) -> impl Iterator<Item = (usize, &str)> {
+    let lines = (1..).zip(text.lines());
     lines
         .map(|(number, line)| (number, line.trim_ascii()))
-        .filter(|(_, line)| !line.is_empty() && !line.starts_with(b"#"))
+        .filter(|(_, line)| !line.is_empty() && !line.starts_with('#'))
 }
 
 /// Splits off the text before the first whitespace.
-fn first_word(text: &[u8]) -> (&[u8], &[u8]) {
-    let end = text.iter().position(u8::is_ascii_whitespace);
+fn first_word(text: &str) -> (&str, &str) {
+    let end = text.find(|c: char| c.is_ascii_whitespace());
     let (word, rest) = text.split_at(end.unwrap_or(text.len()));
     (word, rest.trim_ascii_start())
 }
 
 /// The text after the keyword, if `line` is about certificates.
-fn certificate_line(line: &[u8]) -> Option<&[u8]> {
+fn certificate_line(line: &str) -> Option<&str> {
     let (keyword, rest) = first_word(line);
-    (keyword == CERTIFICATE.as_bytes() && !rest.is_empty()).then_some(rest)
+    (keyword == CERTIFICATE && !rest.is_empty()).then_some(rest)
 }
 
 /// Parses `PATTERN SCOPE...`. A pattern with spaces is written in double quotes.
-fn certificate(text: &[u8]) -> Result<(Pattern, Scopes), &'static str> {
-    let text = utf8(text)?;
+fn certificate(text: &str) -> Result<(Pattern, Scopes), &'static str> {
     let parts = match text.strip_prefix('"') {
         Some(quoted) => quoted.split_once('"'),
         None => text.split_once([' ', '\t']),
@@ -230,40 +233,35 @@ fn certificate(text: &[u8]) -> Result<(Pattern, Scopes), &'static str> {
 }
 
 /// The name, token and scopes of a line. Errors quote nothing: any part of it may be a secret.
-fn entry(line: &[u8]) -> Result<(&str, &str, Option<Scopes>), &'static str> {
-    let colon = line.iter().position(|&byte| byte == b':');
-    let colon = colon.ok_or("missing colon; expected NAME:TOKEN")?;
-    let name = &line[..colon];
-    let (token, scopes) = first_word(&line[colon + 1..]);
-    if NodeName::from_bytes(name).is_err() {
+fn entry(line: &str) -> Result<(&str, &str, Option<Scopes>), &'static str> {
+    let (name, rest) = line
+        .split_once(':')
+        .ok_or("missing colon; expected NAME:TOKEN")?;
+    let (token, scopes) = first_word(rest);
+    if NodeName::from_bytes(name.as_bytes()).is_err() {
         return Err(
             "invalid name; expected NAME:TOKEN, where NAME is 1-63 characters from A-Z a-z 0-9 . \
              _ -",
         );
     }
     let token = check(token)?;
-    let scopes = utf8(scopes)?;
     let scopes = (!scopes.is_empty()).then(|| Scopes::parse(scopes));
-    Ok((utf8(name)?, token, scopes.transpose()?))
+    Ok((name, token, scopes.transpose()?))
 }
 
-fn check(token: &[u8]) -> Result<&str, &'static str> {
+fn check(token: &str) -> Result<&str, &'static str> {
     if token.is_empty() {
         return Err("missing token after the colon; expected NAME:TOKEN");
     }
     if token.len() > TOKEN_BYTES_MAX {
         return Err("the token is longer than 1024 bytes; shorten it");
     }
-    if !token.iter().all(u8::is_ascii_graphic) {
+    if !token.chars().all(|c| c.is_ascii_graphic()) {
         return Err(
             "the token contains a space or another character that is not visible ASCII; remove it",
         );
     }
-    utf8(token)
-}
-
-fn utf8(text: &[u8]) -> Result<&str, &'static str> {
-    std::str::from_utf8(text).map_err(|_| "invalid encoding; save the file as UTF-8")
+    Ok(token)
 }
 
 fn digest(token: &[u8]) -> Zeroizing<[u8; 32]> {
@@ -276,7 +274,7 @@ mod tests {
     use super::*;
 
     fn parsed(text: &str) -> Result<Tokens, String> {
-        parse(Path::new("t"), text.as_bytes())
+        parse(Path::new("t"), text)
             .map(|(tokens, _)| tokens)
             .map_err(|error| error.to_string())
     }
@@ -374,7 +372,7 @@ mod tests {
 
     #[test]
     fn weak_token_is_detected() {
-        let weak = |text: &str| parse(Path::new("t"), text.as_bytes()).expect("right").1;
+        let weak = |text: &str| parse(Path::new("t"), text).expect("right").1;
         assert_eq!(weak("a:0123456789abcdef\nb:short\nc:brief"), Some(2));
         assert_eq!(weak("a:0123456789abcdef"), None);
     }

@@ -14,8 +14,8 @@ use super::question::{Parsed, Question, read};
 use super::resolver::{Reach, is_negative, resolve};
 use super::upstream::{Query, Response};
 use super::zone::Zone;
-use crate::daemon::catalog::Catalog;
-use crate::daemon::telemetry::counters::DnsOutcome;
+use crate::daemon::services::cluster_catalog::{Catalog, Term};
+use crate::telemetry::counters::DnsOutcome;
 
 /// Maximum UDP response size without EDNS (RFC 1035 2.3.4).
 const PLAIN_BYTES_MAX: u16 = 512;
@@ -111,10 +111,13 @@ pub(super) fn prepare(
         && matches!(question.kind, Rtype::A | Rtype::AAAA)
         && outcome == DnsOutcome::Answered
         && !queries.is_empty();
+    let fallback = match catalog {
+        Some(catalog) if needs_addresses => Some(fallback(&question, &reply, cx, catalog, seed)),
+        _ => None,
+    };
+
     Ok(Draft {
-        fallback: catalog
-            .filter(|_| needs_addresses)
-            .map(|catalog| fallback(&question, &reply, cx, catalog, seed)),
+        fallback,
         // The low 32 bits suffice, because the zone is never transferred.
         serial: catalog.map_or(0, |catalog| catalog.index as u32),
         transport: cx.client.transport,
@@ -197,12 +200,14 @@ impl Draft {
     /// The number of answers that it holds.
     pub(super) fn records(&self) -> usize {
         let fallback = self.fallback.as_ref();
-        self.reply.data.len() + fallback.map_or(0, |fallback| fallback.0.data.len())
+        self.reply.data.len() + fallback.map_or(0, |(reply, _)| reply.data.len())
     }
 
     /// Encodes the response, given the recursors' `responses` to any of its queries.
     pub(super) fn finish(mut self, zone: &Zone, responses: &[Arc<Response>]) -> Answer {
-        if let Some(fallback) = self.fallback.take().filter(|_| responses.is_empty()) {
+        if let Some(fallback) = self.fallback.take()
+            && responses.is_empty()
+        {
             (self.reply, self.outcome) = fallback;
         }
         for response in responses {
@@ -276,7 +281,7 @@ fn is_internal(client: IpAddr, catalog: Option<Catalog<'_>>) -> bool {
     };
     is_private
         || client.is_loopback()
-        || catalog.is_some_and(|catalog| catalog.hosts().any(|host| host.ip == client))
+        || catalog.is_some_and(|catalog| catalog.contains(Term::HostAddress(client)))
 }
 
 /// A query that is to be forwarded gets the failure that stands unless a recursor responds.
@@ -298,18 +303,20 @@ fn decide(
         return refused;
     }
 
-    let outside = match forwards {
-        true => (failed(OptRcode::SERVFAIL), DnsOutcome::ForwardFailed),
-        false => refused,
+    let outside = if forwards {
+        (failed(OptRcode::SERVFAIL), DnsOutcome::ForwardFailed)
+    } else {
+        refused
     };
     if !is_served(cx.zone, &question.name, question.kind) {
         return outside;
     }
     let Some(catalog) = catalog else {
         // The host's reverse lookups must not depend on the cluster.
-        return match forwards && !cx.zone.contains(&question.name) {
-            true => outside,
-            false => (failed(OptRcode::SERVFAIL), DnsOutcome::NotReady),
+        return if forwards && !cx.zone.contains(&question.name) {
+            outside
+        } else {
+            (failed(OptRcode::SERVFAIL), DnsOutcome::NotReady)
         };
     };
 

@@ -1,8 +1,10 @@
 //! Everything besides the catalog that decides the response to a query.
 
+pub(super) mod policy;
+
 use std::net::{IpAddr, SocketAddr};
 
-use super::policy::Policy;
+use self::policy::Policy;
 use super::zone::Zone;
 
 #[derive(Clone, Copy)]

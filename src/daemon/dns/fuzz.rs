@@ -12,7 +12,7 @@ use super::context::{Client, Context, Transport};
 use super::question::{Edns, Parsed, read};
 use super::upstream::Query;
 use super::zone::Zone;
-use crate::daemon::catalog::{Catalog, Directory};
+use crate::daemon::services::cluster_catalog::{Catalog, Directory};
 use crate::member::{
     Generation, Incarnation, Metadata, NodeId, NodeName, Service, Status, Tags, Version, WireRange,
 };
@@ -103,7 +103,7 @@ fn view(
         node_id: NodeId(1),
         version: 0,
         address,
-        tags,
+        tags: tags.into(),
         services: vec![service],
         wire: WireRange::CURRENT,
         maintenance: None,

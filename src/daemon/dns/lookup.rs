@@ -3,19 +3,22 @@
 //! An SRV target is a name under `addr` if the instance has its own IP address, or if its member's
 //! name is not a valid host name.
 
+mod consul_service;
+
 use std::collections::HashSet;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use domain::base::iana::Rtype;
 
-use super::consul_service::{self, CONSUL};
+use self::consul_service::CONSUL;
 use super::context::Context;
-use super::zone::{ADDRESS, DnsName, NAME_SERVER, NEARBY, NODE, SERVICE, Zone, replace_label};
-use super::{cluster_label, reverse};
-use crate::daemon::catalog::{Catalog, Host, Instance, address};
-use crate::daemon::json::full_name;
+use super::zone::{
+    ADDRESS, DnsName, NAME_SERVER, NEARBY, NODE, SERVICE, Zone, cluster_label, replace_label,
+    reverse,
+};
+use crate::daemon::services::cluster_catalog::{Catalog, Instance, Term, address};
 use crate::discovery::{Candidate, Policy};
-use crate::member::{Nearby, Tags};
+use crate::member::{Health, Nearby, Tags};
 
 /// The protocol label that matches every instance, whatever its tags.
 const TCP: &str = "tcp";
@@ -39,9 +42,10 @@ pub(super) enum Found {
 
 impl Found {
     pub(super) fn of(data: Vec<Data>) -> Self {
-        match data.is_empty() {
-            true => Found::NoData,
-            false => Found::Data(data),
+        if data.is_empty() {
+            Found::NoData
+        } else {
+            Found::Data(data)
         }
     }
 }
@@ -164,7 +168,7 @@ pub(super) fn look_up(cx: Context<'_>, catalog: Catalog<'_>, name: &DnsName, kin
         Target::AgentPort(..) => Vec::new(),
         Target::Port(_) if kind != Rtype::SRV => Vec::new(),
         Target::Service(mut found) | Target::Port(mut found) => {
-            found.retain(|one| one.indexed.address() != Some(address::PLACEHOLDER));
+            found.retain(|instance| instance.indexed.address() != Some(address::PLACEHOLDER));
             let is_nearby = relative
                 .last()
                 .is_some_and(|label| label == NEARBY.as_bytes());
@@ -236,10 +240,11 @@ fn service_entry(
 ) -> Entry {
     let located = instances
         .iter()
-        .filter_map(|one| Some((one, locate(one, names)?)));
+        .filter_map(|instance| Some((instance, locate(instance, names)?)));
     if kind == Rtype::SRV {
         let mut seen = HashSet::new();
-        let records = located.filter_map(|(one, location)| srv_record(zone, one, location));
+        let records =
+            located.filter_map(|(instance, location)| srv_record(zone, instance, location));
         let records = records.filter(|record| seen.insert(record.clone()));
         return Entry::Found(Found::of(records.collect()));
     }
@@ -248,16 +253,17 @@ fn service_entry(
     let mut aliases = Vec::new();
     let mut demoted = Demoted::new();
     // The marked instances come last, so the others have been seen by then.
-    for (one, location) in located {
+    for (instance, location) in located {
         match location {
             Location::Member(ip) | Location::Ip(ip) => {
-                demoted
-                    .extend((one.is_marked() && !ips.contains(&ip)).then_some(Data::Address(ip)));
+                demoted.extend(
+                    (instance.is_marked() && !ips.contains(&ip)).then_some(Data::Address(ip)),
+                );
                 ips.push(ip);
             }
             Location::Name(name) => {
                 demoted.extend(
-                    (one.is_marked() && !aliases.contains(&name))
+                    (instance.is_marked() && !aliases.contains(&name))
                         .then(|| Data::Alias(name.clone())),
                 );
                 aliases.push(name);
@@ -277,58 +283,45 @@ fn service_entry(
 
 /// As in Consul, an instance whose address is the `queried` name itself has its member's address. For
 /// a nearby name, that includes its form with `service`.
-fn locate(one: &Instance<'_>, queried: [&DnsName; 2]) -> Option<Location> {
-    let Some(address) = one.indexed.address() else {
-        return Some(Location::Member(one.host.ip));
+fn locate(instance: &Instance<'_>, queried: [&DnsName; 2]) -> Option<Location> {
+    let Some(address) = instance.indexed.address() else {
+        return Some(Location::Member(instance.host.ip));
     };
-    if let Some(ip) = ip_on(one.host, Some(address)) {
-        return Some(Location::Ip(ip));
+    if let Ok(ip) = address.parse::<IpAddr>() {
+        return Some(Location::Ip(ip.to_canonical()));
     }
     let name = DnsName::vec_from_str(address).ok()?;
-    Some(match queried.contains(&&name) {
-        true => Location::Member(one.host.ip),
-        false => Location::Name(name),
-    })
+    if queried.contains(&&name) {
+        Some(Location::Member(instance.host.ip))
+    } else {
+        Some(Location::Name(name))
+    }
 }
 
-fn srv_record(zone: &Zone, one: &Instance<'_>, location: Location) -> Option<Data> {
+fn srv_record(zone: &Zone, instance: &Instance<'_>, location: Location) -> Option<Data> {
     let (host, ips) = match location {
-        Location::Member(ip) => (zone.host(&one.host.member.name, ip)?, vec![ip]),
+        Location::Member(ip) => (zone.host(&instance.host.member.name, ip)?, vec![ip]),
         Location::Ip(ip) => (zone.address(ip)?, vec![ip]),
         Location::Name(name) => (name, Vec::new()),
     };
     Some(Data::Service {
-        priority: PRIORITY + u16::from(one.is_marked()),
-        port: one.service().port,
-        weight: one.weight(),
+        priority: PRIORITY + u16::from(instance.is_marked()),
+        port: instance.service().port,
+        weight: instance.weight(),
         host,
         ips,
     })
 }
 
-/// The IP address of an instance on `host` that was registered with `address`.
-fn ip_on(host: Host<'_>, address: Option<&str>) -> Option<IpAddr> {
-    match address {
-        Some(address) => address.parse().ok().map(|ip: IpAddr| ip.to_canonical()),
-        None => Some(host.ip),
-    }
-}
-
 /// The name of the member with the address `ip`, or else of a service with it.
 fn name_of(zone: &Zone, catalog: Catalog<'_>, ip: IpAddr) -> Option<DnsName> {
     // A dead member's address may have been given to another.
-    let hosts = catalog.hosts().filter(|host| host.ip == ip);
-    match hosts.min_by_key(|host| host.health()) {
+    let hosts = || catalog.hosts_with(Term::HostAddress(ip));
+    let passing = hosts().find(|host| host.health() == Health::Passing);
+    match passing.or_else(|| hosts().min_by_key(|host| host.health())) {
         Some(host) => zone.host(&host.member.name, ip),
-        None => zone.service(instance_at(catalog, ip)?.indexed.name(), ip),
+        None => zone.service(catalog.instance_at(ip)?.indexed.name(), ip),
     }
-}
-
-fn instance_at(catalog: Catalog<'_>, ip: IpAddr) -> Option<Instance<'_>> {
-    catalog.hosts().find_map(|host| {
-        host.instances_where(|one| ip_on(host, one.address()) == Some(ip))
-            .next()
-    })
 }
 
 fn target<'a>(catalog: Catalog<'a>, labels: &[Vec<u8>]) -> Target<'a> {
@@ -379,27 +372,28 @@ fn of_agent<'a>(cx: Context<'_>, catalog: Catalog<'_>, labels: &[Vec<u8>]) -> Op
     };
     let (last, rest) = labels.split_last()?;
     let names_cluster = last.eq_ignore_ascii_case(catalog.cluster.as_bytes());
-    let target = target(&labels).or_else(|| target(rest).filter(|_| names_cluster))?;
+    let target = match target(&labels) {
+        Some(target) => target,
+        None if names_cluster => target(rest)?,
+        None => return None,
+    };
     let (port, ips) = consul_service::endpoint(cx, own_address(catalog))?;
     Some(target(port, ips))
 }
 
 /// `_SERVICE._TAG` without the `service` label.
 fn of_short_form<'a>(catalog: Catalog<'a>, last: &str, rest: &[&str]) -> Target<'a> {
-    match last.starts_with('_') {
-        true => of_service(catalog, &[rest, &[last]].concat()),
-        false => Target::Unknown,
+    if last.starts_with('_') {
+        of_service(catalog, &[rest, &[last]].concat())
+    } else {
+        Target::Unknown
     }
 }
 
 fn of_member<'a>(catalog: Catalog<'a>, name: &str) -> Target<'a> {
-    let above = |host: Host<'_>| {
-        is_below(host.member.name.as_str(), name)
-            || full_name(host.member).is_some_and(|full| is_below(full, name))
-    };
     match catalog.host(name) {
         Some(host) => Target::Member(host.ip, host.tags()),
-        None if catalog.hosts().any(above) => Target::Empty,
+        None if catalog.contains(Term::HostDomain(name)) => Target::Empty,
         None => Target::Unknown,
     }
 }
@@ -416,8 +410,8 @@ fn of_address<'a>(catalog: Catalog<'a>, hex: &str) -> Target<'a> {
             .map(|bits| IpAddr::V6(Ipv6Addr::from_bits(bits))),
         _ => None,
     };
-    let held = |ip: &IpAddr| {
-        catalog.hosts().any(|host| host.ip == *ip) || instance_at(catalog, *ip).is_some()
+    let held = |&ip: &IpAddr| {
+        catalog.contains(Term::HostAddress(ip)) || catalog.contains(Term::InstanceAddress(ip))
     };
     ip.filter(held).map_or(Target::Unknown, Target::Host)
 }
@@ -436,10 +430,10 @@ fn of_service<'a>(catalog: Catalog<'a>, labels: &[&str]) -> Target<'a> {
             return Target::Service(found);
         }
     }
-    let text = labels.join(".");
-    match catalog.names().any(|name| is_above(catalog, &text, name)) {
-        true => Target::Empty,
-        false => Target::Unknown,
+    if is_ancestor(catalog, labels) {
+        Target::Empty
+    } else {
+        Target::Unknown
     }
 }
 
@@ -456,13 +450,14 @@ fn by_port<'a>(catalog: Catalog<'a>, labels: &[&str]) -> Option<Vec<Instance<'a>
 
 /// The instances of `name`, with the tag `wanted` unless that is empty.
 fn instances<'a>(catalog: Catalog<'a>, name: &str, wanted: &str) -> Vec<Instance<'a>> {
-    let tagged = |one: &Instance<'_>| wanted.is_empty() || has_tag(one, |text| text == wanted);
+    let tagged =
+        |instance: &Instance<'_>| wanted.is_empty() || has_tag(instance, |text| text == wanted);
     catalog.candidates(name).filter(tagged).collect()
 }
 
 /// Whether `fits` accepts any lower-case spelling of one of the service's tags.
-fn has_tag(one: &Instance<'_>, fits: impl Fn(&str) -> bool) -> bool {
-    one.service().tags().any(|tag| {
+fn has_tag(instance: &Instance<'_>, fits: impl Fn(&str) -> bool) -> bool {
+    instance.service().tags().any(|tag| {
         let tag = tag.to_ascii_lowercase();
         ["=", "-", ":"]
             .iter()
@@ -470,39 +465,55 @@ fn has_tag(one: &Instance<'_>, fits: impl Fn(&str) -> bool) -> bool {
     })
 }
 
-/// Whether `text` is an ancestor of one of the DNS names of the service `name`.
-fn is_above(catalog: Catalog<'_>, text: &str, name: &str) -> bool {
-    if is_below(name, text) {
-        return catalog.instances(name).next().is_some();
-    }
+/// Whether there are names of services below `labels`.
+fn is_ancestor(catalog: Catalog<'_>, labels: &[&str]) -> bool {
     // `TAG.NAME`, with a dot in the tag.
-    if let Some(end) = strip_domain(text, name)
-        && catalog
-            .instances(name)
-            .any(|one| has_tag(&one, |tag| is_below(tag, end)))
-    {
+    let ends_tag = |begin: usize| {
+        let end = labels[..begin].join(".");
+        catalog
+            .instances(&labels[begin..].join("."))
+            .any(|instance| has_tag(&instance, |tag| is_below(tag, &end)))
+    };
+    if catalog.contains(Term::ServiceDomain(&labels.join("."))) || (1..labels.len()).any(ends_tag) {
         return true;
     }
+
     // `_NAME._TAG`, with or without a part of the name.
-    let (begin, last) = text.rsplit_once('.').unwrap_or(("", text));
-    let is_part = begin.is_empty() || is_below(name, begin);
-    match last.strip_prefix('_') {
-        Some(wanted) if is_part => catalog
+    let Some((last, rest)) = labels.split_last() else {
+        return false;
+    };
+    let Some(wanted) = last.strip_prefix('_') else {
+        return false;
+    };
+    let domain = rest.join(".");
+    let is_offered = |name: &str| {
+        catalog
             .instances(name)
-            .any(|one| wanted == TCP || has_tag(&one, |tag| tag == wanted)),
-        _ => false,
+            .any(|instance| wanted == TCP || has_tag(&instance, |tag| tag == wanted))
+    };
+    match rest {
+        [] if wanted == TCP => catalog.names().any(is_offered),
+        [] => tags_spelled(wanted).any(|tag| catalog.contains(Term::Label(&tag))),
+        _ if !catalog.contains(Term::ServiceDomain(&domain)) => false,
+        _ => catalog
+            .names()
+            .any(|name| is_below(name, &domain) && is_offered(name)),
     }
+}
+
+/// The tags for which [`has_tag`] tries the spelling `label`.
+fn tags_spelled(label: &str) -> impl Iterator<Item = String> {
+    let key = label.split('=').next().unwrap_or_default();
+    let separators = key.match_indices(['-', ':']);
+    let pairs = separators.map(|(at, _)| format!("{}={}", &label[..at], &label[at + 1..]));
+    pairs.chain([label.to_owned()])
 }
 
 /// Whether `name` ends with `.` and `end`, ignoring case.
 fn is_below(name: &str, end: &str) -> bool {
-    strip_domain(name, end).is_some()
-}
-
-/// Strips `.` and `end` from the end of `name`, ignoring case.
-fn strip_domain<'a>(name: &'a str, end: &str) -> Option<&'a str> {
-    let dot = name.len().checked_sub(end.len())?.checked_sub(1)?;
-    let (begin, rest) = (name.get(..dot)?, name.get(dot..)?);
-    let rest = rest.strip_prefix('.')?;
-    (rest.eq_ignore_ascii_case(end) && !begin.is_empty()).then_some(begin)
+    let begin = name.len().checked_sub(end.len());
+    let parts = begin.and_then(|begin| name.split_at_checked(begin));
+    parts.is_some_and(|(begin, rest)| {
+        begin.len() > 1 && begin.ends_with('.') && rest.eq_ignore_ascii_case(end)
+    })
 }

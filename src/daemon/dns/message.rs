@@ -173,7 +173,7 @@ fn record(owner: &DnsName, ttl: Ttl, data: Rdata) -> Record<&DnsName, Rdata> {
 }
 
 fn rdata((zone, serial): (&Zone, u32), data: &Data) -> Option<Rdata> {
-    Some(match data {
+    let rdata: Rdata = match data {
         Data::Address(ip) => address(*ip),
         Data::Service {
             priority,
@@ -193,7 +193,8 @@ fn rdata((zone, serial): (&Zone, u32), data: &Data) -> Option<Rdata> {
             let text = |bytes: &[u8]| CharStr::from_octets(bytes.to_vec()).ok();
             Hinfo::new(text(MINIMAL_ANY)?, text(b"")?).into()
         }
-    })
+    };
+    Some(rdata)
 }
 
 fn address(ip: IpAddr) -> Rdata {

@@ -74,7 +74,7 @@ fn edns(message: &Message<[u8]>) -> Result<Option<Edns>, ParseError> {
     if count == 0 {
         return Ok(None);
     }
-    let opt = message.opt().filter(|_| count == 1);
+    let opt = if count == 1 { message.opt() } else { None };
     let opt = opt.ok_or_else(|| ParseError::form_error("no or several readable OPT records"))?;
     Ok(Some(Edns {
         version: opt.version(),

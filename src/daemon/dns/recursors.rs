@@ -24,10 +24,10 @@ use self::failover::{DEADLINE, Failover};
 use self::lookups::{Lookups, Ticket};
 use super::answer::{Draft, Need};
 use super::upstream::{Query, Response};
-use crate::daemon::descriptors;
-use crate::daemon::telemetry::Metrics;
-use crate::daemon::telemetry::counters::RecursorOutcome;
-use crate::daemon::throttle::Throttle;
+use crate::daemon::logging::throttle::Throttle;
+use crate::daemon::os::descriptors;
+use crate::telemetry::Metrics;
+use crate::telemetry::counters::RecursorOutcome;
 
 /// Maximum running lookups in each budget.
 const LOOKUPS_MAX: usize = 256;
@@ -99,7 +99,9 @@ impl Recursors {
             self.note_overload();
             return None;
         };
-        let tickets = queries.iter().filter_map(|it| budget.lookups.join(it));
+        let tickets = queries
+            .iter()
+            .filter_map(|query| budget.lookups.join(query));
         let tickets: Vec<_> = tickets.collect();
         if tickets.len() < queries.len() {
             self.note_overload();
@@ -136,7 +138,8 @@ impl Waiting {
         }
 
         let mut has_ipv4 = false;
-        if let Some(ticket) = ipv4_query.filter(|_| received.is_empty())
+        if let Some(ticket) = ipv4_query
+            && received.is_empty()
             && let Ok(Some(response)) = timeout_at(self.deadline, ticket.response()).await
         {
             has_ipv4 = response

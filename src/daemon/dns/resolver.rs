@@ -8,11 +8,10 @@ use rand::SeedableRng;
 use rand::rngs::Xoshiro256PlusPlus;
 use rand::seq::SliceRandom;
 
-use super::cluster_label;
 use super::context::Context;
 use super::lookup::{Data, Demoted, Entry, Found, look_up};
-use super::zone::{DnsName, Zone};
-use crate::daemon::catalog::Catalog;
+use super::zone::{DnsName, Zone, cluster_label};
+use crate::daemon::services::cluster_catalog::Catalog;
 
 /// Maximum length of a chain of aliases within the zone.
 const CHAIN_MAX: usize = 8;
@@ -187,9 +186,9 @@ impl Resolver<'_> {
         let found = self.resolve(name, kind);
         self.chain.pop();
         self.met_isolation |= found == Found::Isolated;
-        Some(match found {
-            Found::Data(records) => records,
-            _ => Vec::new(),
-        })
+        match found {
+            Found::Data(records) => Some(records),
+            _ => Some(Vec::new()),
+        }
     }
 }

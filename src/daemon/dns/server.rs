@@ -1,5 +1,9 @@
 //! Serves DNS over UDP and TCP, on one port for each address.
 
+mod datagrams;
+pub(super) mod responder;
+pub(super) mod unresolved;
+
 use std::collections::VecDeque;
 use std::io;
 use std::net::SocketAddr;
@@ -13,13 +17,13 @@ use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{sleep, timeout};
 
+use self::datagrams::Datagrams;
+use self::responder::{Options, Responder, Served, Step};
 use super::context::{Client, Transport};
-use super::datagrams::Datagrams;
 use super::framing;
-use super::responder::{Options, Responder, Served, Step};
-use crate::daemon::descriptors;
-use crate::daemon::listen::Endpoint;
-use crate::daemon::mutex::locked;
+use crate::daemon::os::descriptors;
+use crate::daemon::os::listen::Endpoint;
+use crate::util::mutex::locked;
 
 /// Maximum TCP connections on all addresses. Beyond this, the oldest is closed.
 const STREAMS_MAX: usize = 128;
@@ -31,10 +35,10 @@ const PORT_TRIES: usize = 64;
 const ERROR_PAUSE: Duration = Duration::from_millis(10);
 
 /// Both sockets, on the same port.
-pub(in crate::daemon) struct Sockets {
+pub(crate) struct Sockets {
     udp: Datagrams,
     tcp: TcpListener,
-    pub(in crate::daemon) address: SocketAddr,
+    pub(crate) address: SocketAddr,
 }
 
 /// The open connections, oldest first.
@@ -42,7 +46,7 @@ type Streams = Arc<Mutex<VecDeque<AbortHandle>>>;
 
 impl Sockets {
     /// Binds both. Port 0 takes any port that is free for both.
-    pub(in crate::daemon) fn bind(endpoint: Endpoint) -> io::Result<Self> {
+    pub(crate) fn bind(endpoint: Endpoint) -> io::Result<Self> {
         let tries = if endpoint.address.port() == 0 {
             PORT_TRIES
         } else {
@@ -70,7 +74,7 @@ fn bind_pair(endpoint: Endpoint) -> io::Result<Sockets> {
 }
 
 /// Serves queries until the future is dropped. All addresses share the limits.
-pub(in crate::daemon) async fn serve(
+pub(crate) async fn serve(
     mut sockets: UnboundedReceiver<Sockets>,
     served: Served,
     options: Options,

@@ -2,6 +2,7 @@
 
 mod aliases;
 mod consul_service;
+mod cost;
 mod mock;
 mod recursors;
 mod serving;
@@ -19,11 +20,13 @@ use domain::rdata::{A, Aaaa, AllRecordData, Ns, Soa, Srv};
 use super::answer::{DATAGRAM_BYTES_MAX, STREAM_BYTES_MAX, answer};
 use super::context::{Client, Context, Transport};
 use super::zone::Zone;
-use crate::daemon::catalog::tests::{LONG_NAME, give_long_name, isolate, offering, service};
-use crate::daemon::catalog::{Catalog, View};
-use crate::daemon::telemetry::counters::DnsOutcome;
+use crate::daemon::services::cluster_catalog::tests::{
+    LONG_NAME, give_long_name, isolate, offering, service,
+};
+use crate::daemon::services::cluster_catalog::{Catalog, View};
 use crate::member::{Health, ServiceInstance, ServiceSet, Status, Tags, initial_metadata};
 use crate::node::{Readiness, Snapshot};
+use crate::telemetry::counters::DnsOutcome;
 
 /// A client outside the network of the members.
 const UDP: Client = Client {

@@ -71,7 +71,8 @@ impl Query {
 
     pub(super) fn encode(&self, id: u16) -> Option<Vec<u8>> {
         let mut builder = MessageBuilder::new_vec().question();
-        let (header, [rd, ad, cd]) = (builder.header_mut(), self.flags);
+        let header = builder.header_mut();
+        let [rd, ad, cd] = self.flags;
         header.set_id(id);
         header.set_rd(rd);
         header.set_ad(ad);
@@ -102,7 +103,8 @@ impl Query {
             return Some(Err(header.rcode().into()));
         }
         // The name is compared as bytes, because `relay` overwrites it in place.
-        let (name, question) = (self.name.as_slice(), message.sole_question().ok()?);
+        let name = self.name.as_slice();
+        let question = message.sole_question().ok()?;
         let echoed = bytes.get(HEADER_BYTES..HEADER_BYTES + name.len())?;
         if !echoed.eq_ignore_ascii_case(name)
             || (question.qtype(), question.qclass()) != (self.kind, self.class)
@@ -110,13 +112,14 @@ impl Query {
         {
             return None;
         }
-        Some(match message.opt_rcode() {
+        let response = match message.opt_rcode() {
             OptRcode::NOERROR | OptRcode::NXDOMAIN => Ok(Response {
                 query: self.clone(),
                 message,
             }),
             code => Err(code),
-        })
+        };
+        Some(response)
     }
 }
 
@@ -132,7 +135,8 @@ impl Response {
     /// Follows the queried name to its addresses. Unrelated records are ignored.
     pub(super) fn addresses(&self) -> Option<Addresses> {
         let answers = self.message.answer().ok()?;
-        let (mut aliases, mut ttl) = (Vec::<DnsName>::new(), Ttl::MAX);
+        let mut aliases = Vec::<DnsName>::new();
+        let mut ttl = Ttl::MAX;
         while let Some(alias) = answers
             .limit_to_in::<Cname<_>>()
             .map_while(Result::ok)
@@ -144,7 +148,8 @@ impl Response {
             ttl = ttl.min(alias.ttl());
             aliases.push(alias.data().cname().to_vec());
         }
-        let (owner, mut ips) = (aliases.last().unwrap_or(&self.query.name), Vec::new());
+        let owner = aliases.last().unwrap_or(&self.query.name);
+        let mut ips = Vec::new();
         for record in answers.map_while(Result::ok) {
             if (record.rtype(), record.class()) != (self.query.kind, Class::IN)
                 || record.owner() != *owner
@@ -188,7 +193,8 @@ impl Response {
     /// the recursor's OPT record, and omits the additional section unless all of that fits.
     fn prefix(&self, room: usize) -> Option<([u16; 3], usize)> {
         let mut section = self.message.answer().ok()?;
-        let (mut counts, mut end) = ([0; 3], section.pos());
+        let mut counts = [0; 3];
+        let mut end = section.pos();
         for number in 0..counts.len() {
             let before = (counts, end);
             while let Some(record) = section.next() {

@@ -1,5 +1,8 @@
 //! The DNS zone and the names in it.
 
+pub(super) mod cluster_label;
+pub(super) mod reverse;
+
 use std::fmt;
 use std::net::IpAddr;
 use std::str::FromStr;
@@ -141,7 +144,8 @@ impl Zone {
 
     /// Inserts `label` before the zone in `name`, which is in the zone. `None` if the result is too long.
     pub(super) fn insert_label(&self, name: &DnsName, label: &str) -> Option<DnsName> {
-        let (name, zone) = (name.as_slice(), self.name.as_slice());
+        let name = name.as_slice();
+        let zone = self.name.as_slice();
         let relative = &name[..name.len().checked_sub(zone.len())?];
         let length = [u8::try_from(label.len()).ok()?];
         Name::from_octets([relative, &length, label.as_bytes(), zone].concat()).ok()

@@ -5,9 +5,10 @@ use std::time::{Duration, SystemTime};
 use tokio::sync::watch;
 
 use super::failure::{Failure, Retry};
-use super::program::{self, Capture};
-use super::{Action, Call, Calls, NextCall, Settled, SigningKeys, Target, native, serf, webhook};
+use super::program::Capture;
+use super::{SigningKeys, native, program, serf, webhook};
 use crate::node::Node;
+use crate::store::outbox::{Action, Call, Calls, NextCall, Settled, Target};
 
 /// Delay before retrying after a store error.
 const STORE_PAUSE: Duration = Duration::from_secs(1);

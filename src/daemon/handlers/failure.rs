@@ -8,13 +8,13 @@ pub(super) const EXCERPT_BYTES_MAX: usize = 1024;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Failure {
     /// One line for the log and the outbox listing.
-    pub(super) error: String,
+    pub(crate) error: String,
     pub(super) retry: Retry,
 }
 
 /// When a failed delivery may be retried.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Retry {
+pub(crate) enum Retry {
     /// After the usual exponential backoff.
     Backoff,
     /// The receiver asked for no requests during this time.

@@ -12,7 +12,7 @@ use tokio::task::JoinSet;
 use tracing::Level;
 
 use super::failure::{EXCERPT_BYTES_MAX, with_excerpt};
-use crate::daemon::subprocess::Child;
+use crate::daemon::os::subprocess::Child;
 
 /// How long to wait for the rest of a handler's output after it has exited. Its background jobs can
 /// keep the pipe open indefinitely.

@@ -10,10 +10,11 @@ use base64::prelude::BASE64_STANDARD as BASE64;
 use serde_json::json;
 use tokio::task::JoinSet;
 
-use super::program::{self, Capture};
-use super::{Action, QUERY_KIND, Subject, Target, native, serf};
+use super::program::Capture;
+use super::{native, program, serf};
 use crate::member::QUERY_BYTES_MAX;
 use crate::node::{IncomingQuery, Node, Responder};
+use crate::store::outbox::{Action, QUERY_KIND, Subject, Target};
 
 /// Maximum queries whose handlers are running. Further queries fail immediately.
 const RUNNING_MAX: usize = 32;
@@ -56,7 +57,7 @@ async fn serve(mut responder: Responder, node: Node, targets: Targets) {
         let subject = Subject {
             kind: QUERY_KIND,
             name: query.name(),
-            tags: tags.as_ref(),
+            tags: tags.as_ref().map(|tags| tags as _),
         };
         let matching: Vec<_> = targets
             .load()
@@ -79,7 +80,8 @@ async fn serve(mut responder: Responder, node: Node, targets: Targets) {
 /// Runs every handler in order and sends the first response, as Serf does.
 async fn answer(query: IncomingQuery, handlers: Vec<Target>, node: Node) {
     let body = body(&query, &node);
-    let (mut unanswered, mut first_error) = (Some(query), None);
+    let mut unanswered = Some(query);
+    let mut first_error = None;
     for handler in &handlers {
         match run(handler, &body, &node).await {
             Ok(Some(response)) => {

@@ -6,11 +6,12 @@ use std::time::SystemTime;
 
 use tokio::task::JoinSet;
 
+use super::SigningKeys;
 use super::delivery::{await_due, deliver};
 use super::queries::QueryHandlers;
-use super::serf::queue::SerfQueue;
-use super::{Calls, Outbox, SigningKeys, Target};
+use super::serf_queue::SerfQueue;
 use crate::node::Node;
+use crate::store::outbox::{Calls, Outbox, Target};
 
 /// A handler or webhook with all its settings.
 #[derive(Clone, Debug, PartialEq)]
@@ -57,8 +58,8 @@ struct Agent {
 
 impl Callers {
     /// Starts a task for each target.
-    #[must_use]
-    pub fn start(targets: &[Target], calls: Arc<dyn Calls>) -> Self {
+    #[cfg(test)]
+    fn start(targets: &[Target], calls: Arc<dyn Calls>) -> Self {
         let mut callers = Callers {
             calls,
             agent: None,
@@ -86,7 +87,8 @@ impl Callers {
 
     /// Replaces the set of targets. Unchanged targets are not interrupted. A changed target's task
     /// is restarted and repeats any delivery that was in progress.
-    pub fn serve(&mut self, targets: &[Target]) {
+    #[cfg(test)]
+    fn serve(&mut self, targets: &[Target]) {
         self.replace(&Vec::from_iter(
             targets.iter().cloned().map(Recipient::from),
         ));
@@ -95,8 +97,8 @@ impl Callers {
     /// See [`Self::serve`].
     pub(crate) fn replace(&mut self, recipients: &[Recipient]) {
         let has_queue = self.agent.is_some();
-        let (serf, others): (Vec<_>, Vec<_>) =
-            (recipients.iter().cloned()).partition(|it| has_queue && it.target.is_serf());
+        let (serf, others): (Vec<_>, Vec<_>) = (recipients.iter().cloned())
+            .partition(|recipient| has_queue && recipient.target.is_serf());
         if let Some(agent) = &mut self.agent {
             agent.queries.replace(&Recipient::targets(recipients));
             agent.serve_serf(Recipient::targets(&serf));
@@ -128,11 +130,14 @@ impl Agent {
 
 impl Recipient {
     pub(crate) fn targets(all: &[Recipient]) -> Vec<Target> {
-        all.iter().map(|it| it.target.clone()).collect()
+        all.iter()
+            .map(|recipient| recipient.target.clone())
+            .collect()
     }
 
     async fn serve(self, calls: Arc<dyn Calls>, outbox: Option<Arc<dyn Outbox>>) {
-        let (name, mut changed) = (&self.target.name, calls.calls_changed());
+        let name = &self.target.name;
+        let mut changed = calls.calls_changed();
         loop {
             changed.mark_unchanged();
             let now = SystemTime::now();
@@ -159,10 +164,10 @@ mod tests {
 
     use tokio::sync::{oneshot, watch};
 
-    use super::super::{
+    use super::*;
+    use crate::store::outbox::{
         Action, Call, CallCursor, CallView, Filter, NextCall, Redriven, Settled, TIMEOUT_DEFAULT,
     };
-    use super::*;
 
     /// An in-memory outbox that records the result of each attempt.
     struct Memory {

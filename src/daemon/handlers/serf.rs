@@ -6,8 +6,7 @@
 //! The agent logs the last 8 KiB of such a handler's output at `debug` level, or the last 1 KiB as a
 //! warning after a failure.
 
-mod members;
-pub(super) mod queue;
+pub(super) mod members;
 mod reported;
 
 use std::path::Path;
@@ -16,10 +15,11 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD as BASE64;
 use serde::Deserialize;
 
-use self::members::{Batch, Member};
+use self::members::Batch;
+use self::reported::Member;
 use super::program::Input;
-use super::{Action, Target};
 use crate::node::Node;
+use crate::store::outbox::{Action, Target};
 
 /// The start of the name of a handler that was given without one.
 pub(crate) const NAME_PREFIX: &str = "serf-";

@@ -10,8 +10,7 @@ use base64::prelude::{BASE64_STANDARD, BASE64_STANDARD_NO_PAD};
 use ring::hmac;
 use zeroize::Zeroizing;
 
-use crate::daemon::credentials::CredentialError;
-use crate::daemon::credentials::file::{self, Access};
+use crate::system::secret_file::{self, Access, CredentialError};
 
 /// The headers of a signed request.
 pub(crate) const SIGNATURE_HEADERS: [&str; 3] =
@@ -91,9 +90,9 @@ impl SigningKeys {
 }
 
 fn read_keys(path: &Path) -> Result<Vec<SigningKey>, CredentialError> {
-    let bytes = file::read(path, Access::Owner, FILE_BYTES_MAX)?;
+    let text = secret_file::read_text(path, Access::Owner, FILE_BYTES_MAX)?;
     let mut keys = Vec::new();
-    for (number, line) in (1..).zip(String::from_utf8_lossy(&bytes).lines().map(str::trim)) {
+    for (number, line) in (1..).zip(text.lines().map(str::trim)) {
         if !line.is_empty() && !line.starts_with('#') {
             let key = SigningKey::from_str(line);
             keys.push(key.map_err(|problem| CredentialError::new(path, problem).at(number))?);

@@ -7,13 +7,14 @@ use hyper::header::{DATE, HeaderName, HeaderValue, LOCATION, RETRY_AFTER};
 use hyper::{HeaderMap, Method, StatusCode};
 
 use super::failure::{EXCERPT_BYTES_MAX, Failure, Retry, with_excerpt};
-use super::target::origin_of;
-use super::{Call, SIGNATURE_HEADERS, SigningKeys};
-use crate::connector::request::{self, Response};
+use super::{SIGNATURE_HEADERS, SigningKeys};
+use crate::connector::request::Response;
 use crate::connector::tls::Tls;
 use crate::connector::url::Url;
-use crate::connector::within;
+use crate::connector::{request, within};
 use crate::daemon::credentials::redact::Echoes;
+use crate::store::outbox::Call;
+use crate::store::outbox::target::origin_of;
 
 const USER_AGENT: &str = concat!("rumord/", env!("CARGO_PKG_VERSION"));
 /// Upper bound for `Retry-After`, so that one wrong response cannot stop a webhook for days.
@@ -21,11 +22,11 @@ const RETRY_AFTER_MAX: Duration = Duration::from_secs(3600);
 
 /// One delivery attempt.
 pub(super) struct Request {
-    pub(super) url: String,
-    pub(super) headers: BTreeMap<String, String>,
-    pub(super) keys: Option<SigningKeys>,
+    pub(crate) url: String,
+    pub(crate) headers: BTreeMap<String, String>,
+    pub(crate) keys: Option<SigningKeys>,
     pub(super) call: Call,
-    pub(super) timeout: Duration,
+    pub(crate) timeout: Duration,
 }
 
 impl Request {

@@ -1,5 +1,7 @@
 //! Access rules that follow from the listen address and the security settings.
 
+pub(crate) mod anonymous;
+
 use std::net::{IpAddr, SocketAddr};
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -68,17 +70,25 @@ impl Hosts {
 /// request without it, such as an HTTP/1.0 health check, is safe.
 pub(crate) fn names_only(request: &Request, is_allowed: impl Fn(&str) -> bool) -> bool {
     let named = request.headers().get_all(header::HOST).iter();
-    let target = request.uri().authority().map(|it| Some(it.as_str()));
+    let target = request
+        .uri()
+        .authority()
+        .map(|authority| Some(authority.as_str()));
     let mut hosts = named.map(|host| host.to_str().ok()).chain(target);
-    hosts.all(|host| host.and_then(bare_host).is_some_and(|it| is_allowed(&it)))
+    hosts.all(|host| {
+        host.and_then(bare_host)
+            .is_some_and(|host| is_allowed(&host))
+    })
 }
 
 /// The host of `HOST[:PORT]`, in lower case and without brackets.
 pub(crate) fn bare_host(text: &str) -> Option<String> {
     let authority = text.parse::<Authority>().ok();
-    let authority = authority.filter(|it| !it.as_str().contains('@'))?;
+    let authority = authority.filter(|authority| !authority.as_str().contains('@'))?;
     let name = authority.host();
-    let bare = name.strip_prefix('[').and_then(|it| it.strip_suffix(']'));
+    let bare = name
+        .strip_prefix('[')
+        .and_then(|rest| rest.strip_suffix(']'));
     Some(bare.unwrap_or(name).to_ascii_lowercase())
 }
 

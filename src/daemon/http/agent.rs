@@ -6,13 +6,13 @@ use std::sync::Arc;
 use axum::extract::FromRef;
 use tokio::sync::{RwLock, mpsc, oneshot, watch};
 
-use super::anonymous::Rules;
+use super::access::anonymous::Rules;
 use super::state::{App, ConfigState, Writes};
 use crate::api;
 use crate::daemon::credentials::Credentials;
-use crate::daemon::history::History;
+use crate::daemon::diagnostics::history::History;
 use crate::daemon::locks::Gateway;
-use crate::daemon::registry::Registry;
+use crate::daemon::services::local_registry::Registry;
 use crate::node::LeaveReport;
 
 /// The way to the lock group, if this server has one.

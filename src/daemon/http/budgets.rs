@@ -1,5 +1,8 @@
 //! The budgets that all requests share: request bytes, response bytes and blocked requests.
 
+pub(super) mod held;
+pub(crate) mod work;
+
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -7,9 +10,9 @@ use std::time::Duration;
 use axum::http::StatusCode;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use super::problem::Problem;
-use crate::daemon::telemetry::Metrics;
-use crate::daemon::telemetry::counters::Refusal;
+use super::error::ApiError;
+use crate::telemetry::Metrics;
+use crate::telemetry::counters::Refusal;
 
 /// The longest wait for a permit.
 const QUEUE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -67,8 +70,9 @@ impl Limit {
 
     /// Like [`try_take`](Self::try_take), for a use that may last minutes.
     pub(crate) fn try_hold(&self, amount: usize) -> Option<Permit> {
-        self.try_take(amount)
-            .filter(|_| self.free.available_permits() >= self.reserve)
+        let permit = self.try_take(amount)?;
+        let leaves_reserve = self.free.available_permits() >= self.reserve;
+        leaves_reserve.then_some(permit)
     }
 
     /// Takes `amount`, in order of arrival.
@@ -103,12 +107,12 @@ impl Budgets {
     }
 
     /// Takes one permit for a long use, or refuses at once.
-    pub(crate) fn hold(&self, limit: &Limit) -> Result<Permit, Problem> {
+    pub(crate) fn hold(&self, limit: &Limit) -> Result<Permit, ApiError> {
         limit.try_hold(1).ok_or_else(|| self.refuse(limit.shortage))
     }
 
     /// Takes `amount`, in order of arrival and within [`QUEUE_TIMEOUT`].
-    pub(crate) async fn wait(&self, limit: &Limit, amount: usize) -> Result<Permit, Problem> {
+    pub(crate) async fn wait(&self, limit: &Limit, amount: usize) -> Result<Permit, ApiError> {
         match limit.try_take(amount) {
             Some(permit) => Ok(permit),
             None => self.queue(limit.shortage, limit.acquire(amount)).await,
@@ -120,7 +124,7 @@ impl Budgets {
         &self,
         shortage: Shortage,
         turn: impl Future<Output = T>,
-    ) -> Result<T, Problem> {
+    ) -> Result<T, ApiError> {
         self.note(shortage);
         let _blocked = self
             .blocked
@@ -131,10 +135,10 @@ impl Budgets {
     }
 
     /// Counts and describes a refusal.
-    pub(crate) fn refuse(&self, shortage @ Shortage(reason, detail): Shortage) -> Problem {
+    pub(crate) fn refuse(&self, shortage @ Shortage(reason, detail): Shortage) -> ApiError {
         self.note(shortage);
         self.metrics.counter(reason).increment(1);
-        Problem::new(StatusCode::SERVICE_UNAVAILABLE, detail).with_retry_after(1)
+        ApiError::new(StatusCode::SERVICE_UNAVAILABLE, detail).with_retry_after(1)
     }
 
     fn note(&self, Shortage(reason, _): Shortage) {

@@ -1,6 +1,8 @@
 //! Waits on behalf of a client. A wait ends when the server stops, the client closes its side of
 //! the connection, or its token is revoked. Nothing else that a request does is interrupted.
 
+pub(crate) mod blocking;
+
 use std::convert::Infallible;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -9,7 +11,7 @@ use axum::extract::{FromRef, FromRequestParts};
 use axum::http::request::Parts;
 use tokio::sync::watch;
 
-use super::problem::Problem;
+use super::error::ApiError;
 use super::state::App;
 
 /// A request extension that becomes true when the client has closed its sending side.
@@ -20,7 +22,7 @@ pub(crate) struct Hangup(pub(crate) watch::Receiver<bool>);
 #[derive(Clone)]
 pub(crate) struct Revocation(pub(crate) Arc<dyn Fn() -> Revoked + Send + Sync>);
 
-type Revoked = Pin<Box<dyn Future<Output = Problem> + Send>>;
+type Revoked = Pin<Box<dyn Future<Output = ApiError> + Send>>;
 
 /// The client of one request.
 pub(crate) struct Caller {
@@ -49,7 +51,7 @@ impl Caller {
     pub(crate) fn block<T>(
         &self,
         wait: impl Future<Output = T>,
-    ) -> impl Future<Output = Result<Option<T>, Problem>> {
+    ) -> impl Future<Output = Result<Option<T>, ApiError>> {
         // An `async fn` would reserve room for `wait` twice, in every request.
         let wait = Box::pin(wait);
         async move {
@@ -63,16 +65,21 @@ impl Caller {
     }
 
     /// Completes when the request must stop waiting.
-    pub(crate) async fn interrupted(&self) -> Result<(), Problem> {
+    pub(crate) async fn interrupted(&self) -> Result<(), ApiError> {
         let revoked = async { Some(self.revocation.as_ref()?.0().await) };
         let hung_up = async {
             // An error means that the connection has ended.
-            let _ = self.hangup.clone()?.0.wait_for(|&it| it).await;
+            let _ = self
+                .hangup
+                .clone()?
+                .0
+                .wait_for(|&has_hung_up| has_hung_up)
+                .await;
             Some(())
         };
         tokio::select! {
             biased;
-            Some(problem) = revoked => Err(problem),
+            Some(error) = revoked => Err(error),
             Some(()) = hung_up => Ok(()),
             () = self.app.stopping() => Ok(()),
         }

@@ -1,6 +1,6 @@
 //! Checks that run before the handlers.
 
-pub(super) mod auth;
-pub(super) mod guard;
-pub(super) mod idempotency;
-pub(super) mod scope;
+mod auth;
+pub(crate) mod guard;
+pub(crate) mod idempotency;
+pub(crate) mod scope;

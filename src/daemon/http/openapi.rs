@@ -4,13 +4,13 @@
 //! the descriptions. Each handler has a `_doc` function beside it that returns its [`Operation`].
 
 mod components;
-pub(super) mod headers;
+pub(crate) mod headers;
 mod operation;
 
 use serde_json::{Value, json};
 
 use self::components::Components;
-pub(super) use self::operation::{Operation, integer, string, strings};
+pub(crate) use self::operation::{Operation, integer, string, strings};
 
 /// A sample response for each operation id. The contract test validates them.
 const EXAMPLES: &str = include_str!("openapi/examples.json");
@@ -48,7 +48,7 @@ const IDEMPOTENCY_KEY: &str = "Makes the request safe to retry. The key has 1-25
                                gets 429.";
 
 /// Builds the document from each route's method, path and operation.
-pub(super) fn document(
+pub(crate) fn document(
     routes: impl Iterator<Item = (&'static str, &'static str, Operation)>,
 ) -> serde_json::Result<Value> {
     let examples: Value = serde_json::from_str(EXAMPLES)?;

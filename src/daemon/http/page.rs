@@ -8,9 +8,9 @@ use axum::extract::rejection::PathRejection;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 
+use super::error::ApiError;
 use super::extract::etag::is_not_modified;
 use super::extract::path::path_text;
-use super::problem::Problem;
 use crate::daemon::http::openapi::{Operation, headers, string};
 use crate::member::keyed_hash;
 
@@ -31,8 +31,8 @@ pub(super) struct Asset {
     /// Its name below `/page/`; empty for the page itself.
     pub(super) file: &'static str,
     /// Its media type.
-    pub(super) kind: &'static str,
-    pub(super) text: &'static str,
+    pub(crate) kind: &'static str,
+    pub(crate) text: &'static str,
 }
 
 /// Lists files of the folder `page`, with their media types.
@@ -83,7 +83,6 @@ pub(super) const ASSETS: &[Asset] = assets! {
     "panel.js": SCRIPT,
     "picture.js": SCRIPT,
     "problems.js": SCRIPT,
-    "reasons.js": SCRIPT,
     "ring.js": SCRIPT,
     "roster.js": SCRIPT,
     "route.js": SCRIPT,
@@ -95,7 +94,7 @@ pub(super) const ASSETS: &[Asset] = assets! {
 };
 
 /// The page.
-pub(super) async fn index(headers: HeaderMap) -> Response {
+pub(crate) async fn index(headers: HeaderMap) -> Response {
     answer(INDEX, &headers)
 }
 
@@ -118,7 +117,7 @@ pub(crate) fn index_doc() -> Operation {
 pub(super) async fn file(
     path: Result<Path<String>, PathRejection>,
     headers: HeaderMap,
-) -> Result<Response, Problem> {
+) -> Result<Response, ApiError> {
     let name = path_text(path)?;
     let asset = ASSETS.iter().find(|asset| asset.file == name);
     let asset = asset.ok_or_else(|| unknown(&name))?;
@@ -142,11 +141,11 @@ pub(crate) fn file_doc() -> Operation {
         .error(404, "There is no such file.")
 }
 
-fn unknown(name: &str) -> Problem {
+fn unknown(name: &str) -> ApiError {
     let files: Vec<_> = ASSETS.iter().map(|asset| asset.file).collect();
     let files = files.join(", ");
     let detail = format!("unknown file {name:?}; the page consists of {files}");
-    Problem::new(StatusCode::NOT_FOUND, detail)
+    ApiError::new(StatusCode::NOT_FOUND, detail)
 }
 
 /// Responds with the file or 304. Browsers must revalidate, so they never mix two versions.

@@ -7,6 +7,7 @@
 
 mod buffer;
 mod output;
+pub(crate) mod response_cache;
 
 use std::io;
 use std::pin::Pin;
@@ -23,9 +24,9 @@ use tokio::sync::mpsc;
 pub(crate) use self::buffer::{Buffer, SMALL_BYTES};
 use self::buffer::{Draft, Pieces};
 pub(crate) use self::output::Output;
-use super::budgets::{Budgets, Limit, NO_RESPONSE_MEMORY, Permit};
-use super::problem::Problem;
-use super::work::{self, Cause, Lane, Meter, Workers};
+use super::budgets::work::{Cause, Lane, Meter, Workers};
+use super::budgets::{Budgets, Limit, NO_RESPONSE_MEMORY, Permit, work};
+use super::error::ApiError;
 
 /// The processor time for a response that is too large to buffer.
 const OVERSIZED_SLICE: Duration = Duration::from_secs(30);
@@ -36,7 +37,7 @@ const SENDERS_MAX: usize = 128;
 const OVERSIZED_MAX: usize = 4;
 
 /// A function that writes a response. It may run several times, on any thread.
-pub(crate) type Render<T> = Arc<dyn Fn(&mut Output<'_>) -> Result<T, Problem> + Send + Sync>;
+pub(crate) type Render<T> = Arc<dyn Fn(&mut Output<'_>) -> Result<T, ApiError> + Send + Sync>;
 
 /// The outcome of rendering.
 #[derive(Clone)]
@@ -69,8 +70,8 @@ impl Renderer {
     pub(crate) async fn json(
         &self,
         lane: Lane,
-        render: impl Fn(&mut Output<'_>) -> Result<(), Problem> + Send + Sync + 'static,
-    ) -> Result<Response, Problem> {
+        render: impl Fn(&mut Output<'_>) -> Result<(), ApiError> + Send + Sync + 'static,
+    ) -> Result<Response, ApiError> {
         let render: Render<()> = Arc::new(render);
         let ((), content) = self.render(lane, Cause::Request, &render).await?;
         self.respond(content, &render).await
@@ -82,10 +83,11 @@ impl Renderer {
         lane: Lane,
         cause: Cause,
         render: &Render<T>,
-    ) -> Result<(T, Content), Problem> {
+    ) -> Result<(T, Content), ApiError> {
         let mut reserved: Option<Permit> = None;
         loop {
-            let (render, budgets) = (Arc::clone(render), Arc::clone(&self.budgets));
+            let render = Arc::clone(render);
+            let budgets = Arc::clone(&self.budgets);
             let prepaid = reserved.as_ref().map_or(0, Permit::num_permits);
             let job = move |meter: &Meter| {
                 let mut draft = Draft::new(&budgets.responses, prepaid);
@@ -122,7 +124,8 @@ impl Renderer {
                 len <= HASHED_BYTES_MAX
             };
             let (value, hash) = Output::fill(meter, &mut measure, &*render)?;
-            Ok((value, hash.filter(|_| len <= HASHED_BYTES_MAX)))
+            let is_complete = len <= HASHED_BYTES_MAX;
+            Ok((value, if is_complete { hash } else { None }))
         };
         let (value, hash) = self.workers.run(lane, cause, job).await.ok()?;
         Some((value, hash?))
@@ -133,7 +136,7 @@ impl Renderer {
         &self,
         content: Content,
         render: &Render<T>,
-    ) -> Result<Response, Problem> {
+    ) -> Result<Response, ApiError> {
         let json = HeaderValue::from_static("application/json");
         let kind = [(header::CONTENT_TYPE, json)];
         let Content::Buffered(buffer) = content else {
@@ -149,7 +152,7 @@ impl Renderer {
         Ok((kind, length, body).into_response())
     }
 
-    async fn stream<T: 'static>(&self, render: Render<T>) -> Result<Body, Problem> {
+    async fn stream<T: 'static>(&self, render: Render<T>) -> Result<Body, ApiError> {
         let permit = self.budgets.wait(&self.oversized, 1).await?;
         let (sender, mut rest) = mpsc::channel(1);
         tokio::task::spawn_blocking(move || {
@@ -169,7 +172,7 @@ impl Renderer {
 struct Streamed {
     first: Option<Bytes>,
     /// `Ok(None)` marks the end.
-    rest: mpsc::Receiver<Result<Option<Bytes>, Problem>>,
+    rest: mpsc::Receiver<Result<Option<Bytes>, ApiError>>,
 }
 
 impl Stream for Streamed {

@@ -1,13 +1,13 @@
 //! An entry in the route table, from which both the router and the OpenAPI document are built.
 
-use axum::Extension;
 use axum::extract::DefaultBodyLimit;
 use axum::handler::Handler;
 use axum::middleware::from_fn_with_state;
-use axum::routing::{self, MethodRouter};
+use axum::routing::MethodRouter;
+use axum::{Extension, routing};
 
+use super::access::anonymous::Restriction;
 use super::agent::Agent;
-use super::anonymous::Restriction;
 use super::budgets::Limit;
 use super::extract::body::BODY_BYTES_MAX;
 use super::middleware::guard::admit_write;
@@ -22,8 +22,8 @@ pub(crate) struct Route {
     pub(crate) method: &'static str,
     pub(crate) path: &'static str,
     /// `None` only for a read that never needs credentials.
-    pub(super) scope: Option<Scope>,
-    pub(super) restriction: Option<Restriction>,
+    pub(crate) scope: Option<Scope>,
+    pub(crate) restriction: Option<Restriction>,
     token_in_query: bool,
     handler: MethodRouter<Agent>,
     doc: fn() -> Operation,
@@ -57,7 +57,7 @@ impl Route {
         Route::new(Scope::Read, "get", path, routing::get(handler), doc)
     }
 
-    pub(super) fn new(
+    pub(crate) fn new(
         scope: Scope,
         method: &'static str,
         path: &'static str,
@@ -128,7 +128,10 @@ impl Route {
             HttpReads::Open => true,
             HttpReads::Authenticated => false,
         };
-        let Some(scope) = self.scope.filter(|_| !(is_read && is_open)) else {
+        if is_read && is_open {
+            return self.handler;
+        }
+        let Some(scope) = self.scope else {
             return self.handler;
         };
         let required = Requirement {

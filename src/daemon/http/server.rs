@@ -3,8 +3,7 @@
 pub(crate) mod connection;
 mod exchange;
 mod half_close;
-mod heads;
-pub(crate) mod slots;
+pub(super) mod slots;
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -26,13 +25,12 @@ use tokio_rustls::server::TlsStream;
 use self::connection::{Connection, Listener};
 use self::exchange::Exchanges;
 use self::half_close::HalfClose;
-use self::heads::RewrittenHeads;
 use self::slots::{ConnectionSlots, ConnectionState, Slot};
 use super::access::Peer;
 use super::agent::Agent;
 use crate::daemon::credentials::identity::principal_of;
-use crate::daemon::telemetry::counters::Refusal;
 use crate::node::Refusals;
+use crate::telemetry::counters::Refusal;
 
 /// Maximum size of a request's headers. Also limits each connection's buffers.
 const HEAD_BYTES_MAX: usize = 32 * 1024;
@@ -124,7 +122,7 @@ impl Server {
         peer: &Arc<Peer>,
         state: &Arc<ConnectionState>,
     ) {
-        let stream = RewrittenHeads::new(HalfClose::new(stream, Arc::clone(state)));
+        let stream = HalfClose::new(stream, Arc::clone(state));
         let service = service_fn(|mut request: Request<Incoming>| {
             request.extensions_mut().insert(Arc::clone(peer));
             self.exchanges.answer(request, state)
@@ -135,6 +133,8 @@ impl Server {
                 .header_read_timeout(None)
                 .max_header_size(HEAD_BYTES_MAX)
                 .max_buf_size(HEAD_BYTES_MAX)
+                // Shell scripts written for Consul look for `X-Consul-Index` in that spelling.
+                .title_case_headers(true)
                 .serve_connection(TokioIo::new(stream), service)
         );
 

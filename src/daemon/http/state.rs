@@ -10,19 +10,18 @@ use axum::response::Response;
 use tokio::sync::watch;
 
 use super::budgets::{Budgets, Limit};
-use super::problem::Problem;
+use super::error::ApiError;
+use super::render::response_cache::{ResponseCache, Stamp};
 use super::render::{Output, Renderer};
-use super::response_cache::{ResponseCache, Stamp};
 use crate::api;
-use crate::daemon::catalog::{View, Views};
-use crate::daemon::store::SqliteStore;
-use crate::daemon::telemetry::Metrics;
+use crate::daemon::services::cluster_catalog::{View, Views};
 use crate::member::Metadata;
 use crate::node::{Node, Snapshot};
+use crate::store::SqliteStore;
+use crate::telemetry::Metrics;
 
 /// Whether the API accepts write requests.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[cfg(feature = "daemon")]
 pub(crate) enum Writes {
     /// Writes are accepted.
     On,
@@ -36,7 +35,6 @@ pub(crate) struct Process {
     pub(crate) dns: Option<SocketAddr>,
     pub(crate) config: Option<watch::Receiver<ConfigState>>,
     pub(crate) reported: Vec<Box<dyn ProblemSource>>,
-    #[cfg(feature = "daemon")]
     pub(crate) credentials: Arc<crate::daemon::credentials::Credentials>,
     #[cfg(feature = "locks")]
     pub(crate) locks: Option<Arc<crate::daemon::locks::Gateway>>,
@@ -52,15 +50,15 @@ impl Process {
     }
 }
 
-pub(crate) type Findings = Pin<Box<dyn Future<Output = Vec<api::Finding>> + Send>>;
+pub(crate) type PendingProblems = Pin<Box<dyn Future<Output = Vec<api::Problem>> + Send>>;
 
 /// A part of the agent that knows of problems.
 pub(crate) trait ProblemSource: Send + Sync {
-    fn problems(&self) -> Findings;
+    fn problems(&self) -> PendingProblems;
 }
 
-impl ProblemSource for watch::Receiver<Option<api::Finding>> {
-    fn problems(&self) -> Findings {
+impl ProblemSource for watch::Receiver<Option<api::Problem>> {
+    fn problems(&self) -> PendingProblems {
         Box::pin(std::future::ready(Vec::from_iter(self.borrow().clone())))
     }
 }
@@ -167,8 +165,8 @@ impl App {
     pub(crate) async fn read_snapshot(
         &self,
         key: &str,
-        write: impl Fn(&App, &mut Output<'_>) -> Result<u64, Problem> + Send + Sync + 'static,
-    ) -> Result<(u64, Response), Problem> {
+        write: impl Fn(&App, &mut Output<'_>) -> Result<u64, ApiError> + Send + Sync + 'static,
+    ) -> Result<(u64, Response), ApiError> {
         let version = |app: &App| app.responses.version_of(|| app.node.snapshot());
         let app = self.clone();
         let read = self.responses.read(key, move |output| {
@@ -183,8 +181,8 @@ impl App {
     pub(crate) async fn read_view(
         &self,
         key: &str,
-        write: impl Fn(&View, &mut Output<'_>) -> Result<(), Problem> + Send + Sync + 'static,
-    ) -> Result<(u64, Response), Problem> {
+        write: impl Fn(&View, &mut Output<'_>) -> Result<(), ApiError> + Send + Sync + 'static,
+    ) -> Result<(u64, Response), ApiError> {
         let read = self.read_snapshot(key, move |app, output| {
             let view = app.view();
             write(&view, output).map(|()| view.snapshot.index)

@@ -10,27 +10,27 @@ use axum::{Extension, Json, Router};
 use tokio::sync::watch;
 
 use super::budgets::{Budgets, Limit};
+use super::error::ApiError;
 use super::openapi::{Operation, document};
 use super::page;
-use super::problem::Problem;
-use super::routes::{
-    events, explain, health, history, local, members, problems, reachability, ring, scrape,
-    services,
-};
+use super::routes::diagnostics::{health, history, problems, reachability, scrape};
+use super::routes::membership::{explain, members, ring};
+use super::routes::{events, local, services};
 use super::state::{App, Process};
-use crate::daemon::catalog::{Views, retirement};
-use crate::daemon::store::SqliteStore;
-use crate::daemon::telemetry::Metrics;
+use crate::daemon::services::cluster_catalog::{Views, retirement};
+use crate::embedded::EmbeddedAgent;
 use crate::node::Node;
+use crate::store::SqliteStore;
+use crate::telemetry::Metrics;
 
 /// Maximum number of concurrent blocking queries.
 const BLOCKED_READS_MAX: usize = 4096;
 
 /// A GET handler with its documentation, for a server with the state `S`.
-pub(super) struct ReadRoute<S> {
-    pub(super) path: &'static str,
-    pub(super) handler: MethodRouter<S>,
-    pub(super) doc: fn() -> Operation,
+pub(crate) struct ReadRoute<S> {
+    pub(crate) path: &'static str,
+    pub(crate) handler: MethodRouter<S>,
+    pub(crate) doc: fn() -> Operation,
 }
 
 fn read<T: 'static, S: Clone + Send + Sync + 'static>(
@@ -43,7 +43,7 @@ fn read<T: 'static, S: Clone + Send + Sync + 'static>(
 }
 
 /// The routes that only read local state. The agent serves them too.
-pub(super) fn routes<S>() -> Vec<ReadRoute<S>>
+pub(crate) fn routes<S>() -> Vec<ReadRoute<S>>
 where
     S: Clone + Send + Sync + 'static,
     App: FromRef<S>,
@@ -85,7 +85,7 @@ where
 }
 
 /// Serves [`routes`] below `prefix`. Blocking queries and streams end when the node stops.
-pub(in crate::daemon) fn router<S>(
+fn router<S>(
     prefix: &str,
     node: &Node,
     store: &Arc<SqliteStore>,
@@ -134,9 +134,24 @@ fn follow(node: Node, views: Arc<Views>) -> watch::Receiver<()> {
     receiver
 }
 
-async fn openapi() -> Result<Json<serde_json::Value>, Problem> {
+async fn openapi() -> Result<Json<serde_json::Value>, ApiError> {
     let describe = |route: ReadRoute<App>| ("get", route.path, (route.doc)());
     let mut document = document(routes().into_iter().map(describe))?;
     document["servers"] = serde_json::json!([{"url": "."}]);
     Ok(Json(document))
+}
+
+impl EmbeddedAgent {
+    /// Returns a router that serves the web page at `prefix`, such as `/cluster` or `/`. Below it
+    /// are `metrics`, `livez`, `readyz` and the read-only API for members and events. Add it to
+    /// your own router with [`merge`](axum::Router::merge). Needs the feature `status`.
+    ///
+    /// The router checks neither credentials nor the `Host` header, and it shows tags and event
+    /// payloads. Protect it with your own middleware. It keeps the node running, like any handle.
+    ///
+    /// # Panics
+    /// If `prefix` is not a valid axum path, or if there is no tokio runtime.
+    pub fn status_router<S>(&self, prefix: &str) -> Router<S> {
+        router(prefix, self.node(), &self.store, &self.metrics)
+    }
 }

@@ -26,4 +26,4 @@ mod sites;
 mod stage;
 mod table;
 
-pub(in crate::daemon) use self::table::snapshot;
+pub(crate) use self::table::snapshot;

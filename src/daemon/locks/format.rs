@@ -18,7 +18,7 @@ pub(super) type Raft = openraft::Raft<Types>;
 pub(super) type Entry = openraft::Entry<Types>;
 pub(super) type LogId = openraft::LogId<VoterId>;
 pub(super) type Vote = openraft::Vote<VoterId>;
-pub(super) type Membership = openraft::Membership<VoterId, String>;
+pub(super) type RaftMembership = openraft::Membership<VoterId, String>;
 pub(super) type StoredMembership = openraft::StoredMembership<VoterId, String>;
 pub(super) type SnapshotMeta = openraft::SnapshotMeta<VoterId, String>;
 
@@ -85,8 +85,8 @@ impl MembershipData {
     }
 }
 
-impl From<&Membership> for MembershipData {
-    fn from(membership: &Membership) -> Self {
+impl From<&RaftMembership> for MembershipData {
+    fn from(membership: &RaftMembership) -> Self {
         MembershipData {
             voters: membership.get_joint_config().clone(),
             names: membership
@@ -97,9 +97,9 @@ impl From<&Membership> for MembershipData {
     }
 }
 
-impl From<MembershipData> for Membership {
+impl From<MembershipData> for RaftMembership {
     fn from(data: MembershipData) -> Self {
-        Membership::new(data.voters, data.names)
+        RaftMembership::new(data.voters, data.names)
     }
 }
 

@@ -17,7 +17,8 @@ use super::timing::Timing;
 /// A message does not round-trip, a lock has two holders, or a fencing token does not increase.
 #[doc(hidden)]
 pub fn check_lock_messages(lines: &[u8]) -> usize {
-    let (mut model, mut malformed) = (Model::default(), 0);
+    let mut model = Model::default();
+    let mut malformed = 0;
     for line in lines.split(|&byte| byte == b'\n') {
         match decode::<Envelope>(line) {
             Some(envelope) => model.handle(envelope.request),

@@ -17,10 +17,10 @@ use super::error::LockError;
 use super::group::GroupId;
 use super::message::{Reply, Request, Response, Status, WAIT_MAX};
 use super::pin::GroupPin;
-use super::single_flight::SingleFlight;
 use super::table::{Claim, Command, Lock, Outcome};
 use super::transport::{Route, Transport, call};
-use crate::daemon::mutex::locked;
+use crate::util::mutex::locked;
+use crate::util::single_flight::SingleFlight;
 
 /// How long a request waits for a leader. This covers a normal election.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(3);
@@ -69,7 +69,8 @@ impl Gateway {
         if wait.is_zero() {
             return self.write(Command::Acquire(claim)).await;
         }
-        let (deadline, mut seen) = (Instant::now() + wait, None);
+        let deadline = Instant::now() + wait;
+        let mut seen = None;
         let last_attempt = deadline.max(Instant::now() + LEADER_TIMEOUT);
         loop {
             let began = Instant::now();
@@ -209,17 +210,20 @@ impl Gateway {
         {
             return None;
         }
-        Some(match self.pin.get().await {
+        let reason = match self.pin.get().await {
             Ok(pinned) => pinned.map_or(LockError::NoGroup, LockError::DataLost),
             Err(error) => error,
-        })
+        };
+        Some(reason)
     }
 
     /// Whether a group has existed, but none of its voters is running. No member is asked.
     pub(crate) async fn are_voters_absent(&self) -> bool {
         let peers = self.transport.peers();
-        let voters = peers.iter().filter(|it| it.advertisement.group.is_some());
-        if let Some(is_any_live) = voters.map(|it| it.is_live).max() {
+        let voters = peers
+            .iter()
+            .filter(|peer| peer.advertisement.group.is_some());
+        if let Some(is_any_live) = voters.map(|peer| peer.is_live).max() {
             return !is_any_live;
         }
         let pinned = tokio::time::timeout(PIN_TIMEOUT, self.pin.get()).await;

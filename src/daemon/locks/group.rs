@@ -24,11 +24,10 @@ impl FromStr for GroupId {
     type Err = &'static str;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let id = u64::from_str_radix(text, 16)
-            .ok()
-            .filter(|_| text.len() == 16);
-        id.map(GroupId)
-            .ok_or("invalid group id: expected the 16 hex digits that `rumord voters` shows")
+        match u64::from_str_radix(text, 16) {
+            Ok(id) if text.len() == 16 => Ok(GroupId(id)),
+            _ => Err("invalid group id: expected the 16 hex digits that `rumord voters` shows"),
+        }
     }
 }
 

@@ -110,7 +110,7 @@ pub(crate) fn parse_value(text: &str) -> Result<String, String> {
 }
 
 pub(crate) fn parse_ttl(text: &str) -> Result<Duration, String> {
-    check_ttl(crate::value::duration(text).unwrap_or_default())
+    check_ttl(crate::util::value::duration(text).unwrap_or_default())
 }
 
 pub(crate) fn check_ttl(ttl: Duration) -> Result<Duration, String> {

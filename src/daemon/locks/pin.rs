@@ -1,14 +1,13 @@
 //! Remembers the first group that an agent used, so that it never switches to an unrelated one.
 
-use std::fs;
-use std::io;
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
 use tokio::sync::{Mutex, MutexGuard};
 
 use super::error::LockError;
 use super::group::GroupId;
-use crate::daemon::files::write_atomically;
+use crate::system::files::write_atomically;
 
 const FILE_NAME: &str = "locks.group";
 /// The group's id is no secret.

@@ -1,5 +1,8 @@
 //! Connects locks to the agent: starts the voter, advertises it and reports its state.
 
+mod monitor;
+mod tcp;
+
 use std::path::Path;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -7,20 +10,20 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
+use self::monitor::{advertise, monitor};
+use self::tcp::{Tcp, blocked_max};
 use super::error::LockError;
 use super::gateway::Gateway;
 use super::message::REQUEST_TIMEOUT;
-use super::monitor::{advertise, monitor};
 use super::pin::GroupPin;
 use super::store::database::Database;
-use super::tcp::Tcp;
 use super::timing::Timing;
 use super::voter::{Tuning, Voter};
 use crate::daemon::settings::{AgentConfig, Profile};
-use crate::daemon::telemetry::Metrics;
-use crate::daemon::telemetry::locks::LockGauges;
 use crate::node::Node;
 use crate::protocol::Config;
+use crate::telemetry::Metrics;
+use crate::telemetry::locks::LockGauges;
 
 /// The first and the longest pause between attempts to start the voter.
 const RETRY_PAUSE_MIN: Duration = Duration::from_secs(1);
@@ -50,7 +53,10 @@ impl Service {
         service
             .tasks
             .spawn(async move { showing.show_pinned_group().await });
-        let Some(dir) = data_dir.filter(|_| settings.voter) else {
+        if !settings.voter {
+            return service;
+        }
+        let Some(dir) = data_dir else {
             return service;
         };
 
@@ -107,9 +113,10 @@ impl Service {
 
 /// An embedded node has no profile, but its ack timeout tells how distant it expects members to be.
 fn profile_of(node: &Node) -> Profile {
-    match node.ack_timeout >= Config::wan().ack_timeout {
-        true => Profile::Wan,
-        false => Profile::Lan,
+    if node.ack_timeout >= Config::wan().ack_timeout {
+        Profile::Wan
+    } else {
+        Profile::Lan
     }
 }
 
@@ -129,7 +136,7 @@ async fn start_voter(
     let database = tokio::task::spawn_blocking(move || Database::open(&dir, random))
         .await
         .map_err(|error| LockError::Storage(error.to_string()))??;
-    Voter::start(database, tcp, pin, Tuning::new(random)).await
+    Voter::start(database, tcp, pin, Tuning::new(random, blocked_max())).await
 }
 
 #[cfg(test)]

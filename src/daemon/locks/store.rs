@@ -9,7 +9,10 @@
 
 mod checksums;
 pub(super) mod database;
+pub(super) mod error;
 pub(super) mod log;
 pub(super) mod machine;
-pub(super) mod speed;
+mod speed;
 mod watermark;
+
+pub(crate) const FILE_NAME: &str = "locks.db";

@@ -1,8 +1,8 @@
 //! Comparison of two configurations, for reloading.
 
-use super::AgentConfig;
-use super::keys::{self, Key};
-use crate::daemon::handlers::Target;
+use super::keys::Key;
+use super::{AgentConfig, keys};
+use crate::store::outbox::Target;
 
 impl AgentConfig {
     /// The names of the settings whose values differ in `other`, in table order.
@@ -47,7 +47,7 @@ fn serf_handlers(config: &AgentConfig) -> impl Iterator<Item = &Target> {
     config
         .recipients
         .iter()
-        .map(|it| &it.target)
+        .map(|recipient| &recipient.target)
         .filter(|target| target.is_serf())
 }
 

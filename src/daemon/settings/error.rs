@@ -3,9 +3,9 @@
 use std::path::PathBuf;
 use std::{fmt, io};
 
-use super::keys::Key;
 use crate::daemon::credentials::redact::redact;
-use crate::daemon::files::may_pass;
+use crate::system::files::may_pass;
+use crate::util::text::ELLIPSIS;
 
 /// Exit code for a setting that this host may be able to satisfy later.
 const FAILED: u8 = 1;
@@ -16,7 +16,7 @@ const BAD_CONFIGURATION: u8 = 78;
 
 /// The source of a value, ordered by increasing precedence.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Location {
+pub(crate) enum Location {
     /// In a file, at a line counted from 1.
     Line(PathBuf, usize),
     /// In an environment variable.
@@ -48,17 +48,8 @@ enum Origin {
 }
 
 impl SettingsError {
-    /// An invalid value for `key`.
-    pub(super) fn value(place: &Location, key: &Key, reason: &str) -> Self {
-        match place {
-            // The flag or variable already identifies the setting.
-            Location::Flag(_) | Location::Variable(_) => Self::at(place, reason.into()),
-            Location::Line(..) => Self::at(place, format!("{}: {reason}", key.file_key())),
-        }
-    }
-
     /// An error at `place`.
-    pub(super) fn at(place: &Location, problem: String) -> Self {
+    pub(crate) fn at(place: &Location, problem: String) -> Self {
         Self::new(Origin::Value(place.clone()), &problem)
     }
 
@@ -72,16 +63,17 @@ impl SettingsError {
     }
 
     /// A file that cannot be read at all.
-    pub(super) fn file(path: PathBuf, problem: &str) -> Self {
+    pub(crate) fn file(path: PathBuf, problem: &str) -> Self {
         Self::new(Origin::WholeFile(path), problem)
     }
 
     /// A file that the system could not read.
-    pub(super) fn unreadable(path: PathBuf, error: &io::Error) -> Self {
+    pub(crate) fn unreadable(path: PathBuf, error: &io::Error) -> Self {
         let problem = format!("cannot be read ({error}); check the path and its permissions");
-        match may_pass(error) {
-            true => Self::new(Origin::Unavailable(path), &problem),
-            false => Self::file(path, &problem),
+        if may_pass(error) {
+            Self::new(Origin::Unavailable(path), &problem)
+        } else {
+            Self::file(path, &problem)
         }
     }
 
@@ -99,12 +91,12 @@ impl SettingsError {
     }
 
     /// The host name is not a valid member name.
-    pub(super) fn host(problem: String) -> Self {
+    pub(crate) fn host(problem: String) -> Self {
         Self::new(Origin::Host, &problem)
     }
 
     /// The user's home cannot hold the default data directory.
-    pub(in crate::daemon) fn no_home(problem: &str) -> Self {
+    pub(crate) fn no_home(problem: &str) -> Self {
         Self::new(Origin::Home, problem)
     }
 
@@ -158,8 +150,9 @@ impl fmt::Display for SettingsError {
 impl std::error::Error for SettingsError {}
 
 /// Ends a message before the first text that it quotes from the configuration, which may be a secret.
+/// The quotation may begin in a part that was left out.
 pub(crate) fn without_value(message: String) -> String {
-    match message.split_once('"') {
+    match message.split_once(['"', ELLIPSIS]) {
         Some((start, _)) => format!("{start}... (see the log)"),
         None => message,
     }

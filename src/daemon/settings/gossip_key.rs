@@ -8,14 +8,14 @@ use std::ffi::OsString;
 use super::AgentConfig;
 use super::error::{Location, SettingsError};
 use super::sources::RawSettings;
-use crate::daemon::keyring::read_key;
-use crate::daemon::subprocess::KEY_VARIABLE;
+use crate::daemon::credentials::keyring::read_key;
+use crate::daemon::os::subprocess::KEY_VARIABLE;
 use crate::member::{KEYS_MAX, Keyring};
 use crate::node::DEFAULT_GOSSIP_PORT;
 
 impl AgentConfig {
     /// Applies [`KEY_VARIABLE`]. Like any variable, it overrides the files and yields to a flag.
-    pub(super) fn with_key_variable(
+    pub(crate) fn with_key_variable(
         mut self,
         raw: &RawSettings,
         env: impl Fn(&str) -> Option<OsString>,

@@ -5,6 +5,7 @@ mod encryption;
 mod security;
 mod tuning;
 
+use super::error::{Location, SettingsError};
 use super::{AgentConfig, Profile};
 
 /// The definition of one setting.
@@ -23,10 +24,10 @@ pub struct Key {
     /// An example, shown if there is no default.
     pub example: &'static str,
     /// Formats the current value, which for a preset is the default. `None` if there is no default.
-    pub(super) default: fn(&AgentConfig) -> Option<String>,
+    pub(crate) default: fn(&AgentConfig) -> Option<String>,
     /// Parses and stores a value, or appends it to a list. The error quotes the value and says what
     /// was expected.
-    pub(super) set: fn(&mut AgentConfig, &str) -> Result<(), String>,
+    pub(crate) set: fn(&mut AgentConfig, &str) -> Result<(), String>,
 }
 
 /// The type of a setting's value.
@@ -52,7 +53,7 @@ impl Key {
     }
 
     /// The flag without its dashes.
-    pub(super) fn long(&self) -> String {
+    pub(crate) fn long(&self) -> String {
         self.name.replace('_', "-")
     }
 
@@ -79,7 +80,7 @@ impl Key {
 
     /// The profiles whose default differs from that of `lan`, such as `local: 2s, wan: 10s`; none
     /// for the profile itself.
-    pub(super) fn other_defaults(&self) -> Option<String> {
+    pub(crate) fn other_defaults(&self) -> Option<String> {
         let usual = self.default_text(Profile::Lan)?;
         let differing = [Profile::Local, Profile::Wan]
             .into_iter()
@@ -92,18 +93,28 @@ impl Key {
     }
 
     /// Whether the values are `KEY=VALUE` pairs, which a file may write as a table.
-    pub(super) fn takes_pairs(&self) -> bool {
+    pub(crate) fn takes_pairs(&self) -> bool {
         self.value_name.contains('=')
     }
 
     /// Whether the one value lists addresses. An array or a repeated flag supplies its items, but
     /// unlike a [`Kind::List`], it is replaced by a later file.
-    pub(super) fn takes_addresses(&self) -> bool {
+    pub(crate) fn takes_addresses(&self) -> bool {
         matches!(self.name, "http" | "dns")
     }
 
+    /// The error for an invalid value at `place`.
+    pub(crate) fn error(&self, place: &Location, reason: &str) -> SettingsError {
+        let problem = match place {
+            // The flag or variable already identifies the setting.
+            Location::Flag(_) | Location::Variable(_) => reason.into(),
+            Location::Line(..) => format!("{}: {reason}", self.file_key()),
+        };
+        SettingsError::at(place, problem)
+    }
+
     /// Validates `text` without regard to other settings.
-    pub(super) fn check(&self, text: &str) -> Result<(), String> {
+    pub(crate) fn check(&self, text: &str) -> Result<(), String> {
         (self.set)(&mut AgentConfig::preset(Profile::Lan), text)
     }
 }

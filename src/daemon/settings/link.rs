@@ -1,22 +1,18 @@
-//! Reads the services and checks in `consul_config`, by the rules of an import.
+//! The setting `consul_config`, which links to Consul's files, and the edits of those files that have no effect.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::path::PathBuf;
 
-use super::error::SettingsError;
-use super::import::{Files, Fingerprints, ImportMode, Product, SCRIPT_SWITCHES};
-use super::sources::RawSettings;
-use crate::api::{Finding, FindingKind};
+use crate::api::{Problem, ProblemKind};
 
 /// The reference to Consul's files.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Link {
     pub(crate) paths: Vec<PathBuf>,
     /// Stands for Consul's flag `-enable-local-script-checks`.
-    pub(super) allows_commands: bool,
+    pub(crate) allows_commands: bool,
     /// The fingerprints of the converted settings at the time of the import. Empty if they are unknown.
-    pub(super) imported: BTreeSet<String>,
+    pub(crate) imported: BTreeSet<String>,
     pub(crate) found: Linked,
 }
 
@@ -25,14 +21,14 @@ pub(crate) struct Link {
 pub(crate) struct Linked {
     pub(crate) files: Vec<PathBuf>,
     /// A hash of each option that only an import converts. The values may be secrets.
-    options: BTreeMap<String, u64>,
-    fingerprints: Fingerprints,
-    unknown: Vec<(PathBuf, String)>,
+    pub(crate) options: BTreeMap<String, u64>,
+    pub(crate) fingerprints: Fingerprints,
+    pub(crate) unknown: Vec<(PathBuf, String)>,
 }
 
 impl Link {
     /// The problem if the `current` files would no longer give the imported settings.
-    pub(crate) fn outdated_import(&self, current: &Linked) -> Option<Finding> {
+    pub(crate) fn outdated_import(&self, current: &Linked) -> Option<Problem> {
         if self.imported.is_empty() || current.options.is_empty() {
             return None;
         }
@@ -49,8 +45,8 @@ impl Link {
 
         let effects = effects.join(" and ");
         (!effects.is_empty()).then(|| {
-            Finding::new(
-                FindingKind::ImportOutdated,
+            Problem::new(
+                ProblemKind::ImportOutdated,
                 "Consul's options have changed since the import",
                 format!("only services and checks are linked, and a new import would {}", effects.escape_debug()),
                 "run `rumord config import --link` again, merge the result with your own edits, and restart \
@@ -99,50 +95,55 @@ impl Link {
     }
 }
 
-/// Adds the usable definitions in the files that `raw` links to.
-pub(super) fn add_definitions(raw: &mut RawSettings) -> Result<(), SettingsError> {
-    if raw.last("consul_config").is_none() {
-        return Ok(());
-    }
-    let config = raw.apply()?;
-    let mut files = Files::read(&config.link.paths, Some(Product::Consul), ImportMode::Link)?;
-
-    // A copy from an earlier import would outlast the edits of its original.
-    let own = config.all_definitions().unwrap_or_default();
-    if let Some((path, id)) = files.services().find(|(_, id)| own.service(id).is_some()) {
-        let problem = format!(
-            "service {id:?} is also in rumord's own settings; delete it there, or replace them by a \
-             new import with --link"
-        );
-        return Err(SettingsError::file(path.into(), &problem));
-    }
-
-    files.link_into(raw, config.link.allows_commands);
-    raw.warnings
-        .extend(files.unknown.iter().map(describe_unknown));
-
-    let fingerprints = Fingerprints::of(&files.options);
-    let hasher = BuildHasherDefault::<DefaultHasher>::default();
-    let options = files.options.into_iter();
-    raw.linked = Linked {
-        files: files.paths,
-        fingerprints,
-        unknown: files.unknown,
-        options: options
-            .filter(|(name, _)| !SCRIPT_SWITCHES.contains(&name.as_str()))
-            .map(|(name, value)| (name, hasher.hash_one(value)))
-            .collect(),
-    };
-
-    let outdated = config.link.outdated_import(&raw.linked);
-    raw.warnings
-        .extend(outdated.map(|finding| finding.to_string()));
-    Ok(())
-}
-
-fn describe_unknown((path, key): &(PathBuf, String)) -> String {
+pub(crate) fn describe_unknown((path, key): &(PathBuf, String)) -> String {
     format!(
         "{}: the key {key:?} is not a service, a check or a known option",
         path.display()
     )
+}
+
+/// Marks an import that has hashed its decisions. Without it, an option may have been decided on already.
+const HAS_DECISIONS: &str = "=decisions";
+
+/// Hashes of the settings that an import makes of Consul's options.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct Fingerprints {
+    /// `SETTING=HASH` for each converted setting.
+    pub(crate) settings: BTreeSet<String>,
+    pub(crate) sources: BTreeMap<&'static str, BTreeSet<String>>,
+    /// `=HASH` for each option that needs a decision, by its name.
+    pub(crate) decisions: BTreeMap<String, String>,
+}
+
+impl Fingerprints {
+    /// The items that an import stores.
+    pub(crate) fn items(&self) -> BTreeSet<String> {
+        let items = self.settings.iter().chain(self.decisions.values());
+        items.cloned().chain([HAS_DECISIONS.into()]).collect()
+    }
+
+    /// Names the options for which a new import would stop, unless the `imported` items have them.
+    pub(crate) fn undecided_since(&self, imported: &BTreeSet<String>) -> Vec<&str> {
+        self.decisions
+            .iter()
+            .filter(|(_, item)| imported.contains(HAS_DECISIONS) && !imported.contains(*item))
+            .map(|(option, _)| option.as_str())
+            .collect()
+    }
+
+    /// Names the settings that differ from the `imported` items, each with the options that it comes from.
+    pub(crate) fn changed_since(&self, imported: &BTreeSet<String>) -> Vec<String> {
+        let differing = self.settings.symmetric_difference(imported);
+        let names = differing.filter_map(|item| item.split('=').next());
+        let settings = BTreeSet::from_iter(names.filter(|name| !name.is_empty()));
+
+        let describe = |setting: &str| match self.sources.get(setting) {
+            Some(options) if !options.contains(setting) => {
+                let options = Vec::from_iter(options.iter().map(String::as_str));
+                format!("{setting} (from {})", options.join(", "))
+            }
+            _ => setting.to_owned(),
+        };
+        settings.into_iter().map(describe).collect()
+    }
 }

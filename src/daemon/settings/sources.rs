@@ -3,16 +3,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::error::{Location, SettingsError};
-use super::keys::{self, Key, Kind};
+use super::keys::{Key, Kind};
 use super::link::Linked;
-use super::optional::Skipped;
-use super::{AgentConfig, Profile};
+use super::skipped::Skipped;
+use super::values::addresses::{DNS, HTTP};
+use super::{AgentConfig, Profile, keys};
 use crate::daemon::handlers::Recipient;
-use crate::daemon::registry::Definitions;
+use crate::daemon::services::local_registry::Definitions;
 
 /// One value as it was written.
 #[derive(Clone, Debug)]
-pub(super) struct Value {
+pub(crate) struct Value {
     pub text: String,
     pub place: Location,
 }
@@ -26,16 +27,16 @@ impl Value {
 
 /// Values by setting name. Each has been validated on its own.
 #[derive(Clone, Debug, Default)]
-pub(super) struct RawSettings {
+pub(crate) struct RawSettings {
     values: BTreeMap<&'static str, Vec<Value>>,
     /// The `[[handler]]` and `[[webhook]]` tables.
-    pub(super) recipients: Vec<Recipient>,
+    pub(crate) recipients: Vec<Recipient>,
     /// Service and check definitions, which only files can contain.
-    pub(super) definitions: Definitions,
-    pub(super) last_definition: Option<Location>,
-    pub(super) linked: Linked,
-    pub(super) warnings: Vec<String>,
-    pub(super) skipped: Skipped,
+    pub(crate) definitions: Definitions,
+    pub(crate) last_definition: Option<Location>,
+    pub(crate) linked: Linked,
+    pub(crate) warnings: Vec<String>,
+    pub(crate) skipped: Skipped,
 }
 
 impl RawSettings {
@@ -45,7 +46,7 @@ impl RawSettings {
     /// The key does not accept it.
     pub fn add(&mut self, key: &'static Key, value: Value) -> Result<(), SettingsError> {
         key.check(&value.text)
-            .map_err(|reason| SettingsError::value(&value.place, key, &reason))?;
+            .map_err(|reason| key.error(&value.place, &reason))?;
         self.values.entry(key.name).or_default().push(value);
         Ok(())
     }
@@ -110,12 +111,23 @@ impl RawSettings {
         settings.recipients.clone_from(&self.recipients);
         for key in keys::all().filter(|key| Some(key.name) != skipped) {
             for Value { text, place } in self.all(key.name) {
-                (key.set)(&mut settings, text)
-                    .map_err(|reason| SettingsError::value(place, key, &reason))?;
+                (key.set)(&mut settings, text).map_err(|reason| key.error(place, &reason))?;
             }
         }
         settings.definitions.clone_from(&self.definitions);
         settings.link.found.clone_from(&self.linked);
         Ok(settings)
+    }
+
+    /// Resolves the interface names, host names and networks in `http` and `dns`.
+    pub fn resolve_listeners(&self, settings: &mut AgentConfig) -> Result<(), SettingsError> {
+        for (listener, addresses) in [(HTTP, &mut settings.http), (DNS, &mut settings.dns)] {
+            if let Some(value) = self.last(listener.key) {
+                *addresses = listener
+                    .resolve(&value.text)
+                    .map_err(|problem| SettingsError::unresolved(&value.place, &problem))?;
+            }
+        }
+        Ok(())
     }
 }

@@ -1,13 +1,15 @@
 //! "Did you mean" suggestions.
 
 /// The candidate most similar to `word`, if it is close enough to be a likely typo.
-pub(super) fn nearest<'a>(
+pub(crate) fn nearest<'a>(
     word: &str,
     candidates: impl Iterator<Item = &'a str>,
 ) -> Option<&'a str> {
     let word = word.to_ascii_lowercase();
     let furthest = (word.len() / 3).max(2);
     candidates
+        // The distance is at least the difference in length, and its cost grows with that of `word`.
+        .filter(|candidate| word.len().abs_diff(candidate.len()) <= furthest)
         .map(|candidate| (strsim::osa_distance(&word, candidate), candidate))
         .filter(|(distance, _)| *distance <= furthest)
         .min()
@@ -26,5 +28,7 @@ mod tests {
         assert_eq!(near("JOIN"), Some("join"));
         assert_eq!(near("jion"), Some("join"));
         assert_eq!(near("encryption"), None);
+        assert_eq!(near("joiner"), Some("join"));
+        assert_eq!(near(&"join".repeat(1000)), None);
     }
 }

@@ -1,6 +1,6 @@
-//! Parses the `[[handler]]` and `[[webhook]]` tables of a configuration file.
+//! Parses the `[[handler]]` and `[[webhook]]` tables of a configuration file, and `--event-handler`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use toml::Spanned;
@@ -12,17 +12,19 @@ use super::{parse_member_name, split_tag, suggest};
 use crate::connector::url::Url;
 use crate::daemon::credentials::redact::header_name;
 use crate::daemon::handlers::{
-    ATTEMPTS_DEFAULT, ATTEMPTS_MAX, Action, Filter, HeldBack, QUERY_KIND, Recipient,
-    SERF_NAME_PREFIX, SIGNATURE_HEADERS, SerfFilter, SigningKey, SigningKeys, TIMEOUT_DEFAULT,
-    TIMEOUT_MAX, Target,
+    HeldBack, Recipient, SERF_NAME_PREFIX, SIGNATURE_HEADERS, SigningKey, SigningKeys,
 };
-use crate::member::tags::KEY_BYTES_MAX;
+use crate::member::metadata::tags::KEY_BYTES_MAX;
 use crate::member::{NodeName, keyed_hash};
 use crate::protocol::EventKind;
-use crate::value::{duration, normalize_word};
+use crate::store::outbox::{
+    ATTEMPTS_DEFAULT, ATTEMPTS_MAX, Action, Filter, QUERY_KIND, SerfFilter, TIMEOUT_DEFAULT,
+    TIMEOUT_MAX, Target,
+};
+use crate::util::value::{duration, normalize_word};
 
 /// Maximum number of handlers and webhooks.
-const TARGETS_MAX: usize = 64;
+pub(super) const TARGETS_MAX: usize = 64;
 /// Domain separator for the hash that names an `--event-handler`.
 const NAME_HASH_DOMAIN: u64 = 0x7365_7266;
 /// Headers that the agent sets on every request.
@@ -38,7 +40,7 @@ const COMMON_KEYS: [&str; 7] = [
 const SERF_ATTEMPTS: u32 = 1;
 
 /// The commented example in the default configuration file.
-pub(super) const EXAMPLE: &str = "
+pub(crate) const EXAMPLE: &str = "
 # --- Handlers and webhooks ---
 #
 # Each matching event is delivered at least once; `rumord outbox list` shows failed deliveries.
@@ -65,19 +67,19 @@ pub(super) const EXAMPLE: &str = "
 ";
 
 /// Whether tables called `name` describe targets.
-pub(super) fn describes(name: &str) -> bool {
+pub(crate) fn describes(name: &str) -> bool {
     [HANDLER, WEBHOOK].contains(&name)
 }
 
 /// A table name, and a function that maps spans of its file to line numbers.
-pub(super) struct Source<'a, F> {
-    pub(super) kind: &'a str,
-    pub(super) place: F,
+pub(crate) struct Source<'a, F> {
+    pub(crate) kind: &'a str,
+    pub(crate) place: F,
 }
 
 impl<F: Fn(std::ops::Range<usize>) -> Location> Source<'_, F> {
     /// Reads every `[[handler]]` or `[[webhook]]`, and adds it to `all`.
-    pub(super) fn read(
+    pub(crate) fn read(
         &self,
         value: &Spanned<DeValue<'_>>,
         all: &mut Vec<Recipient>,
@@ -313,10 +315,11 @@ fn texts(value: &DeValue<'_>) -> Result<Vec<String>, String> {
 /// Reads a name filter. Events carry the shortened form of a long member name, so that is added.
 fn names(value: &DeValue<'_>) -> Result<Vec<String>, String> {
     let names = texts(value)?;
+    let given = BTreeSet::from_iter(&names);
     let shortened = names
         .iter()
         .filter_map(|name| Some(parse_member_name(name).ok()?.to_string()))
-        .filter(|short| !names.contains(short));
+        .filter(|short| !given.contains(short));
     Ok(names.iter().cloned().chain(shortened).collect())
 }
 
@@ -378,10 +381,11 @@ fn kinds(value: &DeValue<'_>, action: &Action) -> Result<Vec<String>, String> {
         }
         if event_kinds().all(|known| !known.eq_ignore_ascii_case(kind)) {
             let known = event_kinds().collect::<Vec<_>>().join(", ");
-            return Err(match suggest::nearest(kind, event_kinds()) {
-                Some(near) => format!("unknown event kind {kind:?}; did you mean {near}?"),
-                None => format!("unknown event kind {kind:?}; expected one of {known}"),
-            });
+            let hint = match suggest::nearest(kind, event_kinds()) {
+                Some(near) => format!("did you mean {near}?"),
+                None => format!("expected one of {known}"),
+            };
+            return Err(format!("unknown event kind {kind:?}; {hint}"));
         }
     }
     Ok(kinds)
@@ -396,7 +400,10 @@ fn event_kinds() -> impl Iterator<Item = &'static str> {
 fn timeout(value: &DeValue<'_>) -> Result<Duration, String> {
     let timeout = duration(&scalar(value)?)?;
     if timeout.is_zero() || timeout > TIMEOUT_MAX {
-        return Err("must be more than 0 and at most 1h, such as 30s".into());
+        let hours = TIMEOUT_MAX.as_secs() / 3600;
+        return Err(format!(
+            "must be more than 0 and at most {hours}h, such as 30s"
+        ));
     }
     Ok(timeout)
 }
@@ -466,8 +473,9 @@ fn check_not_set(headers: &BTreeMap<String, String>, reserved: &[&str]) -> Resul
 mod tests {
     use std::path::Path;
 
-    use super::super::{AgentConfig, check_text_as};
+    use super::super::AgentConfig;
     use super::*;
+    use crate::daemon::loader::check_text_as;
 
     fn parsed(text: &str) -> Result<AgentConfig, SettingsError> {
         check_text_as(Path::new("x.toml"), text)

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use toml::de::DeValue;
 
-pub(super) const KEY: &str = "undecided";
+pub(crate) const KEY: &str = "undecided";
 
 const HEAD: &str = "\
 # These options could not be converted, so the agent refuses to start. Decide on each, edit the
@@ -12,7 +12,7 @@ const HEAD: &str = "\
 ";
 
 /// Formats the decisions, by the option that they are about, as the first keys of a file.
-pub(super) fn render(decisions: &BTreeMap<String, String>) -> String {
+pub(crate) fn render(decisions: &BTreeMap<String, String>) -> String {
     let line = |(option, decision): (&String, &String)| {
         let entry = toml::Table::from_iter([(option.clone(), decision.as_str().into())]);
         format!("{KEY}.{entry}")
@@ -24,7 +24,7 @@ pub(super) fn render(decisions: &BTreeMap<String, String>) -> String {
 }
 
 /// The error for a file in which [`KEY`] has `value`.
-pub(super) fn problem(value: &DeValue<'_>) -> String {
+pub(crate) fn problem(value: &DeValue<'_>) -> String {
     let entries = value.as_table().into_iter().flatten();
     let decisions = entries.zip(1..).map(|((option, decision), number)| {
         let decision = decision.get_ref().as_str().unwrap_or_default();

@@ -5,13 +5,13 @@ use std::net::SocketAddr;
 use crate::protocol::ConfigError;
 
 use super::error::{Location, SettingsError};
-use super::security::HTTPS;
 use super::sources::{RawSettings, Value};
+use super::values::security::HTTPS;
 use super::{AgentConfig, HttpWrites, keys};
-use crate::daemon::listen::includes;
+use crate::daemon::os::listen::includes;
 
 /// Validates the merged settings. An error points at the value that caused the conflict.
-pub(super) fn all(settings: &AgentConfig, raw: &RawSettings) -> Result<(), SettingsError> {
+pub(crate) fn all(settings: &AgentConfig, raw: &RawSettings) -> Result<(), SettingsError> {
     protocol(settings, raw)?;
     metadata(settings, raw)?;
     ports(settings, raw)?;
@@ -35,13 +35,14 @@ fn protocol(settings: &AgentConfig, raw: &RawSettings) -> Result<(), SettingsErr
         .filter(|key| is_cause(key.name, &error, raw))
         .last()
         .and_then(|key| Some((key, raw.last(key.name)?)));
-    Err(match culprit {
+    let located = match culprit {
         Some((key, value)) => {
             let reason = format!("with the value {:?}, {problem}", value.text);
-            SettingsError::value(&value.place, key, &reason)
+            key.error(&value.place, &reason)
         }
         None => SettingsError::at(&Location::Flag(error.key.into()), problem),
-    })
+    };
+    Err(located)
 }
 
 /// Whether `error` goes away, or changes, without the key named `name`.
@@ -52,7 +53,7 @@ fn is_cause(name: &str, error: &ConfigError, raw: &RawSettings) -> bool {
             .is_ok_and(|without| without.protocol.check().as_ref() != Err(error))
 }
 
-pub(super) fn metadata(settings: &AgentConfig, raw: &RawSettings) -> Result<(), SettingsError> {
+pub(crate) fn metadata(settings: &AgentConfig, raw: &RawSettings) -> Result<(), SettingsError> {
     let checked = settings.all_definitions().and_then(|all| {
         all.validate(&settings.tags)
             .map_err(|error| error.to_string())
@@ -119,7 +120,11 @@ fn reads(settings: &AgentConfig, raw: &RawSettings) -> Result<(), SettingsError>
 
 /// Writes on a non-loopback address require authentication or a list of networks.
 fn writes(settings: &AgentConfig, raw: &RawSettings) -> Result<(), SettingsError> {
-    match settings.http.possible().find(|it| !it.ip().is_loopback()) {
+    match settings
+        .http
+        .possible()
+        .find(|address| !address.ip().is_loopback())
+    {
         Some(http) if settings.http_writes == HttpWrites::On && !settings.identifies_writers() => {
             let problem = format!(
                 "http_writes = on would allow unauthenticated writes on {http}; set \

@@ -1,5 +1,13 @@
 //! Values that only the agent's settings have, and the formatting of defaults.
 
+pub(super) mod addresses;
+pub(super) mod choices;
+pub(crate) mod clients;
+pub(crate) mod listen_addresses;
+pub(super) mod metadata;
+pub(super) mod security;
+pub(super) mod write_networks;
+
 use std::fmt::Debug;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -9,11 +17,11 @@ use tracing_subscriber::filter::LevelFilter;
 
 use crate::daemon::dns::Zone;
 use crate::member::NodeName;
-pub(super) use crate::time::write_duration;
-use crate::value::{self, Choice, InvalidValue, normalize_word};
+pub(crate) use crate::time::write_duration;
+use crate::util::value::{self, Choice, InvalidValue, normalize_word};
 
-use super::choices::{HttpWrites, LinkMarking, LogFormat, Profile, Sealing, TlsClientAuth};
-use super::security::HttpReads;
+use self::choices::{HttpWrites, LinkMarking, LogFormat, Profile, Sealing, TlsClientAuth};
+use self::security::HttpReads;
 
 /// A value that can be parsed from a flag, variable or file.
 pub(crate) trait Text: Sized {
@@ -21,12 +29,12 @@ pub(crate) trait Text: Sized {
     fn read(text: &str) -> Result<Self, String>;
 }
 
-pub(super) fn on_or_off(flag: bool) -> String {
+pub(crate) fn on_or_off(flag: bool) -> String {
     if flag { "on" } else { "off" }.into()
 }
 
 /// The standard message for a value that cannot be parsed.
-pub(super) fn invalid(what: &'static str, text: &str, expected: &str) -> String {
+pub(crate) fn invalid(what: &'static str, text: &str, expected: &str) -> String {
     InvalidValue::new(what, text, expected).into()
 }
 

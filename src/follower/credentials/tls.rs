@@ -5,13 +5,12 @@ use std::sync::Arc;
 use rustls::ClientConfig;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
-use tokio::net::TcpStream;
 use zeroize::Zeroizing;
 
 use super::{Agent, Credentials, FollowError};
+use crate::connector::Encryption;
+use crate::connector::tls::client;
 use crate::connector::tls::verifier::TrustStore;
-use crate::connector::tls::{client, connect, server_name};
-use crate::connector::{Encryption, Handshake};
 
 /// Certificates and a key in PEM format.
 #[derive(Clone, Default)]
@@ -88,11 +87,4 @@ impl Certificates {
 fn certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, &'static str> {
     let sections: Result<_, _> = CertificateDer::pem_slice_iter(pem).collect();
     sections.map_err(|_| "a certificate has malformed PEM; copy it again")
-}
-
-/// Negotiates no protocol, which means HTTP/1.1.
-impl Encryption for Arc<ClientConfig> {
-    fn handshake<'a>(&'a self, stream: TcpStream, host: &'a str, _: &'a str) -> Handshake<'a> {
-        Box::pin(async move { connect(Arc::clone(self), server_name(host)?, stream).await })
-    }
 }

@@ -10,7 +10,6 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD_NO_PAD as BASE64;
 use miniz_oxide::{deflate, inflate};
 
-use super::encoding::{MARK, leading_number};
 use crate::member::keyed_hash;
 
 /// Maximum size of the registered definitions before compression.
@@ -152,5 +151,22 @@ impl Compression {
 impl fmt::Debug for Compression {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Compression").finish_non_exhaustive()
+    }
+}
+
+/// The first character of the definitions. Their compressed form never contains it.
+pub(super) const MARK: char = '=';
+
+/// The decimal number at the start of `bytes`, and its length including the colon.
+pub(super) fn leading_number(bytes: &[u8]) -> Option<(usize, usize)> {
+    let mut number = 0;
+    let mut digits = 0;
+    loop {
+        match *bytes.get(digits)? {
+            b':' if digits > 0 => return Some((number, digits + 1)),
+            digit @ b'0'..=b'9' if digits < 8 => number = 10 * number + usize::from(digit - b'0'),
+            _ => return None,
+        }
+        digits += 1;
     }
 }

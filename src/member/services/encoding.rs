@@ -6,13 +6,12 @@
 use std::borrow::Cow;
 use std::fmt::Write;
 
+use super::compression::{MARK, leading_number};
 use super::{ServiceSet, compression};
 use crate::member::{
     CHECKS_MAX, Check, Health, INSTANCES_MAX, METADATA_ENTRIES_MAX, ServiceInstance,
 };
 
-/// The first character of the definitions. Their compressed form never contains it.
-pub(super) const MARK: char = '=';
 /// Maximum gossiped output of one check.
 pub(super) const OUTPUT_BYTES_MAX: usize = 200;
 /// Maximum checks of all kinds.
@@ -55,16 +54,19 @@ pub(super) fn letter(health: Health) -> &'static str {
 pub(super) fn read_states(states: &str) -> impl Iterator<Item = (Health, &str)> + Clone {
     states.split('|').map_while(|item| {
         let (first, output) = item.split_at_checked(1)?;
-        let status = Health::ALL.into_iter().find(|&it| letter(it) == first)?;
+        let status = Health::ALL
+            .into_iter()
+            .find(|&health| letter(health) == first)?;
         Some((status, output))
     })
 }
 
 /// The definitions in an attribute of either form.
 pub(super) fn as_text(attribute: &str) -> Option<Cow<'_, str>> {
-    match attribute.starts_with(MARK) {
-        true => Some(attribute.into()),
-        false => compression::expand_known(attribute).map(|(text, _)| text.into()),
+    if attribute.starts_with(MARK) {
+        Some(attribute.into())
+    } else {
+        compression::expand_known(attribute).map(|(text, _)| text.into())
     }
 }
 
@@ -119,19 +121,6 @@ impl Writer {
         for text in [&check.id, &check.name, &check.kind, &check.notes] {
             self.text(text);
         }
-    }
-}
-
-/// The decimal number at the start of `bytes`, and its length including the colon.
-pub(super) fn leading_number(bytes: &[u8]) -> Option<(usize, usize)> {
-    let (mut number, mut digits) = (0, 0);
-    loop {
-        match *bytes.get(digits)? {
-            b':' if digits > 0 => return Some((number, digits + 1)),
-            digit @ b'0'..=b'9' if digits < 8 => number = 10 * number + usize::from(digit - b'0'),
-            _ => return None,
-        }
-        digits += 1;
     }
 }
 
@@ -201,7 +190,10 @@ impl<'a> Reader<'a> {
     /// A reader at the first instance, and the number of instances.
     pub(super) fn open(definitions: &'a str, states: &'a str) -> Option<(Self, usize)> {
         let mut reader = Self::new(definitions.strip_prefix(MARK)?, states);
-        let count = reader.fields.number().filter(|&it| it <= INSTANCES_MAX)?;
+        let count = reader
+            .fields
+            .number()
+            .filter(|&count| count <= INSTANCES_MAX)?;
         Some((reader, count))
     }
 
@@ -257,9 +249,8 @@ impl<'a> InstanceRef<'a> {
     }
 
     /// The tags, each split at its first `=`.
-    #[cfg(feature = "daemon")]
     pub(crate) fn tag_pairs(self) -> impl Iterator<Item = (&'a str, &'a str)> {
-        self.tags().map(crate::member::tags::split_tag)
+        self.tags().map(crate::member::metadata::tags::split_tag)
     }
 
     /// The keys and values, in turn.

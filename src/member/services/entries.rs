@@ -3,8 +3,9 @@
 use std::cmp::Ordering;
 
 use super::compare_folded;
-use super::encoding::{MARK, Reader, Texts, consumed};
-use crate::member::{Attribute, Tags};
+use super::compression::MARK;
+use super::encoding::{Reader, Texts, consumed};
+use crate::member::{Attribute, SharedTags};
 
 /// One encoded instance, or the node checks.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -38,7 +39,7 @@ impl<'a> Entries<'a> {
     pub(crate) const KEYS: [&'static str; 2] = [Attribute::Services.key(), Attribute::Health.key()];
 
     /// Returns `None` if the attributes in `tags` are absent, compressed or malformed.
-    pub(crate) fn read(tags: &'a Tags) -> Option<Self> {
+    pub(crate) fn read(tags: &'a SharedTags) -> Option<Self> {
         let [definitions, states] = Self::KEYS.map(|key| tags.get(key));
         let (mut reader, count) = Reader::open(definitions?, states?)?;
         let mut instances = Vec::with_capacity(count + 1);
@@ -70,9 +71,9 @@ impl<'a> Entries<'a> {
     pub(crate) fn write(&self) -> [(String, String); 2] {
         let all = || self.instances.iter().chain([&self.node_checks]);
         let mut definitions = format!("{MARK}{}:", self.instances.len());
-        definitions.reserve_exact(all().map(|it| it.definition.len()).sum());
-        definitions.extend(all().map(|it| it.definition));
-        let states = all().map(|it| it.states).collect();
+        definitions.reserve_exact(all().map(|entry| entry.definition.len()).sum());
+        definitions.extend(all().map(|entry| entry.definition));
+        let states = all().map(|entry| entry.states).collect();
         [
             (Self::KEYS[0].into(), definitions),
             (Self::KEYS[1].into(), states),

@@ -3,9 +3,6 @@
 //! Decoded instances take several times the memory of their encoding, so none is kept. The index of
 //! a new version lists the keys that have changed, and validates only those instances.
 
-// Some accessors serve only the catalog.
-#![cfg_attr(not(feature = "daemon"), allow(dead_code))]
-
 #[cfg(test)]
 mod tests;
 
@@ -14,13 +11,13 @@ use std::net::{IpAddr, SocketAddr};
 use std::ops::Range;
 use std::sync::{Arc, OnceLock, Weak};
 
-use super::encoding::{self, InstanceRef, Reader, Texts, letter, read_states};
-use super::{compare_folded, compression};
+use super::encoding::{InstanceRef, Reader, Texts, letter, read_states};
+use super::{compare_folded, compression, encoding};
 use crate::member::{
-    Attribute, CHECKS_MAX, ChangedKey, Check, Generation, Health, Lease, Metadata, ServiceInstance,
-    Tags,
+    Attribute, CHECKS_MAX, ChangedKey, Check, Generation, Health, MaintenanceWindow, Metadata,
+    ServiceInstance, SharedTags,
 };
-use crate::sorted::outer_join;
+use crate::util::sorted::outer_join;
 
 /// The content of [`Metadata::service_set`].
 #[derive(Default)]
@@ -78,7 +75,14 @@ impl ServiceIndex {
                 definitions,
                 metadata.attribute(Attribute::Health)?,
             )?;
-            Some(index.after(previous)).filter(|index| index.is_valid(previous.is_some()))
+            let index = index.with_changes_since(previous);
+
+            // Unchanged instances were validated with the previous version.
+            let is_valid = match previous {
+                Some(_) => index.is_valid(index.select(&index.changes)),
+                None => index.is_valid(index.instances()),
+            };
+            is_valid.then_some(index)
         };
 
         // Plain services, and attributes that are unsorted or malformed.
@@ -88,7 +92,8 @@ impl ServiceIndex {
                 .checks()
                 .flat_map(|check| [letter(check.status), &check.output, "|"]);
             let definitions = encoding::definitions(&set).into();
-            Some(Self::scan(metadata, definitions, &states.collect::<String>())?.after(previous))
+            let index = Self::scan(metadata, definitions, &states.collect::<String>())?;
+            Some(index.with_changes_since(previous))
         };
 
         of_attributes().or_else(of_set).unwrap_or_default()
@@ -115,7 +120,7 @@ impl ServiceIndex {
             last_id = instance.id;
 
             let health = read_states(instance.checks.states)
-                .fold(start.health, |worst, state| worst.max(state.0));
+                .fold(start.health, |worst, (status, _)| worst.max(status));
             slots.push(Slot { health, ..start });
         }
         slots.push(slot(&reader));
@@ -135,7 +140,8 @@ impl ServiceIndex {
         })
     }
 
-    fn after(mut self, previous: Option<&Self>) -> Self {
+    /// Records the keys that differ from `previous`, and shares its derived values if they still apply.
+    fn with_changes_since(mut self, previous: Option<&Self>) -> Self {
         if let Some(previous) = previous {
             self.changes = self.changes_since(previous);
             self.previous = previous
@@ -143,26 +149,34 @@ impl ServiceIndex {
                 .as_ref()
                 .map(Arc::downgrade)
                 .unwrap_or_default();
-            if self.converted.is_none() && self.text() == previous.text() {
+
+            // The compressed form is made from the attribute, which is the text only if neither was converted.
+            let are_verbatim = self.converted.is_none() && previous.converted.is_none();
+            if are_verbatim && self.text() == previous.text() {
                 self.derived = Arc::clone(&previous.derived);
             }
         }
         self
     }
 
-    /// Whether the index is known to show the same as the decoded set.
-    fn is_valid(&self, only_changes: bool) -> bool {
-        let is_valid = |one: IndexedInstance<'_>| {
-            one.get().meta().pairs().is_sorted_by(|a, b| a.0 < b.0)
-                && one.decode().validate().is_ok()
+    /// Whether the index is known to show the same as the decoded set, given that only the `unchecked`
+    /// instances can differ.
+    fn is_valid<'a>(&self, mut unchecked: impl Iterator<Item = IndexedInstance<'a>>) -> bool {
+        let is_valid = |instance: IndexedInstance<'_>| {
+            instance
+                .get()
+                .meta()
+                .pairs()
+                .is_sorted_by(|(key, _), (next, _)| key < next)
+                && instance.decode().validate().is_ok()
         };
-        let checks = self.slots.last().map_or(0, |it| it.checks.into());
+        let checks = self.slots.last().map_or(0, |slot| slot.checks.into());
         checks + self.node_checks.len() <= CHECKS_MAX
-            && self.node_checks.iter().all(|it| it.validate().is_ok())
-            && match only_changes {
-                true => self.select(&self.changes).all(is_valid),
-                false => self.instances().all(is_valid),
-            }
+            && self
+                .node_checks
+                .iter()
+                .all(|check| check.validate().is_ok())
+            && unchecked.all(is_valid)
     }
 
     /// The keys that have changed since `old`, if that is the version before this one.
@@ -170,7 +184,7 @@ impl ServiceIndex {
         std::ptr::eq(self.previous.as_ptr(), Arc::as_ptr(old)).then(|| Arc::clone(&self.changes))
     }
 
-    /// The keys that differ from `old`. Only a reader that has skipped versions compares them.
+    /// The keys that differ from `old`. The versions are compared unless the answer is already known.
     pub(crate) fn changes_since(&self, old: &Self) -> Arc<[ChangedKey]> {
         if self.is_from(old.source.as_ref()) {
             return Arc::default();
@@ -191,7 +205,7 @@ impl ServiceIndex {
         });
         let node_checks = (self.node_checks != old.node_checks).then_some(ChangedKey::NodeChecks);
 
-        let none = Tags::new();
+        let none = SharedTags::default();
         let [old, new] =
             [old, self].map(|index| index.source.as_ref().map_or(&none, |source| &source.tags));
         ChangedKey::of_tags(old, new)
@@ -225,7 +239,7 @@ impl ServiceIndex {
 
     /// The generation of the process that the services belong to.
     pub(crate) fn generation(&self) -> Option<Generation> {
-        self.source.as_ref().map(|it| it.generation)
+        self.source.as_ref().map(|source| source.generation)
     }
 
     fn text(&self) -> &str {
@@ -239,8 +253,10 @@ impl ServiceIndex {
     /// The source's definitions in compressed form, if it has them as text.
     pub(crate) fn compressed(&self) -> Option<&str> {
         let attribute = self.source.as_ref()?.attribute(Attribute::Services)?;
+        if !attribute.starts_with(compression::MARK) {
+            return None;
+        }
         let compress = || compression::compress(attribute).map(Into::into);
-        attribute.strip_prefix(encoding::MARK)?;
         self.derived.compressed.get_or_init(compress).as_deref()
     }
 
@@ -285,7 +301,7 @@ impl ServiceIndex {
                 .map(IndexedInstance::name)
                 .zip(0..)
                 .collect();
-            names.sort_by(|a, b| compare_folded(a.0, b.0));
+            names.sort_by(|&(a, _), &(b, _)| compare_folded(a, b));
             names.iter().map(|&(_, position)| position).collect()
         });
 
@@ -300,7 +316,7 @@ impl ServiceIndex {
     /// Whether there is an instance of the service `name`. Unlike a lookup, this sorts nothing.
     pub(crate) fn has_service(&self, name: &str) -> bool {
         self.instances()
-            .any(|one| one.name().eq_ignore_ascii_case(name))
+            .any(|instance| instance.name().eq_ignore_ascii_case(name))
     }
 
     /// The instances of the service `name` that have no critical check.
@@ -309,7 +325,7 @@ impl ServiceIndex {
         name: &str,
     ) -> impl Iterator<Item = IndexedInstance<'a>> + use<'a> {
         self.named(name)
-            .filter(|one| one.health() != Health::Critical)
+            .filter(|instance| instance.health() != Health::Critical)
     }
 
     pub(crate) fn node_checks(&self) -> &[Check] {
@@ -327,18 +343,18 @@ impl ServiceIndex {
         let check = self
             .node_checks
             .iter()
-            .find(|it| it.kind == Check::DRAIN_KIND);
-        check.map(|it| &*it.notes)
+            .find(|check| check.kind == Check::DRAIN_KIND);
+        check.map(|check| &*check.notes)
     }
 
     /// The critical node checks, other than a drain.
     pub(crate) fn failed_node_checks(&self) -> impl Iterator<Item = &Check> {
         let checks = self.node_checks.iter();
-        checks.filter(|it| it.status == Health::Critical && it.kind != Check::DRAIN_KIND)
+        checks.filter(|check| check.status == Health::Critical && check.kind != Check::DRAIN_KIND)
     }
 
     /// The maintenance window that the source announces, even if it has expired.
-    pub(crate) fn lease(&self) -> Option<&Lease> {
+    pub(crate) fn window(&self) -> Option<&MaintenanceWindow> {
         self.source.as_ref()?.maintenance.as_ref()
     }
 }
@@ -393,14 +409,24 @@ impl<'a> IndexedInstance<'a> {
         self.index.node_health.map_or(own, |node| node.max(own))
     }
 
-    /// Explains the check that determines its health.
-    pub(crate) fn reason(self) -> String {
+    /// The check that determines its health.
+    pub(crate) fn worst_check(self) -> Option<Check> {
         let own = self.get().checks.decode();
         let checks = own.iter().chain(&self.index.node_checks);
-        checks
-            .max_by_key(|it| it.status)
+        checks.max_by_key(|check| check.status).cloned()
+    }
+
+    /// Explains its [`worst_check`](Self::worst_check).
+    pub(crate) fn reason(self) -> String {
+        self.worst_check()
+            .as_ref()
             .map(Check::reason)
             .unwrap_or_default()
+    }
+
+    /// The operator's note, if its [`worst_check`](Self::worst_check) is a drain.
+    pub(crate) fn drain_note(self) -> Option<String> {
+        self.worst_check()?.drain_note()
     }
 
     /// The positions of its checks among those of all instances.

@@ -4,11 +4,11 @@
 
 use std::borrow::Cow;
 
-use super::compare_folded;
-use super::encoding::{self, InstanceRef, Reader, read_states};
-use crate::member::instance::to_service;
-use crate::member::tags::split_tag;
-use crate::member::{Attribute, Health, Metadata, Service, ServiceInstance, Tags};
+use super::encoding::{InstanceRef, Reader, read_states};
+use super::instance::to_service;
+use super::{compare_folded, encoding};
+use crate::member::metadata::tags::split_tag;
+use crate::member::{Attribute, Health, Metadata, Service, ServiceInstance, TagMap};
 
 impl Metadata {
     /// For each service, the first instance that has a port on the member's address and no critical
@@ -34,10 +34,10 @@ impl Metadata {
 }
 
 /// Whether a member has an instance of the service `name` without a critical check.
-pub(crate) fn serves(tags: &Tags, services: &[Service], name: &str) -> bool {
+pub(crate) fn serves(tags: &impl TagMap, services: &[Service], name: &str) -> bool {
     let is_named = |other: &str| other.eq_ignore_ascii_case(name);
     let has_instance =
-        |instances: Vec<InstanceRef<'_>>| instances.iter().any(|one| is_named(one.name));
+        |instances: Vec<InstanceRef<'_>>| instances.iter().any(|instance| is_named(instance.name));
 
     // A follower has the summary in `services`, which saves it expanding the definitions.
     services
@@ -48,9 +48,9 @@ pub(crate) fn serves(tags: &Tags, services: &[Service], name: &str) -> bool {
 
 /// Passes the instances without a critical check to `read`. Returns `None` if the service attributes
 /// are absent or malformed.
-fn with_serving<T>(tags: &Tags, read: impl FnOnce(Vec<InstanceRef<'_>>) -> T) -> Option<T> {
-    let definitions = encoding::as_text(tags.get(Attribute::Services.key())?)?;
-    let (mut reader, count) = Reader::open(&definitions, tags.get(Attribute::Health.key())?)?;
+fn with_serving<T>(tags: &impl TagMap, read: impl FnOnce(Vec<InstanceRef<'_>>) -> T) -> Option<T> {
+    let definitions = encoding::as_text(tags.value(Attribute::Services.key())?)?;
+    let (mut reader, count) = Reader::open(&definitions, tags.value(Attribute::Health.key())?)?;
     let is_critical = |states| read_states(states).any(|(status, _)| status == Health::Critical);
 
     let mut serving = Vec::with_capacity(count);

@@ -1,5 +1,10 @@
 //! The builder for embedded nodes.
 
+#[cfg(feature = "serde")]
+mod deserialization;
+pub(crate) mod network;
+pub(super) mod thread;
+
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -257,9 +262,10 @@ impl Builder {
             .collect::<Result<Vec<Service>, StartError>>()?;
         let services = encode_instances(&mut self.options.tags, plain_services, self.instances)?;
 
-        let keyring = match self.keys.is_empty() {
-            true => None,
-            false => Some(keyring_of(&self.keys)?),
+        let keyring = if self.keys.is_empty() {
+            None
+        } else {
+            Some(keyring_of(&self.keys)?)
         };
 
         let (generation, node_id) = match self.identity {
@@ -301,7 +307,7 @@ fn encode_instances(
 
     let metadata =
         initial_metadata(tags, &set).map_err(|error| StartError::Instances(error.to_string()))?;
-    *tags = metadata.tags;
+    *tags = Tags::from(&metadata.tags);
     Ok(metadata.services)
 }
 
@@ -319,6 +325,12 @@ fn keyring_of(keys: &[Key]) -> Result<Arc<Keyring>, StartError> {
     ring.ok_or(StartError::Keys { given: keys.len() })
 }
 
+impl Node {
+    /// Returns a [`Builder`] with default settings.
+    pub fn builder() -> Builder {
+        Builder::new()
+    }
+}
 #[cfg(test)]
 mod tests {
     use super::*;

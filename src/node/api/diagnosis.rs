@@ -1,5 +1,7 @@
 //! The evidence behind verdicts, and checks of the network and of this node.
 
+mod samples;
+
 use std::sync::Arc;
 
 use super::handle::Node;
@@ -74,12 +76,10 @@ impl Node {
     }
 
     /// The longest round trip that is not taken for congestion.
-    #[cfg(feature = "daemon")]
     pub(crate) async fn round_trip_max(&self) -> Result<std::time::Duration, Stopped> {
         self.call(|driver| driver.core().round_trip_max()).await
     }
 
-    #[cfg(feature = "status")]
     pub(crate) async fn allowance(
         &self,
         name: NodeName,
@@ -88,12 +88,10 @@ impl Node {
             .await
     }
 
-    #[cfg(feature = "status")]
     pub(crate) async fn host_loss(&self) -> Result<Option<f64>, Stopped> {
         self.call(|driver| driver.core().host_loss()).await
     }
 
-    #[cfg(feature = "status")]
     pub(crate) async fn exited_members(&self) -> Result<Vec<NodeName>, Stopped> {
         self.call(|driver| driver.core().exited_members().collect())
             .await

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use tokio::sync::watch;
 
 use super::handle::Node;
-use super::subscription::Subscription;
+use super::streams::subscription::Subscription;
 use crate::member::Status;
 use crate::node::error::Stopped;
 use crate::node::snapshot::selection::Selection;

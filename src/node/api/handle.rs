@@ -6,19 +6,18 @@ use arc_swap::ArcSwap;
 use thiserror::Error;
 use tokio::sync::{oneshot, watch};
 
-use super::builder::Builder;
 use crate::member::EventError;
 use crate::node::driver::Driver;
-use crate::node::driver::inbox::{Requests, Turn, with_reply};
 use crate::node::driver::publisher::sampling::Sampling;
-use crate::node::driver::results::LeaveReport;
+use crate::node::driver::requests::inbox::{Requests, Turn, with_reply};
+use crate::node::driver::requests::results::LeaveReport;
 use crate::node::driver::traffic::Traffic;
 use crate::node::error::{StopCause, Stopped};
 use crate::node::events::backlog::Backlog;
 use crate::node::events::first_second::FirstSecond;
 use crate::node::events::log::EventLog;
 use crate::node::events::store::{AcceptError, Store};
-use crate::node::net::channels::Channels;
+use crate::node::net::stream::channels::Channels;
 use crate::node::queries::responder::Responders;
 use crate::node::snapshot::Snapshot;
 use crate::node::snapshot::interests::Interests;
@@ -120,7 +119,6 @@ pub struct Node {
     pub(super) snapshot: Arc<ArcSwap<Snapshot>>,
     pub(crate) services: ServiceCache,
     pub(crate) history: RowHistory,
-    #[cfg_attr(not(feature = "status"), allow(dead_code))]
     pub(crate) interests: Interests,
     /// The runtime of the node's task.
     pub(super) runtime: tokio::runtime::Handle,
@@ -138,7 +136,6 @@ pub struct Node {
     pub(super) backlog: Backlog,
     pub(super) traffic: Traffic,
     pub(super) channels: Arc<Channels>,
-    #[cfg(feature = "locks")]
     pub(crate) ack_timeout: std::time::Duration,
 }
 
@@ -154,11 +151,6 @@ impl std::fmt::Debug for Node {
 
 /// # Starting and stopping
 impl Node {
-    /// Returns a [`Builder`] with default settings.
-    pub fn builder() -> Builder {
-        Builder::new()
-    }
-
     /// Waits until the node has joined and [lists its cluster](Snapshot::is_complete). A node whose
     /// name is taken or whose seeds are down keeps trying, so limit the wait with
     /// `tokio::time::timeout`. The snapshot's [readiness](crate::Readiness) then gives the reason.
@@ -221,7 +213,6 @@ impl Node {
     }
 
     /// Like [`leave`](Self::leave), without the announcement. Members list this one as dead.
-    #[cfg(feature = "daemon")]
     pub(crate) async fn hand_over_and_stop(&self) -> Result<LeaveReport, Stopped> {
         self.depart(Driver::hand_over).await
     }

@@ -10,17 +10,15 @@
 //!
 //! Before that change, a node may replace its own keys with those of an edited key file, under the same checks.
 
-#[cfg(feature = "daemon")]
 use std::sync::Arc;
 use std::time::Duration;
 
 use thiserror::Error;
-use tokio::sync::oneshot::{self, error::TryRecvError};
+use tokio::sync::oneshot;
+use tokio::sync::oneshot::error::TryRecvError;
 
 use super::handle::Node;
-#[cfg(feature = "daemon")]
-use crate::member::Keyring;
-use crate::member::{KeyId, KeyringChange, KeyringError, NodeName};
+use crate::member::{KeyId, Keyring, KeyringChange, KeyringError, NodeName};
 use crate::node::driver::Driver;
 use crate::node::error::Stopped;
 use crate::node::snapshot::Readiness;
@@ -80,7 +78,6 @@ pub enum KeysError {
 }
 
 /// The reason why a node keeps its keys instead of those of an edited key file.
-#[cfg(feature = "daemon")]
 #[derive(Debug, PartialEq, Eq, Error)]
 pub(crate) enum KeyFileError {
     #[error(transparent)]
@@ -225,7 +222,6 @@ impl Node {
     }
 
     /// This node's own keyring. Unlike [`keys`](Self::keys), it asks no member.
-    #[cfg(feature = "daemon")]
     pub(crate) async fn keyring(&self) -> Result<Arc<Keyring>, KeysError> {
         let ring = self
             .call(|driver| driver.encryption().ring().cloned())
@@ -249,7 +245,6 @@ impl Node {
 
     /// Gives this node, and no other, the keys of its edited key file, unless the keyring has superseded that
     /// file. Returns the keyring that is in use afterwards.
-    #[cfg(feature = "daemon")]
     pub(crate) async fn use_key_file(&self, given: &Keyring) -> Result<Arc<Keyring>, KeyFileError> {
         let ring = self.keyring().await?;
         if !ring.is_of_file() || *ring == *given {
@@ -306,36 +301,34 @@ fn check(
     match ring.key(key) {
         None if !is_use && ring.has_removed(key) => return Ok(()),
         None => return Err(KeyringError::Unknown(key).into()),
-        Some(_) if is_use && ring.primary().0 == key => return Ok(()),
+        Some(_) if is_use && ring.primary_id() == key => return Ok(()),
         Some(_) => {}
     }
 
     check_answers(report, has_joined)?;
     if is_use {
         let members = members_where(report, |held| !held.keys.contains(&key));
-        match members.is_empty() {
-            true => Ok(()),
-            false => Err(KeysError::Lacking { key, members }),
+        if !members.is_empty() {
+            return Err(KeysError::Lacking { key, members });
         }
     } else {
         let members = members_where(report, |held| held.primary == key);
-        match members.is_empty() {
-            true => Ok(()),
-            false => Err(KeysError::InUse { key, members }),
+        if !members.is_empty() {
+            return Err(KeysError::InUse { key, members });
         }
     }
+    Ok(())
 }
 
 /// Checks that a node with the `given` keys can still communicate with the other members in `report`.
-#[cfg(feature = "daemon")]
 fn check_key_file(
     given: &Keyring,
     report: &KeyringReport,
     has_joined: bool,
 ) -> Result<(), KeyFileError> {
-    let key = given.primary().0;
+    let key = given.primary_id();
     let members = members_where(report, |held| !held.keys.contains(&key));
-    if key != report.ring.primary().0 && !members.is_empty() {
+    if key != report.ring.primary_id() && !members.is_empty() {
         return Err(KeyFileError::Lacking { key, members });
     }
 
@@ -349,11 +342,11 @@ fn check_key_file(
     check_answers(report, has_joined)?;
 
     // The members that are down will return with the present key.
-    let keeps_primary = given.key(report.ring.primary().0).is_some();
-    match report.held.is_empty() && !keeps_primary {
-        true => Err(KeyFileError::Unconfirmed),
-        false => Ok(()),
+    let keeps_primary = given.key(report.ring.primary_id()).is_some();
+    if report.held.is_empty() && !keeps_primary {
+        return Err(KeyFileError::Unconfirmed);
     }
+    Ok(())
 }
 
 /// Fails unless `report` covers the whole cluster.
@@ -376,7 +369,7 @@ fn check_first_change(change: &KeyringChange, report: &KeyringReport) -> Result<
         return Ok(());
     }
 
-    let primary = report.ring.primary().0;
+    let primary = report.ring.primary_id();
     let stranger = report
         .held
         .iter()
@@ -468,7 +461,6 @@ mod tests {
         assert_eq!(check(&KeyringChange::Use(id(1)), &quiet, true), Ok(()));
     }
 
-    #[cfg(feature = "daemon")]
     #[test]
     fn a_key_file_is_refused_only_for_the_members_that_it_would_lose() {
         let check = |keys: &[u8], held: (&[u8], u8)| {
@@ -497,7 +489,6 @@ mod tests {
         assert_eq!(check(&[2, 1], (&[9, 1, 2], 9)), Ok(()));
     }
 
-    #[cfg(feature = "daemon")]
     #[test]
     fn a_node_whose_peers_are_down_keeps_its_primary_key() {
         let check = |keys: &[u8]| {

@@ -5,10 +5,10 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 
 use super::handle::Node;
-use crate::member::{Lease, Tags};
+use crate::member::{MaintenanceWindow, Tags};
 use crate::node::driver::Driver;
-use crate::node::driver::inbox::{Turn, with_reply};
-use crate::node::driver::results::{DescribeError, Described, Expected};
+use crate::node::driver::requests::inbox::{Turn, with_reply};
+use crate::node::driver::requests::results::{DescribeError, Described, Expected};
 use crate::protocol::MetadataChange;
 
 /// The time for which other writers wait for the first attempt of an update.
@@ -93,11 +93,11 @@ impl Node {
         length: Duration,
         reason: impl Into<String>,
     ) -> Result<Described, DescribeError> {
-        let lease = Lease {
+        let window = MaintenanceWindow {
             length,
             reason: reason.into(),
         };
-        self.describe(MetadataChange::BeginMaintenance(lease), Expected::Any)
+        self.describe(MetadataChange::BeginMaintenance(window), Expected::Any)
             .await
     }
 
@@ -127,9 +127,10 @@ impl Node {
     ) -> Result<Described, DescribeError> {
         let is_for_tags = change.is_for_tags();
         let action = move |driver: &mut Driver| driver.describe(&change, &expected);
-        match is_for_tags {
-            true => self.call_for_tags(action, None).await?,
-            false => self.call(action).await?,
+        if is_for_tags {
+            self.call_for_tags(action, None).await?
+        } else {
+            self.call(action).await?
         }
     }
 }

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use super::handle::Node;
 use crate::member::Attribute;
-use crate::node::driver::results::{DescribeError, Expected};
-use crate::node::net::channels::Channels;
+use crate::node::driver::requests::results::{DescribeError, Expected};
+use crate::node::net::stream::channels::Channels;
 use crate::protocol::MetadataChange;
 
 impl Node {

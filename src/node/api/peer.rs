@@ -2,9 +2,9 @@
 
 use super::handle::Node;
 use crate::member::NodeName;
-use crate::node::discovery::attempt::JoinAttempt;
-use crate::node::discovery::joins::JoinResult;
 use crate::node::error::Stopped;
+use crate::node::seeds::attempt::JoinAttempt;
+use crate::node::seeds::joins::JoinResult;
 use crate::protocol::Forgetting;
 
 /// # Joining, and removing members
@@ -47,7 +47,7 @@ impl Node {
     /// # Errors
     /// [`Stopped`] when the node has stopped.
     pub async fn forget(&self, name: NodeName) -> Result<Forgetting, Stopped> {
-        self.call(move |driver| driver.forget(&name, false)).await
+        self.call(move |driver| driver.forget(&name)).await
     }
 
     /// Like [`forget`](Self::forget), but without probing the member first, so it also works on an
@@ -56,6 +56,6 @@ impl Node {
     /// # Errors
     /// [`Stopped`] when the node has stopped.
     pub async fn force_forget(&self, name: NodeName) -> Result<Forgetting, Stopped> {
-        self.call(move |driver| driver.forget(&name, true)).await
+        self.call(move |driver| driver.force_forget(&name)).await
     }
 }

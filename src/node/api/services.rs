@@ -1,8 +1,12 @@
 //! Methods of [`Node`] that register service instances and report their health.
 
+#[cfg(feature = "tower")]
+pub(crate) mod endpoints;
+pub(crate) mod followed;
+
 use super::handle::Node;
 use crate::member::{Health, ServiceChange, ServiceInstance};
-use crate::node::driver::results::{Described, Expected, RegisterError};
+use crate::node::driver::requests::results::{Described, Expected, RegisterError};
 
 /// # Offering services
 impl Node {

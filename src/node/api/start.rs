@@ -5,14 +5,13 @@ use std::sync::Arc;
 
 use tokio::sync::watch;
 
+use super::builder::thread;
 use super::handle::Node;
-use super::thread;
 use crate::node::clock::Clock;
 use crate::node::crypto::encryption::Encryption;
-use crate::node::discovery::resolve::{self, Family};
 use crate::node::driver::events::EventPipeline;
-use crate::node::driver::inbox::Inbox;
 use crate::node::driver::publisher::Publisher;
+use crate::node::driver::requests::inbox::Inbox;
 use crate::node::driver::traffic::Traffic;
 use crate::node::driver::transport::Transport;
 use crate::node::driver::{Driver, Parts};
@@ -22,12 +21,14 @@ use crate::node::events::store::Restored;
 use crate::node::last_run;
 use crate::node::net::address::Host;
 use crate::node::net::advertise::Advertised;
-use crate::node::net::channels::Channels;
 use crate::node::net::sockets::Sockets;
+use crate::node::net::stream::channels::Channels;
 use crate::node::options::{GossipAddresses, NodeConfig};
+use crate::node::seeds::resolve::{self, Family};
 use crate::node::snapshot::rings::RingCache;
 use crate::node::snapshot::service_cache::ServiceCache;
-use crate::protocol::{self, Effects, Event, Identity, NodeError, Startup};
+use crate::protocol;
+use crate::protocol::{Effects, Event, Identity, NodeError, Startup};
 use crate::wire::{ClusterTag, Sealer};
 
 impl NodeConfig {
@@ -72,9 +73,10 @@ async fn assemble(
         services.clone(),
     );
     let events = EventPipeline::new(&options, restored, &publisher, services.clone());
-    let first_second = match options.store.assigns_generation() {
-        true => FirstSecond::passed(),
-        false => FirstSecond::timed_by(options.time(), options.generation),
+    let first_second = if options.store.assigns_generation() {
+        FirstSecond::passed()
+    } else {
+        FirstSecond::timed_by(options.time(), options.generation)
     };
 
     let (requests, inbox) = Inbox::new();
@@ -101,7 +103,6 @@ async fn assemble(
         backlog: publisher.backlog().clone(),
         traffic: Traffic::default(),
         channels: Channels::new(ClusterTag::of(&options.cluster), sealer),
-        #[cfg(feature = "locks")]
         ack_timeout: options.config.ack_timeout,
     };
 
@@ -168,7 +169,6 @@ async fn listen(options: &NodeConfig) -> Result<(Sockets, Advertised), StartErro
     }
 }
 
-#[cfg(feature = "daemon")]
 impl GossipAddresses {
     /// Fails if a node could not start on these addresses once those in use that `will_be_free`
     /// accepts are closed. Blocks if a name has to be looked up.

@@ -8,11 +8,12 @@ use std::time::SystemTime;
 
 use super::rejected_sources::{RejectedSources, Strangeness, Stranger};
 use crate::member::{KeyId, Keyring, NodeName};
-use crate::node::net::nonces::Nonces;
+use crate::node::net::stream::nonces::Nonces;
 use crate::protocol::{Counts, Direction, Rejection, Stats, StreamId, Transport};
+use crate::wire;
 use crate::wire::{
-    self, Carrier, ClusterTag, DecodeError, List, Message, RefusalCode, Refused, SEALING_BYTES,
-    Sealer, SealingMode,
+    Carrier, ClusterTag, DecodeError, List, Message, RefusalCode, Refused, SEALING_BYTES, Sealer,
+    SealingMode,
 };
 
 /// The state of gossip encryption.
@@ -84,7 +85,6 @@ impl Encryption {
         self.sealer.ring().is_some()
     }
 
-    #[cfg(feature = "daemon")]
     pub(in crate::node) fn ring(&self) -> Option<&Arc<Keyring>> {
         self.sealer.ring()
     }
@@ -304,7 +304,7 @@ impl Encryption {
         SealingView {
             mode: self.sealer.mode(),
             keys: ring.map_or(0, |ring| ring.keys().count()),
-            primary: ring.map(|ring| ring.primary().0),
+            primary: ring.map(|ring| ring.primary_id()),
             of_file: ring.is_some_and(|ring| ring.is_of_file()),
             plain_accepted: self.sealer.plain_accepted(),
             strangers: strangers

@@ -4,9 +4,10 @@ use std::net::SocketAddr;
 use std::time::{Duration, SystemTime};
 
 use crate::member::KeyId;
-use crate::sorted::SortedMap;
 use crate::time::{Instant, LeakyBucket};
-use crate::wire::{self, DecodeError};
+use crate::util::sorted::SortedMap;
+use crate::wire;
+use crate::wire::DecodeError;
 
 /// Maximum tracked addresses. The least recently seen is evicted, but unknown sources, which are
 /// easy to forge, never evict expected ones.

@@ -1,6 +1,6 @@
 //! The protocol core with its buffered output.
 
-use crate::protocol::{Effects, Node, Notification, Outbox};
+use crate::protocol::{Effects, Node, Notification, Outgoing};
 
 /// Collects the events and transmissions of all calls between two flushes.
 pub(super) struct Core {
@@ -29,12 +29,12 @@ impl Core {
         (result, std::mem::take(&mut self.effects.notifications))
     }
 
-    pub(super) fn take_output(&mut self) -> Outbox {
+    pub(super) fn take_output(&mut self) -> Outgoing {
         std::mem::take(&mut self.effects.outbox)
     }
 
     /// Reuses the allocations of the output that was just taken.
-    pub(super) fn recycle(&mut self, mut outbox: Outbox) {
+    pub(super) fn recycle(&mut self, mut outbox: Outgoing) {
         outbox.clear();
         self.effects.outbox = outbox;
     }

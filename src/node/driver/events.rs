@@ -1,5 +1,7 @@
 //! Carries events between the core, the store and the log.
 
+mod introductions;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -7,7 +9,7 @@ use arc_swap::ArcSwap;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
 
-use super::introductions::Introductions;
+use self::introductions::Introductions;
 use super::publisher::Publisher;
 use crate::member::{ChangedKey, EventRange, EventRef, NodeName, ServiceIndex, UserEvent};
 use crate::node::events::backlog::Backlog;
@@ -17,7 +19,6 @@ use crate::node::events::health::health_events;
 use crate::node::events::log::{EventLog, Logged};
 use crate::node::events::marks::Marks;
 use crate::node::events::store::{Arrival, Durable, Kept, Restored, Store};
-#[cfg(feature = "daemon")]
 use crate::node::events::unlogged::Unlogged;
 use crate::node::events::update::MemberUpdate;
 use crate::node::options::{NodeConfig, Observer};
@@ -57,7 +58,6 @@ pub(in crate::node) struct EventPipeline {
     /// Whether `member-updated` entries name their keys.
     logs_keys: bool,
     /// Receives the changes that the log omits.
-    #[cfg(feature = "daemon")]
     unlogged: Option<mpsc::Sender<Unlogged>>,
     services: ServiceCache,
     /// The index of the snapshot against which `services` was last pruned.
@@ -119,7 +119,6 @@ impl EventPipeline {
             introductions: Introductions::default(),
             log_grown: false,
             logs_keys: false,
-            #[cfg(feature = "daemon")]
             unlogged: None,
             services,
             pruned_at: 0,
@@ -224,7 +223,6 @@ impl EventPipeline {
         self.logs_keys = true;
     }
 
-    #[cfg(feature = "daemon")]
     pub(super) fn report_unlogged(&mut self, queue: mpsc::Sender<Unlogged>) {
         self.unlogged = Some(queue);
     }
@@ -262,18 +260,20 @@ impl EventPipeline {
 
         let names_keys =
             self.logs_keys && event.kind == EventKind::MemberUpdated && !keys.is_empty();
-        let entry = match names_keys {
-            true => Logged::Update(MemberUpdate::new(event, services, &keys).into()),
-            false => Logged::Member(event),
+        let entry = if names_keys {
+            Logged::Update(MemberUpdate::new(event, services, &keys).into())
+        } else {
+            Logged::Member(event)
         };
 
-        #[cfg(feature = "daemon")]
-        let unlogged = Unlogged::of(&entry, services, &keys);
+        let unlogged = self
+            .unlogged
+            .as_ref()
+            .and_then(|_| Unlogged::of(&entry, services, &keys));
         for entry in std::iter::once(entry).chain(health.into_iter().map(Logged::Health)) {
             self.log.append_now(entry);
         }
 
-        #[cfg(feature = "daemon")]
         if let Some((queue, change)) = self.unlogged.as_ref().zip(unlogged) {
             // The queue holds as many changes as the history keeps.
             let _ = queue.try_send(change);
@@ -297,7 +297,7 @@ impl EventPipeline {
             .unwrap_or_default();
         let old = old.unwrap_or_default();
 
-        #[cfg(feature = "status")]
+        #[cfg(feature = "daemon")]
         self.services
             .outages()
             .on_change(member, [&old, &new], &keys, self.log.time().wall());

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
 use crate::member::Status;
-use crate::node::discovery::attempt::JOURNAL;
+use crate::node::seeds::attempt::JOURNAL;
 use crate::node::snapshot::loopback::{LOOPBACK_REMEDY, has_remote_seed};
 use crate::node::snapshot::{MemberView, Readiness, Snapshot};
 use crate::protocol::{EventKind, MemberEvent};

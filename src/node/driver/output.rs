@@ -2,8 +2,8 @@
 
 use super::Driver;
 use super::events::log_stalls;
-use crate::node::discovery::attempt::log_incompatible;
 use crate::node::error::StopCause;
+use crate::node::seeds::attempt::log_incompatible;
 use crate::protocol::{Event, Notification};
 
 impl Driver {
@@ -101,7 +101,7 @@ impl Driver {
                 if let Err(error) = self.store.persist_keyring(ring) {
                     tracing::error!(%error, "cannot persist the keyring");
                 }
-                let primary = ring.primary().0;
+                let primary = ring.primary_id();
                 tracing::info!(keys = ring.keys().count(), %primary, "keyring changed");
                 self.transport.set_ring(ring);
             }

@@ -215,7 +215,6 @@ impl Publisher {
             .get_or_insert_with(|| Leave::begin(&self.slot.load(), timeout).into());
     }
 
-    #[cfg(feature = "daemon")]
     pub(in crate::node) fn last_until_exit(&mut self) {
         self.ends_with_process = true;
     }
@@ -438,9 +437,10 @@ impl Publisher {
         self.record_changes(&snapshot, replaced);
 
         let previous = self.slot.swap(Arc::new(snapshot));
-        self.spare = Arc::into_inner(previous)
-            .filter(|_| keep_previous)
-            .map(|Snapshot { members, .. }| Rows { members, cursor });
+        self.spare = match Arc::into_inner(previous) {
+            Some(Snapshot { members, .. }) if keep_previous => Some(Rows { members, cursor }),
+            _ => None,
+        };
 
         // Notify last, so that watchers see the new snapshot. A busy cluster rarely converges,
         // and its changes must not wake them.
@@ -519,9 +519,9 @@ impl Publisher {
 
         self.has_stored_rows = members.len() > listed;
         if self.has_stored_rows {
-            members.sort_by(|one, other| one.name.cmp(&other.name));
+            members.sort_by(|a, b| a.name.cmp(&b.name));
         }
-        remembered.sort_by(|one, other| one.name.cmp(&other.name));
+        remembered.sort_by(|a, b| a.name.cmp(&b.name));
 
         let sealing = encryption.view(|address| name_at(address, &members, &remembered));
         self.encryption_revision = encryption.revision();

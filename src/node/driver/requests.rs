@@ -1,19 +1,22 @@
 //! The operations that handles request. Each is atomic, since the driver owns the core.
 
+pub(crate) mod inbox;
+mod metadata;
+pub(crate) mod results;
+pub(super) mod waiters;
+
 use tokio::sync::oneshot::Sender;
 
-use super::results::{DescribeError, Described, Expected, LeaveReport, RegisterError};
-use super::{Driver, metadata};
+use self::results::{DescribeError, Described, Expected, LeaveReport, RegisterError};
+use super::Driver;
 use crate::member::{KeyringChange, KeyringError, NodeName, QueryError, ServiceChange};
 use crate::node::crypto::encryption::Encryption;
-use crate::node::discovery::attempt::JoinAttempt;
-use crate::node::discovery::joins::JoinResult;
-use crate::node::error::StopCause;
-use crate::node::error::Stopped;
-#[cfg(feature = "daemon")]
+use crate::node::error::{StopCause, Stopped};
 use crate::node::events::unlogged::Unlogged;
 use crate::node::queries::query::Query;
 use crate::node::queries::replies::ReplySender;
+use crate::node::seeds::attempt::JoinAttempt;
+use crate::node::seeds::joins::JoinResult;
 use crate::protocol::{
     Command, Forgetting, Input, KeyringReport, MetadataChange, Node, PathsReport,
 };
@@ -55,7 +58,6 @@ impl Driver {
         self.execute(Command::AnnounceRestart { timeout });
     }
 
-    #[cfg(feature = "daemon")]
     pub(in crate::node) fn hand_over(&mut self, reply: Sender<LeaveReport>) {
         self.waiters.await_leave(reply);
         self.expect_last_events();
@@ -74,12 +76,13 @@ impl Driver {
         self.stopped = Some(StopCause::Requested);
     }
 
-    pub(in crate::node) fn forget(&mut self, name: &NodeName, force: bool) -> Forgetting {
-        self.execute(if force {
-            Command::ForceForget(name)
-        } else {
-            Command::Forget { name }
-        });
+    pub(in crate::node) fn forget(&mut self, name: &NodeName) -> Forgetting {
+        self.execute(Command::Forget { name });
+        self.core().forgetting(name)
+    }
+
+    pub(in crate::node) fn force_forget(&mut self, name: &NodeName) -> Forgetting {
+        self.execute(Command::ForceForget(name));
         self.core().forgetting(name)
     }
 
@@ -97,7 +100,6 @@ impl Driver {
         self.events.log_changed_keys();
     }
 
-    #[cfg(feature = "daemon")]
     pub(in crate::node) fn report_unlogged(&mut self, queue: tokio::sync::mpsc::Sender<Unlogged>) {
         self.events.report_unlogged(queue);
     }
@@ -118,7 +120,6 @@ impl Driver {
         self.publisher.sample_on_demand();
     }
 
-    #[cfg(feature = "daemon")]
     pub(in crate::node) fn last_until_exit(&mut self) {
         self.publisher.last_until_exit();
     }
@@ -165,7 +166,6 @@ impl Driver {
     }
 
     /// Replaces the keys of the key file, unless a replicated keyring has superseded them.
-    #[cfg(feature = "daemon")]
     pub(in crate::node) fn replace_file_keyring(
         &mut self,
         ring: &std::sync::Arc<crate::member::Keyring>,
@@ -174,7 +174,7 @@ impl Driver {
             self.execute(Command::ReplaceKeyring(ring));
             self.transport.set_ring(ring);
 
-            let primary = ring.primary().0;
+            let primary = ring.primary_id();
             tracing::info!(keys = ring.keys().count(), %primary, "reloaded the gossip encryption keys");
         }
     }

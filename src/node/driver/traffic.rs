@@ -9,7 +9,7 @@ use tokio::sync::Notify;
 
 use crate::member::NameHash;
 use crate::protocol::TrafficTally;
-use crate::sorted::SortedMap;
+use crate::util::sorted::SortedMap;
 
 /// Maximum members with buffered reports. Reports about further members are dropped.
 const WAITING_MAX: usize = 1024;

@@ -1,26 +1,29 @@
 //! Translates between the network and the core, which sees only admitted plaintext.
 
+pub(super) mod peers;
+mod streams;
+
 use std::collections::BTreeSet;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use super::peers::AddressConflicts;
-use super::streams::Streams;
+use self::peers::AddressConflicts;
+use self::streams::Streams;
 use crate::member::Keyring;
 use crate::node::crypto::encryption::Encryption;
 use crate::node::net::advertise::Advertised;
-use crate::node::net::channels::Channels;
-use crate::node::net::outbound;
 use crate::node::net::rate_limit::RateLimiter;
-use crate::node::net::send_failures::SendFailures;
 use crate::node::net::sockets::Sockets;
-use crate::node::net::stream::{ExchangeFault, StreamInput};
+use crate::node::net::stream::channels::Channels;
+use crate::node::net::stream::{ExchangeFault, StreamInput, outbound};
+use crate::node::net::udp::send_failures::SendFailures;
 use crate::node::net::udp::{Received, Udp};
 use crate::node::snapshot::{MemberView, Snapshot};
 use crate::protocol::{Input, StreamId, Transmit, WatchAction};
 use crate::time::Instant;
-use crate::wire::{self, Carrier, ClusterTag, Message, MessageKind, RefusalCode, SealingMode};
+use crate::wire;
+use crate::wire::{Carrier, ClusterTag, Message, MessageKind, RefusalCode, SealingMode};
 
 /// Largest datagram that can arrive.
 const RECEIVE_BYTES: usize = 65_536;

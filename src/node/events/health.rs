@@ -18,6 +18,8 @@ pub struct HealthEvent {
     pub health: Health,
     /// The failing check and its output; empty if the instance is passing.
     pub reason: String,
+    /// The operator's note, if a drain is the reason. It may be empty.
+    pub drain_note: Option<String>,
 }
 
 /// An event for each instance of `old` whose health differs in `new`, in which `keys` have changed.
@@ -26,19 +28,22 @@ pub(in crate::node) fn health_events(
     [old, new]: [&ServiceIndex; 2],
     keys: &[ChangedKey],
 ) -> Vec<HealthEvent> {
-    let affected: Vec<_> = match keys.contains(&ChangedKey::NodeChecks) {
-        true => new.instances().collect(),
-        false => new.select(keys).collect(),
+    let affected: Vec<_> = if keys.contains(&ChangedKey::NodeChecks) {
+        new.instances().collect()
+    } else {
+        new.select(keys).collect()
     };
-    let events = affected.into_iter().filter_map(|one| {
-        let (previous, health) = (old.instance(one.id())?.health(), one.health());
+    let events = affected.into_iter().filter_map(|instance| {
+        let previous = old.instance(instance.id())?.health();
+        let health = instance.health();
         (previous != health).then(|| HealthEvent {
             member: member.clone(),
-            service: one.name().into(),
-            instance: one.id().into(),
+            service: instance.name().into(),
+            instance: instance.id().into(),
             previous,
             health,
-            reason: one.reason(),
+            reason: instance.reason(),
+            drain_note: instance.drain_note(),
         })
     });
     events.collect()

@@ -127,6 +127,16 @@ impl Logged {
         }
     }
 
+    /// The entry's member event, unless only metadata has changed.
+    pub(crate) fn status_change(&self) -> Option<&MemberEvent> {
+        let event = match self {
+            Logged::Member(event) => event,
+            Logged::Update(update) => &update.event,
+            _ => return None,
+        };
+        (event.kind != EventKind::MemberUpdated || event.from != Some(event.to)).then_some(event)
+    }
+
     /// Bytes of the payload that a client sent, which count against [`EVENT_BYTES_MAX`].
     #[must_use]
     pub fn payload_bytes(&self) -> usize {
@@ -180,12 +190,16 @@ impl Page {
             .peek()
             .map_or(head, |first| first.id.saturating_sub(1));
         let entries: Vec<_> = following.take(limit).collect();
+        let reset = if after > head {
+            Some(Reset::Ahead)
+        } else if after > 0 && start > after {
+            Some(Reset::Gap)
+        } else {
+            None
+        };
         Page {
             next: entries.last().map_or(start, |last| last.id),
-            reset: match after > head {
-                true => Some(Reset::Ahead),
-                false => (after > 0 && start > after).then_some(Reset::Gap),
-            },
+            reset,
             entries,
             head,
         }
@@ -350,8 +364,8 @@ impl EventLog {
 
     /// Evicts entries older than [`EVENT_AGE_MAX`].
     pub fn expire(&self, now: SystemTime) {
-        self.evict_while(|it| {
-            now.duration_since(it.time)
+        self.evict_while(|entry| {
+            now.duration_since(entry.time)
                 .is_ok_and(|age| age > EVENT_AGE_MAX)
         });
     }
@@ -359,7 +373,11 @@ impl EventLog {
     /// Evicts the oldest entry for as long as it `has_expired`.
     pub(crate) fn evict_while(&self, has_expired: impl Fn(&LogEntry) -> bool) {
         let mut ring = self.ring();
-        while ring.entries.oldest().is_some_and(|it| has_expired(it)) {
+        while ring
+            .entries
+            .oldest()
+            .is_some_and(|entry| has_expired(entry))
+        {
             ring.entries.drop_oldest();
         }
     }
@@ -455,7 +473,6 @@ impl Drop for Reservation {
 }
 
 /// Lets a persistent store evict entries from memory.
-#[cfg(feature = "store")]
 impl EventLog {
     /// Whether any entry after `id` meets `condition`, which runs with the log locked.
     pub(crate) fn any_after(&self, id: u64, condition: impl Fn(&Logged) -> bool) -> bool {

@@ -69,7 +69,6 @@ impl Marks {
     }
 
     /// Moves a mark back, so that `event` and its successors count as unseen.
-    #[cfg(feature = "store")]
     pub(crate) fn rewind(&mut self, event: &EventRef) {
         if self.know(event) {
             self.marks.remove(&key(event));

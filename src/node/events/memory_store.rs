@@ -10,7 +10,7 @@ use super::log::{EVENTS_MAX, KeyConflict, Logged, RejectedEvent};
 use super::marks::Marks;
 use super::store::{AcceptError, Accepted, Arrival, Draft, Durable, Kept, Offer, Store};
 use crate::member::{Delivery, EventKey, EventRef, Generation, KeyContest, Precedence, UserEvent};
-use crate::sorted::SortedMap;
+use crate::util::sorted::SortedMap;
 
 /// A store without persistence, for nodes whose generation comes from the clock. It orders and
 /// deduplicates events as a persistent store does.
@@ -123,9 +123,10 @@ impl Memory {
         let event = draft.into_event(local, generation, *sequence + 1, unix_ms);
 
         if let Some(held) = event.key.and_then(|key| self.keyed.get(&key)) {
-            return match held.event.says_the_same(&event) {
-                true => Ok(Accepted::new(held.log_id, &held.event)),
-                false => Err(AcceptError::KeyReused),
+            return if held.event.says_the_same(&event) {
+                Ok(Accepted::new(held.log_id, &held.event))
+            } else {
+                Err(AcceptError::KeyReused)
             };
         }
 

@@ -125,7 +125,7 @@ pub struct Draft {
     pub key: Option<EventKey>,
     /// The event name.
     pub name: EventName,
-    /// The payload.
+    /// The publisher's data, which the cluster does not interpret.
     pub payload: Vec<u8>,
 }
 
@@ -265,7 +265,10 @@ impl Restored {
             _ => false,
         };
         !self.members.is_empty()
-            || self.marks.iter().any(|it| it.upto.origin != local.hash())
+            || self
+                .marks
+                .iter()
+                .any(|mark| mark.upto.origin != local.hash())
             || self.events.iter().any(is_about_other)
     }
 }

@@ -24,7 +24,7 @@ impl Unlogged {
         };
         let instances = InstanceChange::all(&keys[named..], [old, new]);
         let has_changed = !instances.is_empty()
-            || old.lease() != new.lease()
+            || old.window() != new.window()
             || old.node_drain() != new.node_drain()
             || old.failed_node_checks().ne(new.failed_node_checks());
         has_changed.then(|| Unlogged {

@@ -14,7 +14,7 @@ const KEY_BYTES_MAX: usize = 1024;
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
 pub struct MemberUpdate {
-    /// The event.
+    /// The `member-updated` event that the keys belong to.
     pub event: MemberEvent,
     /// The first of the keys.
     pub keys: Vec<ChangedKey>,
@@ -51,7 +51,7 @@ impl InstanceChange {
 
     /// An ID that moves to another service is removed from one and added to the other.
     fn of(id: &str, services: [&ServiceIndex; 2]) -> impl Iterator<Item = Self> {
-        let changes = match services.map(|it| Some(it.instance(id)?.name())) {
+        let changes = match services.map(|index| Some(index.instance(id)?.name())) {
             [Some(old), Some(new)] if old == new => [None, Some((new, Change::Changed))],
             [old, new] => [old.zip(Some(Change::Removed)), new.zip(Some(Change::Added))],
         };

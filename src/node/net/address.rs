@@ -1,11 +1,14 @@
 //! The syntax shared by all address settings.
 
+pub(crate) mod interfaces;
+
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, SocketAddrV6, ToSocketAddrs};
 use std::str::FromStr;
 
-use super::interfaces::{self, Interface};
-use super::network::Network;
+use ipnet::IpNet;
+
+use self::interfaces::Interface;
 use crate::node::error::AddressError;
 use crate::system::host::interface_index;
 
@@ -46,7 +49,7 @@ pub(in crate::node) enum Host {
     Ip(IpAddr),
     /// An IPv6 address with a zone: an interface name or index.
     Scoped(Ipv6Addr, String),
-    Network(Network),
+    Network(IpNet),
     /// An interface or host name.
     Name(String),
 }
@@ -116,7 +119,6 @@ impl AddressSpec {
     }
 
     /// The same host with another port.
-    #[cfg(feature = "daemon")]
     pub(crate) fn with_port(&self, port: u16) -> Self {
         AddressSpec {
             host: self.host.clone(),
@@ -125,7 +127,6 @@ impl AddressSpec {
     }
 
     /// Resolves an address that has a port. A name is always an interface, so nothing is looked up.
-    #[cfg(feature = "daemon")]
     pub(crate) fn local_address(&self) -> Option<SocketAddr> {
         match self.host {
             Host::Name(_) | Host::Network(_) => {
@@ -176,7 +177,9 @@ impl AddressSpec {
         matching.retain(|interface| usable(interface.ip) && self.host.matches(interface));
         match self.host {
             // An address copied from `ip address` with its prefix length means that very address.
-            Host::Network(Network { ip, .. }) if matching.iter().any(|it| it.ip == ip) => Some(ip),
+            Host::Network(network) if matching.iter().any(|local| local.ip == network.addr()) => {
+                Some(network.addr())
+            }
             _ => interfaces::best(&matching),
         }
     }
@@ -217,7 +220,8 @@ impl Host {
             return Ok(Host::Ip(ip.to_canonical()));
         }
         if text.contains('/') {
-            return text.parse().map(Host::Network);
+            let expected = "expected a network such as 192.168.7.0/24 or fd00::/64";
+            return text.parse().map(Host::Network).map_err(|_| expected);
         }
         if text.contains(':') {
             let scoped = text.split_once('%').filter(|(_, zone)| is_name(zone));
@@ -241,7 +245,7 @@ impl Host {
     fn matches(&self, interface: &Interface) -> bool {
         match self {
             Host::Name(name) => *name == interface.name,
-            Host::Network(network) => network.contains(interface.ip),
+            Host::Network(network) => network.contains(&interface.ip.to_canonical()),
             _ => false,
         }
     }
@@ -269,13 +273,14 @@ fn split_port(text: &str) -> Result<(&str, Option<&str>), &'static str> {
             .filter(|(host, _)| !host.is_empty())
             .ok_or("expected [ADDRESS] or [ADDRESS]:PORT");
     }
-    Ok(match text.rsplit_once(':') {
+    let host_and_port = match text.rsplit_once(':') {
         // The last group of a bare IPv6 address is not a port.
         Some((host, port)) if !host.contains(':') || host.contains(['/', '%']) => {
             (host, Some(port))
         }
         _ => (text, None),
-    })
+    };
+    Ok(host_and_port)
 }
 
 impl FromStr for AddressSpec {

@@ -133,9 +133,10 @@ impl Shared {
     async fn connect(self: Arc<Self>, member: SocketAddr, address: SocketAddr) -> Outcome {
         if let Some(host) = &self.host {
             // The in-memory network does not carry the program's own traffic, so no partition stops it.
-            return match host.has_node_at(member) {
-                true => Outcome::Accepted,
-                false => Outcome::Unanswered,
+            return if host.has_node_at(member) {
+                Outcome::Accepted
+            } else {
+                Outcome::Unanswered
             };
         }
 
@@ -165,9 +166,10 @@ impl Attempts {
             self.try_ports(others.collect()).await;
 
             let has_recovered = self.retry_failing_ports(pause).await;
-            pause = match has_recovered {
-                true => PAUSE_MIN,
-                false => PAUSE_MAX.min(2 * pause),
+            pause = if has_recovered {
+                PAUSE_MIN
+            } else {
+                PAUSE_MAX.min(2 * pause)
             };
         }
     }

@@ -18,8 +18,8 @@ use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
-use super::address::{AddressSpec, Host};
-use super::interfaces::{self, DEFAULT_ROUTE_TARGETS, is_of_this_host, own_source};
+use super::address::interfaces::{DEFAULT_ROUTE_TARGETS, is_of_this_host, own_source};
+use super::address::{AddressSpec, Host, interfaces};
 use super::sockets::Listening;
 use crate::node::error::{AddressError, StartError};
 use crate::time::Instant;
@@ -144,7 +144,6 @@ impl Advertised {
     }
 
     /// Fails if [`choose`](Self::choose) would.
-    #[cfg(feature = "daemon")]
     pub(in crate::node) fn check(
         spec: Option<AddressSpec>,
         listening: Listening,
@@ -326,7 +325,9 @@ impl Advertised {
         if let Some(ip) = alternative.filter(|ip| is_of_this_host(*ip) == Some(true)) {
             return Some((ip, Reason::ReachedThere));
         }
-        if let Some(tunnel) = self.tunnel.as_ref().filter(|_| !self.is_local) {
+        if !self.is_local
+            && let Some(tunnel) = &self.tunnel
+        {
             return self.renumbered(tunnel);
         }
 

@@ -90,11 +90,15 @@ impl Resolver {
             let answer = answer.ok().and_then(|answer| answer.clone());
             answer.unwrap_or_else(|| Err("the lookup was abandoned".into()))
         };
-        let mut addresses = match ticket.previous.filter(|_| stale == Stale::Accept) {
-            Some(previous) => (timeout(ticket.patience, answered).await).unwrap_or(Ok(previous)),
-            None => answered.await,
+        let mut addresses = match ticket.previous {
+            Some(previous) if stale == Stale::Accept => {
+                (timeout(ticket.patience, answered).await).unwrap_or(Ok(previous))
+            }
+            _ => answered.await,
         }?;
-        addresses.iter_mut().for_each(|it| it.set_port(port));
+        addresses
+            .iter_mut()
+            .for_each(|address| address.set_port(port));
         Ok(addresses)
     }
 
@@ -104,7 +108,8 @@ impl Resolver {
         let State { names, queue, .. } = &mut *state;
         if names.len() >= NAMES_MAX && !names.contains_key(host) {
             let idle = names.iter().filter(|(_, name)| name.lookup.is_none());
-            let oldest = idle.min_by_key(|(_, name)| name.known.as_ref().map(|known| known.0));
+            let oldest =
+                idle.min_by_key(|(_, name)| name.known.as_ref().map(|&(found_at, _)| found_at));
             let (oldest, _) = oldest.ok_or("too many lookups await the name server")?;
             names.remove(&oldest.clone());
         }

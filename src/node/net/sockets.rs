@@ -6,8 +6,8 @@ use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use socket2::{Domain, Socket, Type};
 use tokio::net::{TcpListener, UdpSocket};
 
+use super::address::interfaces::wildcard_like;
 use super::address::{AddressSpec, DEFAULT_GOSSIP_PORT, Host};
-use super::interfaces::wildcard_like;
 use super::memory::VirtualHost;
 use super::tcp::Listener;
 use super::udp::Udp;
@@ -37,9 +37,10 @@ impl Listening {
 
     /// The address to report. For dual-stack sockets it is the wildcard of the advertised family.
     pub(in crate::node) fn reported(self, advertised: SocketAddr) -> SocketAddr {
-        match self.is_dual_stack {
-            true => SocketAddr::new(wildcard_like(advertised.ip()), self.address.port()),
-            false => self.address,
+        if self.is_dual_stack {
+            SocketAddr::new(wildcard_like(advertised.ip()), self.address.port())
+        } else {
+            self.address
         }
     }
 }

@@ -1,5 +1,12 @@
 //! Length-prefixed framing on TCP, and the inputs that connection tasks send to the driver.
 
+pub(crate) mod accept_errors;
+pub(crate) mod channels;
+pub(crate) mod inbound;
+pub(crate) mod nonces;
+pub(crate) mod outbound;
+pub(crate) mod watch;
+
 use std::net::SocketAddr;
 use std::time::Duration;
 use std::{fmt, io};

@@ -3,15 +3,17 @@
 //! On a wildcard socket the kernel picks the source address by route. If the peer contacted another
 //! address of this host, its firewall or NAT would not recognise such a reply.
 
+pub(crate) mod send_failures;
+
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 
 use socket2::SockRef;
 use tokio::net::UdpSocket;
 
+use self::send_failures::SendTally;
 use super::memory;
 use super::recent::Recent;
-use super::send_failures::SendTally;
 use crate::system::packet_info;
 use crate::time::Instant;
 
@@ -41,7 +43,9 @@ impl Socket {
     ) -> io::Result<(usize, SocketAddr, Option<IpAddr>)> {
         match self {
             Socket::System(socket) => packet_info::try_receive(socket, buffer),
-            Socket::Memory(socket) => socket.try_receive(buffer).map(|it| (it.0, it.1, None)),
+            Socket::Memory(socket) => socket
+                .try_receive(buffer)
+                .map(|(length, from)| (length, from, None)),
         }
     }
 }

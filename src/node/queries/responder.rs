@@ -154,7 +154,10 @@ impl Responders {
     /// Passes `query` to the oldest responder that accepts its name.
     pub(in crate::node) fn dispatch(&self, query: IncomingQuery) {
         let registrations = self.live();
-        let Some(responder) = registrations.iter().find(|it| (it.accepts)(query.name())) else {
+        let Some(responder) = registrations
+            .iter()
+            .find(|responder| (responder.accepts)(query.name()))
+        else {
             return query.decline();
         };
         if let Err(refused) = responder.queue.try_send(query) {

@@ -4,9 +4,6 @@
 //! its previous tags and instances. A new member's metadata is overdue after two probe periods. The node then
 //! denies nothing until it arrives or the member is dead, and `rumord doctor` names the member.
 
-// Only the catalog of an agent reads all facts.
-#![cfg_attr(not(feature = "daemon"), allow(dead_code))]
-
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;

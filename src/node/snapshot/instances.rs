@@ -8,10 +8,10 @@ use std::sync::Arc;
 use super::selection::Selection;
 use super::service_cache::ServiceCache;
 use super::{MemberView, Snapshot, position};
-use crate::discovery::{Candidate, Decision, Knowledge, MemberState, Policy, Tier, decide};
+use crate::discovery::{Candidate, Decision, Knowledge, MemberCondition, Policy, Tier, decide};
 use crate::member::{
     Distance, Generation, Health, IndexedInstance, LinkMark, MarkEffect, Metadata, NodeName,
-    ServiceInstance, ServiceSet, Site, Tags,
+    ServiceInstance, ServiceSet, Site, TagMap,
 };
 
 /// A service instance and the member that runs it.
@@ -24,7 +24,7 @@ pub struct DiscoveredInstance {
     pub member_ip: IpAddr,
     /// The member's generation.
     pub generation: Generation,
-    /// The instance.
+    /// The instance as its member announces it.
     pub instance: ServiceInstance,
     /// The worst state of its checks and its member's node checks.
     pub health: Health,
@@ -102,12 +102,12 @@ impl Candidate for KnownInstance {
 }
 
 /// The fields of a member that discovery reads, from a snapshot or a follower's view.
-pub(crate) struct Provider<'a, F> {
+pub(crate) struct Provider<'a, T, F> {
     pub(crate) name: &'a NodeName,
     pub(crate) ip: IpAddr,
     pub(crate) generation: Generation,
-    pub(crate) state: MemberState<'a>,
-    pub(crate) tags: &'a Tags,
+    pub(crate) state: MemberCondition<'a>,
+    pub(crate) tags: &'a T,
     /// Returns the member's instances of a service that have no critical check.
     pub(crate) serving: F,
 }
@@ -118,16 +118,16 @@ type Serving = Vec<(ServiceInstance, Health)>;
 /// The instances of the service `name` in `set` that have no critical check.
 pub(crate) fn serving(set: &ServiceSet, name: &str) -> Serving {
     set.serving(name)
-        .map(|one| (one.clone(), set.health(one)))
+        .map(|instance| (instance.clone(), set.health(instance)))
         .collect()
 }
 
 impl Selection {
     /// The usable instances of the selected `providers`. `origin` has the tags of the member that asks.
-    pub(crate) fn candidates<'a, F: FnOnce(&str) -> Serving>(
+    pub(crate) fn candidates<'a, T: TagMap + 'a, F: FnOnce(&str) -> Serving>(
         &self,
-        origin: Option<&Tags>,
-        providers: impl Iterator<Item = Provider<'a, F>>,
+        origin: Option<&T>,
+        providers: impl Iterator<Item = Provider<'a, T, F>>,
     ) -> Vec<KnownInstance> {
         let Some(name) = self.service() else {
             return Vec::new();
@@ -141,7 +141,11 @@ impl Selection {
             if provider.state.best_tier().is_none() || !self.has_tags(provider.tags) {
                 continue;
             }
-            let mark = LinkMark::of(provider.tags).filter(|_| !ignores_marks);
+            let mark = if ignores_marks {
+                None
+            } else {
+                LinkMark::of(provider.tags)
+            };
             for (instance, health) in (provider.serving)(name) {
                 let found = DiscoveredInstance {
                     member: provider.name.clone(),
@@ -164,9 +168,9 @@ impl Selection {
     }
 
     pub(super) fn decide(&self, mut candidates: Vec<KnownInstance>) -> Decision<KnownInstance> {
-        candidates.retain(|one| {
-            self.accepts(&one.found.instance)
-                && (!self.needs_address || one.found.address().is_some())
+        candidates.retain(|candidate| {
+            self.accepts(&candidate.found.instance)
+                && (!self.needs_address || candidate.found.address().is_some())
         });
         let policy = Policy {
             keep_suspects: self.keep_suspects,
@@ -186,10 +190,11 @@ impl Selection {
 
 /// The start of a list from which a balancer chooses: the instances without a faulty link, if any of them takes traffic.
 pub(crate) fn preferred<T: Deref<Target = DiscoveredInstance>>(instances: &[T]) -> &[T] {
-    let unmarked = &instances[..instances.partition_point(|one| !one.has_faulty_link)];
-    match unmarked.iter().any(|one| one.weight() > 0) {
-        true => unmarked,
-        false => instances,
+    let unmarked = &instances[..instances.partition_point(|instance| !instance.has_faulty_link)];
+    if unmarked.iter().any(|instance| instance.weight() > 0) {
+        unmarked
+    } else {
+        instances
     }
 }
 
@@ -197,7 +202,7 @@ pub(super) fn offered(decision: Decision<KnownInstance>) -> Vec<DiscoveredInstan
     decision
         .into_offered()
         .into_iter()
-        .map(|one| one.found)
+        .map(|candidate| candidate.found)
         .collect()
 }
 
@@ -212,8 +217,8 @@ impl MemberView {
     }
 
     /// The member's state if this node has no doubts.
-    pub(crate) fn state(&self) -> MemberState<'_> {
-        MemberState {
+    pub(crate) fn state(&self) -> MemberCondition<'_> {
+        MemberCondition {
             status: self.status,
             in_maintenance: self.maintenance_until.is_some(),
             doubt: None,
@@ -247,11 +252,11 @@ impl Snapshot {
     pub(super) fn cached_candidates<'a>(
         &'a self,
         selection: &Selection,
-        state: impl Fn(&'a MemberView) -> MemberState<'a>,
+        state: impl Fn(&'a MemberView) -> MemberCondition<'a>,
         cache: &ServiceCache,
     ) -> Vec<KnownInstance> {
         self.candidates(selection, state, &|member, metadata, name| {
-            let decode = |one: IndexedInstance<'_>| (one.decode(), one.health());
+            let decode = |instance: IndexedInstance<'_>| (instance.decode(), instance.health());
             cache
                 .read(member, metadata, None)
                 .serving(name)
@@ -263,7 +268,7 @@ impl Snapshot {
     fn candidates<'a>(
         &'a self,
         selection: &Selection,
-        state: impl Fn(&'a MemberView) -> MemberState<'a>,
+        state: impl Fn(&'a MemberView) -> MemberCondition<'a>,
         serving: &impl Fn(&NodeName, &Arc<Metadata>, &str) -> Serving,
     ) -> Vec<KnownInstance> {
         let own = position(&self.members, &self.local).ok();
@@ -302,7 +307,7 @@ mod tests {
             metadata.services.extend((name >= first).then(|| Service {
                 name: "web".parse().unwrap(),
                 port: 80,
-                tags: Tags::new(),
+                tags: crate::member::Tags::new(),
             }));
             row
         };

@@ -3,9 +3,6 @@
 //! A reader registers its interest and then loads the snapshot. The driver stores a snapshot and then
 //! looks for interests. One of the two therefore sees the other.
 
-// Only the catalog registers interests.
-#![cfg_attr(not(feature = "status"), allow(dead_code))]
-
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -75,7 +72,9 @@ impl Interests {
             Interest::Service(ServiceKey::of(service)),
         ];
         let readers = self.lock();
-        interests.iter().any(|it| readers.contains_key(it))
+        interests
+            .iter()
+            .any(|interest| readers.contains_key(interest))
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<Interest, usize>> {

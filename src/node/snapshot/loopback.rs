@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use super::Snapshot;
 use crate::member::Status;
-use crate::node::net::interfaces::is_of_this_host;
+use crate::node::net::address::interfaces::is_of_this_host;
 
 pub(crate) const LOOPBACK_REMEDY: &str = "bind it to a network address, with --bind for an agent or `Builder::bind` in a program (a host's own \
      name often resolves to loopback)";

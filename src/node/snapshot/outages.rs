@@ -97,7 +97,7 @@ impl Outages {
     ) {
         let name = &member.name;
         let is_planned = member.maintenance_until.is_some();
-        let standing = |end: Option<End>| match end {
+        let claim = |end: Option<End>| match end {
             None | Some(End::Failed) if is_planned => Some(End::Planned),
             end => end,
         };
@@ -108,27 +108,33 @@ impl Outages {
                 .ended
                 .insert(name.clone(), End::Left)
                 .filter(|&end| end != End::Failed);
-            return self.remove(name, standing(end), old, old.instances());
+            return self.remove(name, claim(end), old, old.instances());
         }
 
         let is_same_process = old.generation() == new.generation();
         // A process that changes its services has not ended.
-        let end = self.ended.get(name).filter(|_| !is_same_process).copied();
+        let end = if is_same_process {
+            None
+        } else {
+            self.ended.get(name).copied()
+        };
         let is_gone = |instance: &IndexedInstance<'_>| {
             let successor = new.instance(instance.id());
             successor.is_none_or(|next| !next.name().eq_ignore_ascii_case(instance.name()))
         };
-        self.remove(name, standing(end), old, old.select(keys).filter(is_gone));
+        self.remove(name, claim(end), old, old.select(keys).filter(is_gone));
 
         let window = member
             .maintenance_until
             .map(|until| until.duration_since(now).unwrap_or_default());
         // A new member has no keys.
-        let affects_all =
-            keys.is_empty() || keys.contains(&ChangedKey::NodeChecks) || old.lease() != new.lease();
-        let affected: Vec<_> = match affects_all {
-            true => new.instances().collect(),
-            false => new.select(keys).collect(),
+        let affects_all = keys.is_empty()
+            || keys.contains(&ChangedKey::NodeChecks)
+            || old.window() != new.window();
+        let affected: Vec<_> = if affects_all {
+            new.instances().collect()
+        } else {
+            new.select(keys).collect()
         };
 
         for instance in affected {
@@ -176,7 +182,10 @@ impl Outages {
         services: &'a ServiceIndex,
         instances: impl Iterator<Item = IndexedInstance<'a>>,
     ) {
-        let instances = instances.filter(|_| end != Some(End::Left));
+        if end == Some(End::Left) {
+            return;
+        }
+
         let judge = |instance| (self.judge(member, end, services, instance), instance);
         let mut outcomes = Vec::from_iter(instances.map(judge));
         outcomes.sort_by_key(|&(outcome, _)| outcome);

@@ -4,7 +4,7 @@ use std::time::{Duration, SystemTime};
 
 use crate::member::{NodeName, Status};
 use crate::protocol::{Event, EventKind};
-use crate::sorted::SortedMap;
+use crate::util::sorted::SortedMap;
 
 /// Ratio between consecutive histogram buckets.
 const BUCKET_RATIO: f64 = 1.02;

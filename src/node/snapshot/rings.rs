@@ -54,7 +54,12 @@ impl RingTracker {
                 self.rows[at] = row;
             }
         } else {
-            let rows = Vec::from_iter(snapshot.members.iter().map(|it| self.row(snapshot, it)));
+            let rows = Vec::from_iter(
+                snapshot
+                    .members
+                    .iter()
+                    .map(|member| self.row(snapshot, member)),
+            );
             has_changed = !entries(&rows).eq(entries(&self.rows));
             self.rows = rows;
         }
@@ -65,9 +70,13 @@ impl RingTracker {
     }
 
     fn row(&self, snapshot: &Snapshot, member: &MemberView) -> Row {
-        let metadata = member.metadata.as_ref().filter(|_| member.is_present());
+        let metadata = if member.is_present() {
+            member.metadata.as_ref()
+        } else {
+            None
+        };
         let source = metadata.map(Arc::downgrade).unwrap_or_default();
-        match self.rows.binary_search_by(|it| it.name.cmp(&member.name)) {
+        match self.rows.binary_search_by(|row| row.name.cmp(&member.name)) {
             Ok(at) if self.rows[at].source.ptr_eq(&source) => self.rows[at].clone(),
             _ => Row {
                 name: member.name.clone(),
@@ -103,7 +112,7 @@ impl RingCache {
 
     fn tracker(&self, selection: &Selection, history: &RowHistory) -> SharedTracker {
         let mut recent = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let known = recent.iter().position(|it| it.0 == *selection);
+        let known = recent.iter().position(|(key, _)| key == selection);
         let (key, tracker) = known.and_then(|at| recent.remove(at)).unwrap_or_else(|| {
             let tracker = RingTracker::new(selection, history);
             (selection.clone(), Arc::new(Mutex::new(tracker)))

@@ -13,7 +13,10 @@ const SNAPSHOTS_MAX: usize = 64;
 type Mark = (u64, Instant);
 
 /// A snapshot, and the positions of the rows in which it differs from the one before.
-type Step = (Mark, Vec<usize>);
+struct Step {
+    mark: Mark,
+    replaced: Vec<usize>,
+}
 
 /// The latest consecutive snapshots that list the same members. Only the publisher adds to it.
 #[derive(Clone, Default)]
@@ -39,7 +42,10 @@ impl RowHistory {
         } else if steps.len() == SNAPSHOTS_MAX {
             steps.pop_front();
         }
-        steps.push_back((mark(snapshot), replaced.unwrap_or_default()));
+        steps.push_back(Step {
+            mark: mark(snapshot),
+            replaced: replaced.unwrap_or_default(),
+        });
     }
 
     /// A cursor that has seen no snapshot.
@@ -61,10 +67,10 @@ impl RowCursor {
     pub(crate) fn advance(&mut self, snapshot: &Snapshot) -> Option<BTreeSet<usize>> {
         let last = self.last.replace(mark(snapshot))?;
         let steps = self.history.lock();
-        let to = steps.iter().rposition(|step| step.0 == mark(snapshot))?;
-        let from = steps.range(..=to).rposition(|step| step.0 == last)?;
+        let to = steps.iter().rposition(|step| step.mark == mark(snapshot))?;
+        let from = steps.range(..=to).rposition(|step| step.mark == last)?;
         let passed = steps.range(from..=to).skip(1);
-        Some(passed.flat_map(|step| &step.1).copied().collect())
+        Some(passed.flat_map(|step| &step.replaced).copied().collect())
     }
 }
 

@@ -3,11 +3,11 @@
 use std::num::NonZeroUsize;
 
 use super::{MemberView, Readiness, Snapshot};
-#[cfg(feature = "status")]
-use crate::member::Site;
+use crate::member::metadata::tags;
 use crate::member::ring::{Ring, RingMember, WEIGHT_TAG, ZONE_TAG, weight_of};
 use crate::member::{
-    Attribute, Nearby, NodeName, Service, ServiceInstance, ServiceSet, Status, Tags, serves, tags,
+    Attribute, Nearby, NodeName, Service, ServiceInstance, ServiceSet, Site, Status, TagMap, Tags,
+    serves,
 };
 
 /// A member filter. All its conditions must hold; an empty filter matches every member.
@@ -119,7 +119,7 @@ impl Selection {
 
     /// Whether a member of these tags and services fulfils every condition.
     #[must_use]
-    pub fn fits(&self, tags: &Tags, services: &[Service]) -> bool {
+    pub fn fits(&self, tags: &impl TagMap, services: &[Service]) -> bool {
         if !self.has_tags(tags) {
             return false;
         }
@@ -149,7 +149,7 @@ impl Selection {
             .find(|instance| self.accepts(instance))
     }
 
-    pub(super) fn has_tags(&self, tags: &Tags) -> bool {
+    pub(super) fn has_tags(&self, tags: &impl TagMap) -> bool {
         self.tags
             .iter()
             .all(|(key, value)| tags::get(tags, key) == Some(value))
@@ -158,7 +158,7 @@ impl Selection {
     /// A member's ring entry. The weight comes from its first usable instance of the selected
     /// service, or else from the member's tags. The zone comes from the member's.
     #[must_use]
-    pub fn place(&self, name: &NodeName, tags: &Tags, services: &[Service]) -> RingMember {
+    pub fn place(&self, name: &NodeName, tags: &impl TagMap, services: &[Service]) -> RingMember {
         let set = self.service().map(|_| ServiceSet::decode(tags, services));
         let instance = set.as_ref().and_then(|set| self.first_instance(set));
         Self::place_instance(name, tags, instance)
@@ -167,13 +167,13 @@ impl Selection {
     /// The ring entry of a member whose first usable instance is `instance`.
     pub(crate) fn place_instance(
         name: &NodeName,
-        tags: &Tags,
+        tags: &impl TagMap,
         instance: Option<&ServiceInstance>,
     ) -> RingMember {
         let tag = instance.and_then(|instance| instance.tag(WEIGHT_TAG));
         RingMember {
             name: name.clone(),
-            zone: tags.get(ZONE_TAG).cloned(),
+            zone: tags.value(ZONE_TAG).map(Into::into),
             weight: match instance {
                 Some(instance) if tag.is_none() && instance.weight != 1 => instance.weight.into(),
                 _ => weight_of(tag.or_else(|| tags::get(tags, WEIGHT_TAG))),
@@ -189,11 +189,10 @@ impl MemberView {
         self.metadata.as_deref()?.tag(key)
     }
 
-    #[cfg(feature = "status")]
     pub(crate) fn site(&self) -> Site<'_> {
         self.metadata
             .as_deref()
-            .map(|it| Site::of(&it.tags))
+            .map(|metadata| Site::of(&metadata.tags))
             .unwrap_or_default()
     }
 
@@ -264,7 +263,7 @@ impl Snapshot {
         Ring::new(
             self.members
                 .iter()
-                .filter_map(|it| self.ring_member(it, selection)),
+                .filter_map(|member| self.ring_member(member, selection)),
         )
     }
 
@@ -317,7 +316,8 @@ mod tests {
         let mut metadata = (**labelled.metadata.as_ref().expect("it says something")).clone();
         metadata.tags = [("zone", "a"), ("weight", "3")]
             .map(|(key, value)| (key.to_owned(), value.to_owned()))
-            .into();
+            .into_iter()
+            .collect();
         let service = |name: &str, weight: Option<&str>| Service {
             name: name.parse().expect("valid"),
             port: 80,

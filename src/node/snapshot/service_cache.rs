@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-#[cfg(feature = "status")]
+#[cfg(feature = "daemon")]
 use super::outages::Outages;
 use crate::member::{Metadata, NameHash, NodeName, ServiceIndex};
 
@@ -11,7 +11,7 @@ use crate::member::{Metadata, NameHash, NodeName, ServiceIndex};
 #[derive(Clone, Default)]
 pub(crate) struct ServiceCache {
     entries: Arc<Mutex<BTreeMap<NameHash, Arc<ServiceIndex>>>>,
-    #[cfg(feature = "status")]
+    #[cfg(feature = "daemon")]
     outages: Arc<Mutex<Outages>>,
 }
 
@@ -39,7 +39,7 @@ impl ServiceCache {
     ) -> Option<Arc<ServiceIndex>> {
         self.lock()
             .get(&member.hash())
-            .filter(|it| it.is_from(Some(metadata)))
+            .filter(|index| index.is_from(Some(metadata)))
             .cloned()
     }
 
@@ -53,7 +53,7 @@ impl ServiceCache {
     }
 
     pub(in crate::node) fn remove(&self, member: &NodeName) {
-        #[cfg(feature = "status")]
+        #[cfg(feature = "daemon")]
         {
             let services = self.lock().get(&member.hash()).cloned();
             self.outages()
@@ -65,17 +65,19 @@ impl ServiceCache {
     /// Drops the entries of all but the `listed` members.
     pub(in crate::node) fn retain<'a>(&self, listed: impl Iterator<Item = &'a NodeName>) {
         let listed: BTreeSet<_> = listed.map(NodeName::hash).collect();
-        #[cfg(feature = "status")]
+        #[cfg(feature = "daemon")]
         {
             let ended = self.outages().ended_members();
-            let expired = ended.iter().filter(|it| !listed.contains(&it.hash()));
+            let expired = ended
+                .iter()
+                .filter(|member| !listed.contains(&member.hash()));
             expired.for_each(|member| self.remove(member));
         }
         self.lock().retain(|member, _| listed.contains(member));
     }
 
     /// The failures that the entries have shown. The driver updates them, so hold the lock briefly.
-    #[cfg(feature = "status")]
+    #[cfg(feature = "daemon")]
     pub(crate) fn outages(&self) -> MutexGuard<'_, Outages> {
         self.outages.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -10,7 +10,7 @@ use super::instances::{DiscoveredInstance, KnownInstance, offered};
 use super::selection::Selection;
 use super::service_cache::ServiceCache;
 use super::{MemberView, Snapshot};
-use crate::discovery::{MemberState, Tier};
+use crate::discovery::{MemberCondition, Tier};
 use crate::member::{NodeName, Status};
 
 /// The instances of a service in one snapshot of a node, or in one response of an agent.
@@ -76,7 +76,7 @@ impl Tracker {
 
         self.candidates.extend(observed);
         self.candidates
-            .sort_by(|one, other| one.found.member.cmp(&other.found.member));
+            .sort_by(|a, b| a.found.member.cmp(&b.found.member));
 
         let decision = self.selection.decide(self.candidates.clone());
         self.tier = decision.tier;
@@ -92,17 +92,20 @@ impl Snapshot {
     ) -> Observation {
         // Where an isolated agent would return an error, a client that starts now still needs a first list.
         let is_isolated = self.node.isolated && is_isolated(&self.members);
-        let state = |member: &'a MemberView| MemberState {
+        let state = |member: &'a MemberView| MemberCondition {
             doubt: self.authority.doubts.get(&member.name),
             is_hidden: is_isolated && is_hidden_by_isolation(member),
             ..member.state()
         };
+        let candidates = self.cached_candidates(selection, state, cache);
+        let coverage = if self.may_deny() {
+            Coverage::All
+        } else {
+            Coverage::Only(self.known_members().cloned().collect())
+        };
         Observation {
-            candidates: self.cached_candidates(selection, state, cache),
-            coverage: match self.may_deny() {
-                true => Coverage::All,
-                false => Coverage::Only(self.known_members().cloned().collect()),
-            },
+            candidates,
+            coverage,
         }
     }
 

@@ -6,7 +6,8 @@
 use std::time::Duration;
 
 use crate::time::Instant;
-use crate::wire::{self, Centiseconds, HOLDER_BYTES_MAX, HolderMap, HolderPlaces, Holders, Wish};
+use crate::wire;
+use crate::wire::{Centiseconds, HOLDER_BYTES_MAX, HolderMap, HolderPlaces, Holders, Wish};
 
 /// The maximum duration of a request for faster exchanges. A waiter renews it as needed.
 const REQUEST_MAX: Duration = Duration::from_secs(60);
@@ -101,7 +102,7 @@ impl HolderSet {
     /// The set does not fit that table. Nothing is merged.
     pub fn merge(&mut self, received: &Holders) -> Result<(), Implausible> {
         let map = match received {
-            Holders::Untold => return Ok(()),
+            Holders::Omitted => return Ok(()),
             Holders::All if self.is_complete() => return Ok(()),
             Holders::All => {
                 (0..self.members).for_each(|index| self.insert(index));
@@ -189,7 +190,7 @@ impl HolderSet {
             true if missing < self.held => HolderPlaces::Missing(self.gaps(false).into()),
             true => HolderPlaces::Held(self.gaps(true).into()),
             false if self.members.div_ceil(8) <= HOLDER_BYTES_MAX => self.map(),
-            false => return Holders::Untold,
+            false => return Holders::Omitted,
         };
         let holders = Holders::Some(HolderMap {
             members: u32::try_from(self.members).unwrap_or(u32::MAX),
@@ -197,7 +198,7 @@ impl HolderSet {
             places,
         });
         if wire::holder_bytes(&holders) > room {
-            return Holders::Untold;
+            return Holders::Omitted;
         }
         holders
     }
@@ -365,10 +366,10 @@ mod tests {
         );
         assert!((125..140).contains(&bytes(500)), "{}", bytes(500));
         assert_eq!(agreement(1000, 0..1000).encode(NOW, 0), Holders::All);
-        assert_eq!(agreement(1000, 0..500).encode(NOW, 100), Holders::Untold);
+        assert_eq!(agreement(1000, 0..500).encode(NOW, 100), Holders::Omitted);
         assert_eq!(
             agreement(50_000, 0..25_000).encode(NOW, 9999),
-            Holders::Untold
+            Holders::Omitted
         );
         assert!(bytes(10) < 25, "{}", bytes(10));
     }

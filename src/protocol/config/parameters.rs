@@ -2,11 +2,11 @@
 //! settings are derived.
 
 use super::{Schedule, Spreading};
-use crate::value::Choice;
+use crate::util::value::Choice;
 
 /// Calls the macro `$consumer` with one row for each field.
 ///
-/// A row is `FIELD: PARSER`, where the parser is a function of [`crate::value`]. If it continues
+/// A row is `FIELD: PARSER`, where the parser is a function of [`crate::util::value`]. If it continues
 /// with `=> HEADING, PLACEHOLDER, HELP`, the agent derives a setting from it.
 #[rustfmt::skip]
 macro_rules! with_parameters {

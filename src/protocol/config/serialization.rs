@@ -7,7 +7,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::parameters::with_parameters;
 use super::{Config, Schedule, Spreading};
-use crate::value::{self, InvalidValue};
+use crate::util::value::{self, InvalidValue};
 
 /// A value as it is written in a file.
 #[derive(Serialize, Deserialize)]

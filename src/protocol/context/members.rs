@@ -1,19 +1,31 @@
 //! Queries on the member table.
 
+pub(super) mod announcements;
+pub(super) mod contacts;
+mod heartbeats;
+mod member_events;
+mod origins;
+pub(super) mod packing;
+mod push_peers;
+pub(super) mod records;
+mod restarts;
+mod versions;
+pub(super) mod windows;
+
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use super::{Context, ProcessKey};
-use crate::member::{Generation, Metadata, NameHash, NodeName, Record, Site, Standing, Status};
+use crate::member::{Generation, Metadata, NameHash, NodeName, Record, Site, Status, StatusClaim};
 use crate::wire::{Sender, Target};
 
 impl Context {
     /// The state in the local record.
-    pub fn own_standing(&self) -> Standing {
+    pub fn own_claim(&self) -> StatusClaim {
         match self.table.get(self.local.hash) {
-            Some(entry) => entry.record.standing,
-            None => Standing::alive(self.local.generation, self.local.node_id),
+            Some(entry) => entry.record.claim,
+            None => StatusClaim::alive(self.local.generation, self.local.node_id),
         }
     }
 
@@ -26,8 +38,10 @@ impl Context {
     /// The metadata of `member`, if the table holds that of `process`.
     pub fn metadata_of(&self, member: NameHash, process: ProcessKey) -> Option<&Arc<Metadata>> {
         let record = &self.table.get(member)?.record;
-        let metadata = record.current_metadata();
-        metadata.filter(|_| record.standing.instance() == process)
+        if record.claim.process() != process {
+            return None;
+        }
+        record.current_metadata()
     }
 
     /// Whether the table has no record of any other member, not even a tombstone.
@@ -37,8 +51,13 @@ impl Context {
 
     /// The site of `member`, which is empty while its tags are unknown.
     pub(crate) fn site_of(&self, member: NameHash) -> Site<'_> {
-        let metadata = self.table.get(member).and_then(|it| it.shown_metadata());
-        metadata.map(|it| Site::of(&it.tags)).unwrap_or_default()
+        let metadata = self
+            .table
+            .get(member)
+            .and_then(|entry| entry.shown_metadata());
+        metadata
+            .map(|metadata| Site::of(&metadata.tags))
+            .unwrap_or_default()
     }
 
     /// The name of a known member.
@@ -49,7 +68,7 @@ impl Context {
 
     /// The current generation of `member`, as a probe target.
     pub fn target(&self, member: NameHash) -> Option<Target> {
-        let generation = self.table.get(member)?.record.standing.generation;
+        let generation = self.table.get(member)?.record.claim.generation;
         Some(Target { member, generation })
     }
 
@@ -63,20 +82,20 @@ impl Context {
     pub fn is_suspect(&self, member: NameHash) -> bool {
         self.table
             .get(member)
-            .is_some_and(|entry| entry.record.standing.status == Status::Suspect)
+            .is_some_and(|entry| entry.record.claim.status == Status::Suspect)
     }
 
     /// Whether only its maintenance window keeps `member` from being dead.
     pub fn is_off_for_maintenance(&self, member: NameHash) -> bool {
         self.in_maintenance(member)
             && self.table.get(member).is_some_and(|entry| {
-                entry.record.standing.status == Status::Suspect
+                entry.record.claim.status == Status::Suspect
                     && self.now.since(entry.since) >= self.config.pause_tolerance
             })
     }
 
     pub fn members_off_for_maintenance(&self) -> impl Iterator<Item = NameHash> {
-        let members = self.leases.members();
+        let members = self.windows.members();
         members.filter(|&member| self.is_off_for_maintenance(member))
     }
 
@@ -95,21 +114,22 @@ impl Context {
     /// member has one.
     pub fn address_of(&self, member: NameHash) -> Option<SocketAddr> {
         let record = &self.table.get(member)?.record;
-        let address = record.current_metadata().map(|it| it.address);
-        address.or_else(|| self.announced.address(member, record.standing.instance()))
+        let address = record.current_metadata().map(|metadata| metadata.address);
+        address.or_else(|| self.announced.address(member, record.claim.process()))
     }
 
     /// Whether `incoming` would list an active process that cannot be probed, and so never dies.
     pub fn lacks_address(&self, incoming: &Record) -> bool {
-        let (member, process) = (incoming.name.hash(), incoming.standing.instance());
-        incoming.standing.status.is_active()
+        let member = incoming.name.hash();
+        let process = incoming.claim.process();
+        incoming.claim.status.is_active()
             && incoming.current_metadata().is_none()
             && self.metadata_of(member, process).is_none()
             && self.announced.address(member, process).is_none()
             && self
                 .table
                 .get(member)
-                .is_none_or(|it| it.record.standing < incoming.standing)
+                .is_none_or(|entry| entry.record.claim < incoming.claim)
     }
 
     /// Whether `member` is active, and readers have no metadata of it.
@@ -118,37 +138,38 @@ impl Context {
             && self
                 .table
                 .get(member)
-                .is_some_and(|it| it.shown_metadata().is_none())
+                .is_some_and(|entry| entry.shown_metadata().is_none())
     }
 
-    /// Whether an active member has `address`. The member `probably` is checked first.
-    pub fn has_active_at(&self, address: SocketAddr, probably: NameHash) -> bool {
-        (self.table.is_active(probably) && self.has_at(probably, address))
+    /// Whether an active member has `address`. The member `hint` is checked first.
+    pub fn has_active_at(&self, address: SocketAddr, hint: NameHash) -> bool {
+        (self.table.is_active(hint) && self.is_at(hint, address))
             || self.active_at(address).is_some()
     }
 
     /// The active member at `address`, ignoring members declared dead during isolation.
     pub fn active_at(&self, address: SocketAddr) -> Option<NameHash> {
         let mut active = self.table.active().iter().copied();
-        active.find(|&member| self.has_at(member, address))
+        active.find(|&member| self.is_at(member, address))
     }
 
-    fn has_at(&self, member: NameHash, address: SocketAddr) -> bool {
+    fn is_at(&self, member: NameHash, address: SocketAddr) -> bool {
         let entry = self.table.get(member);
         let given_up = entry.is_none_or(|entry| entry.isolated_verdict);
         self.address_of(member) == Some(address) && !given_up
     }
 
-    /// The index of `member` among the alive members. The list includes this node unless it was
+    /// The index of `member` among the active members. The list includes this node unless it was
     /// evicted, so that equal tables give equal indices.
     pub fn index_of(&self, member: NameHash) -> Option<usize> {
-        let (after, listed) = (self.table.ring_after(member), self.table.is_local_alive());
+        let next_position = self.table.ring_after(member);
+        let includes_local = self.table.is_local_alive();
         if member == self.local.hash {
-            return listed.then_some(after);
+            return includes_local.then_some(next_position);
         }
-        let own_before = usize::from(listed && self.local.hash < member);
+        let own_before = usize::from(includes_local && self.local.hash < member);
         let active = self.table.is_active(member);
-        active.then(|| after - 1 + own_before)
+        active.then(|| next_position - 1 + own_before)
     }
 
     /// The member at an index from [`Self::index_of`], and its generation.

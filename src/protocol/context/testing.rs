@@ -4,9 +4,10 @@ use std::net::SocketAddr;
 
 use super::{Context, Timer};
 use crate::member::{Generation, NameHash, NodeId};
-use crate::protocol::{Config, Effects, Event, Identity, Life, Transmit};
+use crate::protocol::{Config, Effects, Event, Identity, RunState, Transmit};
 use crate::time::Instant;
-use crate::wire::{self, Carrier, Message};
+use crate::wire;
+use crate::wire::{Carrier, Message};
 
 /// The identity of the member `n{index}`.
 pub fn identity(index: u8) -> Identity {
@@ -28,8 +29,9 @@ pub fn member(index: u8) -> NameHash {
 
 /// The context of the ready member `index`, which knows the members `0..size`.
 pub fn context(index: u8, size: u8) -> Context {
-    let (config, now) = (Config::lan(), Instant::ORIGIN);
-    let mut cx = Context::new(identity(index), config, Life::Ready, 1, now).unwrap();
+    let config = Config::lan();
+    let now = Instant::ORIGIN;
+    let mut cx = Context::new(identity(index), config, RunState::Ready, 1, now).unwrap();
     for peer in 0..size {
         cx.merge(&identity(peer).record().unwrap());
     }
@@ -45,7 +47,7 @@ impl Context {
             .outbox
             .transmits
             .drain(..)
-            .flat_map(|it| match it {
+            .flat_map(|transmit| match transmit {
                 Transmit::Datagram { payload, .. } => vec![payload],
                 Transmit::Open { frames, .. } | Transmit::Answer { frames, .. } => frames,
             });

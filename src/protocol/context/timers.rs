@@ -6,7 +6,7 @@ use crate::member::NameHash;
 use crate::time::Instant;
 use crate::wire::ProbeSeq;
 
-use crate::protocol::outbox::StreamId;
+use crate::protocol::interface::effects::StreamId;
 
 /// The purpose of a timer. The variant order breaks ties between equal deadlines.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -29,8 +29,10 @@ pub enum Timer {
     Admission(StreamId),
     /// The end of the wait for the seeds, after which held joiners are admitted.
     Founding,
-    /// The next step of forgetting a member.
+    /// The next probe of a member that is to be forgotten.
     Forget(NameHash),
+    /// The next round of pings that carry tombstones.
+    Tombstones,
     /// The end of a dead or left ephemeral member's retention.
     Retention(NameHash),
     /// Extra probes of the peers of an earlier run, when the search for them begins and ends.

@@ -6,12 +6,11 @@ use std::time::Duration;
 use super::Context;
 use crate::member::NameHash;
 use crate::protocol::config::Spreading;
-use crate::protocol::outbox::{Event, ExchangeId, StreamId, Transmit};
+use crate::protocol::interface::effects::{Event, ExchangeId, StreamId, Transmit};
 use crate::protocol::stats::{Direction, Transport};
 use crate::time::Instant;
-use crate::wire::{
-    self, Busy, List, Message, MessageKind, RefusalCode, Refused, SEALING_BYTES, Sender,
-};
+use crate::wire;
+use crate::wire::{Busy, List, Message, MessageKind, RefusalCode, Refused, SEALING_BYTES, Sender};
 
 /// The time for which a stream that carries a table may make no progress.
 pub const TABLE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -173,7 +172,7 @@ impl Context {
     /// Whether a large table is arriving. Other transfers of the same records would only slow it down.
     pub fn is_downloading(&self) -> bool {
         self.download
-            .is_some_and(|it| self.exchanges.contains_key(&it))
+            .is_some_and(|exchange| self.exchanges.contains_key(&exchange))
     }
 
     /// The number of open outgoing streams.
@@ -189,7 +188,9 @@ impl Context {
 
     /// Like [`Self::answer`], for encoded messages.
     pub fn answer_frames(&mut self, stream: StreamId, frames: Vec<Vec<u8>>) {
-        let to = self.current_sender.and_then(|it| self.address_of(it));
+        let to = self
+            .current_sender
+            .and_then(|sender| self.address_of(sender));
         self.count_sent(Transport::Stream, to, frames.iter().map(Vec::len).sum());
         self.effects
             .outbox
@@ -248,7 +249,7 @@ impl Context {
     }
 
     fn count_sent(&mut self, transport: Transport, to: Option<SocketAddr>, bytes: usize) {
-        if to.is_some_and(|it| self.table.is_in_other_zone(it)) {
+        if to.is_some_and(|address| self.table.is_in_other_zone(address)) {
             self.bytes_to_other_zones += bytes as u64;
         }
         self.stats

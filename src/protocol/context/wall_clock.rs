@@ -11,8 +11,8 @@
 use std::time::Duration;
 
 use crate::member::{Generation, NameHash};
-use crate::sorted::SortedMap;
 use crate::time::Instant;
+use crate::util::sorted::SortedMap;
 
 /// Seconds that a generation may be ahead of the clock.
 pub const GENERATION_AHEAD_MAX: u64 = 24 * 3600;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::member::{Coordinate, NameHash, NodeName};
-use crate::sorted::SortedMap;
+use crate::util::sorted::SortedMap;
 
 /// The members' network coordinates at one point in time. Cheap to clone.
 #[derive(Clone, Default, Debug)]

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use super::Locator;
 use crate::member::NameHash;
-use crate::protocol::context::{Context, Life, Timer};
-use crate::protocol::outbox::Event;
-use crate::sorted::SortedSet;
+use crate::protocol::context::{Context, RunState, Timer};
+use crate::protocol::interface::effects::Event;
+use crate::util::sorted::SortedSet;
 
 /// The minimum time for which a coordinate is cached.
 const TTL_MIN: Duration = Duration::from_secs(5);
@@ -59,13 +59,13 @@ impl Locator {
             refresh.attempts += 1;
             refresh.unsent.extend(refresh.missing.iter());
         }
-        if refresh.unsent.is_empty() || cx.life != Life::Ready {
+        if refresh.unsent.is_empty() || cx.run_state != RunState::Ready {
             return self.end_refresh(cx);
         }
         let rest = refresh.unsent.len().saturating_sub(BATCH_MAX);
         for member in refresh.unsent.split_off(rest) {
             if let Some(address) = cx.address_of(member) {
-                self.send(cx, address, true);
+                self.send_request(cx, address);
             }
         }
         let delay = if rest == 0 {

@@ -9,7 +9,8 @@ use crate::protocol::metadata::Fragments;
 use crate::protocol::probe::{Priority, Purpose};
 use crate::protocol::stats::{Rejection, Transport};
 use crate::protocol::sync::ReplySource;
-use crate::wire::{self, Carrier, DecodeError, Message, News};
+use crate::wire;
+use crate::wire::{Carrier, DecodeError, Message, News};
 
 impl From<DecodeError> for Rejection {
     fn from(error: DecodeError) -> Self {
@@ -76,8 +77,8 @@ impl Subsystems {
                 self.piggyback.events.on_event_acks(cx, acks, samples);
             }
             Message::EventHeads(heads) => self.piggyback.events.on_event_heads(cx, source, heads),
-            Message::KeyringTold(told) => self.piggyback.keys.on_keyring(cx, told),
-            Message::KeyringHeld(held) => self.piggyback.keys.on_key_ids(cx, held),
+            Message::KeyringPush(told) => self.piggyback.keys.on_keyring(cx, told),
+            Message::KeyringSummary(held) => self.piggyback.keys.on_key_ids(cx, held),
             Message::QueryRequest(request) => self.queries.on_request(cx, source, request.clone()),
             Message::QueryStatus(status) => self.queries.origin.on_status(cx, status.clone()),
             Message::Coordinate(exchange) => self.locator.on_exchange(cx, from, exchange),

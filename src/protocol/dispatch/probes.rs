@@ -10,13 +10,13 @@ use crate::member::NameHash;
 use crate::protocol::config::Spreading;
 use crate::protocol::context::{Context, Punctuality};
 use crate::protocol::gossip::Fill;
-use crate::protocol::lifecycle;
+use crate::protocol::interface::effects::StreamId;
 use crate::protocol::lifecycle::Departure;
-use crate::protocol::outbox::StreamId;
-use crate::protocol::probe::{self, Probe, Purpose};
+use crate::protocol::probe::{Probe, Purpose};
 use crate::protocol::stats::{ProbeOutcome, Rejection, Transport};
-use crate::situation;
+use crate::protocol::{lifecycle, probe};
 use crate::time::Instant;
+use crate::util::situation;
 use crate::wire::{Ack, Message, Nack, Ping, PingReq, RelayedAck, Sender, WrongTarget};
 
 impl Subsystems {
@@ -243,7 +243,7 @@ impl Subsystems {
                 lifecycle.on_leave_ack(cx, piggyback, prober, member, Departure::Restart)
             }
             Purpose::Recovery => membership.on_recovery_ack(),
-            Purpose::Forget(forgotten) => lifecycle.on_tombstone_ack(cx, forgotten, member),
+            Purpose::Forget(serial) => lifecycle.on_tombstone_ack(member, serial),
             Purpose::CallBack { requester, seq } => probe::confirm_call_back(cx, requester, seq),
             Purpose::Diagnosis(_) => {
                 prober.finish_diagnosis(cx);

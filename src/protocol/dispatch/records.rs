@@ -2,12 +2,12 @@
 
 use super::Subsystems;
 use crate::member::{NameHash, Version};
-use crate::protocol::context::{Context, Life, RequestSource};
-use crate::protocol::membership::{self, Source};
-use crate::protocol::metadata;
-use crate::protocol::outbox::{Event, ExchangeId};
+use crate::protocol::context::{Context, RequestSource, RunState};
+use crate::protocol::interface::effects::{Event, ExchangeId};
+use crate::protocol::membership::Source;
 use crate::protocol::stats::Rejection;
 use crate::protocol::sync::ReplySource;
+use crate::protocol::{membership, metadata};
 use crate::wire::{
     Announcement, Attachment, Delta, Difference, Gossip, RecordUpdate, StatusUpdate, Update, Values,
 };
@@ -111,8 +111,8 @@ impl Subsystems {
         incoming: &RecordUpdate,
         source: Source,
     ) -> bool {
-        let generation = incoming.record.standing.generation;
-        if source == Source::JoinTable && cx.life == Life::Joining {
+        let generation = incoming.record.claim.generation;
+        if source == Source::JoinTable && cx.run_state == RunState::Joining {
             cx.wall.trust(cx.now, generation);
         } else {
             cx.observe_generation(generation);
@@ -180,7 +180,7 @@ impl Subsystems {
     ) -> bool {
         let member = incoming.record.name.hash();
         if member == cx.local.hash {
-            self.membership.record_accuser(cx, incoming.record.standing);
+            self.membership.record_accuser(cx, incoming.record.claim);
             return self.lifecycle.on_claim(
                 cx,
                 &mut self.piggyback,
@@ -221,7 +221,7 @@ impl Subsystems {
                 cx.reject(Rejection::Metadata);
             } else if let Some(whole) = self.parts.complete(cx, exchange, record) {
                 cx.emit(Event::MetadataFetched);
-                cx.observe_generation(whole.record.standing.generation);
+                cx.observe_generation(whole.record.claim.generation);
                 self.merge_whole(cx, whole, Source::Peer);
             } else if let Some(announcement) = metadata::announce_excerpt(record) {
                 self.merge_excerpt(cx, announcement);

@@ -3,15 +3,14 @@
 use std::time::Duration;
 
 use super::Subsystems;
-use crate::member::MarkEffect;
-use crate::member::MetadataError;
-use crate::protocol::command::MetadataChange;
+use crate::member::{MarkEffect, MetadataError};
 use crate::protocol::context::Context;
+use crate::protocol::interface::command::MetadataChange;
+use crate::protocol::interface::effects::Event;
+use crate::protocol::interface::saved::SavedState;
+use crate::protocol::interface::startup::Startup;
 use crate::protocol::metadata;
-use crate::protocol::outbox::Event;
-use crate::protocol::saved::SavedState;
-use crate::protocol::startup::Startup;
-use crate::situation;
+use crate::util::situation;
 
 impl Subsystems {
     /// Applies the options, and restores the saved state.
@@ -35,9 +34,10 @@ impl Subsystems {
         }
         if startup.marks_faulty_link {
             self.membership
-                .enable_link_marks(match startup.omits_when_marked {
-                    true => MarkEffect::Omit,
-                    false => MarkEffect::Demote,
+                .enable_link_marks(if startup.omits_when_marked {
+                    MarkEffect::Omit
+                } else {
+                    MarkEffect::Demote
                 });
         }
 
@@ -45,8 +45,8 @@ impl Subsystems {
         self.restore_cluster(cx, &startup.saved);
         self.restore_events(cx, &startup.saved);
 
-        if let Some(lease) = startup.maintenance {
-            let change = MetadataChange::BeginMaintenance(lease);
+        if let Some(window) = startup.maintenance {
+            let change = MetadataChange::BeginMaintenance(window);
             metadata::change_local(cx, &mut self.piggyback.gossip, &change)?;
         }
         self.finish_call(cx);
@@ -85,9 +85,10 @@ impl Subsystems {
 
         events.restore_ages(cx, &saved.ages.events);
         events.restore_peer_ages(cx, &saved.ages.peers);
-        let age = match saved.has_known_others {
-            true => saved.ages.member,
-            false => Some(Duration::ZERO),
+        let age = if saved.has_known_others {
+            saved.ages.member
+        } else {
+            Some(Duration::ZERO)
         };
         if let Some(age) = age {
             events.set_first_start(cx, age);

@@ -5,13 +5,14 @@ use std::net::SocketAddr;
 use super::Subsystems;
 use crate::protocol::context::{Context, Exchange, RequestSource};
 use crate::protocol::gossip::bare_gossip;
-use crate::protocol::membership::{self, Source};
-use crate::protocol::outbox::{ExchangeId, RefusalReason, StreamId};
+use crate::protocol::interface::effects::{ExchangeId, RefusalReason, StreamId};
+use crate::protocol::membership::Source;
 use crate::protocol::stats::{Rejection, Transport};
-use crate::protocol::sync::{self, ReplySource};
-use crate::protocol::{lifecycle, metadata, probe};
-use crate::situation;
-use crate::wire::{self, Carrier, DecodeError, Extension, Message, News, RefusalCode, Table};
+use crate::protocol::sync::ReplySource;
+use crate::protocol::{lifecycle, membership, metadata, probe, sync};
+use crate::util::situation;
+use crate::wire;
+use crate::wire::{Carrier, DecodeError, Extension, Message, News, RefusalCode, Table};
 
 impl Subsystems {
     /// Handles a frame on an incoming stream.
@@ -163,7 +164,7 @@ impl Subsystems {
             Message::EventHeads(heads) => {
                 self.piggyback.events.on_join_heads(exchange, &heads);
             }
-            Message::KeyringTold(incoming) => {
+            Message::KeyringPush(incoming) => {
                 if !self.piggyback.keys.merge(cx, &incoming) {
                     cx.reject(Rejection::Unsolicited);
                 }

@@ -1,5 +1,6 @@
 //! Behaviour that spans subsystems, on a few nodes joined by a lossless network.
 
+mod forget;
 mod patches;
 mod saved_peers;
 mod versions;
@@ -13,7 +14,8 @@ use crate::member::{Generation, Key, Keyring, MetadataError, NodeName, Remembere
 use crate::protocol::context::testing::identity;
 use crate::protocol::*;
 use crate::time::Instant;
-use crate::wire::{self, Carrier, ClusterTag, Message, Update};
+use crate::wire;
+use crate::wire::{Carrier, ClusterTag, Message, Update};
 
 fn address(host: usize) -> SocketAddr {
     SocketAddr::from(([10, 0, 0, host as u8 + 1], 7480))
@@ -161,7 +163,11 @@ impl Cluster {
     }
 
     fn run(&mut self, seconds: u64) {
-        let end = self.now + Duration::from_secs(seconds);
+        self.run_for(Duration::from_secs(seconds));
+    }
+
+    fn run_for(&mut self, duration: Duration) {
+        let end = self.now + duration;
         while self.now < end {
             while let Some((sender, transmit)) = self.in_flight.pop_front() {
                 self.deliver(sender, transmit);
@@ -193,7 +199,7 @@ impl Cluster {
         for Host { node, .. } in &self.hosts {
             let record = node.record_of(&name(1)).unwrap();
             assert_eq!(record.current_metadata().unwrap().address, to);
-            assert_eq!(record.standing.generation, Generation(1));
+            assert_eq!(record.claim.generation, Generation(1));
             let alive = node
                 .members(self.now)
                 .filter(|it| it.status == Status::Alive);
@@ -431,7 +437,8 @@ fn a_member_corrects_corrupted_copies_of_its_metadata() {
                 .current_metadata()
                 .unwrap();
             assert_eq!(
-                held.tags, tags,
+                Tags::from(&held.tags),
+                tags,
                 "{size} members, {value}, version {version}"
             );
         }
@@ -453,7 +460,7 @@ fn a_node_with_a_slow_clock_learns_of_members_that_start_much_later() {
     }
     cluster.join(3);
     cluster.run(2);
-    let held = cluster.hosts[1].node.record_of(&name(3)).unwrap().standing;
+    let held = cluster.hosts[1].node.record_of(&name(3)).unwrap().claim;
     assert_eq!((held.generation, held.status), (generation, Status::Alive));
 }
 

@@ -1,9 +1,9 @@
 //! Routes timers.
 
 use super::Subsystems;
-use crate::protocol::context::{Context, Life, Punctuality, Timer};
+use crate::protocol::context::{Context, Punctuality, RunState, Timer};
+use crate::protocol::interface::effects::Event;
 use crate::protocol::metadata;
-use crate::protocol::outbox::Event;
 use crate::time::Instant;
 
 /// The maximum number of timers fired per deadline. The rest fire at the next, immediately.
@@ -89,6 +89,7 @@ impl Subsystems {
             Timer::Forget(member) => {
                 lifecycle.on_forget_timer(cx, piggyback, prober, membership, member, punctuality)
             }
+            Timer::Tombstones => lifecycle.on_tombstones_timer(cx, prober),
             Timer::Retention(member) => {
                 lifecycle.before_forgetting(cx, member);
                 membership.on_retention_timer(cx, &mut piggyback.gossip, prober, member)
@@ -140,7 +141,7 @@ impl Subsystems {
         for forgotten in cx.sweep_table() {
             piggyback.events.forget_events_of(forgotten);
         }
-        cx.end_leases();
+        cx.end_windows();
         self.locator.on_period(cx);
         self.queries.responder.expire(cx);
         metadata::sweep_fetches(cx, &mut piggyback.gossip);
@@ -156,7 +157,7 @@ impl Subsystems {
         self.checkpoints.on_period(cx, is_connected);
 
         // Probing before admission would spread this node's record without the name check.
-        if cx.life == Life::Ready {
+        if cx.run_state == RunState::Ready {
             let lost = membership.force_overdue_verdicts(cx, &mut piggyback.gossip, prober);
             lifecycle.expect_lost(cx, &lost);
             for member in lifecycle.scaled_down(cx) {

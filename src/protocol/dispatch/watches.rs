@@ -2,10 +2,11 @@
 
 use super::Subsystems;
 use crate::protocol::context::Context;
-use crate::protocol::outbox::{ExchangeId, WatchEnd};
+use crate::protocol::interface::effects::{ExchangeId, WatchEnd};
 use crate::protocol::stats::Transport;
 use crate::protocol::watch::WatchSignal;
-use crate::wire::{self, Carrier, Message};
+use crate::wire;
+use crate::wire::{Carrier, Message};
 
 impl Subsystems {
     /// Handles the answer to a handshake, or the last message of a leaving member.

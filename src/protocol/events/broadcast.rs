@@ -7,20 +7,23 @@
 //! A *series* is the events that one member, their *origin*, sent in one generation. Its first event
 //! travels with its *link*, the last event of the previous series, so that receivers keep the two in order.
 
+pub(super) mod queue;
+
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use super::broadcast_queue::{Broadcast, SINGLE_ROUND};
+use self::queue::{Broadcast, SINGLE_ROUND};
 use super::series::Series;
 use super::{HOP_FIRST, HOP_LAST, UserEvents, datagram_room};
 use crate::member::{Delivery, NameHash, UserEvent};
-use crate::protocol::context::{Context, Life};
+use crate::protocol::context::{Context, RunState};
 use crate::protocol::stats::{EventCount, Queue};
-use crate::situation;
 use crate::time::Instant;
+use crate::util::situation;
+use crate::wire;
 use crate::wire::{
-    self, EventSpan, Events, Extension, Fingerprint, Gossip, List, Message, News, ToldEvent,
-    ToldWhat,
+    EventContent, EventSpan, Events, Extension, Fingerprint, Gossip, GossipedEvent, List, Message,
+    News,
 };
 
 /// Maximum batches per push.
@@ -57,7 +60,7 @@ impl UserEvents {
 
     fn publish(&mut self, cx: &mut Context, event: &Arc<UserEvent>) {
         situation::note_if("lone-returner-publishes", || {
-            self.is_alone && cx.life == Life::Joining
+            self.is_alone && cx.run_state == RunState::Joining
         });
         self.has_joined = true;
         self.start_after(cx, &event.event_ref());
@@ -91,9 +94,12 @@ impl UserEvents {
     ) -> Broadcast {
         let fits = fits_datagram(cx, event);
         let (what, link) = if fits {
-            (ToldWhat::Whole(Arc::clone(event)), self.link_before(event))
+            (
+                EventContent::Whole(Arc::clone(event)),
+                self.link_before(event),
+            )
         } else {
-            (ToldWhat::Announced(event.event_ref()), None)
+            (EventContent::Announced(event.event_ref()), None)
         };
 
         // Direct retries cover small at-least-once events. The others are repeated instead.
@@ -102,7 +108,7 @@ impl UserEvents {
             _ => cx.push_rounds().len(),
         };
 
-        let item = ToldEvent {
+        let item = GossipedEvent {
             hop,
             collects: false,
             what,
@@ -111,15 +117,15 @@ impl UserEvents {
     }
 
     /// The link that must precede `event` in a datagram. It is an ordinary announcement.
-    pub(super) fn link_before(&self, event: &UserEvent) -> Option<ToldEvent> {
+    pub(super) fn link_before(&self, event: &UserEvent) -> Option<GossipedEvent> {
         if !starts_series(event) {
             return None;
         }
         let link = self.sequencer.link(Series::of(&event.event_ref()))?;
-        Some(ToldEvent {
+        Some(GossipedEvent {
             hop: HOP_LAST,
             collects: false,
-            what: ToldWhat::Announced(link),
+            what: EventContent::Announced(link),
         })
     }
 
@@ -127,7 +133,7 @@ impl UserEvents {
     /// alone does not hold them back, and leaves its events to retries. A broadcast does not state
     /// an event's age, so after a long wait, members that started after the event would deliver it.
     pub(super) fn defers_broadcasts(&self, cx: &Context) -> bool {
-        cx.life == Life::Joining && !self.is_alone
+        cx.run_state == RunState::Joining && !self.is_alone
     }
 
     pub(super) fn next_broadcast_due(&self, cx: &Context) -> Option<Instant> {
@@ -166,7 +172,7 @@ impl UserEvents {
     }
 
     fn send_batch(&mut self, cx: &mut Context, mut batch: Vec<Broadcast>) {
-        let has_no_peers = cx.life != Life::Ready || cx.table.active().is_empty();
+        let has_no_peers = cx.run_state != RunState::Ready || cx.table.active().is_empty();
         let is_collecting = self.start_collection(cx, &mut batch);
         if has_no_peers {
             // Nothing is sent, so no acks will come. Ending the collection leaves the events to retries.
@@ -182,12 +188,12 @@ impl UserEvents {
             return;
         };
 
-        let items: Vec<ToldEvent> = batch.iter().flat_map(Broadcast::items).cloned().collect();
+        let items: Vec<GossipedEvent> = batch.iter().flat_map(Broadcast::items).cloned().collect();
         let count = batch.len() as u64;
         let events = Events {
             sender: cx.sender(),
             asked: List::default(),
-            told: items.into(),
+            items: items.into(),
         };
         let has_own = batch.iter().any(|broadcast| broadcast.own);
         let has_own_at_least_once = batch.iter().any(|broadcast| {
@@ -227,15 +233,15 @@ impl UserEvents {
         mut events: Events,
         spans: &[EventSpan],
     ) {
-        let items = events.told.iter().map(|item| item.what.event_ref());
+        let items = events.items.iter().map(|item| item.what.event_ref());
         let asked = events
             .asked
             .iter()
             .map(|head| Series::of_head(head).event(head.upto));
         let mentioned = items.chain(asked);
-        let with_payload = events.told.iter().filter_map(|item| match &item.what {
-            ToldWhat::Whole(event) => Some(event.event_ref()),
-            ToldWhat::Announced(_) => None,
+        let with_payload = events.items.iter().filter_map(|item| match &item.what {
+            EventContent::Whole(event) => Some(event.event_ref()),
+            EventContent::Announced(_) => None,
         });
 
         let mut ages = self.ages_for(cx, member, spans);
@@ -249,11 +255,11 @@ impl UserEvents {
             }
 
             ages.samples = self.samples_for(cx, mentioned, std::iter::empty());
-            let announce = |item: &ToldEvent| ToldEvent {
-                what: ToldWhat::Announced(item.what.event_ref()),
+            let announce = |item: &GossipedEvent| GossipedEvent {
+                what: EventContent::Announced(item.what.event_ref()),
                 ..*item
             };
-            events.told = Vec::from_iter(events.told.iter().map(announce)).into();
+            events.items = Vec::from_iter(events.items.iter().map(announce)).into();
             message = Message::AgedEvents((ages, events));
         }
 

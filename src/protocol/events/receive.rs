@@ -3,21 +3,21 @@
 //! A *series* is the events that one member, their *origin*, sent in one generation. A node's *head*
 //! in a series is the last sequence number that it has delivered or skipped. The first event
 //! of a series travels with its *link*, the last event of the previous series. An *announcement* names an
-//! event without carrying it. A *collection* gathers [acknowledgements](super::acks) along an event's paths.
+//! event without carrying it. A *collection* gathers [acknowledgements](super::origin::acks) along an event's paths.
 
 use std::sync::Arc;
 
 use super::broadcast::fits_datagram;
-use super::broadcast_queue::{Broadcast, SINGLE_ROUND};
+use super::broadcast::queue::{Broadcast, SINGLE_ROUND};
+use super::series::write_window::WriteWindow;
 use super::series::{Offered, SEQUENCE_MAX, Series};
-use super::write_window::WriteWindow;
 use super::{HOP_LAST, UserEvents, has_ended, is_absent, is_superseded};
 use crate::member::{Delivery, EventRef, NameHash, UserEvent};
-use crate::protocol::context::{Context, Life};
-use crate::protocol::outbox::Event;
+use crate::protocol::context::{Context, RunState};
+use crate::protocol::interface::effects::Event;
 use crate::protocol::stats::{EventCount, Queue, Rejection};
-use crate::situation;
-use crate::wire::{EventAges, Events, Sender, ToldEvent, ToldWhat};
+use crate::util::situation;
+use crate::wire::{EventAges, EventContent, Events, GossipedEvent, Sender};
 
 /// Maximum announced events waiting to be forwarded.
 pub const ANNOUNCED_MAX: usize = 256;
@@ -38,7 +38,7 @@ pub struct Route {
 pub fn accept_sender(cx: &mut Context, sender: &Sender) -> bool {
     let accepted = cx.is_current(sender)
         && cx.table.is_active(sender.member)
-        && matches!(cx.life, Life::Ready | Life::Leaving);
+        && matches!(cx.run_state, RunState::Ready | RunState::Leaving);
     if accepted {
         cx.observe_sender(sender);
     } else {
@@ -51,7 +51,7 @@ pub fn accept_sender(cx: &mut Context, sender: &Sender) -> bool {
 /// generation.
 pub fn is_plausible(cx: &Context, series: Series) -> bool {
     let entry = cx.table.get(series.origin);
-    entry.is_some_and(|entry| entry.listed && series.generation <= entry.record.standing.generation)
+    entry.is_some_and(|entry| entry.listed && series.generation <= entry.record.claim.generation)
 }
 
 /// Whether a peer may retain events of `series`, whose origin need not be in the table.
@@ -85,7 +85,7 @@ impl UserEvents {
         // Handle the acknowledgement requests before the events. They may reveal an earlier series
         // that must be delivered first.
         self.on_ack_requests(cx, events);
-        for item in events.told.iter() {
+        for item in events.items.iter() {
             let event = item.what.event_ref();
             // The at-least-once events of a reverted origin may reuse numbers, so they are left out.
             if reverted != Some(Series::of(&event)) || event.delivery == Delivery::AtMostOnce {
@@ -105,18 +105,18 @@ impl UserEvents {
         let sender = &events.sender;
         let is_dead =
             !cx.table.is_active(sender.member) && cx.table.dead().contains(&sender.member);
-        if !is_dead || !cx.is_current(sender) || cx.life != Life::Ready {
+        if !is_dead || !cx.is_current(sender) || cx.run_state != RunState::Ready {
             return false;
         }
 
         let series = Series::new(sender.member, sender.generation);
         let mut head = self.sequencer.head(series);
-        for item in events.told.iter() {
+        for item in events.items.iter() {
             let event = item.what.event_ref();
             let is_in_order = event.delivery == Delivery::AtMostOnce || event.sequence <= head + 1;
             if !is_in_order
                 || Series::of(&event) != series
-                || !matches!(item.what, ToldWhat::Whole(_))
+                || !matches!(item.what, EventContent::Whole(_))
             {
                 return false;
             }
@@ -127,7 +127,7 @@ impl UserEvents {
         events.asked.is_empty()
     }
 
-    fn on_event(&mut self, cx: &mut Context, sender: NameHash, item: &ToldEvent) {
+    fn on_event(&mut self, cx: &mut Context, sender: NameHash, item: &GossipedEvent) {
         let event = item.what.event_ref();
         if !is_plausible(cx, Series::of(&event)) || event.sequence == 0 {
             return cx.reject(Rejection::Event);
@@ -143,13 +143,13 @@ impl UserEvents {
             collects: item.collects,
         };
         match &item.what {
-            ToldWhat::Whole(whole) => {
+            EventContent::Whole(whole) => {
                 let is_new = self.accept(cx, whole, sender);
                 self.forward(cx, &event, is_new.then_some(whole), route);
             }
             // There is nothing to fetch, but the announcement may start a new collection.
-            ToldWhat::Announced(_) if self.has(&event) => self.forward(cx, &event, None, route),
-            ToldWhat::Announced(_) => self.on_announcement(cx, &event, route),
+            EventContent::Announced(_) if self.has(&event) => self.forward(cx, &event, None, route),
+            EventContent::Announced(_) => self.on_announcement(cx, &event, route),
         }
     }
 
@@ -207,10 +207,10 @@ impl UserEvents {
             Some(whole) => self.broadcast_of(cx, whole, hop, Some(sender)),
             // Most members have the event already, so only the collection is forwarded.
             None => {
-                let item = ToldEvent {
+                let item = GossipedEvent {
                     hop,
                     collects,
-                    what: ToldWhat::Announced(*event),
+                    what: EventContent::Announced(*event),
                 };
                 Broadcast::new(
                     item,
@@ -223,7 +223,7 @@ impl UserEvents {
         broadcast.item.collects = collects;
 
         if !self.broadcasts.push(broadcast) {
-            cx.count_dropped(Queue::EventToldOn);
+            cx.count_dropped(Queue::EventForwarding);
         }
     }
 

@@ -9,11 +9,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::UserEvents;
-use super::pending_acks::GENERATIONS_MAX;
+use super::origin::pending_acks::GENERATIONS_MAX;
 use super::series::{SEQUENCE_MAX, Series};
 use crate::member::{Delivery, EventRange, EventRef, UserEvent};
 use crate::protocol::context::Context;
-use crate::protocol::saved::EventMark;
+use crate::protocol::interface::saved::EventMark;
 
 impl UserEvents {
     /// Restores the heads and the cache of an earlier run.

@@ -30,10 +30,10 @@ use super::UserEvents;
 use super::receive::is_local;
 use super::series::{SEQUENCE_MAX, Series};
 use crate::member::{Delivery, EventRef, Generation, NameHash, UserEvent, Version, keyed_hash};
-use crate::protocol::context::{Context, Life};
-use crate::protocol::outbox::{Event, Renumbering};
-use crate::situation;
-use crate::wire::{Ahead, EventAges, EventSamples, Events, Extension, News, Sender, ToldWhat};
+use crate::protocol::context::{Context, RunState};
+use crate::protocol::interface::effects::{Event, Renumbering};
+use crate::util::situation;
+use crate::wire::{Ahead, EventAges, EventContent, EventSamples, Events, Extension, News, Sender};
 
 /// Maximum renumberings remembered.
 const RENUMBERINGS_MAX: usize = 16;
@@ -188,8 +188,8 @@ impl UserEvents {
     ) -> Option<Series> {
         // Look among the datagram's items (`told`) for an event that differs from the one that this
         // node has cached under the same number.
-        let conflict = events.told.iter().find_map(|item| match &item.what {
-            ToldWhat::Whole(event) if event.delivery == Delivery::AtLeastOnce => {
+        let conflict = events.items.iter().find_map(|item| match &item.what {
+            EventContent::Whole(event) if event.delivery == Delivery::AtLeastOnce => {
                 let cached = self.cache.get(&event.event_ref())?;
                 (cached != event).then(|| event.event_ref())
             }
@@ -266,7 +266,7 @@ impl UserEvents {
         let series = Series::new(cx.local.hash, cx.local.generation);
         // A node that is still joining, and has published nothing in this generation, has no events
         // to renumber.
-        if cx.life == Life::Joining && self.sequencer.head(series) == 0 {
+        if cx.run_state == RunState::Joining && self.sequencer.head(series) == 0 {
             return;
         }
 

@@ -1,6 +1,12 @@
 //! A *series*: the events that one member, their *origin*, sent in one generation. Events are
 //! numbered from 1, ordered and acknowledged per series.
 
+pub(super) mod ages;
+pub(super) mod at_most_once;
+pub(super) mod cache;
+pub(super) mod sequencer;
+pub(super) mod write_window;
+
 use std::ops::{Bound, Range, RangeInclusive};
 use std::sync::Arc;
 

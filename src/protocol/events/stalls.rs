@@ -8,7 +8,7 @@ use std::time::Duration;
 use super::UserEvents;
 use crate::member::NameHash;
 use crate::protocol::context::Context;
-use crate::protocol::outbox::{Event, EventStall};
+use crate::protocol::interface::effects::{Event, EventStall};
 use crate::time::Instant;
 
 /// The time without progress after which a transfer is stalled, in pause tolerances. A member that

@@ -83,12 +83,13 @@ fn repeat_positions(count: usize, is_lossy: bool) -> impl Iterator<Item = usize>
     // On a ring of even size, opposite members repeat to each other, so neither gets a change that the tree has
     // withheld from both. Only a large ring often has such a pair. All members must compute the same positions,
     // because a mix of positions leaves some members without a repeat.
-    let opposite = match count > LARGE_CLUSTER {
-        true => count.div_ceil(2),
-        false => count / 2,
+    let opposite = if count > LARGE_CLUSTER {
+        count.div_ceil(2)
+    } else {
+        count / 2
     };
 
-    let next = (0..2).filter(|_| is_lossy);
+    let next = if is_lossy { 0..2 } else { 0..0 };
     BTreeSet::from_iter(next.chain([opposite])).into_iter()
 }
 
@@ -126,10 +127,7 @@ fn entry_member(cx: &Context, zone: &[NameHash], owner: NameHash) -> Option<Name
 }
 
 fn is_reliable(cx: &Context, member: NameHash) -> bool {
-    let status = cx
-        .table
-        .get(member)
-        .map(|entry| entry.record.standing.status);
+    let status = cx.table.get(member).map(|entry| entry.record.claim.status);
     status == Some(Status::Alive) && !cx.in_maintenance(member)
 }
 

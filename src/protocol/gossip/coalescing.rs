@@ -10,7 +10,7 @@ use super::Disseminator;
 use super::queue::{Form, Urgency};
 use crate::member::Metadata;
 use crate::protocol::config::Spreading;
-use crate::protocol::context::{Context, Life};
+use crate::protocol::context::{Context, RunState};
 use crate::time::{Instant, TokenBucket};
 use crate::wire::{MetadataDigest, Patch};
 
@@ -122,7 +122,7 @@ impl Disseminator {
     pub fn publish_local(&mut self, cx: &mut Context, previous: Arc<Metadata>, pace: Pace) {
         if pace == Pace::Immediate
             || cx.own_metadata().is_none_or(|own| !own.is_large())
-            || cx.life != Life::Ready
+            || cx.run_state != RunState::Ready
             || cx.table.active().is_empty()
             || cx.config.spreading == Spreading::Infection
         {

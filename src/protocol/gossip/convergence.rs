@@ -13,7 +13,7 @@ use rand::seq::IndexedRandom;
 use super::Disseminator;
 use super::payload::holders_room;
 use crate::member::{NameHash, NodeName, Record};
-use crate::protocol::context::{Context, Life, Timer};
+use crate::protocol::context::{Context, RunState, Timer};
 use crate::protocol::stats::Rejection;
 use crate::time::Instant;
 use crate::wire::{Fingerprint, Flags, Gossip, Heartbeats, Holders, List, Message, News, Sender};
@@ -63,7 +63,7 @@ impl Disseminator {
     /// Merges the holders reported by `sender` if its fingerprint equals the local one. Call this
     /// after merging the updates of the message.
     pub fn on_fingerprint(&mut self, cx: &mut Context, sender: &Sender, gossip: &Gossip) {
-        if cx.life != Life::Ready {
+        if cx.run_state != RunState::Ready {
             return;
         }
 
@@ -93,8 +93,8 @@ impl Disseminator {
 
     /// Encodes the set of holders in at most `room` bytes.
     pub(super) fn encode_holders(&mut self, cx: &Context, room: usize) -> Holders {
-        if cx.life != Life::Ready {
-            return Holders::Untold;
+        if cx.run_state != RunState::Ready {
+            return Holders::Omitted;
         }
         self.track_table(cx);
         self.holders.encode(cx.now, room)
@@ -109,7 +109,8 @@ impl Disseminator {
     pub fn arm_convergence(&mut self, cx: &mut Context) {
         self.track_table(cx);
         let wanted = self.holders.wanted(cx.now);
-        let Some(pause) = wanted.filter(|_| cx.life == Life::Ready && !self.all_agree(cx)) else {
+        let Some(pause) = wanted.filter(|_| cx.run_state == RunState::Ready && !self.all_agree(cx))
+        else {
             cx.timers.cancel(Timer::Convergence);
             return;
         };
@@ -155,7 +156,7 @@ impl Disseminator {
     pub fn answer_holders(&mut self, cx: &mut Context, news: &News) {
         if let Holders::Some(received) = &news.gossip.holders
             && news.gossip.fingerprint.0 == cx.table.fingerprint()
-            && cx.life == Life::Ready
+            && cx.run_state == RunState::Ready
             && self.all_agree(cx)
             && self.holders.is_larger_than(received)
         {
@@ -207,7 +208,7 @@ impl Disseminator {
 
         let members = cx.table.active().iter().filter(lags);
         let mut laggards: Vec<Laggard> = members.filter_map(laggard).collect();
-        laggards.sort_by(|one, other| one.name.cmp(&other.name));
+        laggards.sort_by(|a, b| a.name.cmp(&b.name));
         laggards
     }
 }

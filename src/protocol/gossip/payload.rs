@@ -3,14 +3,16 @@
 use super::Disseminator;
 use super::queue::Form;
 use crate::member::{NameHash, Status};
+use crate::protocol::common::heartbeat_phi::ArrivalWindow;
 use crate::protocol::context::{Context, state_update};
-use crate::protocol::heartbeat_phi::ArrivalWindow;
 use crate::protocol::table::Entry;
-use crate::situation;
+use crate::util::situation;
+use crate::wire;
 use crate::wire::{
-    self, Attachment, Attachments, Centiseconds, Extension, Fingerprint, Flags, GenerationLow,
-    Gossip, HEADER_BYTES, HeartbeatEntry, Heartbeats, Holders, List, Message, NameHashHigh, News,
-    RecordUpdate, Span, StatusUpdate, Update, VerdictOrigin, VerdictOrigins, VersionLow,
+    Attachment, Attachments, Centiseconds, EXTENSIONS_MAX, Extension, Fingerprint, Flags,
+    GenerationLow, Gossip, HEADER_BYTES, HeartbeatEntry, Heartbeats, Holders, List, Message,
+    NameHashHigh, News, RecordUpdate, Span, StatusUpdate, Update, VerdictOrigin, VerdictOrigins,
+    VersionLow,
 };
 
 /// The maximum encoded size of a heartbeat.
@@ -32,7 +34,7 @@ pub(super) struct Payload {
     attachments: Attachments,
     /// The remaining room in the extension that holds the attachments.
     attachment_room: usize,
-    pub(super) extensions: List<Extension, 16>,
+    pub(super) extensions: List<Extension, EXTENSIONS_MAX>,
 }
 
 impl Payload {
@@ -241,17 +243,17 @@ pub(super) fn add_peer_status(cx: &Context, peer: Option<NameHash>, payload: &mu
         return;
     };
 
-    let standing = entry.record.standing;
+    let claim = entry.record.claim;
     let age = entry.age(cx.now);
     let record = || {
-        let update = state_update(&entry.record, entry.version, standing);
+        let update = state_update(&entry.record, entry.version, claim);
         Update::Record(RecordUpdate { age, ..update })
     };
     let has_record = !entry.listed && payload.put_bare(member, record());
     situation::note_if("unlisted-tombstone-is-sent", || has_record);
 
-    if !has_record && standing.status != Status::Alive {
-        let accusation = StatusUpdate::of(member, &standing, age);
+    if !has_record && claim.status != Status::Alive {
+        let accusation = StatusUpdate::of(member, &claim, age);
         payload.put_bare(member, Update::Status(accusation));
     }
 }
@@ -268,7 +270,7 @@ fn heartbeat_entry(
         .saturating_sub(entry.counted_at.as_nanos());
     (version.0 > 0 && age < HEARTBEAT_AGE_MAX).then(|| HeartbeatEntry {
         member: NameHashHigh::of(member),
-        generation: GenerationLow::of(entry.record.standing.generation),
+        generation: GenerationLow::of(entry.record.claim.generation),
         version: VersionLow::of(version),
         age: Centiseconds::from_nanos(age),
     })
@@ -277,13 +279,14 @@ fn heartbeat_entry(
 /// The update for `member`, or `None` if it is no longer listed.
 fn update_for(cx: &Context, member: NameHash, form: Form) -> Option<Update> {
     let entry = cx.table.get(member).filter(|entry| entry.listed)?;
-    Some(match form {
+    let update = match form {
         Form::Status => {
             let age = entry.age(cx.now);
-            Update::Status(StatusUpdate::of(member, &entry.record.standing, age))
+            Update::Status(StatusUpdate::of(member, &entry.record.claim, age))
         }
         Form::Record => cx.datagram_update(member, entry),
-    })
+    };
+    Some(update)
 }
 
 /// A gossip section that contains only `updates`.
@@ -295,9 +298,20 @@ pub fn bare_gossip(cx: &Context, updates: Vec<Update>) -> Gossip {
         },
         updates: updates.into(),
         heartbeats: Heartbeats::default(),
-        holders: Holders::Untold,
+        holders: Holders::Omitted,
         extensions: List::default(),
     }
+}
+
+/// A gossip section with as many of the first `updates` as fit into a datagram.
+pub fn fitting_gossip(cx: &Context, updates: impl Iterator<Item = Update>) -> Gossip {
+    let room = holders_room(cx.datagram_budget());
+    let mut bytes = 0;
+    let fitting = updates.take(List::<Update, 128>::MAX).take_while(|update| {
+        bytes += wire::update_bytes(update);
+        bytes <= room
+    });
+    bare_gossip(cx, fitting.collect())
 }
 
 /// The room for gossip in an otherwise empty message of `budget` bytes.

@@ -120,7 +120,7 @@ impl Disseminator {
 
 fn is_verdict_or_refutation(cx: &Context, member: NameHash, form: Form) -> bool {
     let entry = cx.table.get(member);
-    entry.is_some_and(|entry| match entry.record.standing.status {
+    entry.is_some_and(|entry| match entry.record.claim.status {
         Status::Suspect | Status::Dead => true,
         // Joins and changes of metadata need the whole record.
         Status::Alive => form == Form::Status,

@@ -7,8 +7,8 @@
 use std::time::Duration;
 
 use crate::member::NameHash;
-use crate::sorted::SortedMap;
 use crate::time::Instant;
+use crate::util::sorted::SortedMap;
 use crate::wire::{Age, Centiseconds, GenerationLow, ReachReport, Unreached};
 
 /// The maximum number of stored reports.
@@ -396,7 +396,9 @@ mod tests {
         own.observe(begin(), (who(1), LIFE), many, 20);
         let held = own.reports.get(&who(1)).expect("reported");
         assert_eq!(held.unreached.len(), SUBJECTS_MAX);
-        reports.sweep(begin(), |observer, life| observer == who(3) && life == LIFE);
+        reports.sweep(begin(), |observer, process| {
+            observer == who(3) && process == LIFE
+        });
         assert_eq!(
             reports
                 .iter()

@@ -5,7 +5,7 @@
 use super::Disseminator;
 use super::reach_reports::{Merged, ReachReports, ReportSource};
 use crate::member::{NameHash, NodeName};
-use crate::protocol::context::{Context, Life};
+use crate::protocol::context::{Context, RunState};
 use crate::protocol::stats::{Rejection, labels};
 use crate::time::Instant;
 use crate::wire::{Extension, GenerationLow, ReachReport, Unreached, Ways};
@@ -85,7 +85,7 @@ impl Disseminator {
         self.reports.sweep(cx.now, |observer, generation| {
             let held = cx.table.get(observer);
             held.is_some_and(|entry| {
-                GenerationLow::of(entry.record.standing.generation) == generation
+                GenerationLow::of(entry.record.claim.generation) == generation
                     && (observer == cx.local.hash || cx.table.is_active(observer))
             })
         });
@@ -126,9 +126,9 @@ impl Disseminator {
         let observer = report.observer;
         let held = cx.table.get(observer);
         let same_process = held.is_some_and(|entry| {
-            GenerationLow::of(entry.record.standing.generation) == report.generation
+            GenerationLow::of(entry.record.claim.generation) == report.generation
         });
-        if !same_process || cx.life != Life::Ready {
+        if !same_process || cx.run_state != RunState::Ready {
             return;
         }
 
@@ -173,9 +173,7 @@ impl Disseminator {
             }
         }
 
-        pairs.sort_by(|one, other| {
-            (&one.observer, &one.subject).cmp(&(&other.observer, &other.subject))
-        });
+        pairs.sort_by(|a, b| (&a.observer, &a.subject).cmp(&(&b.observer, &b.subject)));
         pairs
     }
 
@@ -201,7 +199,10 @@ impl Disseminator {
 
 fn active_name(cx: &Context, member: NameHash) -> Option<NodeName> {
     let active = member == cx.local.hash || cx.table.is_active(member);
-    let entry = cx.table.get(member).filter(|_| active)?;
+    if !active {
+        return None;
+    }
+    let entry = cx.table.get(member)?;
     Some(entry.record.name.clone())
 }
 

@@ -49,7 +49,7 @@ fn a_suspicion_of_the_receiver_precedes_all_other_updates() {
     let entry = cx.table.get(member(1)).unwrap();
     cx.merge(&restated(
         entry,
-        entry.record.standing.with_status(Status::Suspect),
+        entry.record.claim.with_status(Status::Suspect),
     ));
     let built = piggyback.build(
         cx,

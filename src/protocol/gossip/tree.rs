@@ -76,9 +76,11 @@ impl Tree {
     /// The patch that leads to the announced version.
     pub fn patch(&self, announcement: &Announcement) -> Option<Arc<Patch>> {
         let broadcast = self.broadcasts.get(&announcement.name.hash())?;
-        let announced = (announcement.standing.instance(), announcement.digest);
-        let patch = broadcast.patch.clone();
-        patch.filter(|_| (broadcast.process, broadcast.digest) == announced)
+        let announced = (announcement.claim.process(), announcement.digest);
+        if (broadcast.process, broadcast.digest) != announced {
+            return None;
+        }
+        broadcast.patch.clone()
     }
 
     /// The number of changes that remain to be forwarded or repeated.
@@ -103,7 +105,7 @@ impl Disseminator {
         attachment: Attachment,
     ) {
         let member = announced.name.hash();
-        let process = announced.standing.instance();
+        let process = announced.claim.process();
         let Some(held) = cx.metadata_of(member, process) else {
             return;
         };
@@ -129,7 +131,7 @@ impl Disseminator {
         patch: Option<Arc<Patch>>,
     ) {
         let span = branches::everybody(cx);
-        self.begin_broadcast(cx, cx.local.hash, cx.own_standing().instance(), digest);
+        self.begin_broadcast(cx, cx.local.hash, cx.own_claim().process(), digest);
         self.join_broadcast(cx, cx.local.hash, digest, Attachment { span, patch });
     }
 
@@ -285,7 +287,10 @@ impl Disseminator {
 
     /// Sends the records of some members, with their spans, in as few datagrams as possible.
     fn send_batch(&mut self, cx: &mut Context, peer: NameHash, batch: &[(NameHash, Span)]) {
-        let Some(to) = cx.address_of(peer).filter(|_| !cx.is_silent()) else {
+        if cx.is_silent() {
+            return;
+        }
+        let Some(to) = cx.address_of(peer) else {
             return;
         };
 

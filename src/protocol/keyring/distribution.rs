@@ -7,9 +7,9 @@ use rand::RngExt;
 use super::{CHECKSUM_ONE_IN, KeyManager};
 use crate::member::{Keyring, KeyringChange, KeyringError, NameHash};
 use crate::protocol::context::Context;
-use crate::protocol::outbox::Event;
+use crate::protocol::interface::effects::Event;
 use crate::protocol::stats::Rejection;
-use crate::wire::{Extension, Gossip, KeyringHeld, KeyringTold, Message, Sender};
+use crate::wire::{Extension, Gossip, KeyringPush, KeyringSummary, Message, Sender};
 
 impl KeyManager {
     /// The keyring of this node, or `None` if encryption is off.
@@ -56,7 +56,7 @@ impl KeyManager {
 
     fn ring_message(&self, cx: &Context, asks: bool) -> Option<Message> {
         let ring = self.ring()?;
-        Some(Message::KeyringTold(KeyringTold {
+        Some(Message::KeyringPush(KeyringPush {
             sender: cx.sender(),
             ring: (**ring).clone(),
             asks,
@@ -83,7 +83,10 @@ impl KeyManager {
 
     /// Makes the ack carry a checksum if the ping did.
     pub fn on_ping(&mut self, gossip: &Gossip) {
-        self.echo = gossip.extensions.iter().any(|it| it.as_keys().is_some());
+        self.echo = gossip
+            .extensions
+            .iter()
+            .any(|extension| extension.as_keys().is_some());
     }
 
     /// Sends the keyring to a member whose checksum differs. The member replies with its own.
@@ -95,7 +98,7 @@ impl KeyManager {
     }
 
     /// Handles a keyring received over UDP.
-    pub fn on_keyring(&mut self, cx: &mut Context, incoming: &KeyringTold) {
+    pub fn on_keyring(&mut self, cx: &mut Context, incoming: &KeyringPush) {
         let sender = incoming.sender.member;
         if !is_active_sender(cx, &incoming.sender) || !self.merge(cx, incoming) {
             cx.reject(Rejection::Unsolicited);
@@ -112,7 +115,7 @@ impl KeyManager {
     }
 
     /// Merges a received keyring. Returns `false` if encryption is off.
-    pub fn merge(&mut self, cx: &mut Context, incoming: &KeyringTold) -> bool {
+    pub fn merge(&mut self, cx: &mut Context, incoming: &KeyringPush) -> bool {
         let Some(held) = self.ring() else {
             return false;
         };
@@ -127,8 +130,8 @@ impl KeyManager {
         let (Some(to), Some(ring)) = (cx.address_of(member), self.ring()) else {
             return;
         };
-        let held = KeyringHeld::of(cx.sender(), ring);
-        cx.send(to, &Message::KeyringHeld(held));
+        let held = KeyringSummary::of(cx.sender(), ring);
+        cx.send(to, &Message::KeyringSummary(held));
     }
 }
 

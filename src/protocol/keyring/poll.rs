@@ -6,9 +6,9 @@ use super::KeyManager;
 use super::distribution::is_active_sender;
 use crate::member::{NameHash, NodeName};
 use crate::protocol::context::{Context, Timer};
-use crate::protocol::outbox::{Event, KeyringReport, KeysHeld};
+use crate::protocol::interface::effects::{Event, KeyringReport, KeysHeld};
 use crate::protocol::stats::Rejection;
-use crate::wire::KeyringHeld;
+use crate::wire::KeyringSummary;
 
 /// Pause between two rounds of a poll.
 const ROUND: Duration = Duration::from_millis(200);
@@ -56,18 +56,19 @@ impl KeyManager {
         cx.timers.cancel(Timer::Keys);
         let own = KeysHeld {
             keys: ring.keys().map(|key| key.id()).collect(),
-            primary: ring.primary().0,
+            primary: ring.primary_id(),
         };
         let named = |member: NameHash| Some(cx.table.get(member)?.record.name.clone());
         // An awaited member may have joined before a restart of the poll.
         let mut awaited = std::mem::take(&mut self.awaited);
-        awaited.retain(|it| !answers.contains_key(&it.hash()) && !silent.contains(&it.hash()));
+        awaited
+            .retain(|name| !answers.contains_key(&name.hash()) && !silent.contains(&name.hash()));
         let mut held: Vec<(NodeName, KeysHeld)> = answers
             .into_iter()
             .chain([(cx.local.hash, own)])
             .filter_map(|(member, keys)| Some((named(member)?, keys)))
             .collect();
-        held.sort_by(|one, other| one.0.cmp(&other.0));
+        held.sort_by(|(a, _), (b, _)| a.cmp(b));
         let mut silent: Vec<NodeName> = silent.into_iter().filter_map(named).collect();
         silent.append(&mut awaited);
         silent.sort();
@@ -76,7 +77,7 @@ impl KeyManager {
     }
 
     /// Handles a member's answer to the poll.
-    pub fn on_key_ids(&mut self, cx: &mut Context, held: &KeyringHeld) {
+    pub fn on_key_ids(&mut self, cx: &mut Context, held: &KeyringSummary) {
         if !is_active_sender(cx, &held.sender) || !self.note_held(held) {
             cx.reject(Rejection::Unsolicited);
             return;

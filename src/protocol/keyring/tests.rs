@@ -18,11 +18,11 @@ fn a_poll_delivers_a_new_key_and_reports_its_holders() {
     let change = KeyringChange::Install(Key::from([2; 32]));
     assert_eq!(keys.change(&mut cx, &change), Some(Ok(true)));
     keys.start_poll(&mut cx, Vec::new());
-    let [Message::KeyringTold(request)] = &cx.take_messages()[..] else {
+    let [Message::KeyringPush(request)] = &cx.take_messages()[..] else {
         panic!("expected one keyring")
     };
     peer.on_keyring(&mut peer_cx, request);
-    let [Message::KeyringHeld(reply)] = &peer_cx.take_messages()[..] else {
+    let [Message::KeyringSummary(reply)] = &peer_cx.take_messages()[..] else {
         panic!("expected key ids")
     };
     keys.on_key_ids(&mut cx, reply);

@@ -8,10 +8,10 @@ use super::Lifecycle;
 use super::join::JoinRoute;
 use super::seeds::Seeds;
 use crate::member::{MetadataError, Record};
-use crate::protocol::context::{Context, Exchange, Life, TABLE_TIMEOUT};
+use crate::protocol::context::{Context, Exchange, RunState, TABLE_TIMEOUT};
 use crate::protocol::gossip::{Disseminator, Pace};
+use crate::protocol::interface::effects::{MetadataOutcome, RefusalReason};
 use crate::protocol::metadata;
-use crate::protocol::outbox::{MetadataOutcome, RefusalReason};
 use crate::wire::{Ask, Delta, List, Message, Salt};
 
 /// Number of members, and of seeds, that receive the new record over TCP.
@@ -34,17 +34,17 @@ impl Lifecycle {
 
         let mut metadata = (**current).clone();
         metadata.address = address;
-        let lease_left = cx.lease_left(cx.local.hash);
+        let window_left = cx.window_left(cx.local.hash);
         self.address_version =
-            metadata::replace_local(cx, gossip, metadata, lease_left, Pace::Immediate)?;
+            metadata::replace_local(cx, gossip, metadata, window_left, Pace::Immediate)?;
 
-        match cx.life {
-            Life::Ready => announce_address(cx, &self.seeds),
-            Life::Joining => {
+        match cx.run_state {
+            RunState::Ready => announce_address(cx, &self.seeds),
+            RunState::Joining => {
                 self.seeds.resume(cx.now);
                 self.try_seeds(cx);
             }
-            Life::Silent | Life::Leaving => {}
+            RunState::Silent | RunState::Leaving => {}
         }
         Ok(MetadataOutcome::Changed)
     }
@@ -58,7 +58,7 @@ impl Lifecycle {
     pub(super) fn predates_address(&self, cx: &Context, record: &Record) -> bool {
         let version = record.current_metadata().map(|metadata| metadata.version);
         record.name.hash() == cx.local.hash
-            && record.standing.instance() == cx.own_standing().instance()
+            && record.claim.process() == cx.own_claim().process()
             && version.is_some_and(|version| version < self.address_version)
     }
 

@@ -14,6 +14,7 @@
 //!   addresses do not answer, it is alone again.
 //! - It has restarted and reached any member, and its missing peers are ephemeral members whose retention has
 //!   passed since that start.
+//! - It has restarted and met a former peer, and no more than half of its cluster is missing.
 //! - It had only one peer, and has lost it.
 //! - It has been in contact with a new member for 30 s. The two then count as one side of a partition.
 //!
@@ -32,10 +33,10 @@
 //! The view is decided after every command, and the simulator's swarm checks it throughout a run.
 
 use super::Lifecycle;
-use crate::protocol::context::{Context, Life};
+use crate::protocol::context::{Context, RunState};
 use crate::protocol::events::UserEvents;
+use crate::protocol::interface::effects::{EventKind, Evidence};
 use crate::protocol::membership::Membership;
-use crate::protocol::outbox::{EventKind, Evidence};
 
 /// The completeness of a node's member table, which decides the queries that the node answers.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -65,15 +66,15 @@ impl Lifecycle {
     /// Updates the view, and the other state that is derived from the table. Runs after every command.
     pub fn review(&mut self, cx: &mut Context, membership: &Membership, events: &mut UserEvents) {
         // A departing node is no longer ready. It keeps `has_table`, so that it does not give up its ring keys.
-        if cx.life != Life::Leaving {
+        if cx.run_state != RunState::Leaving {
             self.advance_search(cx, membership, events);
-            self.has_table = cx.life == Life::Ready && self.search.is_none();
+            self.has_table = cx.run_state == RunState::Ready && self.search.is_none();
         }
         self.prune_awaited_restarts(cx);
 
         // The saved state and the next join request need these.
         self.note_others(!cx.is_alone());
-        self.is_new_member = cx.life == Life::Joining && events.is_new_member();
+        self.is_new_member = cx.run_state == RunState::Joining && events.is_new_member();
 
         self.update_view(cx, membership, events);
     }
@@ -81,7 +82,7 @@ impl Lifecycle {
     /// Sets the current view, and reports the start and the end of an isolation.
     fn update_view(&mut self, cx: &mut Context, membership: &Membership, events: &mut UserEvents) {
         let view = self.decide_view(cx, membership);
-        if cx.life != Life::Leaving {
+        if cx.run_state != RunState::Leaving {
             self.lookup_view = view;
         }
         events.set_alone(view == ClusterView::Alone);
@@ -116,17 +117,17 @@ impl Lifecycle {
 
     /// Whether this node must not answer as a member.
     pub(super) fn is_outsider(&self, cx: &Context) -> bool {
-        match cx.life {
-            Life::Ready => self.is_clock_ahead(cx),
-            Life::Joining => !self.answers_before_admission(cx),
-            Life::Silent | Life::Leaving => true,
+        match cx.run_state {
+            RunState::Ready => self.is_clock_ahead(cx),
+            RunState::Joining => !self.answers_before_admission(cx),
+            RunState::Silent | RunState::Leaving => true,
         }
     }
 
     /// Whether a joining node already answers as a member. A former member does so while it searches for its cluster,
     /// unless it is refused or another process has won its name.
     ///
-    /// It stays in [`Life::Joining`] meanwhile, because it may have started from a copy of a running member's disk.
+    /// It stays in [`RunState::Joining`] meanwhile, because it may have started from a copy of a running member's disk.
     /// As a ready node, it would spread its later generation and take the name from the original.
     fn answers_before_admission(&self, cx: &Context) -> bool {
         let is_former_member = self.last_view.is_some();

@@ -1,7 +1,7 @@
 //! Resolves two processes running under one name.
 //!
 //! Each calls the other its *rival*. The process with the lower (generation, node id) yields the name and becomes
-//! [`Life::Silent`]: it stops probing and gossiping and is not ready. If both are equal, as after copying a data
+//! [`RunState::Silent`]: it stops probing and gossiping and is not ready. If both are equal, as after copying a data
 //! directory, the one whose metadata loses the merge yields. It notifies its rival, so that both report the
 //! conflict, and asks a member to admit it again. That succeeds at once if the rival does not answer, as when the
 //! rival was a later run on a host that has since been reverted to a snapshot.
@@ -11,16 +11,18 @@
 //! copy therefore pings the original itself, and asks for admission again only after a silence that no pause or
 //! restart explains.
 
+mod claims;
+
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use super::Lifecycle;
-use crate::member::{Generation, Metadata, NodeId, Record, Tags};
-use crate::protocol::context::{Context, Life};
-use crate::protocol::heartbeat_phi::ArrivalWindow;
+use crate::member::{Generation, Metadata, NodeId, Record, SharedTags};
+use crate::protocol::common::heartbeat_phi::ArrivalWindow;
+use crate::protocol::context::{Context, RunState};
+use crate::protocol::interface::effects::EventKind;
 use crate::protocol::membership::Membership;
-use crate::protocol::outbox::EventKind;
 use crate::protocol::probe::Prober;
 use crate::protocol::table::Entry;
 use crate::time::Instant;
@@ -119,10 +121,10 @@ impl Lifecycle {
         };
         let own = &entry.record;
 
-        if incoming.standing.instance() > own.standing.instance() {
+        if incoming.claim.process() > own.claim.process() {
             return Claimant::Winner;
         }
-        if incoming.standing.instance() < own.standing.instance() {
+        if incoming.claim.process() < own.claim.process() {
             return Claimant::EarlierRun;
         }
         // A record from before this node changed its address must not be taken for a copy.
@@ -172,7 +174,7 @@ impl Lifecycle {
     /// Pings a winning copy while this node waits for it to stop. Runs once per period.
     pub fn watch_rival(&mut self, cx: &mut Context, prober: &mut Prober) {
         let is_due = cx.now.since(self.conflict.pinged_at) >= cx.config.pause_tolerance / 2;
-        if is_due && self.yields_to_copy(cx) && cx.life != Life::Leaving {
+        if is_due && self.yields_to_copy(cx) && cx.run_state != RunState::Leaving {
             self.notify_rival(cx, prober);
         }
     }
@@ -195,7 +197,7 @@ impl Lifecycle {
         incoming: &Record,
         name_goes_to: NameGoesTo,
     ) {
-        if cx.life == Life::Leaving {
+        if cx.run_state == RunState::Leaving {
             return;
         }
 
@@ -205,13 +207,13 @@ impl Lifecycle {
             has_just_yielded = self.yield_name(cx, membership);
         }
 
-        if !incoming.standing.status.is_active() {
+        if !incoming.claim.status.is_active() {
             // The rival has already gone, so the name is free.
             self.conflict.rejoin_at = cx.now;
             return;
         }
 
-        let (generation, node_id) = incoming.standing.instance();
+        let (generation, node_id) = incoming.claim.process();
         self.conflict.last_seen_at = cx.now;
         self.conflict.rival = Some(Rival {
             address: incoming.current_metadata().map(|metadata| metadata.address),
@@ -252,7 +254,7 @@ impl Lifecycle {
             flags: Flags { quiet: false },
             updates: vec![Update::Record(bare_record(cx, own))].into(),
             heartbeats: Heartbeats::default(),
-            holders: Holders::Untold,
+            holders: Holders::Omitted,
             extensions: yields.into_iter().collect::<Vec<_>>().into(),
         };
 
@@ -309,7 +311,7 @@ impl Lifecycle {
         let name_goes_to = match self.rank(cx, &incoming) {
             Claimant::ThisProcess => return true,
             // A node without admission yields to an admitted one regardless of generations.
-            _ if cx.life != Life::Ready => NameGoesTo::Rival,
+            _ if cx.run_state != RunState::Ready => NameGoesTo::Rival,
             Claimant::Winner => NameGoesTo::Rival,
             Claimant::EarlierRun | Claimant::LosingCopy => NameGoesTo::ThisNode,
         };
@@ -337,9 +339,9 @@ impl Lifecycle {
 
     /// Stops probing and gossiping until the next admission. Returns whether the node was ready.
     pub(super) fn yield_name(&mut self, cx: &mut Context, membership: &mut Membership) -> bool {
-        let was_ready = cx.life == Life::Ready;
+        let was_ready = cx.run_state == RunState::Ready;
         if was_ready {
-            cx.life = Life::Silent;
+            cx.run_state = RunState::Silent;
             self.admitted = false;
             membership.drop_all_suspicions(cx);
 
@@ -354,7 +356,7 @@ impl Lifecycle {
     pub(super) fn end_conflict(&mut self, cx: &mut Context) {
         self.conflict = Conflict::default();
         if cx.is_silent() {
-            cx.life = Life::Joining;
+            cx.run_state = RunState::Joining;
         }
     }
 }
@@ -365,7 +367,7 @@ fn bare_record(cx: &Context, own: &Entry<ArrivalWindow>) -> RecordUpdate {
     let mut record = Record::clone(&update.record);
     record.metadata = own.record.current_metadata().map(|metadata| {
         let bare = Metadata {
-            tags: Tags::new(),
+            tags: SharedTags::default(),
             services: Vec::new(),
             maintenance: None,
             ..(**metadata).clone()

@@ -5,25 +5,32 @@
 //! a new member, or a forgotten one that was still running.
 //!
 //! A record is *listed* until its retention ends. After that, the table keeps it only to reject older records.
-//! The tombstone is sent to every *awaited* member: each active one that is not switched off for maintenance.
+//! The tombstone is sent to every *awaited* member: each active one that is not switched off for maintenance. Their
+//! acks are its [`confirmation`].
+
+mod confirmation;
 
 use std::time::Duration;
 
 use rand::seq::IndexedRandom;
 
 use super::{ClusterView, Lifecycle};
-use crate::member::{Generation, NameHash, NodeName, Standing};
+use crate::member::{Generation, NameHash, NodeName, StatusClaim};
 use crate::protocol::context::{Context, Punctuality, Timer};
-use crate::protocol::gossip::{self, Disseminator, Piggyback};
+use crate::protocol::gossip::{Disseminator, Piggyback};
 use crate::protocol::membership::Membership;
-use crate::protocol::probe::{self, Priority, Prober, Purpose};
+use crate::protocol::probe::{Priority, Prober, Purpose};
 use crate::protocol::stats::Queue;
-use crate::sorted::SortedSet;
 use crate::time::Instant;
-use crate::wire::{Target, Update};
+use crate::wire::Target;
+use confirmation::Unconfirmed;
+
+pub(super) use confirmation::Confirmations;
 
 /// The maximum number of removals tracked at once.
-pub const REMOVALS_MAX: usize = 64;
+pub const REMOVALS_MAX: usize = 4096;
+/// The maximum number of those whose member is being probed.
+pub const LIVENESS_CHECKS_MAX: usize = 64;
 /// The time that the member gets to answer, in addition to the pause tolerance.
 const ANSWER_MARGIN: Duration = Duration::from_secs(1);
 /// The interval between liveness probes.
@@ -32,10 +39,6 @@ const PROBE_INTERVAL: Duration = Duration::from_millis(500);
 const PROBE_RELAYS: usize = 3;
 /// The time for which an answer blocks another liveness check.
 const ANSWER_VALID_FOR: Duration = Duration::from_secs(60);
-/// The interval between rounds of pings that carry a tombstone.
-const CONFIRM_INTERVAL: Duration = Duration::from_millis(200);
-/// The maximum number of members pinged in one such round.
-const CONFIRM_BATCH: usize = 100;
 /// The time after which this node stops collecting acks for a tombstone.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(600);
 /// Stands in for the generation of a member that left before this run, of which only the name was saved.
@@ -55,20 +58,18 @@ pub(super) enum Stage {
     /// The tombstone is sent to each member until it acknowledges.
     Confirming {
         generation: Generation,
-        confirmed: SortedSet<NameHash>,
-        /// The last member that was sent the tombstone. The next batch starts after it, in order of name hash.
-        cursor: NameHash,
+        serial: u64,
         since: Instant,
     },
     /// All alive members have acknowledged.
-    Confirmed { generation: Generation, at: Instant },
+    Confirmed {
+        generation: Generation,
+        since: Instant,
+        at: Instant,
+    },
 }
 
 impl Stage {
-    fn confirmed(generation: Generation, at: Instant) -> Self {
-        Stage::Confirmed { generation, at }
-    }
-
     fn finished_at(&self) -> Option<Instant> {
         match *self {
             Stage::Answered { at, .. } | Stage::Confirmed { at, .. } => Some(at),
@@ -134,9 +135,8 @@ impl Lifecycle {
                 known: alive,
                 alive,
             },
-            Some(Stage::Confirming { confirmed, .. }) => {
-                let still_alive = confirmed.iter().filter(|&&peer| cx.is_awaited(peer));
-                let known = 1 + still_alive.count();
+            Some(Stage::Confirming { serial, .. }) => {
+                let known = 1 + self.confirmations.count(cx, *serial);
                 Forgetting::Spreading { known, alive }
             }
             Some(Stage::Answered { at, .. }) => Forgetting::Refused {
@@ -185,26 +185,26 @@ impl Lifecycle {
         if self.view == ClusterView::Outsider || member == cx.local.hash {
             return;
         }
-        let Some(standing) = self.presumed_standing(cx, member) else {
+        let Some(claim) = self.presumed_claim(cx, member) else {
             return;
         };
 
         let is_listed = cx.table.get(member).is_some_and(|entry| entry.listed);
-        if standing.forgotten {
+        if claim.forgotten {
             // The tombstone exists, so only its delivery is left to confirm. If the member has answered after
             // a forced removal, that result must stay for the client to read.
-            if !self.has_liveness_check(cx, member, standing.generation) {
+            if !self.has_liveness_check(cx, member, claim.generation) {
                 self.start_confirming(cx, member);
             }
-        } else if !standing.status.is_active() && is_listed {
+        } else if !claim.status.is_active() && is_listed {
             // The member is already known to be dead or to have left, so it needs no probe.
             self.spread_forgotten(cx, &mut piggyback.gossip, prober, membership, member);
-        } else if standing.status.is_active()
-            && !self.has_liveness_check(cx, member, standing.generation)
+        } else if claim.status.is_active()
+            && !self.has_liveness_check(cx, member, claim.generation)
             && !self.is_cut_off(cx)
         {
             // The member may be running. Its silence will count, because this node is not cut off.
-            self.start_liveness_check(cx, piggyback, prober, member, standing.generation);
+            self.start_liveness_check(cx, piggyback, prober, member, claim.generation);
         }
     }
 
@@ -241,7 +241,11 @@ impl Lifecycle {
     fn forget_without_record(&mut self, cx: &Context, member: NameHash) {
         let has_room = self.make_room_for(member);
         if has_room {
-            let stage = Stage::confirmed(UNKNOWN_GENERATION, cx.now);
+            let stage = Stage::Confirmed {
+                generation: UNKNOWN_GENERATION,
+                since: cx.now,
+                at: cx.now,
+            };
             self.removals.insert(member, stage);
             self.stop_waiting_for_seeds();
         }
@@ -252,10 +256,10 @@ impl Lifecycle {
         cx.table.active().is_empty() && self.has_left_earlier(member)
     }
 
-    /// The standing of `member`. A stored peer is presumed to be alive, although readers see it as dead.
-    fn presumed_standing(&self, cx: &Context, member: NameHash) -> Option<Standing> {
-        let stored = self.stored_record(cx, member).map(|record| record.standing);
-        stored.or_else(|| Some(cx.table.get(member)?.record.standing))
+    /// The status claim about `member`. A stored peer is presumed to be alive, although readers see it as dead.
+    fn presumed_claim(&self, cx: &Context, member: NameHash) -> Option<StatusClaim> {
+        let stored = self.stored_record(cx, member).map(|record| record.claim);
+        stored.or_else(|| Some(cx.table.get(member)?.record.claim))
     }
 
     /// Whether this node may be the one that is unreachable, so that a member's silence proves nothing.
@@ -299,7 +303,12 @@ impl Lifecycle {
         member: NameHash,
         generation: Generation,
     ) {
-        if !self.make_room_for(member) {
+        // An earlier result must not pass for the answer to this request.
+        self.removals.remove(&member);
+
+        let stages = self.removals.values();
+        let checks = stages.filter(|stage| matches!(stage, Stage::Probing { .. }));
+        if checks.count() >= LIVENESS_CHECKS_MAX || !self.make_room_for(member) {
             cx.drop_for_limit(Queue::Forgettings);
             return;
         }
@@ -360,16 +369,24 @@ impl Lifecycle {
 
     /// Ends the removal of `member`, which answered a probe sent at `asked_at`.
     pub fn on_alive(&mut self, cx: &mut Context, member: NameHash, asked_at: Instant) {
-        let generation = match self.removals.get(&member) {
-            // The answer to a probe from before the request does not show that the member is still running.
-            Some(&Stage::Probing { since, .. }) if asked_at < since => return,
-            Some(
-                &(Stage::Probing { generation, .. }
-                | Stage::Confirming { generation, .. }
-                | Stage::Confirmed { generation, .. }),
-            ) => generation,
-            Some(Stage::Answered { .. }) | None => return,
+        let Some(
+            &(Stage::Probing {
+                generation, since, ..
+            }
+            | Stage::Confirming {
+                generation, since, ..
+            }
+            | Stage::Confirmed {
+                generation, since, ..
+            }),
+        ) = self.removals.get(&member)
+        else {
+            return;
         };
+        // The answer to an earlier probe does not show that the member is still running. It may have left since.
+        if asked_at < since {
+            return;
+        }
 
         let at = cx.now;
         self.removals
@@ -377,7 +394,7 @@ impl Lifecycle {
         cx.timers.cancel(Timer::Forget(member));
     }
 
-    /// Runs the next step of forgetting `member`.
+    /// Runs the next step of the liveness check of `member`.
     pub fn on_forget_timer(
         &mut self,
         cx: &mut Context,
@@ -388,32 +405,31 @@ impl Lifecycle {
         punctuality: Punctuality,
     ) {
         let now = cx.now;
-        match self.removals.get_mut(&member) {
-            Some(Stage::Probing {
-                generation,
-                since,
-                until,
-            }) => {
-                // The timer is late, so this node has stalled. The member's answer may be waiting in its input queue.
-                if punctuality == Punctuality::Late {
-                    *until = (*until).max(now + ANSWER_MARGIN);
-                }
-                // This node has heard from nobody since the check began, so it may be the one that is cut off. If it
-                // has other members, it waits until one of them answers.
-                if membership.last_contact() < *since && cx.table.active().len() > 1 {
-                    *until = (*until).max(now + ANSWER_MARGIN);
-                }
+        let Some(Stage::Probing {
+            generation,
+            since,
+            until,
+        }) = self.removals.get_mut(&member)
+        else {
+            return;
+        };
 
-                let target = Target {
-                    member,
-                    generation: *generation,
-                };
-                let remaining = until.since(now);
-                self.continue_liveness_check(cx, piggyback, prober, membership, target, remaining);
-            }
-            Some(Stage::Confirming { .. }) => self.confirm_round(cx, prober, member),
-            Some(Stage::Answered { .. } | Stage::Confirmed { .. }) | None => {}
+        // The timer is late, so this node has stalled. The member's answer may be waiting in its input queue.
+        if punctuality == Punctuality::Late {
+            *until = (*until).max(now + ANSWER_MARGIN);
         }
+        // This node has heard from nobody since the check began, so it may be the one that is cut off. If it
+        // has other members, it waits until one of them answers.
+        if membership.last_contact() < *since && cx.table.active().len() > 1 {
+            *until = (*until).max(now + ANSWER_MARGIN);
+        }
+
+        let target = Target {
+            member,
+            generation: *generation,
+        };
+        let remaining = until.since(now);
+        self.continue_liveness_check(cx, piggyback, prober, membership, target, remaining);
     }
 
     /// Forgets `target` if it has stopped or has no time `remaining` to answer, and otherwise probes it again.
@@ -427,19 +443,19 @@ impl Lifecycle {
         remaining: Duration,
     ) {
         let member = target.member;
-        let Some(standing) = self.presumed_standing(cx, member) else {
+        let Some(claim) = self.presumed_claim(cx, member) else {
             self.removals.remove(&member);
             return;
         };
 
-        if standing.generation != target.generation {
+        if claim.generation != target.generation {
             // A new generation shows that the member is running.
             let answered = Stage::Answered {
-                generation: standing.generation,
+                generation: claim.generation,
                 at: cx.now,
             };
             self.removals.insert(member, answered);
-        } else if !standing.status.is_active() || remaining == Duration::ZERO {
+        } else if !claim.status.is_active() || remaining == Duration::ZERO {
             self.spread_forgotten(cx, &mut piggyback.gossip, prober, membership, member);
         } else {
             self.probe_liveness(cx, piggyback, prober, member, remaining);
@@ -467,7 +483,7 @@ impl Lifecycle {
         let Some(entry) = cx.table.get(member) else {
             return;
         };
-        let generation = entry.record.standing.generation;
+        let generation = entry.record.claim.generation;
 
         // Acks for an earlier generation's tombstone do not count.
         let is_tracked = matches!(
@@ -483,76 +499,51 @@ impl Lifecycle {
 
         let stage = Stage::Confirming {
             generation,
-            confirmed: SortedSet::new(),
-            cursor: cx.local.hash,
+            serial: self.confirmations.add(cx),
             since: cx.now,
         };
         self.removals.insert(member, stage);
-
-        // Let the push go first, so that most members only need to confirm.
-        let pause = cx.config.push_window;
-        cx.timers.set(Timer::Forget(member), cx.now, pause);
     }
 
-    /// Pings members that have not acknowledged. The ping carries the tombstone, so its ack proves
-    /// the merge.
-    fn confirm_round(&mut self, cx: &mut Context, prober: &mut Prober, member: NameHash) {
-        let Some(Stage::Confirming {
-            generation,
-            confirmed,
-            cursor,
-            since,
-        }) = self.removals.get_mut(&member)
-        else {
-            return;
-        };
-
-        // Continue after the last batch, and wrap around.
-        let active = cx.table.active();
-        let split = cx.table.ring_after(*cursor);
-        let ring = active[split..].iter().chain(&active[..split]);
-        let unconfirmed = ring.filter(|&peer| cx.is_awaited(*peer) && !confirmed.contains(peer));
-        let round: Vec<NameHash> = unconfirmed.take(CONFIRM_BATCH).copied().collect();
-        if round.is_empty() {
-            let stage = Stage::confirmed(*generation, cx.now);
-            self.removals.insert(member, stage);
-            return;
-        }
-
-        // If the member has returned, its new record has replaced the tombstone. `send_tombstone` would send that
-        // record instead, and it may not fit into a ping.
-        let has_returned = cx
-            .table
-            .get(member)
-            .is_some_and(|entry| !entry.is_forgotten());
-        if has_returned || cx.now.since(*since) >= CONFIRM_TIMEOUT {
-            self.removals.remove(&member);
-            return;
-        }
-
-        *cursor = round[round.len() - 1];
-        for peer in round {
-            send_tombstone(cx, prober, peer, member);
-        }
-        cx.timers
-            .set(Timer::Forget(member), cx.now, CONFIRM_INTERVAL);
-    }
-
-    /// Records that `peer` has the tombstone of `member`.
-    pub fn on_tombstone_ack(&mut self, cx: &mut Context, member: NameHash, peer: NameHash) {
-        if let Some(Stage::Confirming {
-            generation,
-            confirmed,
-            ..
-        }) = self.removals.get_mut(&member)
-        {
-            confirmed.insert(peer);
-            if cx.awaited_members().all(|peer| confirmed.contains(&peer)) {
-                let stage = Stage::confirmed(*generation, cx.now);
-                self.removals.insert(member, stage);
-                cx.timers.cancel(Timer::Forget(member));
+    /// Ends the removals that need no more acks, and sends the tombstones of the others.
+    pub fn on_tombstones_timer(&mut self, cx: &mut Context, prober: &mut Prober) {
+        let complete_through = self.confirmations.complete_through(cx);
+        let mut tombstones = Vec::new();
+        self.removals.retain(|&member, stage| {
+            let Stage::Confirming {
+                generation,
+                serial,
+                since,
+            } = *stage
+            else {
+                return true;
+            };
+            if serial <= complete_through {
+                *stage = Stage::Confirmed {
+                    generation,
+                    since,
+                    at: cx.now,
+                };
+                return true;
             }
-        }
+
+            // If the member has returned, its new record has replaced the tombstone.
+            let entry = cx.table.get(member);
+            let is_forgotten = entry.is_some_and(|entry| entry.is_forgotten());
+            let continues = is_forgotten && cx.now.since(since) < CONFIRM_TIMEOUT;
+            if continues {
+                tombstones.push(Unconfirmed { serial, member });
+            }
+            continues
+        });
+
+        tombstones.sort_unstable();
+        self.confirmations.run_round(cx, prober, &tombstones);
+    }
+
+    /// Records that `peer` has the tombstones up to `serial`.
+    pub fn on_tombstone_ack(&mut self, peer: NameHash, serial: u64) {
+        self.confirmations.on_ack(peer, serial);
     }
 }
 
@@ -571,18 +562,4 @@ fn probe_directly_and_indirectly(
     for relay in relays {
         prober.ping_through(cx, piggyback, relay, member, Priority::Exempt);
     }
-}
-
-fn send_tombstone(cx: &mut Context, prober: &mut Prober, peer: NameHash, member: NameHash) {
-    let Some((to, target)) = cx.address_of(peer).zip(cx.target(peer)) else {
-        return;
-    };
-    let Some(entry) = cx.table.get(member) else {
-        return;
-    };
-
-    let update = Update::Record(cx.record_update(entry));
-    let timeout = probe::ack_timeout(cx, peer);
-    let payload = gossip::bare_gossip(cx, vec![update]);
-    prober.ping_with(cx, (to, target), Purpose::Forget(member), timeout, payload);
 }

@@ -4,7 +4,12 @@
 //! [`seeds`](super::seeds).
 //!
 //! A node *needs a table* until a join has brought it the whole member table. It has *yielded* its name, and is
-//! [`Life::Silent`], if another process runs under that name. That process is the name's *holder*.
+//! [`RunState::Silent`], if another process runs under that name. That process is the name's *holder*.
+
+pub(super) mod admission;
+mod founding;
+pub(super) mod generation;
+pub(super) mod refused_clock;
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -14,15 +19,16 @@ use rand::seq::IndexedRandom;
 use super::Lifecycle;
 use super::seeds::{Attempt, Concurrency, Contact, DueSeed, JoinState, Origin};
 use crate::member::{NameHash, Record};
-use crate::protocol::context::{Context, Exchange, Life, TABLE_TIMEOUT, Timer};
+use crate::protocol::context::{Context, Exchange, RunState, TABLE_TIMEOUT, Timer};
 use crate::protocol::events::UserEvents;
 use crate::protocol::gossip::{Form, Piggyback, Urgency};
+use crate::protocol::interface::effects::{Event, JoinOutcome, RefusalReason};
 use crate::protocol::membership::Membership;
-use crate::protocol::outbox::{Event, JoinOutcome, RefusalReason};
 use crate::protocol::probe::Prober;
 use crate::protocol::stats::Queue;
-use crate::situation;
-use crate::wire::{self, Busy, Extension, Message, Ping, RecordUpdate, RefusalCode, Refused};
+use crate::util::situation;
+use crate::wire;
+use crate::wire::{Busy, Extension, Message, Ping, RecordUpdate, RefusalCode, Refused};
 
 /// The timeout of a join through the node's advertised address, which a NAT may not route back to it.
 /// The join is still tried, because the address may lead to another member.
@@ -43,9 +49,9 @@ pub struct JoinRoute {
 impl Lifecycle {
     /// Adds `addresses` as seeds and tries them.
     pub fn join(&mut self, cx: &mut Context, addresses: &[SocketAddr]) {
-        let origin = match cx.life {
-            Life::Joining => Origin::Listed,
-            Life::Ready | Life::Silent | Life::Leaving => Origin::Requested,
+        let origin = match cx.run_state {
+            RunState::Joining => Origin::Listed,
+            RunState::Ready | RunState::Silent | RunState::Leaving => Origin::Requested,
         };
 
         for &address in addresses {
@@ -90,7 +96,7 @@ impl Lifecycle {
             };
 
             // A departing node sends no more joins. `Itself` is the state in which a seed is never retried.
-            if cx.life == Life::Leaving {
+            if cx.run_state == RunState::Leaving {
                 self.seeds.settle(address, JoinState::Itself);
                 continue;
             }
@@ -114,7 +120,8 @@ impl Lifecycle {
     /// A node without a table needs only one, so it tries seeds in turn. A node that has a table, or
     /// keeps joiners waiting, tries all at once.
     fn join_concurrency(&self, cx: &Context) -> Concurrency {
-        let lacks_table = matches!(cx.life, Life::Joining | Life::Silent) || self.search.is_some();
+        let lacks_table =
+            matches!(cx.run_state, RunState::Joining | RunState::Silent) || self.search.is_some();
         if lacks_table && self.held_joins.is_empty() {
             Concurrency::Sequential
         } else {
@@ -128,7 +135,7 @@ impl Lifecycle {
     pub fn join_through(&mut self, cx: &mut Context, from: SocketAddr, ping: &Ping) {
         let is_superseded = ping.target.generation > cx.local.generation;
         if is_for_own_name(cx, ping) && (is_superseded || self.needs_table(cx)) {
-            let source = (cx.life == Life::Joining).then_some(from);
+            let source = (cx.run_state == RunState::Joining).then_some(from);
             situation::note_if("joiner-is-pinged", || {
                 source.is_some() && cx.open_exchanges().next().is_none()
             });
@@ -342,8 +349,8 @@ impl Lifecycle {
         if refused.reason == RefusalCode::FORGOTTEN
             && let Some(tombstone) = refused.holder.iter().next()
         {
-            let claim = tombstone.record.standing;
-            if cx.life == Life::Ready && !cx.is_alone() && claim.forgotten {
+            let claim = tombstone.record.claim;
+            if cx.run_state == RunState::Ready && !cx.is_alone() && claim.forgotten {
                 self.on_claim(cx, piggyback, prober, membership, &tombstone.record);
             }
             return self.rejoin_past(cx, piggyback, membership, seed, claim.generation);
@@ -451,8 +458,8 @@ fn report_join(cx: &mut Context, address: SocketAddr, outcome: JoinOutcome) {
 
 /// Ends the joining state.
 pub fn become_ready(cx: &mut Context, events: &mut UserEvents) {
-    if cx.life == Life::Joining {
+    if cx.run_state == RunState::Joining {
         events.on_ready();
-        cx.life = Life::Ready;
+        cx.run_state = RunState::Ready;
     }
 }

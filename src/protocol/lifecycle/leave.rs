@@ -4,18 +4,20 @@
 //! be cut off, so the node still offers them its events, and a leave waits for them if no other member stays. The
 //! node waits for a restarting or exited member only until a member that stays has answered.
 
+pub(super) mod handover;
+
 use std::time::Duration;
 
 use super::Lifecycle;
 use crate::member::{NameHash, Status};
-use crate::protocol::context::{Context, Exchange, Life, Timer};
+use crate::protocol::context::{Context, Exchange, RunState, Timer};
 use crate::protocol::gossip::{Form, Piggyback, Urgency, bare_gossip};
-use crate::protocol::membership;
-use crate::protocol::outbox::Event;
-use crate::protocol::probe::{self, Probe, Prober, Purpose};
-use crate::situation;
-use crate::sorted::SortedSet;
+use crate::protocol::interface::effects::Event;
+use crate::protocol::probe::{Probe, Prober, Purpose};
+use crate::protocol::{membership, probe};
 use crate::time::Instant;
+use crate::util::situation;
+use crate::util::sorted::SortedSet;
 use crate::wire::{Extension, Sender, Target};
 
 /// The interval between retries to members that have not acknowledged.
@@ -96,7 +98,7 @@ impl Lifecycle {
     ) {
         let notifies_nobody = match &self.leaving {
             // A node that has yielded its name must not announce anything on behalf of the holder.
-            None => cx.life == Life::Silent || departure == Departure::Unannounced,
+            None => cx.run_state == RunState::Silent || departure == Departure::Unannounced,
             // A departure is already under way. Only a leave replaces it, and only if it is of another kind
             // and has not completed.
             Some(leaving) if leaving.completed || leaving.departure == Departure::Leave => return,
@@ -104,13 +106,13 @@ impl Lifecycle {
             Some(leaving) => leaving.notifies_nobody,
         };
 
-        cx.life = Life::Leaving;
+        cx.run_state = RunState::Leaving;
         if departure == Departure::Restart {
             // An unreachable member must not use up the grace period that the others have granted.
             timeout = timeout.min(cx.restart_grace() / 4);
         } else if !notifies_nobody {
-            let standing = cx.own_standing().with_status(Status::Left);
-            membership::set_own_standing(cx, &mut piggyback.gossip, standing, Form::Status);
+            let claim = cx.own_claim().with_status(Status::Left);
+            membership::set_own_claim(cx, &mut piggyback.gossip, claim, Form::Status);
         }
 
         self.leaving = Some(Leaving {

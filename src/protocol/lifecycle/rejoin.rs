@@ -10,17 +10,25 @@
 //! least half of its table is gone may be on the small side of a partition. For the dead retention,
 //! and across restarts, it sends that member an occasional ping that only the same process can answer.
 
+mod join_list;
+mod last_view;
+pub(super) mod left_together;
+pub(super) mod peer_cache;
+mod renames;
+pub(super) mod saved_peers;
+pub(super) mod search;
+
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use rand::RngExt;
 
+use self::search::RETURN_TIMEOUT;
 use super::Lifecycle;
-use super::search::RETURN_TIMEOUT;
 use super::seeds::Attempt;
-use crate::member::{NameHash, NodeName, Record, Remembered, Standing, Status};
+use crate::member::{NameHash, NodeName, Record, Remembered, Status, StatusClaim};
 use crate::protocol::common::favour_latest;
-use crate::protocol::context::{Context, Life, Timer};
+use crate::protocol::context::{Context, RunState, Timer};
 use crate::protocol::probe::{Prober, Purpose};
 use crate::protocol::stats::Queue;
 use crate::protocol::table::MEMBERS_MAX;
@@ -92,12 +100,14 @@ impl Lifecycle {
     }
 
     /// The stored peers that may still be running, although the table does not list them. A node gives up on them
-    /// after [`RETURN_TIMEOUT`], but only if it has met a stored peer again and is not alone.
+    /// after [`RETURN_TIMEOUT`], but only if it has met a stored peer again and is neither alone nor in a minority.
     pub fn awaited(&self, cx: &Context) -> Vec<NodeName> {
         // A node that has met no former peer may itself be cut off, however long it has waited and whichever new
         // members have joined it. If it gave up, a key rotation would go ahead without those peers and split the
         // cluster.
-        let is_back = self.peer_cache.has_met_stored() && !cx.table.active().is_empty();
+        let is_back = self.peer_cache.has_met_stored()
+            && !cx.table.active().is_empty()
+            && !self.is_in_minority(cx);
         if is_back && !self.peer_cache.is_expecting(cx.now, RETURN_TIMEOUT) {
             return Vec::new();
         }
@@ -127,7 +137,7 @@ impl Lifecycle {
 
         is_shown.then(|| Record {
             name: former.name.clone(),
-            standing: Standing::alive(former.generation, former.node_id),
+            claim: StatusClaim::alive(former.generation, former.node_id),
             metadata: None,
         })
     }
@@ -143,7 +153,7 @@ impl Lifecycle {
         self.expire_saved_windows(cx);
         self.cache_expiring_members(cx);
         self.prune_cache(cx);
-        if self.peer_cache.is_empty() || cx.life == Life::Leaving {
+        if self.peer_cache.is_empty() || cx.run_state == RunState::Leaving {
             return;
         }
 
@@ -181,7 +191,7 @@ impl Lifecycle {
     /// Caches the address of `member` if it is dead, since it may only be cut off.
     fn cache_dead_member(&mut self, cx: &Context, member: NameHash) {
         if let Some(entry) = cx.table.get(member)
-            && entry.record.standing.status == Status::Dead
+            && entry.record.claim.status == Status::Dead
             && let Some(peer) = cache_entry(cx, member, cx.now.since(entry.since))
         {
             self.peer_cache.remember(peer, cx.now);
@@ -211,7 +221,7 @@ impl Lifecycle {
             }
 
             // The table is about to drop a dead member whose retention is ending, so its cached address stays.
-            let is_active = entry.record.standing.status.is_active();
+            let is_active = entry.record.claim.status.is_active();
             let is_expiring = now.since(entry.since) >= retention;
             entry.listed && (is_active || !is_expiring)
         };
@@ -309,8 +319,8 @@ pub(super) fn cache_entry(cx: &Context, member: NameHash, silence: Duration) -> 
     Some(Remembered {
         name: record.name.clone(),
         address: cx.address_of(member)?,
-        node_id: record.standing.node_id,
-        generation: record.standing.generation,
+        node_id: record.claim.node_id,
+        generation: record.claim.generation,
         silence,
         stored: false,
     })

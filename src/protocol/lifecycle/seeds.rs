@@ -15,8 +15,8 @@ use rand::rngs::Xoshiro256PlusPlus;
 use rand::seq::IteratorRandom;
 
 use crate::member::NameHash;
-use crate::sorted::SortedMap;
 use crate::time::{Instant, doubled};
+use crate::util::sorted::SortedMap;
 
 /// The maximum number of seeds.
 pub const JOIN_ADDRESSES_MAX: usize = 256;

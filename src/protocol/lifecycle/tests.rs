@@ -4,12 +4,13 @@ use std::time::Duration;
 
 use super::*;
 use crate::member::{Generation, NodeId};
-use crate::protocol::context::Life;
+use crate::protocol::context::RunState;
 use crate::protocol::context::testing::{context, identity, member};
 use crate::protocol::gossip::Piggyback;
 use crate::protocol::probe::Prober;
 use crate::protocol::{Config, Effects, Event, Input, Node, Startup, Transmit, sync};
-use crate::wire::{self, Message, MessageKind, Table};
+use crate::wire;
+use crate::wire::{Message, MessageKind, Table};
 
 const STREAM: StreamId = StreamId(1);
 
@@ -86,16 +87,19 @@ fn a_leave_completes_with_the_last_ack() {
 
 #[test]
 fn only_the_holder_of_a_name_announces_a_leave() {
-    for (life, pings) in [(Life::Ready, 2), (Life::Silent, 0)] {
+    for (run_state, pings) in [(RunState::Ready, 2), (RunState::Silent, 0)] {
         let cx = &mut context(0, 3);
         let mut piggyback = Piggyback::new(cx);
         let mut prober = Prober::new(cx);
-        cx.life = life;
+        cx.run_state = run_state;
 
         let timeout = cx.config.pause_tolerance;
         Lifecycle::new(cx).depart(cx, &mut piggyback, &mut prober, Departure::Leave, timeout);
         assert_eq!(cx.take_messages().len(), pings);
-        assert_eq!(cx.own_standing().status.is_active(), life == Life::Silent);
+        assert_eq!(
+            cx.own_claim().status.is_active(),
+            run_state == RunState::Silent
+        );
     }
 }
 

@@ -3,8 +3,8 @@
 //! [`recording`] writes the evidence to the [`ledger`], from which [`explain`] builds its reports. [`origins`] tracks
 //! which node reached each verdict, and [`shown_phi`] computes the phi that readers see.
 
-pub(super) mod explain;
+mod explain;
 pub(super) mod ledger;
 pub(super) mod origins;
 mod recording;
-pub(super) mod shown_phi;
+mod shown_phi;

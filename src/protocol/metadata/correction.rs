@@ -6,16 +6,17 @@
 //! two different copies sends both to the owner.
 
 use crate::member::{Metadata, Record};
-use crate::protocol::context::{Context, Life};
+use crate::protocol::context::{Context, RunState};
 use crate::protocol::gossip::{Disseminator, Pace};
-use crate::wire::{self, Announcement};
+use crate::wire;
+use crate::wire::Announcement;
 
 use super::local::replace_local;
 
 /// Republishes the local metadata if `record` contains a wrong copy of it.
 pub fn correct_record(cx: &mut Context, gossip: &mut Disseminator, record: &Record) {
     if record.name.hash() == cx.local.hash
-        && record.standing.instance() == cx.own_standing().instance()
+        && record.claim.process() == cx.own_claim().process()
         && let (Some(own), Some(copy)) = (cx.own_metadata(), record.current_metadata())
         && copy.version >= own.version
         // Compare encodings, because the wire rounds durations.
@@ -34,7 +35,7 @@ pub fn correct_announcement(
     announcement: &Announcement,
 ) {
     if announcement.name.hash() == cx.local.hash
-        && announcement.standing.instance() == cx.own_standing().instance()
+        && announcement.claim.process() == cx.own_claim().process()
         && let Some(own) = cx.own_metadata()
         && announcement.digest.version >= own.version
         && announcement.digest != cx.metadata_digest(cx.local.hash, own)
@@ -46,7 +47,7 @@ pub fn correct_announcement(
 
 /// Publishes the local metadata above `version`.
 fn supersede(cx: &mut Context, gossip: &mut Disseminator, version: u32) {
-    if cx.life == Life::Ready
+    if cx.run_state == RunState::Ready
         && let Some(own) = cx.own_metadata()
         && version < u32::MAX
     {
@@ -55,8 +56,8 @@ fn supersede(cx: &mut Context, gossip: &mut Disseminator, version: u32) {
             ..(**own).clone()
         };
         cx.stats.metadata_conflicts += 1;
-        let lease_left = cx.lease_left(cx.local.hash);
-        replace_local(cx, gossip, metadata, lease_left, Pace::Immediate)
+        let window_left = cx.window_left(cx.local.hash);
+        replace_local(cx, gossip, metadata, window_left, Pace::Immediate)
             .expect("the local metadata is valid");
     }
 }

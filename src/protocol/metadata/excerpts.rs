@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 
 use crate::protocol::context::{Context, with_metadata};
-use crate::protocol::outbox::ExchangeId;
+use crate::protocol::interface::effects::ExchangeId;
 use crate::protocol::stats::Rejection;
-use crate::wire::{self, Announcement, RecordUpdate, packing};
+use crate::wire;
+use crate::wire::{Announcement, RecordUpdate, packing};
 
 /// The announcement that a record amounts to, if it holds an excerpt. Its holder is the owner.
 ///
@@ -14,10 +15,10 @@ pub fn announce_excerpt(update: &RecordUpdate) -> Option<Announcement> {
     let record = &update.record;
     let excerpt = record
         .current_metadata()
-        .filter(|it| packing::is_excerpt(it) && it.wire.is_compatible())?;
+        .filter(|metadata| packing::is_excerpt(metadata) && metadata.wire.is_compatible())?;
     Some(Announcement {
         name: record.name.clone(),
-        standing: record.standing,
+        claim: record.claim,
         version: update.version,
         age: update.age,
         address: excerpt.address,
@@ -33,7 +34,8 @@ pub struct Parts(BTreeMap<ExchangeId, Vec<u8>>);
 impl Parts {
     /// Appends a part that has arrived on `exchange`.
     pub fn add(&mut self, cx: &mut Context, exchange: ExchangeId, part: &[u8]) {
-        self.0.retain(|&it, _| cx.exchange_purpose(it).is_some());
+        self.0
+            .retain(|&exchange, _| cx.exchange_purpose(exchange).is_some());
         let content = self.0.entry(exchange).or_default();
         if content.len() + part.len() > packing::CONTENT_BYTES_MAX {
             return cx.reject(Rejection::Limit);
@@ -61,13 +63,13 @@ pub(super) fn complete(
     let Some(excerpt) = update
         .record
         .current_metadata()
-        .filter(|it| packing::is_excerpt(it))
+        .filter(|metadata| packing::is_excerpt(metadata))
     else {
         return Some(update.clone());
     };
     let Some(content) = content else {
         // The holder has only the excerpt. Nobody may have more of a member that is gone.
-        return (!update.record.standing.status.is_active()).then(|| update.clone());
+        return (!update.record.claim.status.is_active()).then(|| update.clone());
     };
     let whole = packing::complete(excerpt, &content);
     if whole.is_none() {

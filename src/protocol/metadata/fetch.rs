@@ -2,18 +2,18 @@
 
 use std::time::Duration;
 
-use crate::member::{Metadata, NameHash, Record, Tags, WireRange, is_advertisable};
+use super::fragments::RETRIES_PER_PERIOD;
+use crate::member::{Metadata, NameHash, Record, SharedTags, WireRange, is_advertisable};
 use crate::protocol::context::{Announcements, Context, Exchange};
 use crate::protocol::gossip::{Disseminator, Form, Urgency};
-use crate::protocol::outbox::ExchangeId;
+use crate::protocol::interface::effects::ExchangeId;
 use crate::protocol::stats::{Queue, Rejection};
-use crate::situation;
-use crate::wire::{self, Announcement, Message, Pull, RecordUpdate, Update};
+use crate::util::situation;
+use crate::wire;
+use crate::wire::{Announcement, Message, Pull, RecordUpdate, Update};
 
 /// The maximum number of concurrent fetches.
 const PULLS_MAX: usize = 8;
-/// The maximum number of overdue fetches retried per period.
-pub(super) const RETRIES_PER_PERIOD: usize = 4;
 /// The timeout of a fetch.
 const PULL_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -29,10 +29,10 @@ pub fn sweep_fetches(cx: &mut Context, gossip: &mut Disseminator) {
     }
     start_fetches(cx);
     let overdue = cx.announced.sweep(|member, process| {
-        let listed = cx.table.get(member).map(|it| it.record.standing);
-        listed.is_some_and(|it| it.instance() == process && it.status.is_active())
+        let listed = cx.table.get(member).map(|entry| entry.record.claim);
+        listed.is_some_and(|claim| claim.process() == process && claim.status.is_active())
     });
-    if overdue.iter().any(|&it| cx.lacks_metadata(it)) {
+    if overdue.iter().any(|&member| cx.lacks_metadata(member)) {
         cx.table.note_seen_change();
     }
     for member in cx.announced.take_retries(RETRIES_PER_PERIOD) {
@@ -51,7 +51,7 @@ fn is_only_announced(cx: &Context, member: NameHash) -> bool {
         && cx
             .table
             .get(member)
-            .is_some_and(|it| it.record.current_metadata().is_none())
+            .is_some_and(|entry| entry.record.current_metadata().is_none())
 }
 
 /// The announcements that a joiner needs in addition to the records.
@@ -59,8 +59,8 @@ pub fn announcements_for_joiner(cx: &Context) -> impl Iterator<Item = Update> {
     let members = cx
         .announced
         .members()
-        .filter(|&it| is_only_announced(cx, it));
-    members.filter_map(|it| Some(cx.datagram_update(it, cx.table.get(it)?)))
+        .filter(|&member| is_only_announced(cx, member));
+    members.filter_map(|member| Some(cx.datagram_update(member, cx.table.get(member)?)))
 }
 
 /// Validates an announcement. Returns the record to merge and whether new metadata is now
@@ -72,7 +72,7 @@ pub fn accept_announcement(
     let own = incoming.name.hash() == cx.local.hash;
     let record = Record {
         name: incoming.name.clone(),
-        standing: incoming.standing,
+        claim: incoming.claim,
         // Only the address reveals a copy of this process.
         metadata: own.then(|| bare_metadata(incoming).into()),
     };
@@ -90,7 +90,7 @@ pub fn accept_announcement(
         record: record.into(),
         version: incoming.version,
         age: incoming.age,
-        lease_left: Duration::ZERO,
+        window_left: Duration::ZERO,
     };
     Some((update, wanted))
 }
@@ -113,10 +113,10 @@ pub fn finish_announcement(
 /// announcement is new.
 fn register_holder(cx: &mut Context, incoming: &Announcement) -> bool {
     let member = incoming.name.hash();
-    let process = incoming.standing.instance();
+    let process = incoming.claim.process();
     let entry = cx.table.get(member);
     let another_wins = entry.is_some_and(|entry| {
-        entry.record.standing.instance() != process && entry.record.standing > incoming.standing
+        entry.record.claim.process() != process && entry.record.claim > incoming.claim
     });
     if member == cx.local.hash || another_wins {
         return false;
@@ -145,7 +145,7 @@ fn drop_obsolete_fetch(cx: &mut Context, member: NameHash) {
         return;
     };
     let entry = cx.table.get(member).filter(|entry| entry.listed);
-    if entry.is_none_or(|entry| entry.record.standing.instance() != process) {
+    if entry.is_none_or(|entry| entry.record.claim.process() != process) {
         cx.announced.drop(member);
     }
 }
@@ -158,13 +158,17 @@ pub fn start_fetches(cx: &mut Context) {
         };
         // An owner that has moved answers only at the address that it announces.
         let announced = cx.announced.address(member, (generation, node_id));
-        let to = announced
-            .filter(|_| source == member)
-            .or(cx.address_of(source));
+        let to = match announced {
+            Some(address) if source == member => Some(address),
+            _ => cx.address_of(source),
+        };
         // Skip a holder whose address is unknown.
-        let Some(to) = to.filter(|_| source != cx.local.hash) else {
+        let Some(to) = to else {
             continue;
         };
+        if source == cx.local.hash {
+            continue;
+        }
         let pull = Pull {
             sender: cx.sender(),
             member,
@@ -206,13 +210,13 @@ pub fn on_fetch_ended(cx: &mut Context, exchange: ExchangeId, member: NameHash) 
 
 /// The part of the metadata that an announcement contains.
 fn bare_metadata(incoming: &Announcement) -> Metadata {
-    let (generation, node_id) = incoming.standing.instance();
+    let (generation, node_id) = incoming.claim.process();
     Metadata {
         generation,
         node_id,
         version: incoming.digest.version,
         address: incoming.address,
-        tags: Tags::new(),
+        tags: SharedTags::default(),
         services: Vec::new(),
         wire: WireRange::CURRENT,
         maintenance: None,

@@ -6,13 +6,12 @@
 use std::net::SocketAddr;
 
 use super::excerpts::complete;
-use super::fetch::RETRIES_PER_PERIOD;
 use crate::member::{NameHash, Version};
 use crate::protocol::context::Context;
 use crate::protocol::gossip::bare_gossip;
-use crate::situation;
-use crate::sorted::SortedMap;
 use crate::time::TokenBucket;
+use crate::util::situation;
+use crate::util::sorted::SortedMap;
 use crate::wire::{Extension, Fragment, Message, News, RecordUpdate};
 
 /// The bytes per second that a node sends as fragments, and their burst.
@@ -35,7 +34,8 @@ pub(super) fn request(cx: &mut Context, member: NameHash) {
 
 fn send(cx: &mut Context, to: SocketAddr, extension: Extension) {
     if !cx.is_silent() {
-        let (sender, mut gossip) = (cx.sender(), bare_gossip(cx, Vec::new()));
+        let sender = cx.sender();
+        let mut gossip = bare_gossip(cx, Vec::new());
         gossip.extensions.push(extension);
         cx.send(to, &Message::News(News { sender, gossip }));
     }
@@ -70,26 +70,33 @@ impl Fragments {
             // Finding out that the record is too large costs as much as a burst.
             let bytes = fragments
                 .iter()
-                .map(|it| it.bytes.len())
+                .map(|fragment| fragment.bytes.len())
                 .reduce(|a, b| a + b);
             self.budget
                 .take(cx.now, bytes.unwrap_or(SEND_RATE as usize));
-            fragments.into_iter().for_each(|it| send(cx, to, it));
+            for fragment in fragments {
+                send(cx, to, fragment);
+            }
         }
     }
 
     /// Stores a fragment in `news`. Returns the sender's record once it is complete.
     pub fn receive(&mut self, cx: &mut Context, news: &News) -> Option<RecordUpdate> {
         let member = news.sender.member;
-        let fragment = Fragment::find(&news.gossip).filter(|_| cx.announced.is_overdue(member))?;
-        self.received.retain(|&it, _| cx.announced.is_overdue(it));
+        let fragment = Fragment::find(&news.gossip)?;
+        if !cx.announced.is_overdue(member) {
+            return None;
+        }
+
+        self.received
+            .retain(|&owner, _| cx.announced.is_overdue(owner));
         if self.received.len() >= 4 * RETRIES_PER_PERIOD && !self.received.contains_key(&member) {
             self.received.clear();
         }
         let held = self.received.get_or_insert_with(member, Vec::new);
-        held.retain(|it| it.checksum == fragment.checksum && it.index != fragment.index);
+        held.retain(|other| other.checksum == fragment.checksum && other.index != fragment.index);
         held.insert(
-            held.partition_point(|it| it.index < fragment.index),
+            held.partition_point(|other| other.index < fragment.index),
             fragment,
         );
         let (record, content) = Fragment::join(member, held)?;
@@ -98,3 +105,6 @@ impl Fragments {
         complete(cx, &record, Some(content))
     }
 }
+
+/// The maximum number of overdue fetches retried per period.
+pub(super) const RETRIES_PER_PERIOD: usize = 4;

@@ -5,10 +5,10 @@ use std::time::Duration;
 use crate::member::{
     Attribute, Metadata, MetadataError, Record, ServiceChange, ServiceError, ServiceSet,
 };
-use crate::protocol::command::MetadataChange;
 use crate::protocol::context::Context;
 use crate::protocol::gossip::{Disseminator, Pace};
-use crate::protocol::outbox::MetadataOutcome;
+use crate::protocol::interface::command::MetadataChange;
+use crate::protocol::interface::effects::MetadataOutcome;
 use crate::wire::{Age, RecordUpdate};
 
 /// Applies `change`, and gossips the result.
@@ -22,7 +22,7 @@ pub fn change_local(
         return Ok(MetadataOutcome::Unchanged);
     };
 
-    let with_lease = |maintenance| Metadata {
+    let with_window = |maintenance| Metadata {
         maintenance,
         ..Metadata::clone(current)
     };
@@ -38,11 +38,11 @@ pub fn change_local(
         MetadataChange::Attribute(attribute, value) => {
             return update_attribute(cx, gossip, *attribute, Some(value));
         }
-        MetadataChange::BeginMaintenance(lease) => {
-            (Some(with_lease(Some(lease.clone()))), Pace::Immediate)
+        MetadataChange::BeginMaintenance(window) => {
+            (Some(with_window(Some(window.clone()))), Pace::Immediate)
         }
         MetadataChange::EndMaintenance => {
-            let ended = current.maintenance.is_some().then(|| with_lease(None));
+            let ended = current.maintenance.is_some().then(|| with_window(None));
             (ended, Pace::Immediate)
         }
     };
@@ -55,12 +55,12 @@ pub fn change_local(
         });
     }
 
-    let lease_left = match (change, &metadata.maintenance) {
-        (MetadataChange::BeginMaintenance(lease), _) => lease.length,
-        (_, Some(_)) => cx.lease_left(cx.local.hash),
+    let window_left = match (change, &metadata.maintenance) {
+        (MetadataChange::BeginMaintenance(window), _) => window.length,
+        (_, Some(_)) => cx.window_left(cx.local.hash),
         (_, None) => Duration::ZERO,
     };
-    replace_local(cx, gossip, metadata, lease_left, pace)?;
+    replace_local(cx, gossip, metadata, window_left, pace)?;
     Ok(MetadataOutcome::Changed)
 }
 
@@ -104,27 +104,28 @@ pub fn change_services(
 
     let changed = metadata != **current;
     if changed {
-        let lease_left = cx.lease_left(cx.local.hash);
-        replace_local(cx, gossip, metadata, lease_left, pace)?;
+        let window_left = cx.window_left(cx.local.hash);
+        replace_local(cx, gossip, metadata, window_left, pace)?;
     }
-    Ok(match first_if_new {
+    let outcome = match first_if_new {
         Some(ServiceChange::Remove(_)) => MetadataOutcome::Absent,
         Some(_) => MetadataOutcome::Added,
         None if changed => MetadataOutcome::Changed,
         None => MetadataOutcome::Unchanged,
-    })
+    };
+    Ok(outcome)
 }
 
 /// Removes all local service instances, and pushes that at once.
 pub fn withdraw_services(cx: &mut Context, gossip: &mut Disseminator) {
     let set = cx
         .own_metadata()
-        .map(|it| it.service_set())
+        .map(|metadata| metadata.service_set())
         .unwrap_or_default();
     let removals = set
         .instances()
         .iter()
-        .map(|it| ServiceChange::Remove(it.id.clone()));
+        .map(|instance| ServiceChange::Remove(instance.id.clone()));
     // Removals exceed no limit.
     let _ = change_services(cx, gossip, &Vec::from_iter(removals));
     gossip.flush_local(cx);
@@ -158,13 +159,13 @@ pub fn update_attribute(
     match value {
         Some(value) => metadata.tags.insert(attribute.key().into(), value.into()),
         None => metadata.tags.remove(attribute.key()),
-    };
+    }
     cx.with_compression(cx.local.hash, |compression| {
         metadata.refit_services(compression)
     });
 
-    let lease_left = cx.lease_left(cx.local.hash);
-    replace_local(cx, gossip, metadata, lease_left, Pace::Prompt)?;
+    let window_left = cx.window_left(cx.local.hash);
+    replace_local(cx, gossip, metadata, window_left, Pace::Prompt)?;
     Ok(MetadataOutcome::Changed)
 }
 
@@ -173,7 +174,7 @@ pub fn replace_local(
     cx: &mut Context,
     gossip: &mut Disseminator,
     mut metadata: Metadata,
-    lease_left: Duration,
+    window_left: Duration,
     pace: Pace,
 ) -> Result<u32, MetadataError> {
     let own = cx.local.hash;
@@ -185,13 +186,13 @@ pub fn replace_local(
     let update = RecordUpdate {
         record: Record {
             name: cx.local.name.clone(),
-            standing: cx.own_standing(),
+            claim: cx.own_claim(),
             metadata: Some(metadata.into()),
         }
         .into(),
         version: cx.heartbeat().version,
         age: Age(0),
-        lease_left,
+        window_left,
     };
 
     let previous = cx.own_metadata().cloned();

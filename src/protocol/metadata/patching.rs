@@ -2,7 +2,7 @@
 
 use crate::member::Record;
 use crate::protocol::context::Context;
-use crate::protocol::outbox::Event;
+use crate::protocol::interface::effects::Event;
 use crate::protocol::stats::Rejection;
 use crate::time::TokenBucket;
 use crate::wire::{Announcement, Attachment, Attachments, Extension, Gossip, RecordUpdate};
@@ -44,7 +44,7 @@ impl Patcher {
     ) -> Option<RecordUpdate> {
         let member = announced.name.hash();
         let patch = attachment.patch.as_ref()?;
-        let base = cx.metadata_of(member, announced.standing.instance())?;
+        let base = cx.metadata_of(member, announced.claim.process())?;
         if member == cx.local.hash
             || base.version >= announced.digest.version
             || !patch.applies_to(base.version)
@@ -63,18 +63,18 @@ impl Patcher {
             return None;
         };
 
-        cx.keep_digest(member, announced.standing.instance(), announced.digest);
+        cx.keep_digest(member, announced.claim.process(), announced.digest);
         cx.emit(Event::MetadataPatched);
         let record = Record {
             name: announced.name.clone(),
-            standing: announced.standing,
+            claim: announced.claim,
             metadata: Some(metadata.into()),
         };
         Some(RecordUpdate {
             record: record.into(),
             version: announced.version,
             age: announced.age,
-            lease_left: cx.lease_left(member),
+            window_left: cx.window_left(member),
         })
     }
 }

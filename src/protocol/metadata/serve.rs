@@ -1,7 +1,7 @@
 //! Answers the fetches of other members.
 
 use crate::protocol::context::Context;
-use crate::protocol::outbox::StreamId;
+use crate::protocol::interface::effects::StreamId;
 use crate::protocol::stats::Queue;
 use crate::time::TokenBucket;
 use crate::wire::packing::PART_BYTES_MAX;
@@ -35,7 +35,7 @@ impl MetadataServer {
         let held = entry.filter(|entry| {
             let current = entry.record.current_metadata();
             let asked = (pull.generation, pull.node_id);
-            entry.record.standing.instance() == asked
+            entry.record.claim.process() == asked
                 && current.is_some_and(|held| held.version >= pull.digest.version)
         });
         let update = held.map(|entry| cx.unpacked_update(entry));
@@ -43,7 +43,11 @@ impl MetadataServer {
         if update.is_some() && !served {
             cx.drop_for_limit(Queue::Pulls);
         }
-        let (record, content) = update.filter(|_| served).map(|it| cx.pack(it)).unzip();
+        let (record, content) = if served {
+            update.map(|update| cx.pack(update)).unzip()
+        } else {
+            (None, None)
+        };
         let content = content.unwrap_or_default();
         let part = |part: &[u8]| Message::MetadataPart(part.to_vec().into());
         let mut messages: Vec<_> = content.chunks(PART_BYTES_MAX).map(part).collect();

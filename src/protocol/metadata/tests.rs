@@ -6,7 +6,7 @@ use crate::protocol::MetadataChange;
 use crate::protocol::context::testing::{context, member};
 use crate::protocol::context::{Context, restated};
 use crate::protocol::gossip::Disseminator;
-use crate::protocol::outbox::StreamId;
+use crate::protocol::interface::effects::StreamId;
 use crate::wire::{Message, Update};
 
 /// Returns the owner of large metadata and a peer that has received its announcement.
@@ -62,7 +62,7 @@ fn an_unfetched_announcement_is_forwarded_only_while_its_owner_is_active() {
     for status in [Status::Suspect, Status::Dead, Status::Left] {
         let (_, mut peer) = announced();
         let entry = peer.table.get(member(0)).unwrap();
-        peer.merge(&restated(entry, entry.record.standing.with_status(status)));
+        peer.merge(&restated(entry, entry.record.claim.with_status(status)));
         let update = peer.datagram_update(member(0), peer.table.get(member(0)).unwrap());
         assert_eq!(matches!(update, Update::Announced(_)), status.is_active());
     }

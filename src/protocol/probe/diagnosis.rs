@@ -1,19 +1,24 @@
 //! Runs an on-demand diagnosis of every transport in both directions.
 
+pub(super) mod findings;
+pub(super) mod shared_settings;
+
 use std::net::SocketAddr;
 
+use self::findings::{CALL_BACKS_MAX, Findings, ROUND};
+use self::shared_settings::SharedSettings;
 use super::Prober;
-use super::findings::{CALL_BACKS_MAX, Findings, ROUND};
+use super::deadlines::relay_timeout;
 use super::pending::{Probe, Purpose};
-use super::shared_settings::SharedSettings;
-use super::timeout::relay_timeout;
 use crate::member::{NameHash, NodeName};
 use crate::protocol::context::{Context, Exchange, Timer};
 use crate::protocol::gossip::{Fill, Piggyback};
-use crate::protocol::outbox::{Event, Inquiry, PathReport, PathsReport};
+use crate::protocol::interface::effects::{Event, Inquiry, PathReport, PathsReport};
 use crate::protocol::stats::Queue;
+use crate::wire;
 use crate::wire::{
-    self, Ack, Extension, Flags, Gossip, List, Message, Nack, Ping, PingReq, ProbeSeq, RelayedAck,
+    Ack, EXTENSIONS_MAX, Extension, Flags, Gossip, Message, Nack, Ping, PingReq, ProbeSeq,
+    RelayedAck,
 };
 
 /// The filler of a large TCP ping. It exceeds a jumbo frame.
@@ -235,7 +240,7 @@ impl Prober {
             .into_iter()
             .filter_map(|(member, findings)| self.build_path_report(cx, member, findings))
             .collect();
-        paths.sort_by(|one, other| one.member.cmp(&other.member));
+        paths.sort_by(|a, b| a.member.cmp(&b.member));
 
         cx.emit(Event::Examined(PathsReport {
             paths,
@@ -329,7 +334,7 @@ pub fn complete_stream_ack(cx: &Context, ping: &Ping, answer: &mut Message) {
 
 /// Adds as many of `extensions` as there are places for.
 fn append(gossip: &mut Gossip, extensions: impl IntoIterator<Item = Extension>) {
-    let places = List::<Extension, 16>::MAX - gossip.extensions.len();
+    let places = EXTENSIONS_MAX - gossip.extensions.len();
     for extension in extensions.into_iter().take(places) {
         gossip.extensions.push(extension);
     }

@@ -6,10 +6,10 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use super::deadlines::{ack_timeout, relay_timeout};
 use super::pending::{Probe, Purpose};
 use super::ping::build_ping;
 use super::relay_limiter::RELAYING_MAX;
-use super::timeout::{ack_timeout, relay_timeout};
 use super::{Priority, Prober};
 use crate::member::NameHash;
 use crate::protocol::context::{Context, Timer};
@@ -228,7 +228,11 @@ pub(super) fn build_nack(cx: &Context, seq: ProbeSeq, member: NameHash, miss_rat
         None => Centiseconds::UNKNOWN,
     };
     // A steady member gets the same allowance without a report, which saves bytes under heavy loss.
-    let stall = cx.stall_of(member).filter(|_| cx.is_stalling(member));
+    let stall = if cx.is_stalling(member) {
+        cx.stall_of(member)
+    } else {
+        None
+    };
     Nack {
         sender: cx.sender(),
         seq,

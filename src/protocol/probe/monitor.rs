@@ -1,19 +1,22 @@
 //! Continuously detects paths that block UDP, TCP or large datagrams.
 
+pub(super) mod paths;
+
 use std::time::Duration;
 
-use super::paths::{Blocked, PathProbe, Way};
+use self::paths::{Blocked, PathProbe, Way};
 use super::pending::{Probe, Purpose};
 use super::{Priority, Prober};
 use crate::member::NameHash;
 use crate::protocol::config::Spreading;
 use crate::protocol::context::{self, Context};
 use crate::protocol::gossip::{Disseminator, Piggyback};
-use crate::protocol::outbox::ExchangeId;
+use crate::protocol::interface::effects::ExchangeId;
 use crate::protocol::stats::Transport;
-use crate::situation;
 use crate::time::Instant;
-use crate::wire::{self, Ack, Age, Extension, List, Message, Unreached, Ways};
+use crate::util::situation;
+use crate::wire;
+use crate::wire::{Ack, Age, EXTENSIONS_MAX, Extension, List, Message, Unreached, Ways};
 
 /// The maximum number of path probes per period.
 const PROBES_PER_PERIOD: usize = 2;
@@ -45,9 +48,12 @@ impl Prober {
         probe: &Probe,
     ) {
         let member = probe.target.member;
-        let Some(way) = way_of(probe.purpose).filter(|_| is_monitored(cx, probe)) else {
+        let Some(way) = way_of(probe.purpose) else {
             return;
         };
+        if !is_monitored(cx, probe) {
+            return;
+        }
 
         let share = self.paths.loss().max(cx.health.miss_floor(cx.now));
         let weight = match way {
@@ -272,10 +278,14 @@ pub(super) fn pad_ack(cx: &Context, ping: &wire::Ping, ack: &mut Ack, budget: us
     }
 }
 
-fn padded(cx: &Context, extensions: List<Extension, 16>, bytes: usize) -> List<Extension, 16> {
+fn padded(
+    cx: &Context,
+    extensions: List<Extension, EXTENSIONS_MAX>,
+    bytes: usize,
+) -> List<Extension, EXTENSIONS_MAX> {
     let mut extensions = extensions.into_vec();
     let room = cx.datagram_budget().saturating_sub(bytes);
-    let places = List::<Extension, 16>::MAX - extensions.len();
+    let places = EXTENSIONS_MAX - extensions.len();
     extensions.extend(Extension::padding(room).into_iter().take(places));
     extensions.into()
 }

@@ -9,7 +9,7 @@ use crate::member::NameHash;
 use crate::time::Instant;
 use crate::wire::{ProbeSeq, Sender, Target};
 
-use crate::protocol::outbox::{ExchangeId, Inquiry, StreamId};
+use crate::protocol::interface::effects::{ExchangeId, Inquiry, StreamId};
 use crate::protocol::stats::Transport;
 
 /// The maximum number of pending probes. Beyond it the oldest is dropped.
@@ -78,8 +78,8 @@ pub enum Purpose {
     Leave,
     /// A ping that announces its restart.
     Restart,
-    /// A ping that carries this member's tombstone.
-    Forget(NameHash),
+    /// A ping that carries tombstones, up to the one with this serial number.
+    Forget(u64),
 }
 
 impl Purpose {

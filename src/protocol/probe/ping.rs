@@ -3,19 +3,20 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use super::deadlines::{ACK_DELAYS, ack_timeout};
 use super::diagnosis::{complete_stream_ping, fill_ping};
 use super::monitor::{pad_ack, pad_ping};
 use super::pending::{Probe, Purpose};
-use super::timeout::{ACK_DELAYS, ack_timeout};
 use super::{Priority, Prober};
 use crate::member::NameHash;
 use crate::protocol::context::{Context, Exchange, Timer};
 use crate::protocol::gossip::{Fill, Piggyback};
-use crate::protocol::outbox::{Event, ExchangeId, Inquiry, StreamId};
+use crate::protocol::interface::effects::{Event, ExchangeId, Inquiry, StreamId};
 use crate::protocol::stats::{ProbeKind, ProbeOutcome, Queue, Transport};
 use crate::time::Instant;
+use crate::wire;
 use crate::wire::{
-    self, Ack, Extension, Flags, Gossip, Message, Ping, ProbeSeq, Target, Update, WrongTarget,
+    Ack, Extension, Flags, Gossip, Message, Ping, ProbeSeq, Target, Update, WrongTarget,
 };
 
 /// One ping in this many carries the wall clock. With nine pings per eight periods, that rotates

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use crate::member::NameHash;
-use crate::sorted::SortedMap;
 use crate::time::{Instant, LeakyBucket};
+use crate::util::sorted::SortedMap;
 
 /// The maximum number of concurrent pings for others.
 pub const RELAYING_MAX: usize = 128;

@@ -1,19 +1,22 @@
 //! Decides whom to probe and when, by the round-robin or the slotted schedule.
 
+pub(super) mod round_robin;
+pub(super) mod slots;
+
 use std::cmp::Reverse;
 use std::time::Duration;
 
 use rand::RngExt;
 use rand::seq::IndexedRandom;
 
+use self::slots::RINGS;
 use super::Prober;
+use super::deadlines::period_ping_timeout;
 use super::pending::Purpose;
-use super::slots::RINGS;
-use super::timeout::period_ping_timeout;
-use crate::member::{NameHash, Standing, Status};
+use crate::member::{NameHash, Status, StatusClaim};
 use crate::protocol::common::favour_latest;
 use crate::protocol::config::Schedule;
-use crate::protocol::context::{Contacts, Context, Life, PeriodStart, Timer};
+use crate::protocol::context::{Contacts, Context, PeriodStart, RunState, Timer};
 use crate::protocol::gossip::Piggyback;
 use crate::protocol::table::Change;
 use crate::time::{Instant, nanos};
@@ -112,9 +115,9 @@ impl Prober {
     /// arrives, recognisable by its higher incarnation.
     fn distrust_suspect(&mut self, cx: &mut Context, member: NameHash, change: &Change) {
         let after = change.after;
-        let was_suspect = |before: Standing| {
+        let was_suspect = |before: StatusClaim| {
             let refuted = before.incarnation < after.incarnation;
-            before.instance() == after.instance() && (refuted || before.status == Status::Suspect)
+            before.process() == after.process() && (refuted || before.status == Status::Suspect)
         };
         let until = if after.status == Status::Suspect {
             Instant::FAR_FUTURE
@@ -132,7 +135,7 @@ impl Prober {
     /// Sends the slotted probes that are due.
     pub fn on_slot(&mut self, cx: &mut Context, piggyback: &mut Piggyback) {
         while let Some(member) = self.take_due_slot(cx) {
-            if cx.life == Life::Ready {
+            if cx.run_state == RunState::Ready {
                 self.ping(cx, piggyback, member, Purpose::Scheduled);
             }
         }

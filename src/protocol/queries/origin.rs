@@ -9,10 +9,10 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use crate::member::{Generation, NameHash, NodeName, QueryError, QueryOutcome, QueryReply};
-use crate::protocol::context::{Context, Exchange, Life, Timer};
-use crate::protocol::outbox::Event;
-use crate::sorted::{SortedMap, SortedSet};
+use crate::protocol::context::{Context, Exchange, RunState, Timer};
+use crate::protocol::interface::effects::Event;
 use crate::time::{Instant, TokenBucket};
+use crate::util::sorted::{SortedMap, SortedSet};
 use crate::wire::{Message, QueryBody, QueryHeader, QueryRequest, QueryState, QueryStatus, Target};
 
 /// The maximum number of open queries.
@@ -101,10 +101,10 @@ impl Origin {
         members: &[NodeName],
         timeout: Duration,
     ) -> Result<u64, QueryError> {
-        let origin = cx
-            .target(cx.local.hash)
-            .filter(|_| cx.life == Life::Ready)
-            .ok_or(QueryError::NotReady)?;
+        if cx.run_state != RunState::Ready {
+            return Err(QueryError::NotReady);
+        }
+        let origin = cx.target(cx.local.hash).ok_or(QueryError::NotReady)?;
         if self.open.len() >= OPEN_MAX || !self.rate.wait(cx.now).is_zero() {
             return Err(QueryError::RateLimited);
         }
@@ -249,7 +249,7 @@ impl Origin {
                 query
                     .recipients
                     .iter()
-                    .map(|(&member, it)| ((id, member), it.has_acked)),
+                    .map(|(&member, recipient)| ((id, member), recipient.has_acked)),
             );
         }
         for (key, has_acked) in expired {
@@ -320,7 +320,8 @@ impl Origin {
             && let (Some(address), Some(message)) = (cx.address_of(member), self.message(cx, key))
         {
             self.streams.insert(key);
-            let (exchange, purpose) = (cx.new_exchange_id(), Exchange::Query { id, member });
+            let exchange = cx.new_exchange_id();
+            let purpose = Exchange::Query { id, member };
             cx.open_exchange(exchange, purpose, address, &[message], STREAM_TIMEOUT);
         }
     }

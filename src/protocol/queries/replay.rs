@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use crate::member::{Generation, NameHash, QUERY_TIMEOUT_MAX};
 use crate::protocol::context::Context;
-use crate::sorted::SortedMap;
 use crate::time::Instant;
+use crate::util::sorted::SortedMap;
 use crate::wire::QueryHeader;
 
 /// The number of ids remembered per origin. All lower ids count as received.

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use super::replay::ReplayFilter;
 use crate::member::{QUERY_BYTES_MAX, QUERY_TIMEOUT_MAX};
-use crate::protocol::command::QueryAnswer;
 use crate::protocol::context::Context;
-use crate::protocol::outbox::{Notification, QueryToken, ReceivedQuery};
+use crate::protocol::interface::command::QueryAnswer;
+use crate::protocol::interface::effects::{Notification, QueryToken, ReceivedQuery};
 use crate::protocol::stats::Rejection;
 use crate::time::Instant;
 use crate::wire::{QueryHeader, QueryRequest, QueryState, QueryStatus};
@@ -77,9 +77,12 @@ impl Responder {
             entry.may_push |= may_push;
             return Some(entry.status.clone());
         }
-        let Some(body) = request.body.filter(|_| self.received.insert(cx, &header)) else {
-            let state = QueryState::Evicted;
-            return Some(QueryStatus { header, state });
+        let body = match request.body {
+            Some(body) if self.received.insert(cx, &header) => body,
+            _ => {
+                let state = QueryState::Evicted;
+                return Some(QueryStatus { header, state });
+            }
         };
 
         self.expire(cx);

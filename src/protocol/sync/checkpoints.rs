@@ -10,9 +10,9 @@ use std::time::Duration;
 
 use crate::member::{Generation, NameHash, NodeName, Record, Status};
 use crate::protocol::context::{Context, Exchange};
-use crate::protocol::outbox::{Event, StreamId};
-use crate::sorted::outer_join;
+use crate::protocol::interface::effects::{Event, StreamId};
 use crate::time::Instant;
+use crate::util::sorted::outer_join;
 use crate::wire::{
     CHECKPOINT_MEMBERS_MAX, Checkpoint, Fingerprint, Message, Progress, Sender, Target,
 };
@@ -177,9 +177,8 @@ pub fn answer_checkpoint(cx: &mut Context, stream: StreamId, checkpoint: &Checkp
             return false;
         };
         let held = progress(&entry.record);
-        let is_replaced =
-            held.standing.forgotten || held.standing.instance() != least.standing.instance();
-        held.standing >= least.standing && (is_replaced || held.version >= least.version)
+        let is_replaced = held.claim.forgotten || held.claim.process() != least.claim.process();
+        held.claim >= least.claim && (is_replaced || held.version >= least.version)
     };
 
     let is_reached = fingerprint_without(cx, &checkpoint.changed) == checkpoint.others
@@ -188,7 +187,11 @@ pub fn answer_checkpoint(cx: &mut Context, stream: StreamId, checkpoint: &Checkp
             .iter()
             .all(|&(member, least)| least.is_none_or(|least| has_reached(member, least)));
 
-    let own = cx.target(cx.local.hash).filter(|_| is_reached);
+    let own = if is_reached {
+        cx.target(cx.local.hash)
+    } else {
+        None
+    };
     cx.answer(stream, own.map(Message::CheckpointReached).as_slice());
 }
 
@@ -201,12 +204,12 @@ fn listed(cx: &Context) -> BTreeMap<NameHash, Progress> {
 
 /// Like the fingerprint, this counts a suspect member as alive.
 fn progress(record: &Record) -> Progress {
-    let mut standing = record.standing;
-    if standing.status == Status::Suspect {
-        standing.status = Status::Alive;
+    let mut claim = record.claim;
+    if claim.status == Status::Suspect {
+        claim.status = Status::Alive;
     }
     Progress {
-        standing,
+        claim,
         version: record.current_metadata().map(|metadata| metadata.version),
     }
 }

@@ -10,9 +10,9 @@ use super::session::{Path, Session};
 use super::{AntiEntropy, compare_retention, digest, record_hashes, retention_extensions};
 use crate::member::NameHash;
 use crate::protocol::context::{Context, Exchange, TABLE_TIMEOUT, Timer};
-use crate::protocol::outbox::ExchangeId;
+use crate::protocol::interface::effects::ExchangeId;
 use crate::protocol::probe::Prober;
-use crate::situation;
+use crate::util::situation;
 use crate::wire::{Advice, Ask, Delta, Difference, Digest, List, Message, Salt, ShortId};
 
 /// A sync that transfers this many records is repeated, since more may have arrived meanwhile.

@@ -6,11 +6,12 @@ use super::parts::{DATAGRAMS_MAX, Part, Parts};
 use super::{AntiEntropy, compare_retention, digest, record_hashes, retention_extensions};
 use crate::member::{NameHash, keyed_hash};
 use crate::protocol::context::{Context, RequestSource, TRANSFER_TIME_MAX};
-use crate::protocol::outbox::StreamId;
+use crate::protocol::interface::effects::StreamId;
 use crate::protocol::stats::Queue;
 use crate::time::nanos;
+use crate::wire;
 use crate::wire::{
-    self, Advice, Ask, Bucket, Cookie, Delta, Difference, Digest, Message, Place, RetentionClaim,
+    Advice, Ask, Bucket, Cookie, Delta, Difference, Digest, Message, Place, RetentionClaim,
     ShortId, Summary,
 };
 

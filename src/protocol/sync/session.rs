@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::member::NameHash;
-use crate::protocol::outbox::ExchangeId;
+use crate::protocol::interface::effects::ExchangeId;
 use crate::wire::{Ask, Cookie, Place, Salt};
 
 /// The first two attempts use UDP, and two more use TCP.

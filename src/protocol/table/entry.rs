@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use crate::member::{HeartbeatState, Metadata, Record, Standing, Status, Version, keyed_hash};
+use crate::member::{HeartbeatState, Metadata, Record, Status, StatusClaim, Version, keyed_hash};
 use crate::time::Instant;
 use crate::wire::{Age, RecordUpdate};
 
@@ -36,7 +36,7 @@ impl<A> Entry<A> {
     #[must_use]
     pub fn heartbeat(&self) -> HeartbeatState {
         HeartbeatState {
-            generation: self.record.standing.generation,
+            generation: self.record.claim.generation,
             version: self.version,
         }
     }
@@ -47,7 +47,7 @@ impl<A> Entry<A> {
         if self.isolated_verdict {
             Status::Dead
         } else {
-            self.record.standing.status
+            self.record.claim.status
         }
     }
 
@@ -66,7 +66,7 @@ impl<A> Entry<A> {
     /// Whether the member was removed for good. Its tombstone is gossiped but not shown.
     #[must_use]
     pub fn is_forgotten(&self) -> bool {
-        self.record.standing.forgotten
+        self.record.claim.forgotten
     }
 
     /// Whether readers see it.
@@ -78,7 +78,7 @@ impl<A> Entry<A> {
     /// Seconds since it died or left; 0 while it is active.
     #[must_use]
     pub fn age(&self, now: Instant) -> Age {
-        if self.record.standing.status.is_active() {
+        if self.record.claim.status.is_active() {
             return Age(0);
         }
         Age::from_duration(now.since(self.since))
@@ -88,11 +88,11 @@ impl<A> Entry<A> {
 impl<A> Entry<A> {
     /// Merges the heartbeat version, which is valid only within its generation.
     pub(super) fn join_version(&mut self, before: &Record, incoming: &RecordUpdate) {
-        let generation = self.record.standing.generation;
-        if before.standing.generation != generation {
+        let generation = self.record.claim.generation;
+        if before.claim.generation != generation {
             self.version = Version::default();
         }
-        if incoming.record.standing.generation == generation {
+        if incoming.record.claim.generation == generation {
             self.version = self.version.max(incoming.version);
         }
     }
@@ -101,15 +101,15 @@ impl<A> Entry<A> {
     /// must not make the death younger (quickwit-oss/chitchat PR#123).
     pub(super) fn note_since(
         &mut self,
-        before: Standing,
-        incoming: Standing,
+        before: StatusClaim,
+        incoming: StatusClaim,
         now: Instant,
         decided: Instant,
     ) -> bool {
-        let after = self.record.standing;
+        let after = self.record.claim;
         let gone = !after.status.is_active();
         let another = after.status != before.status
-            || after.instance() != before.instance()
+            || after.process() != before.process()
             || (gone && after != before);
         if another {
             self.since = if gone { decided } else { now };
@@ -134,9 +134,9 @@ impl<A> Entry<A> {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Change {
     /// The previous state, or `None` for a new member.
-    pub before: Option<Standing>,
+    pub before: Option<StatusClaim>,
     /// The new state.
-    pub after: Standing,
+    pub after: StatusClaim,
     /// Whether the name's spelling, address, tags, services or wire versions changed.
     pub metadata: bool,
     /// Whether only the tags or services changed, and they are small enough to be pushed whole.
@@ -149,7 +149,7 @@ impl Change {
     /// Whether the member is new or is now a different process.
     pub fn is_new_process(&self) -> bool {
         self.before
-            .is_none_or(|before| before.instance() != self.after.instance())
+            .is_none_or(|before| before.process() != self.after.process())
     }
 }
 
@@ -157,9 +157,9 @@ impl Change {
 pub(super) fn change(before: &Record, after: &Record, since: Instant) -> Option<Change> {
     let metadata =
         after.current_metadata() != before.current_metadata() || after.name != before.name;
-    (metadata || before.standing != after.standing).then_some(Change {
-        before: Some(before.standing),
-        after: after.standing,
+    (metadata || before.claim != after.claim).then_some(Change {
+        before: Some(before.claim),
+        after: after.claim,
         metadata,
         is_routine: is_routine(before, after),
         since,
@@ -171,7 +171,7 @@ fn is_routine(before: &Record, after: &Record) -> bool {
         return false;
     };
 
-    before.standing == after.standing
+    before.claim == after.claim
         && old.address == new.address
         && old.maintenance == new.maintenance
         && !new.is_large()
@@ -179,8 +179,8 @@ fn is_routine(before: &Record, after: &Record) -> bool {
 
 /// A record's contribution to the fingerprint.
 pub(super) fn record_hash(record: &Record) -> u64 {
-    let standing = &record.standing;
-    let status = match standing.status {
+    let claim = &record.claim;
+    let status = match claim.status {
         Status::Suspect => Status::Alive,
         status => status,
     };
@@ -189,12 +189,12 @@ pub(super) fn record_hash(record: &Record) -> u64 {
         .map_or(u64::MAX, |metadata| metadata.version.into());
     let mut bytes = [0; 58];
     bytes[..8].copy_from_slice(&record.name.hash().to_wire());
-    bytes[8..16].copy_from_slice(&standing.generation.0.to_be_bytes());
-    bytes[16..24].copy_from_slice(&standing.node_id.0.to_be_bytes());
-    bytes[24..28].copy_from_slice(&standing.incarnation.0.to_be_bytes());
-    bytes[28..30].copy_from_slice(&standing.strikes.to_be_bytes());
+    bytes[8..16].copy_from_slice(&claim.generation.0.to_be_bytes());
+    bytes[16..24].copy_from_slice(&claim.node_id.0.to_be_bytes());
+    bytes[24..28].copy_from_slice(&claim.incarnation.0.to_be_bytes());
+    bytes[28..30].copy_from_slice(&claim.strikes.to_be_bytes());
     bytes[30] = status as u8;
-    bytes[31] = u8::from(standing.forgotten);
+    bytes[31] = u8::from(claim.forgotten);
     bytes[32..40].copy_from_slice(&metadata.to_be_bytes());
     // Copies of one identity can share a version but always differ in their address.
     if let Some(address) = record.current_metadata().map(|metadata| metadata.address) {

@@ -10,7 +10,7 @@ use rand::rngs::Xoshiro256PlusPlus;
 use rand::{RngExt, SeedableRng};
 
 use super::*;
-use crate::member::{Generation, NodeId, NodeName, Standing};
+use crate::member::{Generation, NodeId, NodeName, StatusClaim};
 use crate::wire::Age;
 
 const NODES: usize = 5;
@@ -110,7 +110,7 @@ impl History {
         let name: NodeName = "x".parse().expect("valid");
         let record = Record {
             name: name.clone(),
-            standing: Standing::alive(Generation(1), NodeId(1)),
+            claim: StatusClaim::alive(Generation(1), NodeId(1)),
             metadata: None,
         };
 
@@ -246,20 +246,20 @@ impl History {
         let node = &mut self.nodes[n];
         let now = node.clock(at);
 
-        let held = node.table.get(dead).map(|entry| entry.record.standing);
+        let held = node.table.get(dead).map(|entry| entry.record.claim);
         if let Some(held) = held
             && held.status.is_active()
             && detects
         {
             let mut record = self.record.clone();
-            record.standing = held.with_status(Status::Dead);
+            record.claim = held.with_status(Status::Dead);
             node.table.merge(now, &incoming(&record, 0), || ());
         }
 
         if at % SWEEP == node.sweeps_at {
             node.had_purged |= node.table.sweep(now).contains(&dead);
             let old = |entry: &Entry<()>| {
-                let gone = !entry.record.standing.status.is_active();
+                let gone = !entry.record.claim.status.is_active();
                 gone && now.since(entry.since) >= UNIT * LIFE as u32
             };
             if ages != Ages::Carried && node.table.get(dead).is_some_and(old) {
@@ -273,7 +273,7 @@ impl History {
             record: Arc::clone(&entry.record),
             version: entry.version,
             age: entry.age(now),
-            lease_left: Duration::ZERO,
+            window_left: Duration::ZERO,
         }) else {
             return;
         };
@@ -292,7 +292,7 @@ fn incoming(record: &Record, age: u32) -> RecordUpdate {
         record: record.clone().into(),
         version: Version(1),
         age: Age(age),
-        lease_left: Duration::ZERO,
+        window_left: Duration::ZERO,
     }
 }
 

@@ -54,13 +54,18 @@ impl Index {
     /// The position of the only member whose hash has the high half `high`. `near` is tried first.
     #[must_use]
     pub fn single_with(&self, high: NameHashHigh, near: usize) -> Option<usize> {
-        let at = |position: usize| self.members.get(position).map(|&it| NameHashHigh::of(it));
+        let at = |position: usize| {
+            self.members
+                .get(position)
+                .map(|&member| NameHashHigh::of(member))
+        };
         let is_first = at(near) == Some(high) && (near == 0 || at(near - 1) != Some(high));
-        let first = match is_first {
-            true => near,
-            false => match self.position(high.least()) {
+        let first = if is_first {
+            near
+        } else {
+            match self.position(high.least()) {
                 Ok(position) | Err(position) => position,
-            },
+            }
         };
         (at(first) == Some(high) && at(first + 1) != Some(high)).then_some(first)
     }
@@ -85,16 +90,20 @@ impl Index {
         {
             position += 1;
         }
-        match self.members.get(position) == Some(&member) {
-            true => Ok(position),
-            false => Err(position),
+        if self.members.get(position) == Some(&member) {
+            Ok(position)
+        } else {
+            Err(position)
         }
     }
 
     /// A range around the position of `member`, found by exponential search from the estimate.
     fn neighbourhood(&self, member: NameHash) -> (usize, usize) {
-        let (count, guess) = (self.members.len(), self.guess(member));
-        let (mut from, mut to, mut step) = (guess, guess, STEP);
+        let count = self.members.len();
+        let guess = self.guess(member);
+        let mut from = guess;
+        let mut to = guess;
+        let mut step = STEP;
         while from > 0 && self.members[from - 1] >= member {
             from = from.saturating_sub(step);
             step *= 2;

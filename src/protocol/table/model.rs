@@ -6,7 +6,7 @@ use proptest::prelude::*;
 
 use super::entry::record_hash;
 use super::*;
-use crate::member::{Generation, Incarnation, NodeId, NodeName, Standing};
+use crate::member::{Generation, Incarnation, NodeId, NodeName, StatusClaim};
 use crate::wire::Age;
 
 const HOUR: Duration = Duration::from_secs(3600);
@@ -15,7 +15,7 @@ const RETENTION: Duration = Duration::from_secs(10 * 3600);
 #[derive(Clone, Debug)]
 enum Step {
     /// A claim about a member, with its age in hours.
-    Tell(usize, Standing, u32),
+    Tell(usize, StatusClaim, u32),
     /// A sweep after this many hours.
     Sweep(u32),
     Verdict(usize, bool),
@@ -33,23 +33,23 @@ struct Held {
 
 impl Held {
     fn is_active(&self) -> bool {
-        self.record.standing.status.is_active()
+        self.record.claim.status.is_active()
     }
 
     fn is_listed_dead(&self) -> bool {
-        self.listed && self.record.standing.status == Status::Dead
+        self.listed && self.record.claim.status == Status::Dead
     }
 
     /// Merges a claim and returns whether anything changed.
     fn join(&mut self, incoming: &Record, now: Instant, decided: Instant) -> bool {
         let before = self.record.clone();
         self.record.merge(incoming);
-        let (was, is) = (before.standing, self.record.standing);
+        let (was, is) = (before.claim, self.record.claim);
         let another_end = !self.is_active() && is != was;
-        if is.status != was.status || is.instance() != was.instance() || another_end {
+        if is.status != was.status || is.process() != was.process() || another_end {
             self.since = if self.is_active() { now } else { decided };
             self.listed = self.is_active() || now.since(decided) < RETENTION;
-        } else if !self.is_active() && incoming.standing == is {
+        } else if !self.is_active() && incoming.claim == is {
             self.since = self.since.min(decided);
         }
         let changed = self.record != before;
@@ -78,13 +78,13 @@ impl Pair {
             table,
             map,
         };
-        pair.tell(0, Standing::alive(Generation(1), NodeId(1)), 0);
+        pair.tell(0, StatusClaim::alive(Generation(1), NodeId(1)), 0);
         pair
     }
 
     fn take(&mut self, step: &Step) {
         match *step {
-            Step::Tell(who, standing, hours) => self.tell(who, standing, hours),
+            Step::Tell(who, claim, hours) => self.tell(who, claim, hours),
             Step::Sweep(hours) => self.sweep(hours),
             Step::DropActive => {
                 self.table.drop_active(self.now);
@@ -102,19 +102,20 @@ impl Pair {
         }
     }
 
-    fn tell(&mut self, who: usize, standing: Standing, hours: u32) {
+    fn tell(&mut self, who: usize, claim: StatusClaim, hours: u32) {
         let record = Record {
             name: self.names[who % self.names.len()].clone(),
-            standing,
+            claim,
             metadata: None,
         };
         let update = RecordUpdate {
             record: record.clone().into(),
             version: Version(1),
             age: Age(hours * 3600),
-            lease_left: Duration::ZERO,
+            window_left: Duration::ZERO,
         };
-        let (now, decided) = (self.now, self.now.before(hours * HOUR));
+        let now = self.now;
+        let decided = self.now.before(hours * HOUR);
         let change = self.table.merge(now, &update, || ());
         let changed = match self.map.get_mut(&record.name.hash()) {
             Some(held) => held.join(&record, now, decided),
@@ -124,7 +125,7 @@ impl Pair {
     }
 
     fn learn(&mut self, record: Record, decided: Instant) -> bool {
-        let active = record.standing.status.is_active();
+        let active = record.claim.status.is_active();
         let since = if active { self.now } else { decided };
         let held = Held {
             record,
@@ -141,7 +142,8 @@ impl Pair {
 
     fn sweep(&mut self, hours: u32) {
         self.now = self.now + hours * HOUR;
-        let (now, local) = (self.now, self.names[0].hash());
+        let now = self.now;
+        let local = self.names[0].hash();
         let age = |held: &Held| now.since(held.since);
         let gone = |member: NameHash, held: &Held| member != local && !held.is_active();
         let mut purged = Vec::new();
@@ -171,14 +173,20 @@ impl Pair {
             listed: entry.listed,
             verdict: entry.isolated_verdict,
         };
-        let all: BTreeMap<_, _> = self.table.iter().map(|(m, it)| (m, held(it))).collect();
+        let all: BTreeMap<_, _> = self
+            .table
+            .iter()
+            .map(|(m, entry)| (m, held(entry)))
+            .collect();
         assert_eq!(all, self.map);
         assert!(self.table.iter().is_sorted_by_key(|(member, _)| member));
         let active = self.others(Held::is_active);
         assert_eq!(self.table.active(), active);
         assert_eq!(self.table.dead(), self.others(Held::is_listed_dead));
         let listed = self.map.values().filter(|held| held.listed);
-        let sum = listed.fold(0u64, |sum, it| sum.wrapping_add(record_hash(&it.record)));
+        let sum = listed.fold(0u64, |sum, held| {
+            sum.wrapping_add(record_hash(&held.record))
+        });
         assert_eq!(self.table.fingerprint(), sum);
         for member in self.names.iter().map(NodeName::hash) {
             assert_eq!(self.table.get(member).map(held), all.get(&member).cloned());
@@ -205,13 +213,13 @@ fn names(count: usize, bits: u32, begin: u64) -> Vec<NodeName> {
 
 fn steps(names: usize, most: usize) -> impl Strategy<Value = Vec<Step>> {
     let statuses = vec![Status::Alive, Status::Suspect, Status::Dead, Status::Left];
-    let standing = (1..4u64, 0..3u32, prop::sample::select(statuses));
-    let standing = (standing, prop::bool::weighted(0.1));
-    let standing = standing.prop_map(|((generation, incarnation, status), forgotten)| {
-        let incoming = Standing {
+    let claim = (1..4u64, 0..3u32, prop::sample::select(statuses));
+    let claim = (claim, prop::bool::weighted(0.1));
+    let claim = claim.prop_map(|((generation, incarnation, status), forgotten)| {
+        let incoming = StatusClaim {
             incarnation: Incarnation(incarnation),
             status,
-            ..Standing::alive(Generation(generation), NodeId(1))
+            ..StatusClaim::alive(Generation(generation), NodeId(1))
         };
         if forgotten {
             incoming.forgotten()
@@ -221,7 +229,7 @@ fn steps(names: usize, most: usize) -> impl Strategy<Value = Vec<Step>> {
     });
     let hours = prop::sample::select(&[0u32, 0, 0, 3, 9, 10, 25][..]);
     let step = prop_oneof![
-        12 => (0..names, standing, hours).prop_map(|(who, what, old)| Step::Tell(who, what, old)),
+        12 => (0..names, claim, hours).prop_map(|(who, what, old)| Step::Tell(who, what, old)),
         2 => (0..8u32).prop_map(Step::Sweep),
         1 => Just(Step::DropActive),
         1 => (0..names, any::<bool>()).prop_map(|(who, verdict)| Step::Verdict(who, verdict)),

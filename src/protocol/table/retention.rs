@@ -45,7 +45,7 @@ impl<A> Table<A> {
         self.retention.borrowed.or_else(|| {
             Some(RetentionClaim {
                 member: self.local,
-                generation: self.get(self.local)?.record.standing.generation,
+                generation: self.get(self.local)?.record.claim.generation,
                 retention: self.retention.own,
             })
         })
@@ -64,7 +64,8 @@ impl<A> Table<A> {
         for (member, slot) in covered.collect::<Vec<(NameHash, usize)>>() {
             let entry = &mut self.entries[slot];
             entry.listed = true;
-            let (hash, status) = (entry.listed_hash(), entry.record.standing.status);
+            let hash = entry.listed_hash();
+            let status = entry.record.claim.status;
             self.reindex(member, slot, status);
             self.note_change(member, now, 0, hash);
         }
@@ -84,9 +85,9 @@ impl<A> Table<A> {
     }
 
     fn is_running(&self, claim: RetentionClaim) -> bool {
-        let entry = self
-            .get(claim.member)
-            .filter(|_| self.is_active(claim.member));
-        entry.is_some_and(|entry| entry.record.standing.generation == claim.generation)
+        self.is_active(claim.member)
+            && self
+                .get(claim.member)
+                .is_some_and(|entry| entry.record.claim.generation == claim.generation)
     }
 }

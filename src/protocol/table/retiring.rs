@@ -28,7 +28,8 @@ impl<A> Table<A> {
             let gone = self.gone.iter();
             gone.filter(|&(_, slot)| passed(slot, times)).collect()
         };
-        let (unlisted, mut purged) = (passed(1), passed(2));
+        let unlisted = passed(1);
+        let mut purged = passed(2);
         if now < self.retention.purge_from {
             purged.clear();
         }
@@ -60,7 +61,7 @@ impl<A> Table<A> {
         let entries = self.gone.iter().map(|(_, slot)| &self.entries[slot]);
         let mut near: Vec<&Entry<A>> = entries.filter(near).collect();
         near.sort_unstable_by_key(|entry| (entry.since, entry.record.name.hash()));
-        let (listed, retired): (Vec<_>, Vec<_>) = near.into_iter().partition(|it| it.listed);
+        let (listed, retired): (Vec<_>, Vec<_>) = near.into_iter().partition(|entry| entry.listed);
         let mut ahead = self.fingerprint;
         let mut behind = self.fingerprint;
         let other_is_ahead = listed.iter().any(|entry| {
@@ -83,7 +84,7 @@ impl<A> Table<A> {
             return false;
         };
         let mut dead = Record::clone(&entry.record);
-        dead.standing = dead.standing.with_status(Status::Dead);
+        dead.claim = dead.claim.with_status(Status::Dead);
 
         let without = self.fingerprint.wrapping_sub(entry.listed_hash());
         other == without || other == without.wrapping_add(entry::record_hash(&dead))
@@ -95,10 +96,10 @@ impl<A> Table<A> {
         let Some(entry) = self.get(incoming.record.name.hash()) else {
             return false;
         };
-        let standing = entry.record.standing;
+        let claim = entry.record.claim;
         let decided = now.before(incoming.age.duration());
-        standing == incoming.record.standing
-            && !standing.status.is_active()
+        claim == incoming.record.claim
+            && !claim.status.is_active()
             && decided > entry.since + AGE_MARGIN
     }
 

@@ -19,7 +19,7 @@ impl Roster {
     #[must_use]
     pub fn new(records: impl IntoIterator<Item = Arc<Record>>) -> Self {
         let hashed = records.into_iter().map(|record| {
-            assert!(record.standing.status.is_active(), "{}", record.name);
+            assert!(record.claim.status.is_active(), "{}", record.name);
             let hash = record_hash(&record);
             (record, hash)
         });

@@ -1,7 +1,7 @@
 //! The table under claims in odd orders, repeated verdicts and old deaths.
 
 use super::*;
-use crate::member::{Generation, Incarnation, NodeId, Standing};
+use crate::member::{Generation, Incarnation, NodeId, StatusClaim};
 use crate::wire::Age;
 
 const HOUR: Duration = Duration::from_secs(3600);
@@ -10,10 +10,10 @@ fn record(name: &str, generation: u64, incarnation: u32, status: Status) -> Reco
     let generation = Generation(generation);
     Record {
         name: name.parse().expect("valid"),
-        standing: Standing {
+        claim: StatusClaim {
             incarnation: Incarnation(incarnation),
             status,
-            ..Standing::alive(generation, NodeId(1))
+            ..StatusClaim::alive(generation, NodeId(1))
         },
         metadata: None,
     }
@@ -33,7 +33,7 @@ fn incoming(record: &Record, age: Age) -> RecordUpdate {
         record: record.clone().into(),
         version: Version(1),
         age,
-        lease_left: Duration::ZERO,
+        window_left: Duration::ZERO,
     }
 }
 

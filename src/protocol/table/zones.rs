@@ -31,9 +31,13 @@ impl Place {
         record
             .metadata
             .as_ref()
-            .map_or_else(Place::default, |it| Place {
-                zone: ZoneKey(Site::of(&it.tags).levels().map(|it| it.map_or(0, hash))),
-                address: Some(it.address),
+            .map_or_else(Place::default, |metadata| Place {
+                zone: ZoneKey(
+                    Site::of(&metadata.tags)
+                        .levels()
+                        .map(|level| level.map_or(0, hash)),
+                ),
+                address: Some(metadata.address),
             })
     }
 
@@ -70,9 +74,9 @@ impl Zones {
             index
         });
         let members = &mut self.zones[index].1;
-        members.insert(members.partition_point(|&it| it < member), member);
+        members.insert(members.partition_point(|&other| other < member), member);
         self.addresses
-            .extend(place.address.map(|it| ((it, member), place.zone)));
+            .extend(place.address.map(|address| ((address, member), place.zone)));
         if member == self.local {
             self.own = place.zone;
         }
@@ -80,7 +84,7 @@ impl Zones {
 
     pub(super) fn remove(&mut self, member: NameHash, place: Place) {
         if let Ok(index) = self.position(place.zone) {
-            self.zones[index].1.retain(|&it| it != member);
+            self.zones[index].1.retain(|&other| other != member);
             if self.zones[index].1.is_empty() {
                 self.zones.remove(index);
             }
@@ -116,7 +120,7 @@ impl Zones {
     }
 
     fn position(&self, zone: ZoneKey) -> Result<usize, usize> {
-        self.zones.binary_search_by_key(&zone, |it| it.0)
+        self.zones.binary_search_by_key(&zone, |&(key, _)| key)
     }
 }
 
@@ -149,7 +153,7 @@ impl<'a> ZoneRings<'a> {
     pub fn position_of(self, record: &Record) -> Option<usize> {
         let index = self
             .zones
-            .binary_search_by_key(&Place::of(record).zone, |it| it.0)
+            .binary_search_by_key(&Place::of(record).zone, |&(key, _)| key)
             .ok()?;
         ((index + self.zones.len() - self.own) % self.zones.len()).checked_sub(1)
     }
@@ -179,7 +183,7 @@ mod tests {
             .extend(zone.map(|zone| ("zone".into(), zone.into())));
         let mut update = identity.record().unwrap();
         let record = Arc::make_mut(&mut update.record);
-        record.standing.status = status;
+        record.claim.status = status;
         record.metadata.take_if(|_| zone.is_none());
         cx.merge(&update);
     }

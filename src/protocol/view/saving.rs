@@ -4,8 +4,7 @@ use std::time::Duration;
 
 use crate::member::{EventRef, NodeName, Remembered, Status};
 use crate::protocol::Node;
-use crate::protocol::saved::EventMark;
-use crate::protocol::saved::{LastRun, LastView, SavedState, StoredAges};
+use crate::protocol::interface::saved::{EventMark, LastRun, LastView, SavedState, StoredAges};
 use crate::time::Instant;
 
 impl Node {
@@ -14,7 +13,8 @@ impl Node {
     #[must_use]
     pub fn saved_state(&self, now: Instant) -> SavedState {
         let members = self.members_to_save(now);
-        let with_age = |it: &Remembered| Some((it.name.clone(), self.peer_age(&it.name, now)?));
+        let with_age =
+            |peer: &Remembered| Some((peer.name.clone(), self.peer_age(&peer.name, now)?));
         SavedState {
             last_run: self.last_run(),
             has_known_others: self.subsystems.lifecycle.has_known_others(),
@@ -36,7 +36,7 @@ impl Node {
     fn members_to_save(&self, now: Instant) -> Vec<Remembered> {
         let others = self
             .members(now)
-            .filter(|it| !it.local && it.status != Status::Left);
+            .filter(|member| !member.local && member.status != Status::Left);
         let listed = others.filter_map(|member| {
             Some(Remembered {
                 address: member.metadata?.address,

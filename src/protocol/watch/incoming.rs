@@ -4,12 +4,12 @@ use rand::Rng;
 
 use super::{HANDSHAKE_TIMEOUT, handshake_gossip, request};
 use crate::member::{NameHash, Status};
-use crate::protocol::context::{Context, Life};
+use crate::protocol::context::{Context, RunState};
 use crate::protocol::gossip::bare_gossip;
-use crate::protocol::outbox::{StreamId, WatchAction};
+use crate::protocol::interface::effects::{StreamId, WatchAction};
 use crate::protocol::stats::{Queue, Rejection};
-use crate::sorted::SortedMap;
 use crate::time::Instant;
+use crate::util::sorted::SortedMap;
 use crate::wire::{Ack, Age, Message, News, Ping, StatusUpdate, Update, WatchHandshake};
 
 /// The maximum number of accepted watches. Two are normal; more occur while tables differ.
@@ -48,7 +48,7 @@ impl IncomingWatches {
         let is_for_us =
             cx.target(cx.local.hash) == Some(ping.target) && hello.node_id == cx.local.node_id;
         let is_member = cx.table.is_active(member) && cx.is_current(&ping.sender);
-        if cx.life != Life::Ready || !is_for_us || !is_member {
+        if cx.run_state != RunState::Ready || !is_for_us || !is_member {
             return cx.answer(stream, &[]);
         }
 
@@ -90,11 +90,11 @@ impl IncomingWatches {
             Message::News(news) => WatchHandshake::find(&news.gossip),
             _ => None,
         };
-        if handshake.is_none_or(|it| Some(it.echo) != watcher.challenge) {
+        if handshake.is_none_or(|handshake| Some(handshake.echo) != watcher.challenge) {
             cx.reject(Rejection::Unsolicited);
             return cx.answer(stream, &[]);
         }
-        self.close_if(cx, |_, it| it.member == watcher.member);
+        self.close_if(cx, |_, other| other.member == watcher.member);
         let confirmed = Watcher {
             challenge: None,
             ..watcher
@@ -109,20 +109,20 @@ impl IncomingWatches {
 
     /// Closes overdue handshakes and the watches of departed members.
     pub(super) fn sweep(&mut self, cx: &mut Context) {
-        self.close_if(cx, |cx, it| {
-            let overdue = cx.now.since(it.accepted_at) > HANDSHAKE_TIMEOUT;
-            (it.challenge.is_some() && overdue) || !cx.table.is_active(it.member)
+        self.close_if(cx, |cx, watcher| {
+            let overdue = cx.now.since(watcher.accepted_at) > HANDSHAKE_TIMEOUT;
+            (watcher.challenge.is_some() && overdue) || !cx.table.is_active(watcher.member)
         });
     }
 
     /// Ends each watch with the status left, which thus arrives before the FIN.
     pub(super) fn announce_leave(&mut self, cx: &mut Context) {
-        let standing = cx.own_standing();
+        let claim = cx.own_claim();
         // A node that restarts or has lost its name keeps its status.
-        if standing.status != Status::Left {
+        if claim.status != Status::Left {
             return;
         }
-        let update = Update::Status(StatusUpdate::of(cx.local.hash, &standing, Age(0)));
+        let update = Update::Status(StatusUpdate::of(cx.local.hash, &claim, Age(0)));
         let news = [Message::News(News {
             sender: cx.sender(),
             gossip: bare_gossip(cx, vec![update]),

@@ -7,8 +7,8 @@ use rand::{Rng, RngExt};
 
 use super::{HANDSHAKE_TIMEOUT, handshake_gossip, request};
 use crate::member::{NameHash, NodeId};
-use crate::protocol::context::{Context, Life, Timer};
-use crate::protocol::outbox::{ExchangeId, WatchAction, WatchEnd};
+use crate::protocol::context::{Context, RunState, Timer};
+use crate::protocol::interface::effects::{ExchangeId, WatchAction, WatchEnd};
 use crate::time::{Instant, doubled};
 use crate::wire::{Ack, Message, News, Ping, ProbeSeq, Target, WatchHandshake};
 
@@ -109,7 +109,11 @@ impl OutgoingWatches {
 
     /// The members whose watch is established.
     pub fn established(&self) -> impl Iterator<Item = NameHash> {
-        let is_established = |it: &&Watch| it.connection.is_some_and(|it| it.challenge.is_none());
+        let is_established = |watch: &&Watch| {
+            watch
+                .connection
+                .is_some_and(|connection| connection.challenge.is_none())
+        };
         self.watches
             .iter()
             .filter(is_established)
@@ -124,7 +128,8 @@ impl OutgoingWatches {
 
     /// Handles proof that `member` was alive after `asked_at`, and so had not exited before.
     pub fn on_alive(&mut self, member: NameHash, asked_at: Instant) {
-        self.closed.take_if(|it| it.0 == member && it.1 <= asked_at);
+        self.closed
+            .take_if(|(peer, closed_at)| *peer == member && *closed_at <= asked_at);
     }
 
     /// Whether `exchange` is the connection of a watch.
@@ -228,7 +233,7 @@ impl Subject {
     fn of(cx: &Context, member: NameHash) -> Option<Self> {
         Some(Subject {
             target: cx.target(member)?,
-            node_id: cx.table.get(member)?.record.standing.node_id,
+            node_id: cx.table.get(member)?.record.claim.node_id,
             address: cx.address_of(member)?,
         })
     }
@@ -236,7 +241,9 @@ impl Subject {
     /// Whether both this node and the watched process are still members.
     fn is_current(self, cx: &Context) -> bool {
         let member = self.target.member;
-        cx.life == Life::Ready && cx.table.is_active(member) && Self::of(cx, member) == Some(self)
+        cx.run_state == RunState::Ready
+            && cx.table.is_active(member)
+            && Self::of(cx, member) == Some(self)
     }
 }
 
@@ -263,7 +270,8 @@ impl Watch {
     }
 
     fn uses(&self, exchange: ExchangeId) -> bool {
-        self.connection.is_some_and(|it| it.exchange == exchange)
+        self.connection
+            .is_some_and(|connection| connection.exchange == exchange)
     }
 
     fn connect(&mut self, cx: &mut Context) {

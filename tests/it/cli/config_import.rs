@@ -169,28 +169,38 @@ fn a_tags_file_is_replaced_by_persistent_tags() {
 }
 
 #[test]
-fn a_syntax_error_names_the_format_of_the_file() {
+fn the_extension_decides_the_format_of_a_file() {
     let dir = Dir::new();
     let check = |name: &str, text: &str| {
         dir.write(name, text);
         binary::run(&["config", "check", &dir.path(name)], &[])
     };
-    let comment = "invalid JSON: comments are not allowed";
+    let comment = "without comments";
+    let extension = "must be TOML unless it has the extension .json or .hcl";
     for (name, text, place, problem) in [
-        ("a.json", "// web\n{}", "a.json:1", comment),
-        ("a.json", "\u{feff}\n/* web */ {}", "a.json:2", comment),
-        ("a.json", "{\n\"service\": {} # web\n}", "a.json:2", comment),
-        ("a.conf", "# web\n{}", "a.conf:1", comment),
+        ("a.json", "// web\n{}", "line 1", comment),
+        ("a.json", "\u{feff}\n/* web */ {}", "line 2", comment),
+        ("a.json", "{\n\"service\": {} # web\n}", "line 2", comment),
         ("a.json", "[{}]", "a.json", "expected a JSON object"),
-        ("a.conf", "service {\n}", "a.conf:1", "extension .hcl"),
-        ("a.yaml", "name: n1", "a.yaml:1", "YAML is not supported"),
+        ("a.json", "insecure = true", "a.json", "invalid JSON"),
+        ("a.toml", "{}", "a.toml:1", "invalid TOML"),
+        ("a.conf", "{}", "a.conf:1", extension),
+        ("a.conf", "service {\n}", "a.conf:1", extension),
+        ("a.yaml", "name: n1", "a.yaml:1", extension),
     ] {
         let output = check(name, text);
         let error = String::from_utf8_lossy(&output.stderr);
         assert_eq!(output.status.code(), Some(78), "{text}");
         assert!(error.contains(place) && error.contains(problem), "{error}");
     }
-    clean(&check("toml.json", "# A comment\ninsecure = true"));
+    clean(&check("a.conf", "# A comment\ninsecure = true"));
+    for name in ["a.JSON", "a.hcl"] {
+        clean(&check(name, r#"{"service": {"name": "web"}}"#));
+    }
+
+    let settings = dir.write("a.toml", "insecure = true");
+    let blank = dir.write("blank.json", "\n");
+    clean(&binary::run(&["config", "check", &settings, &blank], &[]));
     assert!(import(&["// n1\n{}"]).1.contains(comment));
 }
 

@@ -215,7 +215,12 @@ fn a_key_file_from_before_a_rotation_gets_the_advice_to_update_it() {
     });
     assert_eq!(node.run(&["reload"]), (0, "reloaded\n".into()));
     fs::remove_file(&keys).unwrap();
-    assert!(node.run(&["doctor"]).1.contains("cannot be read"));
+    poll("the missing file", || {
+        node.run(&["doctor"])
+            .1
+            .contains("cannot be read")
+            .then_some(())
+    });
     assert_eq!(node.run(&["reload"]).0, 1);
 }
 

@@ -3,7 +3,7 @@
 use rumord::ServiceInstance;
 use support::{Cluster, release};
 
-use crate::library::agent_client::{check_isolation, client, run, web};
+use crate::library::discovery::agent_client::{check_isolation, client, run, web};
 use crate::library::fixtures::await_ports;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]

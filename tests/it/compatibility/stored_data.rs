@@ -6,8 +6,8 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::time::{Duration, UNIX_EPOCH};
 
-use rumord::internals::daemon::store::SqliteStore;
 use rumord::internals::protocol::Peers;
+use rumord::internals::store::SqliteStore;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use support::event_log::user_events;

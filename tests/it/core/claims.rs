@@ -67,12 +67,12 @@ fn an_implausible_incarnation_is_rejected_and_counted() {
     hand(&mut node, &news(vec![record("n2", GENERATION, 2)]));
     let about = |text: &str, port: u16, incarnation: u32| {
         let mut told = record(text, GENERATION, port);
-        told.standing.incarnation = Incarnation(incarnation);
-        told.standing.status = Status::Suspect;
+        told.claim.incarnation = Incarnation(incarnation);
+        told.claim.status = Status::Suspect;
         told
     };
     let status = |told: &Record| {
-        let update = StatusUpdate::of(told.name.hash(), &told.standing, Age(0));
+        let update = StatusUpdate::of(told.name.hash(), &told.claim, Age(0));
         Message::News(News {
             sender: sender("n3", 1),
             gossip: Gossip {
@@ -95,7 +95,7 @@ fn an_implausible_incarnation_is_rejected_and_counted() {
     assert_eq!(node.status_of(&name("n2")), Some(Status::Alive));
     assert_eq!(node.stats().refutations, 0);
     hand(&mut node, &news(vec![about("n1", 1, 65_536)]));
-    let own = node.record_of(&name("n1")).unwrap().standing;
+    let own = node.record_of(&name("n1")).unwrap().claim;
     assert_eq!(
         (own.incarnation, own.status),
         (Incarnation(65_537), Status::Alive)
@@ -121,7 +121,7 @@ fn a_new_generation_replaces_all_old_state() {
             record: record.into(),
             version: Version(version),
             age: Age(0),
-            lease_left: Duration::ZERO,
+            window_left: Duration::ZERO,
         });
         let gossip = Gossip {
             updates: vec![update].into(),
@@ -138,7 +138,7 @@ fn a_new_generation_replaces_all_old_state() {
         .find(|member| member.name == name("n3"))
         .unwrap();
     let tags = &shown.metadata.unwrap().tags;
-    assert_eq!(*tags, Tags::from([("a".into(), "2".into())]));
+    assert_eq!(Tags::from(tags), Tags::from([("a".into(), "2".into())]));
     assert_eq!(shown.heartbeat.version, Version(3));
     assert_eq!(shown.generation, Generation(GENERATION.0 + 2));
 }
@@ -165,7 +165,7 @@ fn a_deadline_that_passed_long_ago_is_handled_once() {
 fn a_late_death_date_is_corrected() {
     let mut node = node();
     let members = [record("n2", GENERATION, 2), record("n3", GENERATION, 3)];
-    let dead = members[1].standing.with_status(Status::Dead);
+    let dead = members[1].claim.with_status(Status::Dead);
     let later = NOW + Duration::from_secs(100);
     hand_at(&mut node, later, &news(members.to_vec()));
     let mut tell = |age: u32| {

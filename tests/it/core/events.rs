@@ -7,8 +7,8 @@ use rumord::internals::member::{
 };
 use rumord::internals::protocol::{Command, Event, EventCount, Input, Node, Rejection, Transmit};
 use rumord::internals::wire::{
-    self, AckHolders, AckSet, EventAcks, EventHead, EventHeads, EventPull, EventSpan, Events,
-    Fingerprint, HolderMap, HolderPlaces, Holders, List, Message, Sender, ToldEvent, ToldWhat,
+    self, AckHolders, AckSet, EventAcks, EventContent, EventHead, EventHeads, EventPull, EventSpan,
+    Events, Fingerprint, GossipedEvent, HolderMap, HolderPlaces, Holders, List, Message, Sender,
     Wish,
 };
 
@@ -31,15 +31,15 @@ fn event(origin: &str, generation: Generation, sequence: u64) -> Arc<UserEvent> 
 }
 
 fn tell(sender: Sender, events: Vec<Arc<UserEvent>>, asked: Vec<EventHead>) -> Message {
-    let told = |event| ToldEvent {
+    let told = |event| GossipedEvent {
         hop: 1,
         collects: true,
-        what: ToldWhat::Whole(event),
+        what: EventContent::Whole(event),
     };
     Message::Events(Events {
         sender,
         asked: asked.into(),
-        told: events.into_iter().map(told).collect::<Vec<_>>().into(),
+        items: events.into_iter().map(told).collect::<Vec<_>>().into(),
     })
 }
 

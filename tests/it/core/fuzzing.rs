@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use rumord::internals::daemon::http::read_untrusted;
+use rumord::internals::daemon::read_untrusted;
 use rumord::internals::wire::{self, Carrier, HEADER_BYTES};
 use rumord::protocol::{Event, Notification, WatchAction};
 use support::cpu;

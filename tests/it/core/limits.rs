@@ -91,7 +91,7 @@ fn indirect_probes_require_members_at_both_ends() {
 #[test]
 fn forgotten_members_are_not_probed_indirectly() {
     let mut node = relay();
-    let held = node.record_of(&name("n3")).unwrap().standing;
+    let held = node.record_of(&name("n3")).unwrap().claim;
     let gone = held.with_status(Status::Dead).forgotten();
     let told = wire::Update::Status(StatusUpdate::of(name("n3").hash(), &gone, wire::Age(0)));
     let gossip = Gossip {

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use rumord::internals::protocol::{
-    Command, Event, ExchangeId, Input, Node, Outbox, PathsReport, Queue, Transmit,
+    Command, Event, ExchangeId, Input, Node, Outgoing, PathsReport, Queue, Transmit,
 };
 use rumord::internals::wire::{
     self, Ack, Carrier, Extension, Gossip, List, Message, PeriodPhase, PingReq, ProbeSeq,
@@ -27,14 +27,14 @@ fn knowing() -> Node {
     node
 }
 
-fn append(all: &mut Outbox, more: Outbox) {
+fn append(all: &mut Outgoing, more: Outgoing) {
     all.transmits.extend(more.transmits);
     all.events.extend(more.events);
 }
 
 /// Runs the node until `until` and collects its output.
-fn run(node: &mut Node, until: Instant) -> Outbox {
-    let mut outbox = Outbox::default();
+fn run(node: &mut Node, until: Instant) -> Outgoing {
+    let mut outbox = Outgoing::default();
     while node.next_deadline() <= until {
         let due = node.next_deadline();
         append(&mut outbox, node.feed(due, Input::Deadline));
@@ -42,7 +42,7 @@ fn run(node: &mut Node, until: Instant) -> Outbox {
     outbox
 }
 
-fn report(outbox: &Outbox) -> Option<PathsReport> {
+fn report(outbox: &Outgoing) -> Option<PathsReport> {
     let mut events = outbox.events.iter();
     events.find_map(|event| match event {
         Event::Examined(report) => Some(report.clone()),
@@ -58,7 +58,7 @@ type Datagrams = Vec<(Message, usize)>;
 type Streams = Vec<(ExchangeId, Message)>;
 
 /// The datagrams, with their lengths, and the streams sent to `to`.
-fn sent(outbox: &Outbox, to: SocketAddr) -> (Datagrams, Streams) {
+fn sent(outbox: &Outgoing, to: SocketAddr) -> (Datagrams, Streams) {
     let (mut datagrams, mut streams) = (Vec::new(), Vec::new());
     for transmit in &outbox.transmits {
         match transmit {
@@ -97,11 +97,11 @@ fn answer_all(
     node: &mut Node,
     at: Instant,
     member: &str,
-    outbox: &Outbox,
+    outbox: &Outgoing,
     to: SocketAddr,
-) -> Outbox {
+) -> Outgoing {
     let (datagrams, streams) = sent(outbox, to);
-    let mut out = Outbox::default();
+    let mut out = Outgoing::default();
     for (message, _) in datagrams {
         let answer = match message {
             Message::Ping(ping) => ack(member, ping.seq),
@@ -147,7 +147,7 @@ fn answer_all(
 #[test]
 fn every_transport_is_probed_and_success_is_reported_immediately() {
     let mut node = knowing();
-    let mut out = Outbox::default();
+    let mut out = Outgoing::default();
     append(&mut out, node.feed(NOW, Command::Examine));
     // A concurrent request shares the result.
     append(&mut out, node.feed(NOW, Command::Examine));
@@ -235,7 +235,7 @@ fn by_stream(target: &str, seq: u32) -> Message {
     })
 }
 
-fn hand_all(node: &mut Node, message: &Message) -> Outbox {
+fn hand_all(node: &mut Node, message: &Message) -> Outgoing {
     let payload = wire::encode(cluster(), message);
     let input = Input::Datagram {
         from: address(9),

@@ -62,7 +62,7 @@ fn join(n: u64) -> Message {
             record: record(&format!("joiner-{n}"), GENERATION, port).into(),
             version: Version(1),
             age: Age(0),
-            lease_left: Duration::ZERO,
+            window_left: Duration::ZERO,
         },
         extensions: List::default(),
     })
@@ -219,7 +219,7 @@ fn an_unsolicited_difference_is_dropped() {
         record: record("x", GENERATION, 50).into(),
         version: Version(1),
         age: Age(0),
-        lease_left: Duration::ZERO,
+        window_left: Duration::ZERO,
     };
     let difference = Message::Difference(Difference {
         sender: sender("n3", 1),
@@ -249,7 +249,7 @@ fn a_delta_of_many_frames_is_adopted_whole() {
                 record: record(&format!("m{frame}-{n}"), GENERATION, 1000 + n).into(),
                 version: Version(1),
                 age: Age(0),
-                lease_left: Duration::ZERO,
+                window_left: Duration::ZERO,
             })
             .collect();
         let delta = Message::Delta(Delta {

@@ -35,7 +35,7 @@ impl<S: Read + Write> Client<S> {
         }
         assert!(head.starts_with("HTTP/1.1 200"), "{head}");
         let mut lines = head.lines();
-        let length = lines.find_map(|line| line.strip_prefix("content-length: "));
+        let length = lines.find_map(|line| line.strip_prefix("Content-Length: "));
         length.expect(&head).parse().unwrap()
     }
 

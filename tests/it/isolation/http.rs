@@ -57,7 +57,7 @@ impl Request {
             return Some(Head(head));
         }
         let body = text_until_closed(&mut self.0);
-        let is_refusal = head[9..].starts_with("503") && head.contains("retry-after: ");
+        let is_refusal = head[9..].starts_with("503") && head.contains("Retry-After: ");
         assert!(is_refusal && body.contains("retry later"), "{head}{body}");
         None
     }

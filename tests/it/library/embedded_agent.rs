@@ -1,7 +1,7 @@
 //! Embedded nodes with the agent's store, metrics and status page.
 
 use rumord::daemon::{EmbeddedAgent, OpenError};
-use rumord::internals::daemon::store::StoreError;
+use rumord::internals::store::StoreError;
 use rumord::member::Status;
 use rumord::node::Node;
 use serde_json::Value;

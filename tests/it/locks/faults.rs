@@ -1,5 +1,7 @@
 //! Faulty voters, and waiters, with real agents.
 
+use std::io::Write;
+use std::net::TcpStream;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::{fs, thread};
 
@@ -42,6 +44,32 @@ fn a_waiter_gets_the_current_value_and_then_the_lock() {
         let (status, lock) = waiter.join().unwrap();
         assert_eq!((status, &lock["value"]), (200, &json!("second")));
     });
+}
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
+fn a_disconnected_waiter_gets_no_lock_and_frees_its_place() {
+    let (_, agents) = start_group();
+    let api = Api::new(&agents[3].http);
+    let (_, first) = api.send("POST", LOCK, &claim("first"));
+
+    let mut waiter = TcpStream::connect(&agents[3].http).unwrap();
+    let body = claim("gone").to_string();
+    let request = format!(
+        "POST {LOCK}?wait=10m HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\n\
+         Content-Length: {}\r\n\r\n{body}",
+        body.len()
+    );
+    waiter.write_all(request.as_bytes()).unwrap();
+    // The waiter has reached the queue by the time that this later request gives up.
+    let (status, _) = api.send("POST", &format!("{LOCK}?wait=500ms"), &claim("next"));
+    assert_eq!(status, 409);
+    drop(waiter);
+
+    let release = format!("{LOCK}?holder={:-<16}&token={}", "first", first["token"]);
+    api.send("DELETE", &release, &Value::Null);
+    let (status, lock) = api.send("POST", &format!("{LOCK}?wait=20s"), &claim("next"));
+    assert_eq!((status, &lock["value"]), (200, &json!("next")), "{lock}");
 }
 
 #[test]

@@ -1,10 +1,10 @@
 //! Imports run one way. Test code is exempt.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::LazyLock;
 
-use syn::visit::{self, Visit};
-use syn::{ItemMod, ItemUse, UseTree};
+use syn::visit::Visit;
+use syn::{ItemMod, ItemUse, UseTree, visit};
 
 use super::{Files, read_files};
 
@@ -14,35 +14,29 @@ type Layers = &'static [(&'static str, &'static str)];
 const LAYERS: Layers = &[
     (
         "crate",
-        "situation time sorted value member discovery wire protocol api system node connector follower daemon cli \
-         internals",
+        "time util member discovery wire protocol api system node json telemetry store embedded \
+         connector follower daemon cli internals",
     ),
     (
         "crate::protocol",
-        "limits config stats heartbeat_phi table common outbox input command saved startup context \
-         coordinates queries keyring events gossip metadata probe watch membership sync lifecycle \
-         dispatch view internals",
+        "limits config stats table common interface context coordinates queries keyring events gossip metadata probe \
+         watch membership sync lifecycle dispatch view internals",
     ),
     (
         "crate::node",
-        "error clock net crypto discovery snapshot events queries options last_run driver api internals",
+        "error clock net crypto seeds snapshot events queries options last_run driver api internals",
     ),
     (
         "crate::daemon",
-        "build choice descriptors digest files listen moment mutex page_cache throttle wal subprocess json \
-         credentials telemetry keyring checks handlers store registry catalog consul_format dns settings seeds \
-         locks election problems history http startup process embedded agent",
+        "build os logging credentials handlers services dns settings locks diagnostics http consul loader router agent",
     ),
     (
         "crate::daemon::locks",
-        "lease timing single_flight table group error pin format message fuzz transport store \
-         voter gateway tcp monitor service",
+        "lease timing table group error pin format message fuzz transport store voter gateway service election",
     ),
     (
         "crate::daemon::http",
-        "problem budgets held work pattern render response_cache extract openapi table page state \
-         caller blocking access anonymous agent server middleware route routes status compat locks \
-         fuzz router serve",
+        "error budgets render extract openapi page state caller access agent server middleware route routes status",
     ),
 ];
 
@@ -68,7 +62,7 @@ const SWARM_LAYERS: Layers = &[
 /// Libraries, and the only module that may use each.
 const CONFINED: &[(&str, &str)] = &[
     ("bincode", "crate::wire"),
-    ("metrics", "crate::daemon::telemetry"),
+    ("metrics", "crate::telemetry"),
     ("openraft", "crate::daemon::locks"),
 ];
 
@@ -174,6 +168,38 @@ impl Imports {
         };
         self.paths.iter().flat_map(of_module).collect()
     }
+
+    /// The module that defines `path`, as written in `module`.
+    fn definer(&self, module: &str, path: &str) -> Option<&str> {
+        let mut path = self.resolve(module, path).pop()?;
+        loop {
+            if let Some((definer, _)) = self.paths.get_key_value(&path) {
+                return Some(definer);
+            }
+            path.truncate(path.rfind("::")?);
+        }
+    }
+
+    /// The imports that lie on a circle, or between two. Imports from an enclosing module do not count.
+    fn circles(&self) -> Vec<String> {
+        let mut edges = BTreeSet::new();
+        for (module, paths) in &self.paths {
+            let definers = paths.iter().filter_map(|path| self.definer(module, path));
+            let others = definers.filter(|definer| !is_within(module, definer));
+            edges.extend(others.map(|definer| (module.as_str(), definer)));
+        }
+
+        // An import on a circle follows another import, and precedes one.
+        loop {
+            let (importers, imported): (BTreeSet<_>, BTreeSet<_>) = edges.iter().copied().unzip();
+            let before = edges.len();
+            edges.retain(|(from, to)| imported.contains(from) && importers.contains(to));
+            if edges.len() == before {
+                break;
+            }
+        }
+        Vec::from_iter(edges.iter().map(|(from, to)| format!("{from} -> {to}")))
+    }
 }
 
 impl Visit<'_> for Imports {
@@ -242,6 +268,12 @@ fn imports_follow_the_layers() {
 }
 
 #[test]
+fn no_files_import_each_other() {
+    let circles = PRODUCTION.circles();
+    assert!(circles.is_empty(), "circular imports: {circles:#?}");
+}
+
+#[test]
 fn the_swarm_follows_its_layers() {
     let files = read_files("simulations/src/swarm/", ".rs").into_iter();
     let sources =
@@ -279,9 +311,31 @@ fn layers_list_every_child_module() {
     }
 }
 
-fn forbidden_in(files: &[(&str, &str)]) -> Vec<String> {
+fn imports_in(files: &[(&str, &str)]) -> Imports {
     let owned = |&(file, text): &(&str, &str)| (file.to_owned(), text.to_owned());
-    Imports::of(&files.iter().map(owned).collect()).forbidden()
+    Imports::of(&files.iter().map(owned).collect())
+}
+
+fn forbidden_in(files: &[(&str, &str)]) -> Vec<String> {
+    imports_in(files).forbidden()
+}
+
+#[test]
+fn a_circle_is_found_behind_a_re_export() {
+    let imports = imports_in(&[
+        ("src/lib.rs", ""),
+        ("src/top.rs", "pub use self::rows::Order; struct Model;"),
+        ("src/top/actions.rs", "use super::{Model, Order};"),
+        ("src/top/rows.rs", "use super::actions::Move;"),
+        ("src/top/view.rs", "use super::rows::Row;"),
+    ]);
+    assert_eq!(
+        imports.circles(),
+        [
+            "crate::top::actions -> crate::top::rows",
+            "crate::top::rows -> crate::top::actions"
+        ]
+    );
 }
 
 #[test]
@@ -307,9 +361,9 @@ fn forbidden_imports_are_found() {
 
 #[test]
 fn re_exports_do_not_hide_upward_imports() {
-    let parent = "pub use self::{agent::run as start, json::Event}; pub use http::State;";
-    let store = "
-        use super::{Event, start, *};
+    let parent = "pub use self::{agent::run as start, os::Child}; pub use http::State;";
+    let dns = "
+        use super::{Child, start, *};
         use crate::daemon::{self};
         fn f() { daemon::State::new(); }
     ";
@@ -318,12 +372,12 @@ fn re_exports_do_not_hide_upward_imports() {
             ("src/lib.rs", ""),
             ("src/daemon.rs", parent),
             ("src/daemon/http.rs", ""),
-            ("src/daemon/store.rs", store),
+            ("src/daemon/dns.rs", dns),
         ]),
         [
-            "crate::daemon::store -> crate::daemon::agent::run",
-            "crate::daemon::store -> crate::daemon::*",
-            "crate::daemon::store -> crate::daemon::http::State::new"
+            "crate::daemon::dns -> crate::daemon::agent::run",
+            "crate::daemon::dns -> crate::daemon::*",
+            "crate::daemon::dns -> crate::daemon::http::State::new"
         ]
     );
 }

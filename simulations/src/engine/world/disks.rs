@@ -46,8 +46,8 @@ impl World {
             Event::User(user_event) => {
                 let origin = process.node.record_of(&user_event.origin);
                 let running_origin = origin
-                    .filter(|record| record.standing.status.is_active())
-                    .map(|record| record.standing.generation);
+                    .filter(|record| record.claim.status.is_active())
+                    .map(|record| record.claim.generation);
                 Write {
                     event: event.clone(),
                     first: user_event.event_ref(),

@@ -120,7 +120,7 @@ impl World {
         let node = &self.processes[id.0].node;
         let is_listed_active = |peer: &Process| {
             node.record_of(&peer.name).is_some_and(|record| {
-                record.standing.status.is_active() && record.standing.node_id == peer.node_id
+                record.claim.status.is_active() && record.claim.node_id == peer.node_id
             })
         };
 

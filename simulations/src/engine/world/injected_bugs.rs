@@ -1,12 +1,12 @@
 //! Injected bugs, which prove that the simulator's checks can fail.
 //!
 //! The protocol state machine (the core) is never modified. Its incoming messages are rewritten
-//! instead, so that it behaves like a faulty one. A standing is a claim about a member: its status,
+//! instead, so that it behaves like a faulty one. A status claim states a member's status,
 //! generation and incarnation.
 
 use std::sync::Arc;
 
-use rumord::internals::member::{Incarnation, NameHash, Record, Standing, Status};
+use rumord::internals::member::{Incarnation, NameHash, Record, Status, StatusClaim};
 use rumord::internals::protocol::Node;
 use rumord::internals::wire::{
     self, Age, Carrier, ClusterTag, Gossip, HeartbeatEntry, List, Message, NameHashHigh,
@@ -100,18 +100,18 @@ impl InjectedBug {
                     self.rewrite_record(node, &mut received.record);
                 }
                 Update::Status(received) => {
-                    let Some(stored) = stored_standing(node, received.member) else {
+                    let Some(stored) = stored_claim(node, received.member) else {
                         continue;
                     };
-                    let Some(claimed) = received.standing(&stored) else {
+                    let Some(claimed) = received.claim(&stored) else {
                         continue;
                     };
-                    let standing = self.rewrite_standing(Some(stored), claimed);
-                    *received = StatusUpdate::of(received.member, &standing, received.age);
+                    let claim = self.rewrite_claim(Some(stored), claimed);
+                    *received = StatusUpdate::of(received.member, &claim, received.age);
                 }
                 Update::Announced(received) => {
-                    let stored = stored_standing(node, received.name.hash());
-                    received.standing = self.rewrite_standing(stored, received.standing);
+                    let stored = stored_claim(node, received.name.hash());
+                    received.claim = self.rewrite_claim(stored, received.claim);
                 }
             }
         }
@@ -132,18 +132,18 @@ impl InjectedBug {
     }
 
     fn rewrite_record(self, node: &Node, record: &mut Arc<Record>) {
-        let stored = stored_standing(node, record.name.hash());
-        let standing = self.rewrite_standing(stored, record.standing);
-        Arc::make_mut(record).standing = standing;
+        let stored = stored_claim(node, record.name.hash());
+        let claim = self.rewrite_claim(stored, record.claim);
+        Arc::make_mut(record).claim = claim;
     }
 
-    fn rewrite_standing(self, stored: Option<Standing>, received: Standing) -> Standing {
+    fn rewrite_claim(self, stored: Option<StatusClaim>, received: StatusClaim) -> StatusClaim {
         match (self, stored) {
             (InjectedBug::RefutationsRaiseNothing, Some(stored))
-                if received.instance() == stored.instance() && received.status == Status::Alive =>
+                if received.process() == stored.process() && received.status == Status::Alive =>
             {
                 let incarnation = received.incarnation.min(stored.incarnation);
-                Standing {
+                StatusClaim {
                     incarnation,
                     ..received
                 }
@@ -156,17 +156,17 @@ impl InjectedBug {
     }
 }
 
-/// The standing of `member` in the table of `node`.
-fn stored_standing(node: &Node, member: NameHash) -> Option<Standing> {
+/// The status claim about `member` in the table of `node`.
+fn stored_claim(node: &Node, member: NameHash) -> Option<StatusClaim> {
     let mut records = node.records();
     let record = records.find(|record| record.name.hash() == member)?;
-    Some(record.standing)
+    Some(record.claim)
 }
 
 /// A claim that `member` is alive, if `node` lists it as dead.
 fn revival(node: &Node, member: NameHash) -> Option<Update> {
-    let stored = stored_standing(node, member).filter(|stored| stored.status == Status::Dead)?;
-    let alive = Standing {
+    let stored = stored_claim(node, member).filter(|stored| stored.status == Status::Dead)?;
+    let alive = StatusClaim {
         incarnation: Incarnation(stored.incarnation.0 + 1),
         ..stored.with_status(Status::Alive)
     };

@@ -59,7 +59,7 @@ impl Presets {
     /// The tags and services with which a member starts.
     pub(super) fn initial_metadata(&self, name: &NodeName) -> (Tags, Vec<Service>) {
         let (mut tags, services) = match self.metadata.get(name.as_str()) {
-            Some(metadata) => (metadata.tags.clone(), metadata.services.clone()),
+            Some(metadata) => (Tags::from(&metadata.tags), metadata.services.clone()),
             None => (self.padding(name), Vec::new()),
         };
         tags.extend(self.zone_tag(name));

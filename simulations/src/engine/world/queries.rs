@@ -198,7 +198,7 @@ fn shows_alive(observer: &Process, subject: &Process) -> bool {
         .node
         .record_of(&subject.name)
         .is_some_and(|record| {
-            record.standing.instance() == (generation, subject.node_id)
+            record.claim.process() == (generation, subject.node_id)
                 && observer.node.status_of(&subject.name) == Some(Status::Alive)
         })
 }

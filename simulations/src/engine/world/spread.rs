@@ -1,6 +1,6 @@
 //! Times how long a claim about one member takes to reach every process.
 //!
-//! A claim is a [`Standing`] (status, generation and incarnation), and optionally a version of the
+//! A claim is a [`StatusClaim`] (status, generation and incarnation), and optionally a version of the
 //! member's metadata. A watch follows one claim. It is unrelated to the watch connections of exit
 //! detection.
 //!
@@ -11,7 +11,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use rumord::internals::member::{NodeName, Record, Standing, Status};
+use rumord::internals::member::{NodeName, Record, Status, StatusClaim};
 use rumord::internals::protocol::{Command, Input, Node};
 use rumord::internals::wire::{
     self, Age, Carrier, ClusterTag, Gossip, Message, News, Sender, StatusUpdate, Update,
@@ -29,7 +29,7 @@ pub struct WatchId(usize);
 #[derive(Debug)]
 pub(super) struct ClaimWatch {
     member: NodeName,
-    at_least: Standing,
+    at_least: StatusClaim,
     /// The minimum version of the metadata, if that is part of the claim.
     version: Option<u32>,
     /// Whether each process, by index, still lacks the claim.
@@ -80,7 +80,7 @@ impl ClaimWatch {
             let has_version = self
                 .version
                 .is_none_or(|wanted| stored.is_some_and(|stored| stored >= wanted));
-            record.standing >= self.at_least && has_version
+            record.claim >= self.at_least && has_version
         };
         if !was_unaware || !node.record_of(&self.member).is_some_and(has_claim) {
             return;
@@ -105,14 +105,14 @@ impl ClaimWatch {
 impl World {
     /// Watches until all processes that are up hold a claim about the member of `subject` that is
     /// not below `at_least`.
-    pub fn watch(&mut self, subject: ProcessId, at_least: Standing) -> WatchId {
+    pub fn watch(&mut self, subject: ProcessId, at_least: StatusClaim) -> WatchId {
         self.watch_claim(subject, at_least, None)
     }
 
     fn watch_claim(
         &mut self,
         subject: ProcessId,
-        at_least: Standing,
+        at_least: StatusClaim,
         version: Option<u32>,
     ) -> WatchId {
         let unaware: Vec<bool> = self
@@ -207,17 +207,17 @@ impl World {
     /// Watches the next change of the metadata of `subject` spread.
     pub(crate) fn watch_next_metadata(&mut self, subject: ProcessId) -> Option<WatchId> {
         let process = &self.processes[subject.0];
-        let standing = process.node.record_of(&process.name)?.standing;
+        let claim = process.node.record_of(&process.name)?.claim;
         let next = process.node.own_metadata()?.version + 1;
 
-        Some(self.watch_claim(subject, standing, Some(next)))
+        Some(self.watch_claim(subject, claim, Some(next)))
     }
 
     /// Makes `subject` refute a suspicion and watches the refutation spread.
     pub fn accuse(&mut self, accuser: ProcessId, subject: ProcessId) -> Option<WatchId> {
         let process = &self.processes[subject.0];
-        let current = process.node.record_of(&process.name)?.standing;
-        let refuted = Standing {
+        let current = process.node.record_of(&process.name)?.claim;
+        let refuted = StatusClaim {
             incarnation: current.incarnation.past(),
             ..current
         };
@@ -235,7 +235,7 @@ impl World {
             return;
         };
 
-        let suspected = record.standing.with_status(Status::Suspect);
+        let suspected = record.claim.with_status(Status::Suspect);
         let update = StatusUpdate::of(subject.name.hash(), &suspected, Age(0));
         let news = News {
             sender: Sender {

@@ -109,6 +109,6 @@ impl<'a> Condition<'a> {
         listed == Some(expected)
             && table
                 .record_of(&process.name)
-                .is_some_and(|record| record.standing.instance() == current_instance)
+                .is_some_and(|record| record.claim.process() == current_instance)
     }
 }

@@ -228,8 +228,8 @@ fn lists_alive(observer: &Process, subject: &Process) -> bool {
     }
     let record = observer.node.record_of(&subject.name);
     record.is_some_and(|record| {
-        record.standing.status == Status::Alive
-            && record.standing.instance() == (subject.node.state().generation, subject.node_id)
+        record.claim.status == Status::Alive
+            && record.claim.process() == (subject.node.state().generation, subject.node_id)
             && record
                 .current_metadata()
                 .is_some_and(|metadata| metadata.address == subject.address)
@@ -248,7 +248,7 @@ fn misses_earlier_peers(world: &World, process: &Process) -> bool {
         peers.any(|peer| {
             let record = earlier.node.record_of(&peer.name);
             record.is_some_and(|record| {
-                record.standing.status.is_active() && record.current_metadata().is_some()
+                record.claim.status.is_active() && record.current_metadata().is_some()
             })
         })
     };

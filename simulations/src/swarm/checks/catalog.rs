@@ -324,7 +324,7 @@ mod tests {
             .values_mut()
             .flat_map(BTreeMap::values_mut)
         {
-            Arc::make_mut(metadata).tags.clear();
+            Arc::make_mut(metadata).tags = Tags::new().into();
         }
         assert!(catalog.check_copies(&world).is_err());
     }

@@ -10,7 +10,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use rumord::internals::member::{EventRange, EventRef, NodeName, Record, Standing, Status};
+use rumord::internals::member::{EventRange, EventRef, NodeName, Record, Status, StatusClaim};
 use rumord::internals::protocol::{Event, EventCount};
 use rumord::internals::situation;
 use rumord::time::Instant;
@@ -133,15 +133,15 @@ fn failure(world: &World, invariant: &str, detail: String) -> Failure {
 /// Whether `observer` lists this very process, and not as having left. Clones share a node id, but
 /// not their events.
 fn lists(observer: &Process, member: &Process) -> bool {
-    let standing = observer
+    let claim = observer
         .node
         .record_of(&member.name)
-        .map(|record| record.standing);
-    standing.is_some_and(|standing| {
+        .map(|record| record.claim);
+    claim.is_some_and(|claim| {
         member.name != observer.name
-            && standing.node_id == member.node_id
-            && standing.status != Status::Left
-            && (member.generation..=member.node.state().generation).contains(&standing.generation)
+            && claim.node_id == member.node_id
+            && claim.status != Status::Left
+            && (member.generation..=member.node.state().generation).contains(&claim.generation)
             && observer.node.status_of(&member.name).is_some()
     })
 }
@@ -325,17 +325,15 @@ fn check_announcement(
     acknowledged: usize,
 ) -> Result<(), Failure> {
     let name = &leaver.name;
-    let standing_at =
-        |process: &Process| process.node.record_of(name).map(|record| record.standing);
-    let Some(left) = standing_at(leaver).filter(|standing| standing.status == Status::Left) else {
+    let claim_at = |process: &Process| process.node.record_of(name).map(|record| record.claim);
+    let Some(left) = claim_at(leaver).filter(|claim| claim.status == Status::Left) else {
         return Ok(());
     };
 
     let is_informed = |peer: &&Process| {
-        let lists_as_active = |standing: Standing| {
-            standing.instance() == left.instance() && standing.status.is_active()
-        };
-        peer.name != *name && !standing_at(peer).is_some_and(lists_as_active)
+        let lists_as_active =
+            |claim: StatusClaim| claim.process() == left.process() && claim.status.is_active();
+        peer.name != *name && !claim_at(peer).is_some_and(lists_as_active)
     };
     let informed =
         BTreeSet::from_iter(world.processes().filter(is_informed).map(|peer| &peer.name));
@@ -347,14 +345,14 @@ fn check_announcement(
             .filter(|process| process.node.state().leaving);
         departing.any(|process| {
             process.name == member.name
-                && process.node.state().generation == member.standing.generation
+                && process.node.state().generation == member.claim.generation
                 && process.node.status_of(&process.name) != Some(Status::Left)
         })
     };
     let now = leaver.clock.local(world.now());
     let is_down_for_maintenance = |member: &Record| {
         let state = leaver.node.member(member.name.hash(), now);
-        let is_down = member.standing.status == Status::Suspect
+        let is_down = member.claim.status == Status::Suspect
             && state.is_some_and(|state| {
                 state.maintenance_ends.is_some()
                     && now.since(state.since) >= leaver.config.pause_tolerance
@@ -376,7 +374,7 @@ fn check_announcement(
     let mut must_know = leaver
         .node
         .records()
-        .filter(|record| record.standing.status.is_active())
+        .filter(|record| record.claim.status.is_active())
         .filter(|record| !has_exited(record) && !can_learn_later(record));
 
     if acknowledged > informed.len()

@@ -51,7 +51,7 @@ impl PublishedBatch {
         let is_known = |member: &&Process| {
             let others = world.processes().filter(|other| other.name != member.name);
             let mut records = others.filter_map(|other| other.node.record_of(&member.name));
-            records.any(|record| record.standing.node_id == member.node_id)
+            records.any(|record| record.claim.node_id == member.node_id)
         };
 
         PublishedBatch {
@@ -62,7 +62,7 @@ impl PublishedBatch {
                 .process(sender)
                 .node
                 .records()
-                .map(|record| record.standing.node_id)
+                .map(|record| record.claim.node_id)
                 .collect(),
             known: world
                 .processes()
@@ -256,7 +256,7 @@ fn check_all_have(
         // A node that lists this or a later generation of the origin must take the event. Any other
         // node must take it only if it has not expired and its generation is not from the future.
         let accepts = |process: &Process| match process.node.record_of(origin) {
-            Some(record) if record.standing.generation >= event.generation => true,
+            Some(record) if record.claim.generation >= event.generation => true,
             _ => is_retained,
         };
 

@@ -111,10 +111,10 @@ impl Convergence {
     pub fn check_name_is_kept(&self, world: &World, owner: ProcessId) -> Result<(), String> {
         let owner = world.process(owner);
         let own = owner.node.record_of(&owner.name);
-        let own = own.map(|record| record.standing.instance());
+        let own = own.map(|record| record.claim.process());
         let lists_other = |&id: &ProcessId| {
             let stored = world.process(id).node.record_of(&owner.name);
-            stored.map(|record| record.standing.instance()) != own
+            stored.map(|record| record.claim.process()) != own
         };
         if !owner.node.state().ready || self.survivors.iter().any(lists_other) {
             return Err(format!("{} has lost its name", owner.name));
@@ -134,7 +134,7 @@ impl Convergence {
         let own = (subject.node.state().generation, subject.node_id);
         let status = observer.node.status_of(&subject.name);
         let stored = observer.node.record_of(&subject.name);
-        let is_same_instance = stored.is_some_and(|stored| stored.standing.instance() == own);
+        let is_same_instance = stored.is_some_and(|stored| stored.claim.process() == own);
         if status == Some(Status::Alive) && is_same_instance {
             return Ok(());
         }

@@ -118,7 +118,7 @@ impl Subscriber {
 /// The metadata of `member` in the table of `observer`, if the member is alive or suspect there.
 fn active_metadata<'a>(observer: &'a Process, member: &NodeName) -> Option<&'a Arc<Metadata>> {
     let record = observer.node.record_of(member)?;
-    if !record.standing.status.is_active() {
+    if !record.claim.status.is_active() {
         return None;
     }
     record.current_metadata()

@@ -102,7 +102,7 @@ impl Run<'_> {
         let other = self.world.process(other);
         let node = &process.node;
         let record = node.record_of(&other.name);
-        let record = record.filter(|record| record.standing.status != Status::Left);
+        let record = record.filter(|record| record.claim.status != Status::Left);
         let listed = record.and_then(|record| Some(record.current_metadata()?.address));
         let mut cached = node.remembered(process.clock.local(self.world.now()));
 
@@ -132,7 +132,7 @@ impl Run<'_> {
             let node = &self.world.process(id).node;
             let refused = |generation| generation > latest_accepted_generation(&self.world);
             let mut records = node.records();
-            node.state().leaving || records.any(|record| refused(record.standing.generation))
+            node.state().leaving || records.any(|record| refused(record.claim.generation))
         })
     }
 

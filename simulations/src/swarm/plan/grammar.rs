@@ -226,7 +226,7 @@ impl FromStr for Script {
         let mut script = Script::new(0);
         let mut statements = Vec::new();
 
-        for (line, number) in text.trim_start_matches('\u{feff}').lines().zip(1_u64..) {
+        for (line, number) in text.lines().zip(1_u64..) {
             let line = line.split_once('#').map_or(line, |(code, _)| code).trim();
             let words: Vec<_> = line.split_whitespace().collect();
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use rand::RngExt;
 use rand::distr::Alphanumeric;
-use rumord::internals::member::{Lease, METADATA_BYTES_MAX, Tags};
+use rumord::internals::member::{METADATA_BYTES_MAX, MaintenanceWindow, Tags};
 use rumord::protocol::MetadataChange;
 
 use super::fault::{Slot, name};
@@ -65,7 +65,7 @@ impl MetadataEdit {
                 let value = text.take(bytes.saturating_sub(key.len())).collect();
                 MetadataChange::Tags(Tags::from([(key, value)]))
             }
-            MetadataEdit::Absence(length) => MetadataChange::BeginMaintenance(Lease {
+            MetadataEdit::Absence(length) => MetadataChange::BeginMaintenance(MaintenanceWindow {
                 length,
                 reason: String::new(),
             }),

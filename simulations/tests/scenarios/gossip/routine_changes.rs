@@ -6,7 +6,7 @@ use rand::RngExt;
 use rand::seq::SliceRandom;
 use rumord::internals::protocol::{Direction, MetadataChange, Transport};
 use rumord::internals::wire::MessageKind;
-use rumord::member::Lease;
+use rumord::member::MaintenanceWindow;
 use rumord_sim::engine::world::{Checking, Recording};
 use rumord_sim::net::rules::Hosts;
 use rumord_sim::rng::{Consumer, fork};
@@ -106,7 +106,7 @@ fn changes_of_membership_and_maintenance_keep_all_copies() {
     };
     let leave = |cluster: &mut Cluster| cluster.world.leave(cluster.members[0], seconds(5.0));
     let begin_maintenance = |cluster: &mut Cluster| {
-        let change = MetadataChange::BeginMaintenance(Lease {
+        let change = MetadataChange::BeginMaintenance(MaintenanceWindow {
             length: seconds(60.0),
             reason: String::new(),
         });

@@ -51,7 +51,7 @@ fn assert_stays_listed(world: &mut World, subject: ProcessId, length: Duration) 
     while world.now() < end {
         for observer in world.up() {
             let record = observer.node.record_of(&name).expect("listed");
-            assert_eq!(record.standing.status, Status::Alive, "{}", observer.name);
+            assert_eq!(record.claim.status, Status::Alive, "{}", observer.name);
             assert!(record.current_metadata().is_some(), "{}", observer.name);
         }
         world.run_for(Duration::from_micros(200));

@@ -87,7 +87,7 @@ fn incarnation(world: &World, observer: ProcessId, subject: ProcessId) -> Incarn
         .process(observer)
         .node
         .record_of(&world.process(subject).name);
-    record.expect("the member is listed").standing.incarnation
+    record.expect("the member is listed").claim.incarnation
 }
 
 /// docker-archive/classicswarm#1114, weaveworks/weave#2767: two machines with one identity crashed

@@ -221,9 +221,7 @@ fn a_survivor_declares_exited_members_dead_but_not_silent_ones() {
             nodes[1..].iter().for_each(|&id| end(&mut world, id));
             let dead = |world: &World| {
                 let records = world.process(nodes[0]).node.records();
-                records
-                    .filter(|it| it.standing.status == Status::Dead)
-                    .count()
+                records.filter(|it| it.claim.status == Status::Dead).count()
             };
             world.run_for(seconds(5.0));
             assert_eq!(dead(&world), 0, "within the tolerance");

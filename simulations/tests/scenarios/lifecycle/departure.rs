@@ -37,7 +37,7 @@ fn offers(world: &World, observer: ProcessId, owner: ProcessId) -> bool {
         .as_ref()
         .expect("its metadata")
         .service_set();
-    record.standing.status.is_active() && !services.instances().is_empty()
+    record.claim.status.is_active() && !services.instances().is_empty()
 }
 
 /// Starts a leave, and returns whether it ends within 50 ms.

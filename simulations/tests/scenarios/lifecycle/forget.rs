@@ -66,7 +66,7 @@ fn forgetting_a_dead_member_is_cluster_wide_and_idempotent() {
     }
 }
 
-/// A node tracks 64 removals. Each is confirmed before the client's next request, and read a round later.
+/// Each removal is confirmed before the client's next request, and read a round later.
 #[test]
 fn a_slow_client_reads_every_confirmation_of_a_large_batch() {
     const WINDOW: usize = 48;

@@ -122,7 +122,7 @@ fn rapid_restarts_converge_on_the_last_generation() {
         let generation = world.process(last).node.state().generation;
         for process in world.up() {
             let held = process.node.record_of(&world.process(last).name);
-            assert_eq!(held.map(|held| held.standing.generation), Some(generation));
+            assert_eq!(held.map(|held| held.claim.generation), Some(generation));
         }
         assert_eq!(deaths(&world, since), [""; 0], "seed {seed}");
     }
@@ -192,7 +192,7 @@ fn late_gossip_does_not_restore_an_old_generation() {
                 record: old,
                 version: Default::default(),
                 age: Age(0),
-                lease_left: Default::default(),
+                window_left: Default::default(),
             })]
             .into(),
             ..Gossip::default()

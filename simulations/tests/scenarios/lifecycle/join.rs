@@ -142,7 +142,7 @@ fn lists(world: &World, observer: ProcessId, subject: ProcessId) -> bool {
     let subject = world.process(subject);
     let held = world.process(observer).node.record_of(&subject.name);
     held.is_some_and(|held| {
-        let standing = held.standing;
-        standing.status == Status::Alive && standing.generation == subject.generation
+        let claim = held.claim;
+        claim.status == Status::Alive && claim.generation == subject.generation
     })
 }

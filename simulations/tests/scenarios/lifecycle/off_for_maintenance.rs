@@ -1,6 +1,6 @@
 //! Only a handover of events waits for a member that only its maintenance window keeps from being dead.
 
-use rumord::member::{Delivery, Lease, Status, Tags};
+use rumord::member::{Delivery, MaintenanceWindow, Status, Tags};
 use rumord::protocol::{ClusterView, Command, Event, MetadataChange};
 use rumord_sim::{ProcessId, World};
 
@@ -12,11 +12,11 @@ use crate::support::{datagrams_per_second, seconds};
 fn in_maintenance(count: usize) -> (World, ProcessId, Vec<ProcessId>) {
     let (mut world, mut others) = watching(1, count);
     let member = others.pop().expect("a member");
-    let lease = Lease {
+    let window = MaintenanceWindow {
         length: seconds(600.0),
         reason: "new disk".into(),
     };
-    world.describe(member, &MetadataChange::BeginMaintenance(lease));
+    world.describe(member, &MetadataChange::BeginMaintenance(window));
     world.run_for(seconds(1.0));
     (world, member, others)
 }

@@ -192,7 +192,7 @@ fn a_partition_heals_within_five_seconds_beside_six_hundred_dead_members() {
         }
         world.run_for(seconds(60.0));
         let records = world.process(nodes[0]).node.records();
-        let dead = records.filter(|it| it.standing.status == Status::Dead);
+        let dead = records.filter(|it| it.claim.status == Status::Dead);
         assert_eq!(dead.count(), 600);
         for _ in 0..5 {
             let rules = world.partition(&nodes[..2]);

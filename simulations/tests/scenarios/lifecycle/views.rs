@@ -14,7 +14,11 @@ pub(super) fn watching(seed: u64, count: usize) -> (World, Vec<ProcessId>) {
 }
 
 /// Like [`watching`], but the first `expecting` members expect scale-downs.
-fn expecting_scale_downs(seed: u64, count: usize, expecting: usize) -> (World, Vec<ProcessId>) {
+pub(super) fn expecting_scale_downs(
+    seed: u64,
+    count: usize,
+    expecting: usize,
+) -> (World, Vec<ProcessId>) {
     let config = Config {
         dead_retention: seconds(1200.0),
         ..Config::lan()
@@ -59,13 +63,13 @@ pub(super) fn leave(world: &mut World, id: ProcessId) {
 }
 
 /// Ends a pod, whose address disappears with it.
-fn scale_down(world: &mut World, id: ProcessId) {
+pub(super) fn scale_down(world: &mut World, id: ProcessId) {
     world.announce_restart(id, seconds(1.0));
     world.run_for(seconds(0.1));
     world.fail_host(id);
 }
 
-fn force_forget(world: &mut World, id: ProcessId, other: ProcessId) -> Forgetting {
+pub(super) fn force_forget(world: &mut World, id: ProcessId, other: ProcessId) -> Forgetting {
     let name = world.process(other).name.clone();
     world.command(id, Command::ForceForget(&name));
     world.run_for(seconds(0.5));

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use rumord::internals::protocol::{Config, Direction, EventKind, MetadataChange, Transport};
 use rumord::internals::wire::SealingMode;
-use rumord::member::{Lease, Status};
+use rumord::member::{MaintenanceWindow, Status};
 use rumord::time::Instant;
 use rumord_sim::engine::world::AddressChoice;
 use rumord_sim::scenarios::{SCENARIOS, Stage};
@@ -200,11 +200,11 @@ fn a_leave_raises_no_suspicion_even_if_its_datagrams_are_lost() {
 fn an_exit_during_maintenance_costs_no_more_than_a_host_failure() {
     let rate = |stop: fn(&mut World, ProcessId)| {
         let (mut world, nodes) = watched(2, 100);
-        let lease = Lease {
+        let window = MaintenanceWindow {
             length: seconds(120.0),
             reason: String::new(),
         };
-        world.describe(nodes[5], &MetadataChange::BeginMaintenance(lease));
+        world.describe(nodes[5], &MetadataChange::BeginMaintenance(window));
         world.run_for(seconds(1.0));
         stop(&mut world, nodes[5]);
         let rate = datagrams_per_second(&mut world, seconds(60.0));

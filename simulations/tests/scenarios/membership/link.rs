@@ -268,6 +268,33 @@ fn a_lossy_link_between_untagged_sites_marks_nobody() {
 }
 
 #[test]
+fn a_lossy_link_between_sites_stays_within_the_reserved_rate() {
+    for (remote, count) in [(2, 4), (2, 5), (3, 6), (5, 10), (3, 12), (10, 20)] {
+        for share in [0.15, 0.3] {
+            for seed in 1..=SEEDS {
+                let zones = [vec!["far"; remote], vec!["near"; count - remote]].concat();
+                let clusters = [
+                    ("tagged", in_zones(seed, &zones)),
+                    ("untagged", settled(seed, count)),
+                ];
+                for (tags, (mut world, nodes)) in clusters {
+                    let (far, near) = nodes.split_at(remote);
+                    lose_between(&mut world, far, near, share);
+
+                    for minute in 0..5 {
+                        let rate = datagrams_per_second(&mut world, seconds(60.0));
+                        assert!(
+                            rate <= 12.0,
+                            "{remote} of {count} {tags}, {share}, seed {seed}, minute {minute}: {rate}"
+                        );
+                    }
+                }
+            }
+        }
+    }
+}
+
+#[test]
 fn two_agents_behind_one_bad_card_report_it_without_a_mark() {
     for count in [5, 8, 20] {
         for (incoming, outgoing) in [(0.3, 0.0), (0.6, 0.0), (0.4, 0.4)] {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use rumord::member::{Lease, Status};
+use rumord::member::{MaintenanceWindow, Status};
 use rumord::protocol::{Config, EventKind, MetadataChange};
 use rumord::time::Instant;
 use rumord_sim::{ProcessId, Restart, World};
@@ -10,11 +10,11 @@ use rumord_sim::{ProcessId, Restart, World};
 use crate::support::{assert_each_said, counts, deaths, seconds, settled};
 
 pub fn announce(world: &mut World, id: ProcessId, length: Duration) {
-    let lease = Lease {
+    let window = MaintenanceWindow {
         length,
         reason: "deploy".to_owned(),
     };
-    world.describe(id, &MetadataChange::BeginMaintenance(lease));
+    world.describe(id, &MetadataChange::BeginMaintenance(window));
 }
 
 /// When `observer` takes the maintenance of `subject` to end, from now.

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use rumord::internals::member::{
-    Health, Lease, Metadata, ServiceChange, ServiceInstance, Tags, keyed_hash,
+    Health, MaintenanceWindow, Metadata, ServiceChange, ServiceInstance, Tags, keyed_hash,
 };
 use rumord::internals::protocol::{
     Command, Direction, Event, MetadataChange, Rejection, Transport,
@@ -298,13 +298,13 @@ fn a_member_that_missed_versions_catches_up() {
 #[test]
 fn a_patch_neither_extends_nor_ends_a_maintenance_window() {
     let mut fleet = Fleet::new(8, 5, 10);
-    let lease = Lease {
+    let window = MaintenanceWindow {
         length: seconds(20.0),
         reason: String::new(),
     };
     fleet
         .world
-        .describe(fleet.owner, &MetadataChange::BeginMaintenance(lease));
+        .describe(fleet.owner, &MetadataChange::BeginMaintenance(window));
     fleet.world.run_for(seconds(5.0));
     let end = |fleet: &Fleet| {
         let (observer, owner) = (

@@ -35,7 +35,7 @@ fn set_tags(world: &mut World, id: ProcessId, tags: Tags) {
 fn shown(world: &World, observer: ProcessId, subject: ProcessId) -> Option<Tags> {
     let name = &world.process(subject).name;
     let record = world.process(observer).node.record_of(name)?;
-    Some(record.current_metadata()?.tags.clone())
+    Some(Tags::from(&record.current_metadata()?.tags))
 }
 
 /// Tags change, one at a time, without loss and then with 10 %.

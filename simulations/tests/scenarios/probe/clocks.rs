@@ -171,7 +171,7 @@ fn a_generation_years_ahead_is_refused_and_the_reason_is_shown() {
                 .node
                 .record_of(&name)
                 .expect("the earlier generation is listed");
-            assert!(held.standing.generation < state.generation, "{way}");
+            assert!(held.claim.generation < state.generation, "{way}");
         }
         world.correct_wall_clock(ahead);
         let back = come_back(&mut world, ahead, seconds(1.1), BY_THE_CLOCK);

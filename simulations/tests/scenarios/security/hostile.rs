@@ -22,7 +22,7 @@ fn templates(world: &World, rng: &mut Xoshiro256PlusPlus) -> Vec<Vec<u8>> {
             record: record.clone(),
             version: rumord::member::Version(7),
             age: wire::Age(rng.random_range(0..3)),
-            lease_left: std::time::Duration::ZERO,
+            window_left: std::time::Duration::ZERO,
         })
         .collect();
     let sender = wire::Sender {
@@ -35,7 +35,7 @@ fn templates(world: &World, rng: &mut Xoshiro256PlusPlus) -> Vec<Vec<u8>> {
         let metadata = told.record.current_metadata()?;
         Some(wire::Update::Announced(wire::Announcement {
             name: told.record.name.clone(),
-            standing: told.record.standing,
+            claim: told.record.claim,
             version: told.version,
             age: told.age,
             address: metadata.address,

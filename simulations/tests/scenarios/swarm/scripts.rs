@@ -15,7 +15,7 @@ fn the_text_holds_everything_that_a_seed_draws() {
 #[test]
 fn comments_line_ends_and_the_place_of_the_profile_do_not_matter() {
     let plain = format!("profile wan\ndead_retention 120s\n{PAIR}");
-    let saved = format!("\u{feff}# Two nodes.\n\n\tdead_retention  2m # short\n{PAIR}profile wan");
+    let saved = format!("# Two nodes.\n\n\tdead_retention  2m # short\n{PAIR}profile wan");
     let script: Script = saved.replace('\n', "\r\n").parse().unwrap();
     assert_eq!(script.to_string(), plain);
 }

@@ -35,7 +35,11 @@ impl Descendants {
             root,
             unrelated: BTreeSet::new(),
         };
-        descendants.unrelated = descendants.list().iter().map(|it| it.id).collect();
+        descendants.unrelated = descendants
+            .list()
+            .iter()
+            .map(|process| process.id)
+            .collect();
         Ok(descendants)
     }
 
@@ -44,7 +48,8 @@ impl Descendants {
     /// They are paused first, so that none can start a child that misses the signal. Parents are
     /// paused first and woken last, so that they do not notice.
     pub(super) fn signal(&self, signal: Signal, is_selected: impl Fn(&Process) -> bool) {
-        let (mut paused, mut known) = (Vec::new(), BTreeSet::new());
+        let mut paused = Vec::new();
+        let mut known = BTreeSet::new();
         for _ in 0..SEARCHES_MAX {
             let mut found = self.list();
             found.retain(|process| is_selected(process) && known.insert(process.id));
@@ -83,7 +88,10 @@ impl Descendants {
         if self.root.id == getpid().as_raw_pid() {
             return Some(child.as_raw_pid());
         }
-        let oldest = self.list().into_iter().min_by_key(|it| (it.started, it.id));
+        let oldest = self
+            .list()
+            .into_iter()
+            .min_by_key(|process| (process.started, process.id));
         oldest.map(|process| process.id)
     }
 

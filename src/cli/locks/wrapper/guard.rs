@@ -297,11 +297,12 @@ impl StandIn {
 
             let renewals = holder.renewals(grant);
             for renewal in renewals.take_while(|_| running.strong_count() > 0) {
-                let _ = sender.send(Some(match renewal {
+                let instruction = match renewal {
                     Renewal::Renewed(lease) => Instruction::Lease(lease),
                     Renewal::Lost => Instruction::Lost,
                     Renewal::Failed(_) => continue,
-                }));
+                };
+                let _ = sender.send(Some(instruction));
             }
         });
     }

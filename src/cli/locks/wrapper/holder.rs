@@ -4,6 +4,7 @@ use std::iter;
 use std::thread::sleep;
 use std::time::Duration;
 
+use http::StatusCode;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
@@ -73,9 +74,10 @@ impl Holder {
 
     pub(super) fn renew(&self, token: u64) -> Renewal {
         let body = json!({"holder": self.identity.id, "token": token});
-        let (path, sent) = (self.path(), now());
+        let path = self.path();
+        let sent = now();
         match self.send(Request::put(&path, &body, REQUEST_TIMEOUT)) {
-            Ok(answer) if answer.status == 409 => Renewal::Lost,
+            Ok(answer) if answer.status == StatusCode::CONFLICT => Renewal::Lost,
             answer => match answer.and_then(|answer| parse_grant(answer, sent)) {
                 Ok(grant) => Renewal::Renewed(grant.lease),
                 Err(cause) => Renewal::Failed(cause),
@@ -102,7 +104,8 @@ impl Holder {
     pub(super) fn release(&self, token: u64) {
         let path = format!("{}?holder={}&token={token}", self.path(), self.identity.id);
         let attempt = || match self.send(Request::delete(&path, REQUEST_TIMEOUT))? {
-            answer if matches!(answer.status, 204 | 409) => Ok(()),
+            answer if answer.status == StatusCode::NO_CONTENT => Ok(()),
+            answer if answer.status == StatusCode::CONFLICT => Ok(()),
             answer => Err(answer.problem()),
         };
         let result =

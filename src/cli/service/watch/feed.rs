@@ -8,10 +8,10 @@ use std::{io, thread};
 use tokio::sync::watch;
 
 use crate::api::ServiceInstances;
-use crate::cli::api::Instance;
 use crate::cli::client::Client;
+use crate::cli::client::reconnect::Reconnect;
+use crate::cli::client::requests::Instance;
 use crate::cli::output::print_stderr;
-use crate::cli::reconnect::Reconnect;
 use crate::cli::service::discovery::{Cursor, Lookup, Selection};
 use crate::cli::{EXIT_FAILED, Failure};
 

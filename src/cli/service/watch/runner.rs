@@ -14,7 +14,7 @@ use tokio::time::{sleep, timeout};
 use super::feed::Feed;
 use crate::cli::output::print_stderr;
 use crate::cli::{EXIT_FAILED, Failure, interrupts};
-use crate::daemon::subprocess::{Child, SpawnError};
+use crate::daemon::os::subprocess::{Child, SpawnError};
 
 /// The time for which further changes are collected before a run.
 const BURST: Duration = Duration::from_millis(200);

@@ -8,8 +8,8 @@ use super::super::columns::short;
 use super::super::model::{Lost, Model};
 use super::super::style::Palette;
 use super::clipped;
-use crate::api::{Agreement, Finding};
-use crate::cli::names;
+use crate::api::{Agreement, Problem};
+use crate::cli::display::names;
 use crate::cli::output::{count, escape, local_health};
 use crate::cli::service::groups::{self, Status};
 
@@ -138,9 +138,10 @@ fn services_line(model: &Model, palette: Palette) -> Line<'static> {
         if status == Status::Down && !named.is_empty() {
             text += &format!(" ({})", names::list(&named, DOWN_NAMED));
         }
-        let style = match named.is_empty() {
-            true => palette.dim(),
-            false => palette.service(status),
+        let style = if named.is_empty() {
+            palette.dim()
+        } else {
+            palette.service(status)
         };
         parts.extend([Span::raw("  "), Span::styled(text, style)]);
     }
@@ -152,17 +153,19 @@ fn agreement(agreement: &Agreement, palette: Palette) -> [Span<'static>; 3] {
     let full = (GAUGE_WIDTH * agree).checked_div(alive).unwrap_or(0);
     let full = full.min(GAUGE_WIDTH);
     let gauge = "█".repeat(full) + &"░".repeat(GAUGE_WIDTH - full);
-    let style = match agreement.converged {
-        true => palette.good(),
-        false => palette.status("suspect"),
+    let style = if agreement.converged {
+        palette.good()
+    } else {
+        palette.status("suspect")
     };
 
-    let lagging = match agreement.laggards.is_empty() {
-        true => String::new(),
-        false => format!(
+    let lagging = if agreement.laggards.is_empty() {
+        String::new()
+    } else {
+        format!(
             ", waiting for {}",
             names::list(&agreement.laggards, LAGGARDS_NAMED)
-        ),
+        )
     };
     [
         Span::raw("in sync "),
@@ -194,7 +197,7 @@ fn node_line(model: &Model, palette: Palette) -> Line<'static> {
     Line::from_iter([verdict, Span::styled(facts, palette.dim())])
 }
 
-fn severity(problem: &Finding, palette: Palette) -> ratatui::style::Style {
+fn severity(problem: &Problem, palette: Palette) -> ratatui::style::Style {
     match &*problem.severity {
         "critical" => palette.alarm(),
         _ => palette.status("suspect"),

@@ -10,11 +10,11 @@ use ratatui::widgets::{Paragraph, Wrap};
 use unicode_width::UnicodeWidthStr;
 
 use super::{clipped, matching, range_title, titled, visible};
-use crate::cli::api::Instance;
-use crate::cli::names::abbreviate;
+use crate::cli::client::requests::Instance;
+use crate::cli::display::names::abbreviate;
+use crate::cli::display::table::align;
 use crate::cli::output::escape;
 use crate::cli::service::groups::Group;
-use crate::cli::table::align;
 use crate::cli::top::model::Model;
 use crate::cli::top::style::Palette;
 
@@ -117,9 +117,12 @@ fn instances(name: &str, area: Rect, model: &Model, palette: Palette) -> List {
         text,
         styles: shown
             .iter()
-            .map(|instance| match instance.drained {
-                true => palette.status("left"),
-                false => palette.health(instance.severity()),
+            .map(|instance| {
+                if instance.drained {
+                    palette.status("left")
+                } else {
+                    palette.health(instance.severity())
+                }
             })
             .collect(),
         selected: selected - range.start,

@@ -12,8 +12,8 @@ use super::super::model::tests::{at, member, model, press, table, type_in};
 use super::super::services::Catalog;
 use super::*;
 use crate::api::tests::example;
-use crate::api::{Finding, FindingKind};
-use crate::cli::api::Instance;
+use crate::api::{Problem, ProblemKind};
+use crate::cli::client::requests::Instance;
 use crate::cli::service::groups::tests::instance;
 
 fn drawn(model: &Model, (width, height): (u16, u16), coloured: bool) -> Buffer {
@@ -350,7 +350,7 @@ fn a_service_without_a_healthy_instance_is_evident_in_every_view() {
     model.update(catalog(instances), at(60));
     let header = "3 services:  1 passing  1 degraded  1 down (db)";
     assert_eq!(lines(&model, (80, 24))[3], header);
-    let down = Finding::new(FindingKind::ServiceDown, "db is down", "\u{1b}", "look");
+    let down = Problem::new(ProblemKind::ServiceDown, "db is down", "\u{1b}", "look");
     model.update(Update::Problems(Some(vec![down])), at(60));
     assert!(lines(&model, (40, 6))[0].starts_with("db is down"));
     assert!(lines(&model, (80, 24))[2].starts_with("1 problem "));

@@ -60,7 +60,8 @@ async fn over_udp(
     let socket = UdpSocket::bind((any, 0)).await?;
     // A connected socket receives only from the recursor, and learns of a closed port.
     socket.connect(recursor).await?;
-    let (mut sends, mut buffer) = (interval(RESEND_INTERVAL), vec![0; DATAGRAM_BYTES]);
+    let mut sends = interval(RESEND_INTERVAL);
+    let mut buffer = vec![0; DATAGRAM_BYTES];
     socket.send(query).await?;
     sends.reset();
     loop {

@@ -12,9 +12,9 @@ use tokio::time::timeout;
 
 use super::exchange::{Failure, exchange};
 use crate::daemon::dns::upstream::{Query, Response};
-use crate::daemon::telemetry::Metrics;
-use crate::daemon::telemetry::counters::RecursorOutcome;
-use crate::daemon::throttle::Throttle;
+use crate::daemon::logging::throttle::Throttle;
+use crate::telemetry::Metrics;
+use crate::telemetry::counters::RecursorOutcome;
 
 /// The time for all attempts, which is below the 5 s timeout of stub resolvers.
 pub(super) const DEADLINE: Duration = Duration::from_millis(4500);

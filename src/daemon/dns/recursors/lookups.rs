@@ -14,7 +14,7 @@ use tokio::time::Instant;
 use super::exchange::TIMEOUT;
 use super::failover::Failover;
 use crate::daemon::dns::upstream::{Query, Response};
-use crate::daemon::mutex::locked;
+use crate::util::mutex::locked;
 
 /// Maximum clients that wait for one lookup, so that one silent name leaves room for others.
 const WAITERS_MAX: usize = 256;
@@ -60,9 +60,10 @@ impl Lookups {
 
     /// Starts or joins the lookup for `query`. Returns `None` at a limit.
     pub(super) fn join(&self, query: &Query) -> Option<Ticket> {
-        let (mut running, now) = (locked(&self.running), Instant::now());
+        let mut running = locked(&self.running);
+        let now = Instant::now();
         running.retain(|lookup| !lookup.ticket.has_expired(now));
-        if let Some(Lookup { ticket, .. }) = running.iter().find(|it| it.query == *query) {
+        if let Some(Lookup { ticket, .. }) = running.iter().find(|lookup| lookup.query == *query) {
             return (Arc::strong_count(&ticket.0) <= WAITERS_MAX).then(|| ticket.clone());
         }
         if running.len() >= self.capacity {
@@ -79,7 +80,8 @@ impl Lookups {
 
     fn start(&self, query: Query, started: Instant) -> Lookup {
         let (sender, receiver) = watch::channel(None);
-        let (failover, asked) = (Arc::clone(&self.failover), query.clone());
+        let failover = Arc::clone(&self.failover);
+        let asked = query.clone();
         let task = tokio::spawn(async move {
             let response = failover.ask(&asked).await.map(Arc::new);
             let mut expires = Instant::now();
@@ -113,6 +115,8 @@ impl Ticket {
 
     fn has_expired(&self, now: Instant) -> bool {
         let finished = self.0.borrow();
-        finished.as_ref().is_some_and(|it| it.expires <= now)
+        finished
+            .as_ref()
+            .is_some_and(|result| result.expires <= now)
     }
 }

@@ -152,7 +152,7 @@ fn an_alias_of_a_service_that_isolation_hides_fails() {
 
 #[test]
 fn an_address_that_is_only_text_is_left_out() {
-    let text = crate::daemon::catalog::address::PLACEHOLDER;
+    let text = crate::daemon::services::cluster_catalog::address::PLACEHOLDER;
     let mut snapshot =
         with_instances(&[("a", text), ("b", text), ("b", "db.example"), ("web", text)]);
     for kind in [Rtype::A, Rtype::SRV] {

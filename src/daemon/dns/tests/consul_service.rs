@@ -4,7 +4,7 @@ use super::aliases::with_instances;
 use super::serving::start_on;
 use super::*;
 use crate::daemon::dns::{Options, Sockets};
-use crate::daemon::listen::Endpoint;
+use crate::daemon::os::listen::Endpoint;
 
 /// Asks the agent n1, whose address is 10.0.0.1. `route` is the query's source and destination.
 fn ask_agent(

@@ -7,12 +7,12 @@ use tokio::io::AsyncWriteExt;
 use tokio::net::UdpSocket;
 
 use super::aliases::{answers, with_instances};
-use super::mock::{self, Mock, reply};
+use super::mock::{Mock, reply};
 use super::serving::{Server, loopback, receive, send, start_on};
-use super::*;
-use crate::daemon::dns::responder::{Responder, Step};
+use super::{mock, *};
+use crate::daemon::dns::server::responder::{Responder, Step};
 use crate::daemon::dns::{Options, Policy, Served, Sockets, relay_untrusted};
-use crate::daemon::telemetry::Metrics;
+use crate::telemetry::Metrics;
 
 /// The usual members, and a service for each kind of name that the mock knows.
 fn snapshot() -> Snapshot {

@@ -12,12 +12,12 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use super::{Response, large_cluster, question};
-use crate::daemon::catalog::View;
-use crate::daemon::catalog::tests::offering;
 use crate::daemon::dns::{Options, Policy, Served, Sockets, serve};
-use crate::daemon::listen::Endpoint;
-use crate::daemon::telemetry::Metrics;
+use crate::daemon::os::listen::Endpoint;
+use crate::daemon::services::cluster_catalog::View;
+use crate::daemon::services::cluster_catalog::tests::offering;
 use crate::node::Snapshot;
+use crate::telemetry::Metrics;
 
 /// A generous timeout for operations that should be immediate.
 pub(super) const SOON: Duration = Duration::from_secs(20);

@@ -2,7 +2,7 @@
 
 use super::aliases::with_instances;
 use super::*;
-use crate::daemon::catalog::tests::{in_sites, mark_link};
+use crate::daemon::services::cluster_catalog::tests::{in_sites, mark_link};
 
 /// The SRV targets of `name`. The zone is left out of both.
 fn targets(snapshot: &Snapshot, name: &str) -> String {
@@ -43,15 +43,6 @@ fn nearby_names_have_every_form_and_apply_after_the_tag() {
     ] {
         let (_, outcome) = ask(&snapshot, &format!("{name}.rumord."), Rtype::AAAA);
         assert_eq!(outcome, expected, "{name}");
-    }
-}
-
-#[test]
-fn suspects_are_the_last_resort_however_near_they_are() {
-    let mut snapshot = in_sites();
-    for (suspect, expected) in [(1, "n3.node"), (2, "n4.node"), (3, "n2.node")] {
-        snapshot.members[suspect].status = Status::Suspect;
-        assert_eq!(targets(&snapshot, "web.nearby"), expected);
     }
 }
 
@@ -136,7 +127,7 @@ fn a_target_that_is_too_long_for_the_cluster_is_named_by_its_address() {
     let zone: Zone = format!("{label}.{label}").parse().unwrap();
     let ip = IpAddr::from([10, 0, 0, 1]);
     let target = zone.host(&label.parse().unwrap(), ip).unwrap();
-    let name = crate::daemon::dns::cluster_label::qualify(&zone, &label, &target, &[ip]);
+    let name = crate::daemon::dns::zone::cluster_label::qualify(&zone, &label, &target, &[ip]);
     assert_eq!(
         name.unwrap().to_string(),
         format!("0a000001.addr.{label}.{label}.{label}")

@@ -6,7 +6,6 @@
 //! that disappeared while it was down about 5 s after it finds a peer, or after 35 s if it finds
 //! none.
 
-use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -15,47 +14,25 @@ use serde_json::json;
 use tokio::sync::watch;
 use tokio::time::sleep;
 
-use super::reported::{Event, Reported};
-use crate::daemon::handlers::{MemberCalls, Outbox, Subject, Target};
-use crate::daemon::json::full_name;
-use crate::member::Tags;
-use crate::node::{MemberView, Node, Readiness};
+use super::reported::{Event, Member, Reported};
+use crate::node::{Node, Readiness};
+use crate::store::outbox::{MemberCalls, Outbox, Subject, Target};
 
 /// Minimum time between comparisons, and between attempts to use the outbox.
 const INTERVAL: Duration = Duration::from_millis(100);
 /// The time that a restarted node's table takes to fill once the node has stopped looking for peers.
 const FILLING: Duration = Duration::from_secs(5);
 
-/// A member as a Serf handler sees it.
-#[derive(Clone, PartialEq, Serialize, Deserialize)]
-pub(super) struct Member {
-    pub(super) name: String,
-    pub(super) ip: IpAddr,
-    pub(super) tags: Tags,
-}
-
-impl Member {
-    /// Returns `None` until the member's metadata has arrived.
-    pub(super) fn of(view: &MemberView) -> Option<Self> {
-        let tags = view.metadata.as_ref()?.user_tags();
-        Some(Member {
-            name: full_name(view).unwrap_or(view.name.as_str()).into(),
-            ip: view.address?.ip(),
-            tags,
-        })
-    }
-}
-
 /// The body of one delivery: an event and the members that it applies to.
 #[derive(Serialize, Deserialize)]
 pub(super) struct Batch {
     pub(super) kind: String,
-    pub(super) members: Vec<Member>,
+    pub(crate) members: Vec<Member>,
 }
 
 /// Queues the member events of the `current` handlers. As in Serf, each starts with a join of all
 /// running members.
-pub(super) async fn watch(
+pub(crate) async fn watch(
     mut current: watch::Receiver<Vec<Target>>,
     node: Node,
     outbox: Arc<dyn Outbox>,
@@ -132,7 +109,7 @@ impl MemberCalls {
     fn add(&mut self, target: &Target, event: Event, members: &[Member]) {
         let kind = event.as_str();
         let selected = members.iter().filter(|Member { name, tags, .. }| {
-            let tags = Some(tags);
+            let tags = Some(tags as _);
             target.filter.takes(&Subject { kind, name, tags })
         });
         let batch = Batch {

@@ -5,10 +5,12 @@
 //! are invisible to Serf, such as a refuted suspicion.
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 
-use super::members::Member;
-use crate::member::{Generation, NameHash, NodeName, Status};
+use crate::json::full_name;
+use crate::member::{Generation, NameHash, NodeName, Status, Tags};
 use crate::node::MemberView;
+use serde::{Deserialize, Serialize};
 
 /// The events, in the order in which those of one comparison are delivered.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -141,6 +143,25 @@ fn compare(
     }
 }
 
+/// A member as a Serf handler sees it.
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
+pub(super) struct Member {
+    pub(crate) name: String,
+    pub(super) ip: IpAddr,
+    pub(super) tags: Tags,
+}
+
+impl Member {
+    /// Returns `None` until the member's metadata has arrived.
+    pub(super) fn of(view: &MemberView) -> Option<Self> {
+        let tags = view.metadata.as_ref()?.user_tags();
+        Some(Member {
+            name: full_name(view).unwrap_or(view.name.as_str()).into(),
+            ip: view.address?.ip(),
+            tags,
+        })
+    }
+}
 #[cfg(test)]
 mod tests {
     use super::*;

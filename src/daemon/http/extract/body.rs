@@ -11,7 +11,8 @@ use serde::de::DeserializeOwned;
 use utoipa::ToSchema;
 
 use crate::daemon::credentials::redact::redact;
-use crate::daemon::http::problem::Problem;
+use crate::daemon::http::error::ApiError;
+use crate::util::text;
 
 /// Largest request body, in bytes.
 pub(crate) const BODY_BYTES_MAX: usize = 64 * 1024;
@@ -31,9 +32,9 @@ pub(crate) struct EmptyBody {}
 pub(crate) struct JsonBody<T>(pub(crate) T);
 
 impl<S: Send + Sync, T: DeserializeOwned> FromRequest<S> for JsonBody<T> {
-    type Rejection = Problem;
+    type Rejection = ApiError;
 
-    async fn from_request(request: Request, state: &S) -> Result<Self, Problem> {
+    async fn from_request(request: Request, state: &S) -> Result<Self, ApiError> {
         let bytes = read(request, state, BODY_BYTES_MAX).await?;
         parse(bytes.as_deref().unwrap_or(b"{}")).map(JsonBody)
     }
@@ -43,13 +44,13 @@ impl<S: Send + Sync, T: DeserializeOwned> FromRequest<S> for JsonBody<T> {
 pub(crate) struct RequiredBody<T>(pub(crate) T);
 
 impl<S: Send + Sync, T: DeserializeOwned> FromRequest<S> for RequiredBody<T> {
-    type Rejection = Problem;
+    type Rejection = ApiError;
 
-    async fn from_request(request: Request, state: &S) -> Result<Self, Problem> {
+    async fn from_request(request: Request, state: &S) -> Result<Self, ApiError> {
         let bytes = read(request, state, METADATA_BODY_BYTES_MAX).await?;
         let Some(bytes) = bytes else {
             let detail = "the request body is empty; send a JSON object (see /openapi.json)";
-            return Err(Problem::new(StatusCode::BAD_REQUEST, detail));
+            return Err(ApiError::new(StatusCode::BAD_REQUEST, detail));
         };
         parse(&bytes).map(RequiredBody)
     }
@@ -60,7 +61,7 @@ async fn read<S: Send + Sync>(
     request: Request,
     state: &S,
     limit: usize,
-) -> Result<Option<Bytes>, Problem> {
+) -> Result<Option<Bytes>, ApiError> {
     let is_json = is_json(request.headers());
     let read = tokio::time::timeout(BODY_TIMEOUT, Bytes::from_request(request, state));
     let bytes = read
@@ -73,13 +74,13 @@ async fn read<S: Send + Sync>(
     if !is_json {
         let detail = "the request body must be JSON; add the header Content-Type: \
                       application/json (curl --json does this)";
-        return Err(Problem::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, detail));
+        return Err(ApiError::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, detail));
     }
     Ok(Some(bytes))
 }
 
 /// Buffers a body of at most `limit` bytes.
-pub(crate) async fn collect(body: Body, limit: usize) -> Result<Bytes, Problem> {
+pub(crate) async fn collect(body: Body, limit: usize) -> Result<Bytes, ApiError> {
     let mut request = Request::new(body);
     DefaultBodyLimit::max(limit).apply(&mut request);
     let read = tokio::time::timeout(BODY_TIMEOUT, Bytes::from_request(request, &()));
@@ -89,20 +90,19 @@ pub(crate) async fn collect(body: Body, limit: usize) -> Result<Bytes, Problem> 
 }
 
 /// Parses a JSON object.
-pub(crate) fn parse<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Problem> {
-    // Windows tools often write a byte order mark.
-    let bytes = bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes);
+pub(crate) fn parse<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, ApiError> {
+    let text = text::decode(bytes).map_err(|_| refuse("invalid encoding; send UTF-8"))?;
     // Serde would also accept an array of the fields in order.
-    if bytes.trim_ascii_start().first() != Some(&b'{') {
+    if !text.trim_ascii_start().starts_with('{') {
         return Err(refuse("expected a JSON object"));
     }
-    serde_json::from_slice(bytes).map_err(refuse)
+    serde_json::from_str(&text).map_err(refuse)
 }
 
-fn refuse(error: impl fmt::Display) -> Problem {
+fn refuse(error: impl fmt::Display) -> ApiError {
     let error = redact(&error.to_string());
     let detail = format!("invalid request body: {error}; see /openapi.json");
-    Problem::new(StatusCode::BAD_REQUEST, detail)
+    ApiError::new(StatusCode::BAD_REQUEST, detail)
 }
 
 fn is_json(headers: &HeaderMap) -> bool {
@@ -116,18 +116,18 @@ fn is_json(headers: &HeaderMap) -> bool {
     essence.trim().eq_ignore_ascii_case("application/json")
 }
 
-fn slow() -> Problem {
+fn slow() -> ApiError {
     let detail =
         format!("the request body did not arrive within {BODY_TIMEOUT:?}; retry the request");
-    Problem::new(StatusCode::REQUEST_TIMEOUT, detail)
+    ApiError::new(StatusCode::REQUEST_TIMEOUT, detail)
 }
 
-fn unread(status: StatusCode, limit: usize) -> Problem {
+fn unread(status: StatusCode, limit: usize) -> ApiError {
     let detail = match status {
         StatusCode::PAYLOAD_TOO_LARGE => {
-            format!("the request body exceeds the limit of {limit} bytes")
+            format!("the request body exceeds the limit of {limit} bytes; shorten it")
         }
         _ => "the request body is incomplete; retry the request".into(),
     };
-    Problem::new(status, detail)
+    ApiError::new(status, detail)
 }

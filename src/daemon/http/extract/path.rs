@@ -4,11 +4,11 @@ use axum::extract::Path;
 use axum::extract::rejection::PathRejection;
 use axum::http::StatusCode;
 
-use crate::daemon::http::problem::Problem;
+use crate::daemon::http::error::ApiError;
 
 /// The decoded path parameter.
-pub(crate) fn path_text(path: Result<Path<String>, PathRejection>) -> Result<String, Problem> {
-    let Path(name) = path.map_err(|error| Problem::new(error.status(), error.body_text()))?;
+pub(crate) fn path_text(path: Result<Path<String>, PathRejection>) -> Result<String, ApiError> {
+    let Path(name) = path.map_err(|error| ApiError::new(error.status(), error.body_text()))?;
     Ok(name)
 }
 
@@ -16,10 +16,10 @@ pub(crate) fn path_text(path: Result<Path<String>, PathRejection>) -> Result<Str
 pub(crate) fn path_id(
     path: Result<Path<String>, PathRejection>,
     list: &str,
-) -> Result<u64, Problem> {
+) -> Result<u64, ApiError> {
     let text = path_text(path)?;
     text.parse().map_err(|_| {
         let detail = format!("invalid id {text:?}: expected an integer; GET {list} lists the ids");
-        Problem::new(StatusCode::BAD_REQUEST, detail)
+        ApiError::new(StatusCode::BAD_REQUEST, detail)
     })
 }

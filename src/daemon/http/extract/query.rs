@@ -6,8 +6,8 @@ use axum::extract::{FromRequestParts, Query};
 use axum::http::Uri;
 use axum::http::request::Parts;
 
-use crate::daemon::http::problem::Problem;
-use crate::value;
+use crate::daemon::http::error::ApiError;
+use crate::util::value;
 
 /// Maximum length of a value.
 const VALUE_BYTES_MAX: usize = 1024;
@@ -16,40 +16,43 @@ const VALUE_BYTES_MAX: usize = 1024;
 pub(crate) struct Parameters(Vec<(String, String)>);
 
 impl<S: Sync> FromRequestParts<S> for Parameters {
-    type Rejection = Problem;
+    type Rejection = ApiError;
 
-    async fn from_request_parts(parts: &mut Parts, _state: &S) -> Result<Self, Problem> {
+    async fn from_request_parts(parts: &mut Parts, _state: &S) -> Result<Self, ApiError> {
         Parameters::of(&parts.uri)
     }
 }
 
 impl Parameters {
-    pub(crate) fn of(uri: &Uri) -> Result<Self, Problem> {
+    pub(crate) fn of(uri: &Uri) -> Result<Self, ApiError> {
         let Query(pairs) = Query::<Vec<(String, String)>>::try_from_uri(uri)
-            .map_err(|error| Problem::parameter("", &error.body_text()))?;
+            .map_err(|error| ApiError::parameter("", &error.body_text()))?;
         match pairs
             .iter()
             .find(|(_, value)| value.len() > VALUE_BYTES_MAX)
         {
-            Some((name, _)) => Err(Problem::parameter(name, "the value exceeds 1024 bytes")),
+            Some((name, _)) => Err(ApiError::parameter(
+                name,
+                "the value exceeds 1024 bytes; shorten it",
+            )),
             None => Ok(Parameters(pairs)),
         }
     }
 
     /// Refuses parameters that the route does not know: a misspelt filter must not match all.
-    pub(crate) fn allow(&self, known: &[&str]) -> Result<(), Problem> {
+    pub(crate) fn allow(&self, known: &[&str]) -> Result<(), ApiError> {
         match self
             .0
             .iter()
             .find(|(name, _)| !known.contains(&name.as_str()))
         {
-            Some((name, _)) if known.is_empty() => Err(Problem::parameter(
+            Some((name, _)) if known.is_empty() => Err(ApiError::parameter(
                 name,
                 "this route has no query parameters",
             )),
             Some((name, _)) => {
                 let remedy = format!("unknown parameter; expected one of {}", known.join(", "));
-                Err(Problem::parameter(name, &remedy))
+                Err(ApiError::parameter(name, &remedy))
             }
             None => Ok(()),
         }
@@ -64,32 +67,32 @@ impl Parameters {
     }
 
     /// The value given under `name`, which may be given once.
-    pub(crate) fn one(&self, name: &'static str) -> Result<Option<&str>, Problem> {
+    pub(crate) fn one(&self, name: &'static str) -> Result<Option<&str>, ApiError> {
         let mut values = self.all(name);
         let first = values.next();
         match values.next() {
-            Some(_) => Err(Problem::parameter(name, "may be given only once")),
+            Some(_) => Err(ApiError::parameter(name, "may be given only once")),
             None => Ok(first),
         }
     }
 
     /// A boolean parameter. It is false if absent, and true if given without a value.
-    pub(crate) fn flag(&self, name: &'static str) -> Result<bool, Problem> {
+    pub(crate) fn flag(&self, name: &'static str) -> Result<bool, ApiError> {
         parse_flag(name, self.one(name)?)
     }
 
     /// The unsigned integer under `name`.
-    pub(crate) fn integer(&self, name: &'static str) -> Result<Option<u64>, Problem> {
-        let refuse = |_| Problem::parameter(name, "expected an integer from 0 to 2^64 - 1");
+    pub(crate) fn integer(&self, name: &'static str) -> Result<Option<u64>, ApiError> {
+        let refuse = |_| ApiError::parameter(name, "expected an integer from 0 to 2^64 - 1");
         self.one(name)?
             .map(|text| text.parse().map_err(refuse))
             .transpose()
     }
 
     /// The duration under `name`.
-    pub(crate) fn duration(&self, name: &'static str) -> Result<Option<Duration>, Problem> {
+    pub(crate) fn duration(&self, name: &'static str) -> Result<Option<Duration>, ApiError> {
         let refuse = |_| {
-            Problem::parameter(
+            ApiError::parameter(
                 name,
                 "expected a duration with a unit, such as 500ms, 30s or 5m",
             )
@@ -109,10 +112,10 @@ pub(crate) fn split_tag(tag: &str) -> (&str, Option<&str>) {
 }
 
 /// Parses the value of the boolean parameter `name`.
-pub(crate) fn parse_flag(name: &str, value: Option<&str>) -> Result<bool, Problem> {
+pub(crate) fn parse_flag(name: &str, value: Option<&str>) -> Result<bool, ApiError> {
     match value {
         Some("" | "1" | "t" | "T" | "true" | "TRUE" | "True") => Ok(true),
         None | Some("0" | "f" | "F" | "false" | "FALSE" | "False") => Ok(false),
-        Some(_) => Err(Problem::parameter(name, "expected true or false")),
+        Some(_) => Err(ApiError::parameter(name, "expected true or false")),
     }
 }

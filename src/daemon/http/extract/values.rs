@@ -41,16 +41,12 @@ pub(crate) fn port<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u16, D:
 
 /// Reads a string or a list of strings, and splits each at commas.
 pub(crate) fn list<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<String>, D::Error> {
-    #[derive(Deserialize)]
-    #[serde(untagged, expecting = "expected a string or a list of strings")]
-    enum OneOrMany {
-        One(String),
-        Many(Vec<String>),
-    }
-    let strings = match OneOrMany::deserialize(deserializer)? {
-        OneOrMany::One(string) => vec![string],
-        OneOrMany::Many(strings) => strings,
-    };
+    // An untagged enum would first copy a value of any other type, at many times its size.
+    let value = <&RawValue>::deserialize(deserializer)?;
+    let strings = String::deserialize(value)
+        .map(|string| vec![string])
+        .or_else(|_| Vec::deserialize(value))
+        .map_err(|_| D::Error::custom("expected a string or a list of strings"))?;
     let items = strings.iter().flat_map(|string| string.split(','));
     Ok(items.map(|item| item.trim().to_owned()).collect())
 }

@@ -12,10 +12,10 @@ use zeroize::Zeroizing;
 use super::idempotency::Principal;
 use crate::daemon::credentials::Credentials;
 use crate::daemon::credentials::scope::Scopes;
-use crate::daemon::http::anonymous::{Restriction, Unlisted};
-use crate::daemon::http::problem::Problem;
+use crate::daemon::http::access::anonymous::{Restriction, Unlisted};
+use crate::daemon::http::error::ApiError;
 use crate::daemon::http::server::slots::ConnectionState;
-use crate::daemon::telemetry::counters::Refusal;
+use crate::telemetry::counters::Refusal;
 
 /// Challenges for a missing and an invalid token (RFC 6750).
 const CHALLENGE: &str = "Bearer realm=\"rumord\"";
@@ -23,7 +23,7 @@ const WRONG_CHALLENGE: &str = "Bearer realm=\"rumord\", error=\"invalid_token\""
 const CONSUL_TOKEN: &str = "x-consul-token";
 
 /// The reason to count and the response to send.
-pub(super) type Denial = (Refusal, Problem);
+pub(super) type Denial = (Refusal, ApiError);
 
 /// The token and the certificate's principal that came with a request.
 pub(super) struct Proof {
@@ -90,8 +90,8 @@ impl Proof {
 
     fn anonymous_scopes(&self, credentials: &Credentials) -> Result<Scopes, Denial> {
         let forbidden = |refusal, reason: &Unlisted| {
-            let problem = Problem::new(StatusCode::FORBIDDEN, reason.to_string());
-            Err((refusal, problem))
+            let error = ApiError::new(StatusCode::FORBIDDEN, reason.to_string());
+            Err((refusal, error))
         };
         match &self.network {
             Some(Ok(scopes)) => Ok(scopes.clone()),
@@ -150,22 +150,22 @@ fn no_credential(credentials: &Credentials, restriction: Restriction) -> Denial 
     };
     (
         Refusal::NoToken,
-        Problem::new(StatusCode::FORBIDDEN, detail),
+        ApiError::new(StatusCode::FORBIDDEN, detail),
     )
 }
 
 fn no_token() -> Denial {
     let detail = "this request needs a token; send Authorization: Bearer TOKEN, or run rumord \
                   with --token-file FILE";
-    let problem = Problem::new(StatusCode::UNAUTHORIZED, detail);
-    (Refusal::NoToken, problem.with_challenge(CHALLENGE))
+    let error = ApiError::new(StatusCode::UNAUTHORIZED, detail);
+    (Refusal::NoToken, error.with_challenge(CHALLENGE))
 }
 
 fn wrong_token() -> Denial {
     let detail = "invalid token; send Authorization: Bearer TOKEN with a token from the agent's \
                   --http-token-file (reloaded on SIGHUP)";
-    let problem = Problem::new(StatusCode::UNAUTHORIZED, detail);
-    (Refusal::WrongToken, problem.with_challenge(WRONG_CHALLENGE))
+    let error = ApiError::new(StatusCode::UNAUTHORIZED, detail);
+    (Refusal::WrongToken, error.with_challenge(WRONG_CHALLENGE))
 }
 
 fn no_certificate() -> Denial {
@@ -173,7 +173,7 @@ fn no_certificate() -> Denial {
                   --tls-client-ca; run rumord with --client-cert FILE --client-key FILE";
     (
         Refusal::NoCertificate,
-        Problem::new(StatusCode::FORBIDDEN, detail),
+        ApiError::new(StatusCode::FORBIDDEN, detail),
     )
 }
 

@@ -13,14 +13,14 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 
 use super::auth::Denial;
-use crate::daemon::checks::MARKER_HEADER;
+use crate::daemon::http::access::anonymous::Restriction;
 use crate::daemon::http::access::{Hosts, Peer, is_loopback, names_only};
 use crate::daemon::http::agent::Agent;
-use crate::daemon::http::anonymous::Restriction;
-use crate::daemon::http::problem::Problem;
+use crate::daemon::http::error::ApiError;
 use crate::daemon::http::state::Writes;
+use crate::daemon::services::checks::MARKER_HEADER;
 use crate::daemon::settings::HttpWrites;
-use crate::daemon::telemetry::counters::Refusal;
+use crate::telemetry::counters::Refusal;
 
 /// Checks `Host`, and recognises health checks.
 pub(crate) async fn admit(
@@ -33,11 +33,11 @@ pub(crate) async fn admit(
     if request.headers().contains_key(MARKER_HEADER) {
         peer.is_check.store(true, Ordering::Relaxed);
     }
-    if let Err(problem) = check_host(peer.hosts, &request)
+    if let Err(error) = check_host(peer.hosts, &request)
         && !app.access.is_for_listed_host(&request)
     {
         app.metrics.counter(Refusal::Host).increment(1);
-        return problem.into_response();
+        return error.into_response();
     }
     next.run(request).await
 }
@@ -51,20 +51,20 @@ pub(crate) async fn admit_write(
 ) -> Response {
     match check_write(&app, restriction, &peer, request.headers()) {
         Ok(()) => next.run(request).await,
-        Err((refusal, problem)) => {
+        Err((refusal, error)) => {
             app.metrics.counter(refusal).increment(1);
-            problem.into_response()
+            error.into_response()
         }
     }
 }
 
-pub(crate) fn check_host(hosts: Hosts, request: &Request) -> Result<(), Problem> {
+pub(crate) fn check_host(hosts: Hosts, request: &Request) -> Result<(), ApiError> {
     if hosts == Hosts::Any || names_only(request, is_loopback_name) {
         return Ok(());
     }
     let detail = "the Host header must be localhost, 127.0.0.1 or [::1] because this agent \
                   listens on loopback; add other names to its http_hosts";
-    Err(Problem::new(StatusCode::FORBIDDEN, detail))
+    Err(ApiError::new(StatusCode::FORBIDDEN, detail))
 }
 
 fn check_write(
@@ -73,7 +73,7 @@ fn check_write(
     peer: &Peer,
     headers: &HeaderMap,
 ) -> Result<(), Denial> {
-    let forbidden = |detail: &str| Problem::new(StatusCode::FORBIDDEN, detail);
+    let forbidden = |detail: &str| ApiError::new(StatusCode::FORBIDDEN, detail);
     let is_disabled = match restriction {
         // Such a write always needs a credential, so it is safe on an address that is otherwise read-only.
         Some(_) => app.access.writes == HttpWrites::Off,

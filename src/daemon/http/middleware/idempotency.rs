@@ -12,14 +12,14 @@ use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 
-use crate::daemon::digest::fingerprint;
 use crate::daemon::http::agent::Agent;
+use crate::daemon::http::budgets::held::Charge;
+use crate::daemon::http::error::ApiError;
 use crate::daemon::http::extract::body::collect;
-use crate::daemon::http::held::Charge;
-use crate::daemon::http::problem::Problem;
 use crate::daemon::http::state::App;
-use crate::daemon::store::{Answer, Keyed, Outcome, Token};
-use crate::daemon::telemetry::counters::KeyOutcome;
+use crate::store::digest::fingerprint;
+use crate::store::{Answer, Keyed, Outcome, Token};
+use crate::telemetry::counters::KeyOutcome;
 
 /// The request header, and the response header that marks a replay.
 const KEY: &str = "idempotency-key";
@@ -69,9 +69,9 @@ pub(crate) async fn once(
     let key = match key_of(request.headers()) {
         Ok(Some(key)) => key,
         Ok(None) => return next.run(request).await,
-        Err(problem) => {
+        Err(error) => {
             rule.app.metrics.counter(KeyOutcome::Malformed).increment(1);
-            return problem.into_response();
+            return error.into_response();
         }
     };
 
@@ -80,7 +80,7 @@ pub(crate) async fn once(
     let body = std::mem::take(request.body_mut());
     let bytes = match collect(body, rule.body_max).await {
         Ok(bytes) => bytes,
-        Err(problem) => return problem.into_response(),
+        Err(error) => return error.into_response(),
     };
     let keyed = Keyed {
         scope,
@@ -128,7 +128,7 @@ async fn work(app: App, keyed: Keyed, token: Token, response: Response) -> Respo
     let Ok(bytes) = to_bytes(body, RESPONSE_BYTES_MAX).await else {
         let detail = "the request was executed, but its response is too large for a request with \
                       an idempotency key; omit the key";
-        let answer = Answer::problem(410, "Gone", detail);
+        let answer = Answer::error(410, "Gone", detail);
         app.store.complete(keyed, token, answer.clone()).await;
         return to_response(answer, Attempt::First);
     };
@@ -168,7 +168,7 @@ fn answer(status: StatusCode, headers: &HeaderMap, body: &Bytes) -> Answer {
              store; read the resource to see the result",
             status.as_u16()
         );
-        return Answer::problem(410, "Gone", &detail);
+        return Answer::error(410, "Gone", &detail);
     }
     let pair = |name: &HeaderName| {
         let value = headers.get(name)?.to_str().ok()?;
@@ -183,7 +183,7 @@ fn answer(status: StatusCode, headers: &HeaderMap, body: &Bytes) -> Answer {
 
 /// Converts the store's outcome to a response.
 pub(crate) fn respond(app: &App, outcome: Outcome) -> Response {
-    let problem = match outcome {
+    let error = match outcome {
         Outcome::Done(answer) => return to_response(answer, Attempt::First),
         Outcome::Replayed(answer) => {
             app.metrics.counter(KeyOutcome::Replayed).increment(1);
@@ -193,31 +193,31 @@ pub(crate) fn respond(app: &App, outcome: Outcome) -> Response {
             app.metrics.counter(KeyOutcome::OtherRequest).increment(1);
             let detail = "this idempotency key was used for another request with a different \
                           method, path or body; use a new key";
-            Problem::new(StatusCode::UNPROCESSABLE_ENTITY, detail)
+            ApiError::new(StatusCode::UNPROCESSABLE_ENTITY, detail)
         }
         Outcome::Running => {
             app.metrics.counter(KeyOutcome::Running).increment(1);
             let detail = "the first request with this idempotency key is still in progress; \
                           retry it";
-            Problem::new(StatusCode::CONFLICT, detail).with_retry_after(RUNNING_RETRY_SECONDS)
+            ApiError::new(StatusCode::CONFLICT, detail).with_retry_after(RUNNING_RETRY_SECONDS)
         }
         Outcome::Full => {
             app.metrics.counter(KeyOutcome::Full).increment(1);
             let detail = "the idempotency key store is full; retry later or omit the key";
-            let problem = Problem::new(StatusCode::TOO_MANY_REQUESTS, detail);
-            problem.with_retry_after(FULL_RETRY_SECONDS)
+            let error = ApiError::new(StatusCode::TOO_MANY_REQUESTS, detail);
+            error.with_retry_after(FULL_RETRY_SECONDS)
         }
         Outcome::Failed(reason) => {
             let detail = format!(
                 "cannot write to the store ({reason}); the request was not applied, unless the agent \
                  stops before its disk recovers, so retry with the same idempotency key"
             );
-            Problem::new(StatusCode::SERVICE_UNAVAILABLE, detail)
+            ApiError::new(StatusCode::SERVICE_UNAVAILABLE, detail)
         }
         // Only `lease` receives this outcome, and handles it.
         Outcome::Begun(_) => interrupted(),
     };
-    problem.into_response()
+    error.into_response()
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -247,13 +247,13 @@ fn to_response(answer: Answer, attempt: Attempt) -> Response {
     response
 }
 
-fn interrupted() -> Problem {
+fn interrupted() -> ApiError {
     let detail = "the request was interrupted and may have been applied; see the agent's log";
-    Problem::new(StatusCode::INTERNAL_SERVER_ERROR, detail)
+    ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, detail)
 }
 
 /// Reads the key, quoted or not. Identical duplicates, which proxies may add, are accepted.
-pub(crate) fn key_of(headers: &HeaderMap) -> Result<Option<String>, Problem> {
+pub(crate) fn key_of(headers: &HeaderMap) -> Result<Option<String>, ApiError> {
     let mut found: Option<String> = None;
     for value in headers.get_all(KEY) {
         let text = value
@@ -272,7 +272,7 @@ pub(crate) fn key_of(headers: &HeaderMap) -> Result<Option<String>, Problem> {
 }
 
 /// Parses one header line, in which a proxy may have joined several values.
-fn parse(line: &str) -> Result<Vec<String>, Problem> {
+fn parse(line: &str) -> Result<Vec<String>, ApiError> {
     let mut keys = Vec::new();
     let mut rest = line.trim();
     loop {
@@ -295,7 +295,7 @@ fn parse(line: &str) -> Result<Vec<String>, Problem> {
 }
 
 /// Parses a quoted string (RFC 8941), and returns it with the remaining text.
-fn unquote(quoted: &str) -> Result<(String, &str), Problem> {
+fn unquote(quoted: &str) -> Result<(String, &str), ApiError> {
     let mut key = String::new();
     let mut characters = quoted.char_indices();
     while let Some((at, character)) = characters.next() {
@@ -311,7 +311,7 @@ fn unquote(quoted: &str) -> Result<(String, &str), Problem> {
     Err(invalid_key("has no closing quote"))
 }
 
-fn check(key: String) -> Result<String, Problem> {
+fn check(key: String) -> Result<String, ApiError> {
     if key.is_empty() {
         return Err(invalid_key("is empty"));
     }
@@ -324,12 +324,12 @@ fn check(key: String) -> Result<String, Problem> {
     Ok(key)
 }
 
-fn invalid_key(what: &str) -> Problem {
+fn invalid_key(what: &str) -> ApiError {
     let detail = format!(
         "Idempotency-Key {what}; expected 1-255 visible ASCII characters, optionally in double \
          quotes"
     );
-    Problem::new(StatusCode::BAD_REQUEST, detail)
+    ApiError::new(StatusCode::BAD_REQUEST, detail)
 }
 
 #[cfg(test)]

@@ -18,15 +18,15 @@ use super::auth::{Denial, Proof};
 use super::idempotency::Principal;
 use crate::daemon::credentials::AdminToken;
 use crate::daemon::credentials::scope::{MissingScope, Scope, Scopes};
-use crate::daemon::history::Audit;
+use crate::daemon::diagnostics::history::Audit;
 use crate::daemon::http::access::Peer;
+use crate::daemon::http::access::anonymous::Restriction;
 use crate::daemon::http::agent::{Agent, AgentParts};
-use crate::daemon::http::anonymous::Restriction;
 use crate::daemon::http::caller::Revocation;
-use crate::daemon::http::problem::Problem;
+use crate::daemon::http::error::ApiError;
 use crate::daemon::settings::HttpReads;
-use crate::daemon::telemetry::counters::Refusal;
 use crate::member::ServiceSet;
+use crate::telemetry::counters::Refusal;
 
 const CHALLENGE: &str = "Bearer realm=\"rumord\", error=\"insufficient_scope\"";
 
@@ -68,16 +68,16 @@ impl Claim {
             Some(name) => scopes.require_for(scope, name),
             None => scopes.require(scope),
         };
-        verdict.map_err(|missing| (Refusal::Scope, Problem::from(missing)))?;
+        verdict.map_err(|missing| (Refusal::Scope, ApiError::from(missing)))?;
         Ok((principal, scopes))
     }
 
     /// Completes when the claim no longer holds.
-    async fn revoked(self: Arc<Self>) -> Problem {
+    async fn revoked(self: Arc<Self>) -> ApiError {
         loop {
             let reloaded = self.required.app.credentials.reloaded.notified();
-            if let Err((_, problem)) = self.check() {
-                return problem;
+            if let Err((_, error)) = self.check() {
+                return error;
             }
             reloaded.await;
         }
@@ -86,10 +86,12 @@ impl Claim {
     async fn run(self, mut request: Request, next: Next) -> Result<Response, Denial> {
         let (principal, scopes) = self.check()?;
         if !self.required.is_read {
-            let (method, path) = (request.method().as_str(), request.uri().path());
+            let method = request.method().as_str();
+            let path = request.uri().path();
             tracing::debug!(client = principal.0, method, path, "write over HTTP");
         }
-        let (app, claim) = (self.required.app.clone(), Arc::new(self));
+        let app = self.required.app.clone();
+        let claim = Arc::new(self);
         let revocation = Revocation(Arc::new(move || Box::pin(Arc::clone(&claim).revoked())));
         request.extensions_mut().insert(principal);
         request.extensions_mut().insert(scopes);
@@ -118,9 +120,10 @@ pub(crate) async fn authorize(
 
     let metrics = required.app.metrics.clone();
     let name = path.map(|Path(name)| name).unwrap_or_default();
-    let network = match required.is_read {
-        true => None,
-        false => required.app.access.anonymous.scopes_of(&peer, &request),
+    let network = if required.is_read {
+        None
+    } else {
+        required.app.access.anonymous.scopes_of(&peer, &request)
     };
     let claim = Claim {
         proof: Proof::take(&mut request, required.token_in_query, network),
@@ -128,9 +131,9 @@ pub(crate) async fn authorize(
         required,
     };
     let result = claim.run(request, next).await;
-    result.unwrap_or_else(|(refusal, problem)| {
+    result.unwrap_or_else(|(refusal, error)| {
         metrics.counter(refusal).increment(1);
-        problem.into_response()
+        error.into_response()
     })
 }
 
@@ -158,17 +161,17 @@ impl FromRequestParts<Agent> for Scoped {
 pub(crate) struct LocalChecks(pub(crate) Arc<ServiceSet>);
 
 impl FromRequestParts<Agent> for LocalChecks {
-    type Rejection = Problem;
+    type Rejection = ApiError;
 
-    async fn from_request_parts(parts: &mut Parts, app: &Agent) -> Result<Self, Problem> {
+    async fn from_request_parts(parts: &mut Parts, app: &Agent) -> Result<Self, ApiError> {
         let peer = parts.extensions.get::<Arc<Peer>>();
         let is_local = peer.is_some_and(|peer| peer.is_local());
-        Ok(LocalChecks(
-            match is_local || app.access.reads != HttpReads::Auto {
-                true => app.registry.local().await?,
-                false => app.registry.gossiped().await?,
-            },
-        ))
+        let services = if is_local || app.access.reads != HttpReads::Auto {
+            app.registry.local().await?
+        } else {
+            app.registry.gossiped().await?
+        };
+        Ok(LocalChecks(services))
     }
 }
 
@@ -176,7 +179,10 @@ impl FromRequestParts<Agent> for Audit {
     type Rejection = Infallible;
 
     async fn from_request_parts(parts: &mut Parts, app: &Agent) -> Result<Self, Infallible> {
-        let principal = parts.extensions.get::<Principal>().map(|it| it.0.clone());
+        let principal = parts
+            .extensions
+            .get::<Principal>()
+            .map(|principal| principal.0.clone());
         Ok(Audit {
             history: app.history.clone(),
             client: principal.filter(|name| !name.is_empty()),
@@ -184,8 +190,8 @@ impl FromRequestParts<Agent> for Audit {
     }
 }
 
-impl From<MissingScope> for Problem {
+impl From<MissingScope> for ApiError {
     fn from(missing: MissingScope) -> Self {
-        Problem::new(StatusCode::FORBIDDEN, missing.to_string()).with_challenge(CHALLENGE)
+        ApiError::new(StatusCode::FORBIDDEN, missing.to_string()).with_challenge(CHALLENGE)
     }
 }

@@ -38,7 +38,6 @@ pub(crate) const RETRY_AFTER: Header = Header {
     schema: || json!({"type": "integer"}),
 };
 
-#[cfg(feature = "daemon")]
 pub(crate) const CONSUL_INDEX: Header = Header {
     name: "X-Consul-Index",
     description: "The time of the result's last change, or more if the request's index is higher. \
@@ -46,28 +45,24 @@ pub(crate) const CONSUL_INDEX: Header = Header {
     schema: || json!({"type": "integer", "minimum": 1}),
 };
 
-#[cfg(feature = "daemon")]
 pub(crate) const LOCATION: Header = Header {
     name: "Location",
     description: "The path of the created resource.",
     schema: || json!({"type": "string"}),
 };
 
-#[cfg(feature = "daemon")]
 pub(crate) const REPLAYED: Header = Header {
     name: "Idempotency-Replayed",
     description: "Present if this is a stored response to an earlier request with the same key.",
     schema: || json!({"const": "true"}),
 };
 
-#[cfg(feature = "daemon")]
 pub(crate) const CHALLENGE: Header = Header {
     name: "WWW-Authenticate",
     description: "A Bearer challenge (RFC 6750).",
     schema: || json!({"type": "string"}),
 };
 
-#[cfg(feature = "daemon")]
 pub(crate) const RESOURCE_ETAG: Header = Header {
     name: "ETag",
     description: "Changes only with this resource, and not with its health. Use it in If-Match.",

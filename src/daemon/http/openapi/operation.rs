@@ -8,9 +8,9 @@ use utoipa::ToSchema;
 use super::components::Components;
 use super::headers::{Header, RETRY_AFTER};
 use crate::api;
-use crate::daemon::http::problem;
-#[cfg(feature = "daemon")]
-use crate::daemon::{credentials::scope::Scope, http::openapi::headers};
+use crate::daemon::credentials::scope::Scope;
+use crate::daemon::http::error;
+use crate::daemon::http::openapi::headers;
 
 const JSON: &str = "application/json";
 
@@ -33,7 +33,7 @@ impl Operation {
             fields: json!({"operationId": id, "summary": summary}),
             parameters: Vec::new(),
             responses: BTreeMap::new(),
-            problem: components.add::<api::Problem<'_>>(),
+            problem: components.add::<api::ErrorDocument<'_>>(),
             components,
         };
         operation
@@ -111,7 +111,7 @@ impl Operation {
     pub(crate) fn error(self, status: u16, text: &str) -> Self {
         let schema = self.problem.clone();
         self.response(status, text)
-            .content(status, problem::KIND, schema)
+            .content(status, error::KIND, schema)
     }
 
     /// Adds a header to the responses with these statuses.
@@ -154,7 +154,6 @@ fn array(items: Value) -> Value {
     json!({"type": "array", "items": items})
 }
 
-#[cfg(feature = "daemon")]
 impl Operation {
     /// Adds a required JSON request body.
     pub(crate) fn body<T: ToSchema>(self) -> Self {

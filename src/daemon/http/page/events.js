@@ -3,7 +3,6 @@
 import { el } from "./dom.js";
 import { clock, counted, phi, seconds, shortened, visible } from "./format.js";
 import { memberLink } from "./list.js";
-import { brief, drainNote } from "./reasons.js";
 import { link } from "./route.js";
 
 /** Maximum events kept in memory. */
@@ -75,8 +74,8 @@ function repeatsHealth({ from, to, keys }) {
 }
 
 /** The new state in a `service-health` event. */
-function stateAfter({ health, reason, instance }) {
-  return drainNote(reason ?? "", instance) === undefined ? health : "drained";
+function stateAfter({ health, drain_note: note }) {
+  return note === undefined ? health : "drained";
 }
 
 /** The list item for an entry of the log. */
@@ -155,7 +154,7 @@ export function said(event) {
 /** Summarises an event's evidence. */
 export function why(event) {
   if (event.kind === "service-health") {
-    return visible(brief(event.reason ?? "", event.instance));
+    return visible(event.drain_note ?? event.reason ?? "");
   }
   if (event.keys && isRoutine(event)) {
     const change = (key) => event.instances?.find(({ id }) => key === `instance:${id}`)?.change;

@@ -4,7 +4,6 @@ import { endpoint, stateOf } from "./catalog.js";
 import { el } from "./dom.js";
 import { counted, linkFault, visible } from "./format.js";
 import { badge, chips, memberLink } from "./list.js";
-import { brief } from "./reasons.js";
 
 /** The member status whose colour and shape each state borrows. */
 export const LOOKS = {
@@ -21,7 +20,7 @@ export function instanceRow(instance, site, isOpen, toggle) {
   const { service, id, member, health, reason, tags, routable, checks } = instance;
   const traffic = routable && !instance.avoided ? "receives traffic" : "no traffic";
   const fault = instance.link_fault && `the member's link ${linkFault(instance.link_fault)}`;
-  const cause = visible(brief(reason, id)) || fault;
+  const cause = visible(instance.drain_note ?? reason) || fault;
   // The reason of a last resort says that it is offered.
   const effect = instance.last_resort ? "" : ` (${traffic})`;
   // A click on the row opens it too, unless it follows a link or selects text.

@@ -4,8 +4,8 @@ use std::io::{self, Write};
 
 use serde::Serialize;
 
-use crate::daemon::http::problem::Problem;
-use crate::daemon::http::work::Meter;
+use crate::daemon::http::budgets::work::Meter;
+use crate::daemon::http::error::ApiError;
 use crate::member::keyed_hash;
 
 /// The size of every chunk but the last. Small blocks keep the heap from fragmenting.
@@ -29,8 +29,8 @@ impl<'a> Output<'a> {
     pub(super) fn fill<T>(
         meter: &'a Meter,
         sink: &'a mut dyn FnMut(Vec<u8>) -> bool,
-        render: impl Fn(&mut Output<'_>) -> Result<T, Problem>,
-    ) -> Result<(T, Option<u64>), Problem> {
+        render: impl Fn(&mut Output<'_>) -> Result<T, ApiError>,
+    ) -> Result<(T, Option<u64>), ApiError> {
         let mut output = Output {
             meter,
             chunk: Vec::new(),
@@ -52,7 +52,6 @@ impl<'a> Output<'a> {
     }
 
     /// Makes a change of `value` count as a change of the output.
-    #[cfg(feature = "daemon")]
     pub(crate) fn depend_on(&mut self, value: impl std::hash::Hash) {
         use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
         let hasher = BuildHasherDefault::<DefaultHasher>::new();
@@ -60,13 +59,13 @@ impl<'a> Output<'a> {
     }
 
     /// Writes `value` as JSON.
-    pub(crate) fn json(&mut self, value: &impl Serialize) -> Result<(), Problem> {
+    pub(crate) fn json(&mut self, value: &impl Serialize) -> Result<(), ApiError> {
         let result = serde_json::to_writer(&mut *self, value);
         self.outcome(result)
     }
 
     /// Writes `text` as it is.
-    pub(crate) fn text(&mut self, text: &str) -> Result<(), Problem> {
+    pub(crate) fn text(&mut self, text: &str) -> Result<(), ApiError> {
         let result = self.write_all(text.as_bytes());
         self.outcome(result.map_err(serde_json::Error::io))
     }
@@ -74,8 +73,8 @@ impl<'a> Output<'a> {
     /// Writes a JSON array without collecting its items.
     pub(crate) fn list<T: Serialize>(
         &mut self,
-        items: impl IntoIterator<Item = Result<T, Problem>>,
-    ) -> Result<(), Problem> {
+        items: impl IntoIterator<Item = Result<T, ApiError>>,
+    ) -> Result<(), ApiError> {
         self.text("[")?;
         for (position, item) in items.into_iter().enumerate() {
             if self.is_closed {
@@ -91,7 +90,7 @@ impl<'a> Output<'a> {
 
     /// A sink that has had enough is no failure.
     #[inline]
-    fn outcome(&self, result: serde_json::Result<()>) -> Result<(), Problem> {
+    fn outcome(&self, result: serde_json::Result<()>) -> Result<(), ApiError> {
         match result {
             Err(error) if !self.is_closed => {
                 self.meter.spend(0)?;

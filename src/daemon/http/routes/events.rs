@@ -1,9 +1,8 @@
 //! `GET /v1/events` and `GET /v1/events/{id}`: the log, a page at a time or as a live stream.
 
 pub(crate) mod filter;
-#[cfg(feature = "daemon")]
 pub(crate) mod publish;
-pub(crate) mod stream;
+pub(super) mod stream;
 
 use std::time::Duration;
 
@@ -18,18 +17,18 @@ use self::filter::{EventFilter, HeldPage};
 use self::stream::reason;
 use crate::api;
 use crate::daemon::http::budgets::Limit;
+use crate::daemon::http::budgets::work::Lane;
 use crate::daemon::http::caller::Caller;
+use crate::daemon::http::error::ApiError;
 use crate::daemon::http::extract::path::path_id;
 use crate::daemon::http::extract::query::Parameters;
 use crate::daemon::http::openapi::{Operation, integer, string};
-use crate::daemon::http::problem::Problem;
 use crate::daemon::http::render::SMALL_BYTES;
 use crate::daemon::http::state::App;
-use crate::daemon::http::work::Lane;
-use crate::daemon::store::Unreadable;
 use crate::member::{EventRange, EventRef, NodeName};
 use crate::node::{LogEntry, Logged, Lookup, Page};
 use crate::protocol::DeliveryState;
+use crate::store::Unreadable;
 
 /// Default and maximum page size.
 const LIMIT_DEFAULT: u64 = 100;
@@ -63,7 +62,7 @@ pub(crate) async fn list(
     Extension(streams): Extension<Limit>,
     query: Parameters,
     headers: HeaderMap,
-) -> Result<Response, Problem> {
+) -> Result<Response, ApiError> {
     query.allow(&["after", "limit", "wait", "kind", "name"])?;
     let filter = EventFilter::from_query(&query)?;
     let after = query.integer("after")?;
@@ -148,7 +147,7 @@ pub(crate) async fn one(
     State(app): State<App>,
     path: Result<Path<String>, PathRejection>,
     query: Parameters,
-) -> Result<Response, Problem> {
+) -> Result<Response, ApiError> {
     query.allow(&[])?;
     let id = path_id(path, "/v1/events")?;
     let log = app.node.events();
@@ -158,7 +157,7 @@ pub(crate) async fn one(
         Lookup::Unknown => {
             let head = log.head();
             let detail = format!("no event {id} yet: the latest id is {head}");
-            Err(Problem::new(StatusCode::NOT_FOUND, detail))
+            Err(ApiError::new(StatusCode::NOT_FOUND, detail))
         }
     }
 }
@@ -214,21 +213,20 @@ impl api::DeliveryState {
     }
 }
 
-impl From<Unreadable> for Problem {
+impl From<Unreadable> for ApiError {
     fn from(_: Unreadable) -> Self {
         let detail = "older events cannot be read from the store; check /readyz?verbose and retry";
-        Problem::new(StatusCode::SERVICE_UNAVAILABLE, detail)
+        ApiError::new(StatusCode::SERVICE_UNAVAILABLE, detail)
     }
 }
 
-fn gone(id: u64, oldest: u64) -> Problem {
-    let detail = match id < oldest {
-        true => format!("event {id} has expired or is from another node; the oldest is {oldest}"),
-        false => format!(
-            "event {id} has expired, was never assigned, or was lost when the agent crashed"
-        ),
+fn gone(id: u64, oldest: u64) -> ApiError {
+    let detail = if id < oldest {
+        format!("event {id} has expired or is from another node; the oldest is {oldest}")
+    } else {
+        format!("event {id} has expired, was never assigned, or was lost when the agent crashed")
     };
-    Problem::new(StatusCode::GONE, detail)
+    ApiError::new(StatusCode::GONE, detail)
 }
 
 fn wants_stream(headers: &HeaderMap) -> bool {
@@ -245,7 +243,7 @@ pub(super) fn accepts(headers: &HeaderMap, media_type: &str) -> bool {
     kinds.any(|kind| kind.trim().eq_ignore_ascii_case(media_type))
 }
 
-pub(crate) fn last_event_id(headers: &HeaderMap) -> Result<Option<u64>, Problem> {
+pub(crate) fn last_event_id(headers: &HeaderMap) -> Result<Option<u64>, ApiError> {
     let Some(value) = headers.get(LAST_EVENT_ID) else {
         return Ok(None);
     };
@@ -256,7 +254,7 @@ pub(crate) fn last_event_id(headers: &HeaderMap) -> Result<Option<u64>, Problem>
         Err(_) if text.is_empty() => Ok(None),
         Err(_) => {
             let detail = "Last-Event-ID must be the id of an event of this log, an integer";
-            Err(Problem::new(StatusCode::BAD_REQUEST, detail))
+            Err(ApiError::new(StatusCode::BAD_REQUEST, detail))
         }
     }
 }
@@ -269,7 +267,7 @@ async fn wait_for_page(
     limit: usize,
     filter: &EventFilter,
     wait: Duration,
-) -> Result<HeldPage, Problem> {
+) -> Result<HeldPage, ApiError> {
     let app = &caller.app;
     let read = |after| Box::pin(filter.read(app, after, limit));
     let mut held = read(after).await?;
@@ -286,7 +284,7 @@ async fn wait_for_page(
             let _ = changes.wait_for(|&head| head != seen).await;
             held = read(seen).await?;
         }
-        Ok::<(), Problem>(())
+        Ok::<(), ApiError>(())
     };
     if let Some(Ok(result)) = caller.block(tokio::time::timeout(wait, grown)).await? {
         result?;

@@ -10,13 +10,13 @@ use zeroize::Zeroizing;
 
 use crate::api;
 use crate::api::schema::{one_of, schemas};
-use crate::daemon::history::Audit;
+use crate::daemon::credentials::keyring::{KeyTextError, key_name, read_key};
+use crate::daemon::diagnostics::history::Audit;
+use crate::daemon::http::error::ApiError;
 use crate::daemon::http::extract::body::RequiredBody;
 use crate::daemon::http::extract::query::Parameters;
 use crate::daemon::http::openapi::Operation;
-use crate::daemon::http::problem::Problem;
 use crate::daemon::http::state::App;
-use crate::daemon::keyring::{KeyTextError, key_name, read_key};
 use crate::member::{KeyId, KeyringChange, KeyringError};
 use crate::node::KeysError;
 use crate::protocol::KeyringReport;
@@ -60,7 +60,7 @@ schemas! {
 }
 
 /// Reports which members have each key.
-pub(crate) async fn list(State(app): State<App>, query: Parameters) -> Result<Response, Problem> {
+pub(crate) async fn list(State(app): State<App>, query: Parameters) -> Result<Response, ApiError> {
     query.allow(&[])?;
     let report = app.node.keys().await?;
     Ok(Json(json(&app, &report)).into_response())
@@ -80,7 +80,7 @@ pub(crate) async fn change(
     audit: Audit,
     query: Parameters,
     RequiredBody(body): RequiredBody<KeysBody>,
-) -> Result<Response, Problem> {
+) -> Result<Response, ApiError> {
     query.allow(&[])?;
     let change = read(&body)?;
     let detail = match &change {
@@ -116,9 +116,9 @@ pub(crate) fn change_doc() -> Operation {
         .error(503, "Some members did not report their keys.")
 }
 
-fn read(body: &KeysBody) -> Result<KeyringChange, Problem> {
+fn read(body: &KeysBody) -> Result<KeyringChange, ApiError> {
     let wrong =
-        |error: KeyTextError| Problem::new(StatusCode::BAD_REQUEST, format!("\"key\" {error}"));
+        |error: KeyTextError| ApiError::new(StatusCode::BAD_REQUEST, format!("\"key\" {error}"));
     match body.op {
         Action::Install => read_key(&body.key).map(KeyringChange::Install),
         Action::Use => key_name(&body.key).map(KeyringChange::Use),
@@ -155,7 +155,7 @@ fn key_json(id: KeyId, primary: bool, report: &KeyringReport) -> api::Key {
     }
 }
 
-impl From<KeysError> for Problem {
+impl From<KeysError> for ApiError {
     fn from(error: KeysError) -> Self {
         let status = match &error {
             KeysError::Stopped(_) | KeysError::Silent { .. } => StatusCode::SERVICE_UNAVAILABLE,
@@ -166,6 +166,6 @@ impl From<KeysError> for Problem {
             | KeysError::Unshared { .. }
             | KeysError::InUse { .. } => StatusCode::CONFLICT,
         };
-        Problem::new(status, error.to_string())
+        ApiError::new(status, error.to_string())
     }
 }

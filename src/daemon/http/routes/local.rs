@@ -1,5 +1,9 @@
 //! `GET /v1/self`: this node's identity, state and counters.
 
+pub(crate) mod lifecycle;
+pub(crate) mod maintenance;
+pub(crate) mod metadata;
+
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
@@ -9,14 +13,15 @@ use axum::extract::State;
 use axum::http::{HeaderValue, header};
 use axum::response::{IntoResponse, Response};
 
-use crate::api::{self, Numbers};
+use super::membership::table::json::fingerprint;
+use crate::api;
+use crate::api::Numbers;
 use crate::daemon::build;
+use crate::daemon::http::error::ApiError;
 use crate::daemon::http::extract::query::Parameters;
 use crate::daemon::http::openapi::{Operation, headers};
-use crate::daemon::http::problem::Problem;
 use crate::daemon::http::state::{App, Process};
-use crate::daemon::http::table::json::fingerprint;
-use crate::daemon::json::{full_name, millis, thousandths, timestamp};
+use crate::json::{full_name, millis, thousandths, timestamp};
 use crate::node::{
     JoinAttempt, MemberView, MetadataVersion, NodeView, Readiness, SealingView, Snapshot,
 };
@@ -27,10 +32,7 @@ const NODE_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl api::Encryption {
     fn new(sealing: &SealingView) -> Self {
-        let source = match sealing.of_file {
-            true => "key-file",
-            false => "ring",
-        };
+        let source = if sealing.of_file { "key-file" } else { "ring" };
         let strangers = sealing.strangers.iter();
         api::Encryption {
             mode: sealing.mode.map_or("off", |mode| mode.as_str()).into(),
@@ -105,7 +107,7 @@ impl api::JoinAttempt {
 }
 
 /// This node.
-pub(crate) async fn show(State(app): State<App>, query: Parameters) -> Result<Response, Problem> {
+pub(crate) async fn show(State(app): State<App>, query: Parameters) -> Result<Response, ApiError> {
     query.allow(&[])?;
     let snapshot = app.sampled().await;
     // The ETag covers only the metadata, for use in If-Match.

@@ -16,11 +16,11 @@ use crate::daemon::credentials::scope::Scope;
 use crate::daemon::http::agent::Locks;
 use crate::daemon::http::budgets::Limit;
 use crate::daemon::http::caller::Caller;
+use crate::daemon::http::error::ApiError;
 use crate::daemon::http::extract::body::RequiredBody;
 use crate::daemon::http::extract::path::path_text;
 use crate::daemon::http::extract::query::Parameters;
 use crate::daemon::http::openapi::{Operation, integer, string};
-use crate::daemon::http::problem::Problem;
 use crate::daemon::http::route::Route;
 use crate::daemon::locks::{Claim, Command, Gateway, LOCKS_MAX, Lock, LockError, Outcome, lease};
 
@@ -69,12 +69,12 @@ pub(crate) struct LockRenewal {
     token: u64,
 }
 
-impl From<LockError> for Problem {
+impl From<LockError> for ApiError {
     fn from(error: LockError) -> Self {
         let detail = error.to_string();
         match error {
-            LockError::Refused(_) => Problem::new(StatusCode::CONFLICT, detail),
-            _ => Problem::new(StatusCode::SERVICE_UNAVAILABLE, detail).with_retry_after(1),
+            LockError::Refused(_) => ApiError::new(StatusCode::CONFLICT, detail),
+            _ => ApiError::new(StatusCode::SERVICE_UNAVAILABLE, detail).with_retry_after(1),
         }
     }
 }
@@ -83,15 +83,15 @@ pub(super) fn gateway(locks: &Locks) -> Result<&Gateway, LockError> {
     locks.as_deref().ok_or(LockError::NoGroup)
 }
 
-pub(super) fn invalid(detail: impl Into<String>) -> Problem {
-    Problem::new(StatusCode::BAD_REQUEST, detail)
+pub(super) fn invalid(detail: impl Into<String>) -> ApiError {
+    ApiError::new(StatusCode::BAD_REQUEST, detail)
 }
 
 pub(super) fn uncached(body: impl Serialize) -> Response {
     ([(header::CACHE_CONTROL, "no-store")], Json(body)).into_response()
 }
 
-fn lock_name(path: Name) -> Result<String, Problem> {
+fn lock_name(path: Name) -> Result<String, ApiError> {
     lease::parse_name(&path_text(path)?).map_err(invalid)
 }
 
@@ -101,7 +101,7 @@ async fn ask<T>(
     waits: &Limit,
     wait: Duration,
     request: impl Future<Output = Result<T, LockError>>,
-) -> Result<T, Problem> {
+) -> Result<T, ApiError> {
     if wait.is_zero() {
         return Ok(request.await?);
     }
@@ -109,7 +109,7 @@ async fn ask<T>(
     let detail = "the wait has ended because the node has stopped or the client closed its side of \
                   the connection; retry the request";
     let result = caller.block(request).await?;
-    Ok(result.ok_or_else(|| Problem::new(StatusCode::SERVICE_UNAVAILABLE, detail))??)
+    Ok(result.ok_or_else(|| ApiError::new(StatusCode::SERVICE_UNAVAILABLE, detail))??)
 }
 
 fn operation(id: &'static str, summary: &str) -> Operation {
@@ -118,7 +118,7 @@ fn operation(id: &'static str, summary: &str) -> Operation {
         .error(503, UNAVAILABLE)
 }
 
-async fn list(State(locks): State<Locks>, query: Parameters) -> Result<Response, Problem> {
+async fn list(State(locks): State<Locks>, query: Parameters) -> Result<Response, ApiError> {
     query.allow(&[])?;
     let locks = gateway(&locks)?.list().await?;
     Ok(uncached(LockList { locks }))
@@ -136,12 +136,12 @@ async fn read(
     State(locks): State<Locks>,
     path: Name,
     query: Parameters,
-) -> Result<Response, Problem> {
+) -> Result<Response, ApiError> {
     query.allow(&["token", "wait"])?;
     let name = lock_name(path)?;
     let (token, wait) = match (query.integer("token")?, query.duration("wait")?) {
         (None, None) => (0, Duration::ZERO),
-        (None, Some(_)) => return Err(Problem::parameter("wait", "it requires token")),
+        (None, Some(_)) => return Err(ApiError::parameter("wait", "it requires token")),
         (Some(token), wait) => (token, wait.unwrap_or(WAIT_DEFAULT).min(WAIT_MAX)),
     };
     let read = gateway(&locks)?.read(&name, token, wait);
@@ -170,7 +170,7 @@ async fn acquire(
     path: Name,
     query: Parameters,
     RequiredBody(body): RequiredBody<LockRequest>,
-) -> Result<Response, Problem> {
+) -> Result<Response, ApiError> {
     query.allow(&["wait"])?;
     let wait = query.duration("wait")?.unwrap_or_default().min(WAIT_MAX);
     let ttl = body
@@ -215,7 +215,7 @@ async fn renew(
     path: Name,
     query: Parameters,
     RequiredBody(body): RequiredBody<LockRenewal>,
-) -> Result<Response, Problem> {
+) -> Result<Response, ApiError> {
     query.allow(&[])?;
     let command = Command::Renew {
         name: lock_name(path)?,
@@ -236,9 +236,9 @@ async fn release(
     State(locks): State<Locks>,
     path: Name,
     query: Parameters,
-) -> Result<Response, Problem> {
+) -> Result<Response, ApiError> {
     query.allow(&["holder", "token"])?;
-    let missing = || Problem::parameter("token", "expected the token of the grant");
+    let missing = || ApiError::parameter("token", "expected the token of the grant");
     let command = Command::Release {
         name: lock_name(path)?,
         holder: lease::parse_holder(query.one("holder")?.unwrap_or_default()).map_err(invalid)?,
@@ -255,11 +255,11 @@ fn release_doc() -> Operation {
         .error(409, LOST)
 }
 
-async fn write(locks: &Locks, command: Command) -> Result<Response, Problem> {
+async fn write(locks: &Locks, command: Command) -> Result<Response, ApiError> {
     respond(gateway(locks)?.write(command).await?)
 }
 
-fn respond(outcome: Outcome) -> Result<Response, Problem> {
+fn respond(outcome: Outcome) -> Result<Response, ApiError> {
     match outcome {
         Outcome::Granted(lock) => Ok(uncached(lock)),
         Outcome::Done => Ok(StatusCode::NO_CONTENT.into_response()),
@@ -271,13 +271,13 @@ fn respond(outcome: Outcome) -> Result<Response, Problem> {
                 ..
             } = &lock;
             let detail = format!("lock {name} is held through {member} with token {token}");
-            Err(Problem::new(StatusCode::CONFLICT, detail).with_lock(serde_json::to_value(lock)?))
+            Err(ApiError::new(StatusCode::CONFLICT, detail).with_lock(serde_json::to_value(lock)?))
         }
-        Outcome::Lost => Err(Problem::new(
+        Outcome::Lost => Err(ApiError::new(
             StatusCode::CONFLICT,
             "no lease has this holder and token; stop the protected work and acquire again",
         )),
-        Outcome::Full => Err(Problem::new(
+        Outcome::Full => Err(ApiError::new(
             StatusCode::TOO_MANY_REQUESTS,
             format!("the limit of {LOCKS_MAX} held locks is reached; release some"),
         )),

@@ -8,15 +8,15 @@ use axum::response::{IntoResponse, Response};
 use serde_json::json;
 
 use crate::api;
-use crate::daemon::handlers::{CallCursor, CallView, Calls, Redriven};
-use crate::daemon::history::Audit;
+use crate::daemon::diagnostics::history::Audit;
+use crate::daemon::http::error::ApiError;
 use crate::daemon::http::extract::body::EmptyBody;
 use crate::daemon::http::extract::path::path_id;
 use crate::daemon::http::extract::query::Parameters;
 use crate::daemon::http::openapi::{Operation, integer};
-use crate::daemon::http::problem::Problem;
 use crate::daemon::http::state::App;
-use crate::daemon::json::timestamp;
+use crate::json::timestamp;
+use crate::store::outbox::{CallCursor, CallView, Calls, Redriven};
 
 const LIST: &str = "/v1/outbox";
 /// The default and maximum page size.
@@ -47,15 +47,17 @@ impl From<CallView> for api::Call {
 /// Parses a cursor such as `parked-17`.
 fn cursor(text: &str) -> Option<CallCursor> {
     let (word, id) = text.split_once('-')?;
-    let parked = [true, false].into_iter().find(|&it| state(it) == word)?;
+    let parked = [true, false]
+        .into_iter()
+        .find(|&parked| state(parked) == word)?;
     let id = id.parse().ok()?;
     Some(CallCursor { parked, id })
 }
 
 /// Lists the deliveries, parked ones first.
-pub(crate) async fn list(State(app): State<App>, query: Parameters) -> Result<Response, Problem> {
+pub(crate) async fn list(State(app): State<App>, query: Parameters) -> Result<Response, ApiError> {
     query.allow(&["after", "limit"])?;
-    let wrong = || Problem::parameter("after", "expected the next field of the previous page");
+    let wrong = || ApiError::parameter("after", "expected the next field of the previous page");
     let after = query.one("after")?;
     let after = after
         .map(|text| cursor(text).ok_or_else(wrong))
@@ -63,7 +65,8 @@ pub(crate) async fn list(State(app): State<App>, query: Parameters) -> Result<Re
     let limit = query.integer("limit")?.unwrap_or(LIMIT_MAX).min(LIMIT_MAX);
     let calls = app.store.list_calls(after, limit as usize).await;
     let calls = calls.map_err(|_| no_store())?;
-    let last = calls.last().filter(|_| calls.len() as u64 == limit);
+    let is_full_page = calls.len() as u64 == limit;
+    let last = if is_full_page { calls.last() } else { None };
     let json = api::Calls {
         next: last.map(|last| format!("{}-{}", state(last.parked), last.id)),
         calls: calls.into_iter().map(api::Call::from).collect(),
@@ -94,7 +97,7 @@ pub(crate) fn list_doc() -> Operation {
 fn named_call(
     path: Result<Path<String>, PathRejection>,
     query: &Parameters,
-) -> Result<u64, Problem> {
+) -> Result<u64, ApiError> {
     query.allow(&[])?;
     path_id(path, LIST)
 }
@@ -105,7 +108,7 @@ pub(crate) async fn redrive(
     path: Result<Path<String>, PathRejection>,
     audit: Audit,
     query: Parameters,
-) -> Result<Response, Problem> {
+) -> Result<Response, ApiError> {
     let id = named_call(path, &query)?;
     match app.store.redrive_call(id).await.map_err(|_| no_store())? {
         Redriven::Again(call) => {
@@ -118,7 +121,7 @@ pub(crate) async fn redrive(
                 "delivery {id} is for {target:?}, which is no longer configured; restore it and \
                  reload the agent (SIGHUP)"
             );
-            Err(Problem::new(StatusCode::CONFLICT, detail))
+            Err(ApiError::new(StatusCode::CONFLICT, detail))
         }
     }
 }
@@ -138,14 +141,13 @@ pub(crate) async fn discard(
     path: Result<Path<String>, PathRejection>,
     audit: Audit,
     query: Parameters,
-) -> Result<Response, Problem> {
+) -> Result<Response, ApiError> {
     let id = named_call(path, &query)?;
-    match app.store.discard_call(id).await.map_err(|_| no_store())? {
-        true => {
-            audit.record(&format!("discarded delivery {id}"));
-            Ok(StatusCode::NO_CONTENT.into_response())
-        }
-        false => Err(unknown(id)),
+    if app.store.discard_call(id).await.map_err(|_| no_store())? {
+        audit.record(&format!("discarded delivery {id}"));
+        Ok(StatusCode::NO_CONTENT.into_response())
+    } else {
+        Err(unknown(id))
     }
 }
 
@@ -157,12 +159,12 @@ pub(crate) fn discard_doc() -> Operation {
         .response(204, "The delivery was discarded.")
 }
 
-fn unknown(id: u64) -> Problem {
+fn unknown(id: u64) -> ApiError {
     let detail = format!("no delivery {id} in the outbox; GET {LIST} lists the deliveries");
-    Problem::new(StatusCode::NOT_FOUND, detail)
+    ApiError::new(StatusCode::NOT_FOUND, detail)
 }
 
-fn no_store() -> Problem {
+fn no_store() -> ApiError {
     let detail = "the store is unavailable; see /readyz?verbose";
-    Problem::new(StatusCode::SERVICE_UNAVAILABLE, detail)
+    ApiError::new(StatusCode::SERVICE_UNAVAILABLE, detail)
 }

@@ -18,24 +18,24 @@ use super::events::accepts;
 use super::events::publish::payload;
 use super::events::stream::{Chunks, KEEP_ALIVE};
 use crate::api;
-use crate::daemon::catalog::retirement;
+use crate::daemon::http::budgets::held::hold;
+use crate::daemon::http::budgets::work::{Cause, Lane, Meter};
 use crate::daemon::http::budgets::{Budgets, NO_RESPONSE_MEMORY};
+use crate::daemon::http::error::ApiError;
 use crate::daemon::http::extract::body::RequiredBody;
+use crate::daemon::http::extract::pattern::{Dialect, Pattern};
 use crate::daemon::http::extract::query::Parameters;
 use crate::daemon::http::extract::values;
-use crate::daemon::http::held::hold;
 use crate::daemon::http::middleware::idempotency::key_of;
 use crate::daemon::http::openapi::{Operation, string};
-use crate::daemon::http::pattern::{Dialect, Pattern};
-use crate::daemon::http::problem::Problem;
 use crate::daemon::http::state::App;
-use crate::daemon::http::work::{Cause, Lane, Meter};
-use crate::daemon::json::thousandths;
+use crate::daemon::services::cluster_catalog::retirement;
+use crate::json::thousandths;
 use crate::member::{NameHash, Tags};
 use crate::node::{
     MemberView, Query, QueryError, QueryOutcome, QueryReplies, QueryReply, Selection,
 };
-use crate::value;
+use crate::util::value;
 
 /// Limits on tag filters: their number, and the size of each as text and when compiled.
 pub(super) const PATTERNS_MAX: usize = 16;
@@ -102,12 +102,12 @@ pub(crate) async fn send(
     parameters: Parameters,
     headers: HeaderMap,
     RequiredBody(body): RequiredBody<QueryBody>,
-) -> Result<Response, Problem> {
+) -> Result<Response, ApiError> {
     parameters.allow(&[])?;
     // It would bypass the scope of its route.
     if body.name == retirement::QUERY {
         let detail = "this query name is reserved; use DELETE /v1/services/NAME";
-        return Err(Problem::new(StatusCode::BAD_REQUEST, detail));
+        return Err(ApiError::new(StatusCode::BAD_REQUEST, detail));
     }
 
     let (mut query, patterns) = body.into_query(key_of(&headers)?.is_some())?;
@@ -203,7 +203,7 @@ fn encode(reply: QueryReply, separator: &str, budgets: &Budgets) -> Bytes {
 
 impl QueryBody {
     /// The query, and the tag patterns that [`matching`] has yet to apply.
-    pub(crate) fn into_query(self, is_keyed: bool) -> Result<(Query, Tags), Problem> {
+    pub(crate) fn into_query(self, is_keyed: bool) -> Result<(Query, Tags), ApiError> {
         let query = Query::new(self.name).with_payload(payload(self.payload, self.payload_base64)?);
         let mut query = self.nodes.into_iter().fold(query, Query::with_node);
         if let Some(text) = self.timeout {
@@ -221,7 +221,7 @@ impl QueryBody {
     }
 }
 
-fn parse_timeout(text: &str, is_keyed: bool) -> Result<Duration, Problem> {
+fn parse_timeout(text: &str, is_keyed: bool) -> Result<Duration, ApiError> {
     match value::duration(text) {
         Ok(timeout) if is_keyed && timeout > KEYED_TIMEOUT_MAX => Err(invalid(format!(
             "with an idempotency key, the timeout may be at most {KEYED_TIMEOUT_MAX:?}"
@@ -238,7 +238,7 @@ pub(crate) fn matching(
     members: &[MemberView],
     patterns: &Tags,
     meter: &Meter,
-) -> Result<BTreeSet<NameHash>, Problem> {
+) -> Result<BTreeSet<NameHash>, ApiError> {
     let mut matching: BTreeSet<_> = members.iter().map(|member| member.name.hash()).collect();
     for (key, text) in patterns {
         let pattern = match text.len() {
@@ -263,19 +263,19 @@ pub(crate) fn matching(
     Ok(matching)
 }
 
-fn invalid(detail: String) -> Problem {
-    Problem::new(StatusCode::BAD_REQUEST, detail)
+fn invalid(detail: String) -> ApiError {
+    ApiError::new(StatusCode::BAD_REQUEST, detail)
 }
 
-pub(super) fn refusal(error: QueryError) -> Problem {
-    let problem = |status| Problem::new(status, error.to_string());
+pub(super) fn refusal(error: QueryError) -> ApiError {
+    let with_status = |status| ApiError::new(status, error.to_string());
     match error {
         QueryError::InvalidName | QueryError::InvalidTimeout | QueryError::UnknownMember(_) => {
-            problem(StatusCode::BAD_REQUEST)
+            with_status(StatusCode::BAD_REQUEST)
         }
-        QueryError::PayloadTooLarge(_) => problem(StatusCode::PAYLOAD_TOO_LARGE),
-        QueryError::RateLimited => problem(StatusCode::TOO_MANY_REQUESTS).with_retry_after(1),
-        QueryError::NotReady | QueryError::Stopped => problem(StatusCode::SERVICE_UNAVAILABLE),
+        QueryError::PayloadTooLarge(_) => with_status(StatusCode::PAYLOAD_TOO_LARGE),
+        QueryError::RateLimited => with_status(StatusCode::TOO_MANY_REQUESTS).with_retry_after(1),
+        QueryError::NotReady | QueryError::Stopped => with_status(StatusCode::SERVICE_UNAVAILABLE),
     }
 }
 

@@ -3,6 +3,12 @@
 //! A blocking request returns at once if the agent's own site or any instance of the service, even
 //! one that the filters exclude, has changed since the response that gave its index.
 
+pub(crate) mod prometheus;
+pub(crate) mod registration;
+pub(crate) mod retire;
+#[cfg(test)]
+mod tests;
+
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroUsize;
@@ -12,23 +18,23 @@ use std::time::Duration;
 use axum::http::{HeaderValue, header};
 use axum::response::{IntoResponse, Response};
 
-use super::health::not_ready;
-use super::members::{INDEX_HEADER, wait_of, wait_parameter};
+use super::diagnostics::health::not_ready;
+use super::membership::members::{INDEX_HEADER, wait_of, wait_parameter};
+use super::membership::table::filter::Filter;
 use crate::api;
-use crate::daemon::catalog::table::{Instance, Rank, ServiceTable, drop_replaced, routable};
-use crate::daemon::catalog::{Topic, View};
-use crate::daemon::http::blocking::{Blocking, latest_index};
+use crate::daemon::http::budgets::work::Cause;
 use crate::daemon::http::caller::Caller;
+use crate::daemon::http::caller::blocking::{Blocking, latest_index};
+use crate::daemon::http::error::{ApiError, isolated};
 use crate::daemon::http::extract::query::Parameters;
 use crate::daemon::http::openapi::{Operation, headers, integer, string, strings};
-use crate::daemon::http::problem::{Problem, isolated};
 use crate::daemon::http::render::Output;
-use crate::daemon::http::response_cache::Stamp;
-use crate::daemon::http::table::filter::Filter;
-use crate::daemon::http::work::Cause;
+use crate::daemon::http::render::response_cache::Stamp;
+use crate::daemon::services::cluster_catalog::table::{Rank, ServiceTable};
+use crate::daemon::services::cluster_catalog::{Instance, Topic, View, drop_replaced, routable};
 use crate::discovery::{Candidate, Policy, Reason, Tier, Verdict};
-use crate::member::tags::matches_instance_tag;
-use crate::member::{CheckRef, Distance, Health, MarkEffect, Nearby, NodeName};
+use crate::member::metadata::tags::matches_instance_tag;
+use crate::member::{Availability, CheckRef, Distance, Health, MarkEffect, Nearby, NodeName};
 
 const PARAMETERS: [&str; 10] = [
     "service",
@@ -43,7 +49,7 @@ const PARAMETERS: [&str; 10] = [
     "wait",
 ];
 
-pub(crate) async fn list(caller: Caller, query: Parameters) -> Result<Response, Problem> {
+pub(crate) async fn list(caller: Caller, query: Parameters) -> Result<Response, ApiError> {
     query.allow(&PARAMETERS)?;
     let selection = Arc::new(Selection::from_query(&query)?);
     let wait = wait_of(&query)?;
@@ -140,7 +146,7 @@ async fn block(
     selection: Arc<Selection>,
     after: u64,
     wait: Duration,
-) -> Result<(), Problem> {
+) -> Result<(), ApiError> {
     let app = &caller.app;
     let topic = selection
         .filter
@@ -184,9 +190,9 @@ async fn block(
 }
 
 /// Reads `nearby`, which is a flag or a number of instances.
-pub(crate) fn nearby_of(query: &Parameters) -> Result<Option<Nearby>, Problem> {
+pub(crate) fn nearby_of(query: &Parameters) -> Result<Option<Nearby>, ApiError> {
     let remedy = "expected no value, true, false or a positive number of instances, such as 3";
-    let invalid = || Problem::parameter("nearby", remedy);
+    let invalid = || ApiError::parameter("nearby", remedy);
     if let Some(Ok(count)) = query.one("nearby")?.map(str::parse) {
         let minimum = NonZeroUsize::new(count).ok_or_else(invalid)?;
         return Ok(Some(Nearby { minimum }));
@@ -207,11 +213,11 @@ struct Selection {
 }
 
 impl Selection {
-    fn from_query(query: &Parameters) -> Result<Self, Problem> {
+    fn from_query(query: &Parameters) -> Result<Self, ApiError> {
         let instance_tags: Vec<_> = query.all("instance_tag").map(str::to_owned).collect();
         if instance_tags.iter().any(String::is_empty) {
             let remedy = "expected a tag, such as primary or v=2";
-            return Err(Problem::parameter("instance_tag", remedy));
+            return Err(ApiError::parameter("instance_tag", remedy));
         }
         let nearby = nearby_of(query)?;
         Ok(Selection {
@@ -224,19 +230,20 @@ impl Selection {
         })
     }
 
-    fn matches(&self, one: &Instance<'_>) -> bool {
+    fn matches(&self, instance: &Instance<'_>) -> bool {
         let has = |wanted: &String| {
-            one.service()
+            instance
+                .service()
                 .tags()
                 .any(|tag| matches_instance_tag(tag, wanted))
         };
-        self.filter.matches_member(one.host.member) && self.instance_tags.iter().all(has)
+        self.filter.matches_member(instance.host.member) && self.instance_tags.iter().all(has)
     }
 
     fn is_complete(&self, view: &View) -> bool {
         let table = ServiceTable::of(view);
-        let is_wanted = |one: &Instance<'_>| {
-            self.filter.matches_service(one.indexed.name()) && self.matches(one)
+        let is_wanted = |instance: &Instance<'_>| {
+            self.filter.matches_service(instance.indexed.name()) && self.matches(instance)
         };
         table.may_deny() && table.last_withdrawn(is_wanted).is_empty()
     }
@@ -246,15 +253,15 @@ impl Selection {
         self.passing || self.details
     }
 
-    fn check(&self, view: &View) -> Result<(), Problem> {
-        match self.is_for_routing() && !view.snapshot.may_answer() {
-            true => Err(not_ready(&view.snapshot)),
-            false => Ok(()),
+    fn check(&self, view: &View) -> Result<(), ApiError> {
+        if self.is_for_routing() && !view.snapshot.may_answer() {
+            return Err(not_ready(&view.snapshot));
         }
+        Ok(())
     }
 
     /// Writes the field `known_members` and a comma, if the response has that field.
-    fn write_known_members(&self, view: &View, output: &mut Output<'_>) -> Result<(), Problem> {
+    fn write_known_members(&self, view: &View, output: &mut Output<'_>) -> Result<(), ApiError> {
         if !self.details || self.is_complete(view) {
             return Ok(());
         }
@@ -264,16 +271,22 @@ impl Selection {
     }
 
     /// Writes the selected instances as a list.
-    fn write(&self, view: &View, output: &mut Output<'_>) -> Result<(), Problem> {
+    fn write(&self, view: &View, output: &mut Output<'_>) -> Result<(), ApiError> {
         self.check(view)?;
-        let table = ServiceTable::of(view);
+        let whole = ServiceTable::of(view);
+
+        // The passing instances decide which of the others a lookup offers.
+        let only_unhealthy = self.failing && !self.is_for_routing();
+        let providers = self.filter.providers(whole, only_unhealthy, output.meter)?;
+        let table = whole.narrowed(providers.as_ref());
 
         let matching = |name| {
-            let is_listed = |one: &Instance<'_>| self.is_for_routing() || !one.is_withdrawn();
+            let is_listed =
+                |instance: &Instance<'_>| self.is_for_routing() || !instance.is_withdrawn();
             table
                 .candidates(name)
                 .filter(is_listed)
-                .filter(|one| self.matches(one))
+                .filter(|instance| self.matches(instance))
         };
         let look_up = |name| {
             let policy = Policy {
@@ -282,17 +295,17 @@ impl Selection {
             };
             table.decide(matching(name), policy)
         };
-        let of_service = |name| match self.passing {
-            true => {
+        let of_service = |name| {
+            if self.passing {
                 let offered = look_up(name)
                     .verdicts
                     .into_iter()
                     .filter(|(_, verdict)| verdict.is_offered());
                 offered
-                    .map(|(one, verdict)| {
-                        let is_routable = one.is_usable() && !one.is_withdrawn();
+                    .map(|(instance, verdict)| {
+                        let is_routable = instance.is_usable() && !instance.is_withdrawn();
                         (
-                            one,
+                            instance,
                             Traffic {
                                 is_routable,
                                 verdict,
@@ -300,8 +313,9 @@ impl Selection {
                         )
                     })
                     .collect()
+            } else {
+                with_traffic(whole, name, matching(name).collect())
             }
-            false => with_traffic(table, name, matching(name).collect()),
         };
 
         // A response cannot be refused once it is streamed, and keeping all instances takes much memory.
@@ -311,18 +325,21 @@ impl Selection {
             .into_iter()
             .filter(|name| self.filter.matches_service(name))
         {
-            for one in table.instances(name) {
-                let comparisons = self.instance_tags.len() * one.service().tags().count();
+            for instance in table.instances(name) {
+                let comparisons = self.instance_tags.len() * instance.service().tags().count();
                 output.meter.spend(self.filter.steps() + 2 * comparisons)?;
             }
 
-            let has_instances = match self.passing {
-                true => look_up(name).tier.is_some(),
-                false => matching(name).next().is_some(),
+            let has_instances = if self.passing {
+                look_up(name).tier.is_some()
+            } else {
+                matching(name).next().is_some()
             };
             if has_instances {
                 names.push(name);
-            } else if self.passing && matching(name).any(|one| one.is_hidden_by_isolation()) {
+            } else if self.passing
+                && matching(name).any(|instance| instance.is_hidden_by_isolation())
+            {
                 return Err(isolated());
             }
         }
@@ -332,11 +349,12 @@ impl Selection {
         }
 
         let selected = names.into_iter().flat_map(of_service);
-        let selected = selected.filter(|(one, _)| !self.failing || one.health() != Health::Passing);
-        output.list(selected.map(|(one, traffic)| {
+        let selected =
+            selected.filter(|(instance, _)| !self.failing || instance.health() != Health::Passing);
+        output.list(selected.map(|(instance, traffic)| {
             Ok(api::ServiceInstance {
-                details: self.details.then(|| api::InstanceDetails::new(one)),
-                ..api::ServiceInstance::new(one, traffic)
+                details: self.details.then(|| api::InstanceDetails::new(instance)),
+                ..api::ServiceInstance::new(instance, traffic)
             })
         }))
     }
@@ -355,29 +373,48 @@ fn with_traffic<'a>(
     name: &str,
     mut listed: Vec<Instance<'a>>,
 ) -> Vec<(Instance<'a>, Traffic)> {
-    let routable = BTreeSet::from_iter(routable(table.instances(name)).iter().map(Instance::key));
-    let decision = table.decide(table.instances(name), Policy::default());
+    // Only a fallback or a marked instance depends on the others, which may be far more than the listed ones.
+    let has_rivals = |instance: &Instance<'_>| {
+        instance.is_marked()
+            || instance.availability() == Availability::Fallback
+            || instance.tier().is_some_and(|tier| tier != Tier::Confirmed)
+    };
+    let compared = if listed.iter().any(has_rivals) {
+        table.instances(name).collect()
+    } else {
+        listed.clone()
+    };
+
+    let routable = routable(compared.iter().copied());
+    let routable = BTreeSet::from_iter(routable.iter().map(Instance::key));
+    let decision = table.decide(compared, Policy::default());
     let verdicts = BTreeMap::from_iter(
         decision
             .verdicts
             .iter()
-            .map(|(one, verdict)| (one.key(), *verdict)),
+            .map(|(instance, verdict)| (instance.key(), *verdict)),
     );
 
-    let traffic = |one: &Instance<'_>| match one.is_withdrawn() {
-        // A withdrawn instance is listed only if nothing replaces it.
-        true => Traffic {
-            is_routable: false,
-            verdict: Verdict::Offered,
-        },
-        false => Traffic {
-            is_routable: routable.contains(&one.key()),
-            verdict: verdicts[&one.key()],
-        },
+    let traffic = |instance: &Instance<'_>| {
+        if instance.is_withdrawn() {
+            // A withdrawn instance is listed only if nothing replaces it.
+            Traffic {
+                is_routable: false,
+                verdict: Verdict::Offered,
+            }
+        } else {
+            Traffic {
+                is_routable: routable.contains(&instance.key()),
+                verdict: verdicts[&instance.key()],
+            }
+        }
     };
     drop_replaced(&mut listed);
     listed.sort_by_key(Instance::is_marked);
-    listed.into_iter().map(|one| (one, traffic(&one))).collect()
+    listed
+        .into_iter()
+        .map(|instance| (instance, traffic(&instance)))
+        .collect()
 }
 
 impl api::InstanceDetails {
@@ -429,6 +466,7 @@ impl<'a> api::ServiceInstance<'a> {
             ),
             health: instance.health().as_str().into(),
             reason: instance.reason(traffic.verdict),
+            drain_note: instance.drain_note(),
             last_resort: traffic.verdict == Verdict::LastResort,
             routable: traffic.is_routable,
             link_fault: host.member.link_fault().map(Cow::from),

@@ -9,12 +9,12 @@ use utoipa::ToSchema;
 
 use super::locks::{UNAVAILABLE, gateway, invalid, uncached};
 use crate::daemon::credentials::scope::Scope;
-use crate::daemon::history::Audit;
+use crate::daemon::diagnostics::history::Audit;
 use crate::daemon::http::agent::Locks;
+use crate::daemon::http::error::ApiError;
 use crate::daemon::http::extract::body::RequiredBody;
 use crate::daemon::http::extract::query::Parameters;
 use crate::daemon::http::openapi::Operation;
-use crate::daemon::http::problem::Problem;
 use crate::daemon::http::route::Route;
 use crate::daemon::locks::{GroupId, Overview};
 use crate::member::NodeName;
@@ -59,7 +59,7 @@ struct VoterSet {
     voters: Vec<String>,
 }
 
-fn voter_names(texts: &[String]) -> Result<Vec<String>, Problem> {
+fn voter_names(texts: &[String]) -> Result<Vec<String>, ApiError> {
     let names: Vec<String> = texts
         .iter()
         .map(|name| member_name(name))
@@ -72,13 +72,13 @@ fn voter_names(texts: &[String]) -> Result<Vec<String>, Problem> {
     Ok(names)
 }
 
-fn member_name(text: &str) -> Result<String, Problem> {
+fn member_name(text: &str) -> Result<String, ApiError> {
     let name =
         NodeName::shorten(text).map_err(|error| invalid(format!("invalid voter: {error}")))?;
     Ok(name.as_str().to_ascii_lowercase())
 }
 
-async fn show(State(locks): State<Locks>, query: Parameters) -> Result<Response, Problem> {
+async fn show(State(locks): State<Locks>, query: Parameters) -> Result<Response, ApiError> {
     query.allow(&[])?;
     Ok(uncached(gateway(&locks)?.overview().await))
 }
@@ -94,7 +94,7 @@ async fn init(
     audit: Audit,
     query: Parameters,
     RequiredBody(body): RequiredBody<VotersInit>,
-) -> Result<Response, Problem> {
+) -> Result<Response, ApiError> {
     query.allow(&[])?;
     let names = voter_names(&body.voters)?;
     let replaces = body
@@ -131,7 +131,7 @@ async fn replace(
     audit: Audit,
     query: Parameters,
     RequiredBody(body): RequiredBody<VoterReplacement>,
-) -> Result<Response, Problem> {
+) -> Result<Response, ApiError> {
     query.allow(&[])?;
     let (old, new) = (member_name(&body.old)?, member_name(&body.new)?);
     gateway(&locks)?.replace(&old, &new).await?;
@@ -156,7 +156,7 @@ async fn set(
     audit: Audit,
     query: Parameters,
     RequiredBody(body): RequiredBody<VoterSet>,
-) -> Result<Response, Problem> {
+) -> Result<Response, ApiError> {
     query.allow(&[])?;
     let names = voter_names(&body.voters)?;
     gateway(&locks)?.set_voters(&names).await?;

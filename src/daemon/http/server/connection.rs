@@ -14,11 +14,11 @@ use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 use tokio::time::{Instant, Sleep, sleep};
 
 use super::slots::ConnectionState;
-use crate::daemon::descriptors;
 use crate::daemon::http::access::{Hosts, Peer};
 use crate::daemon::http::state::App;
-use crate::daemon::telemetry::counters::Refusal;
+use crate::daemon::os::descriptors;
 use crate::system::sockets;
+use crate::telemetry::counters::Refusal;
 
 /// The default limits on open connections. A further one evicts an idle connection or waits.
 const CONNECTIONS_MAX: usize = 5184;

@@ -17,13 +17,13 @@ use hyper::service::Service;
 use hyper_util::service::TowerToHyperService;
 
 use super::slots::{Busy, ConnectionState};
+use crate::daemon::http::budgets::held::{Charge, hold};
 use crate::daemon::http::budgets::{Budgets, Limit, NO_RESPONSE_MEMORY, Permit, Shortage};
 use crate::daemon::http::caller::Hangup;
 use crate::daemon::http::extract::body::{BODY_TIMEOUT, METADATA_BODY_BYTES_MAX};
-use crate::daemon::http::held::{Charge, hold};
 use crate::daemon::http::render::SMALL_BYTES;
-use crate::daemon::mutex::locked;
-use crate::daemon::telemetry::counters::Refusal;
+use crate::telemetry::counters::Refusal;
+use crate::util::mutex::locked;
 
 /// The budget for request bytes, and its reserve. Blocking queries hold their heads for long, so
 /// only bodies can use the reserve.
@@ -115,16 +115,19 @@ impl Exchanges {
         extensions.insert(charge.clone());
         extensions.insert(Arc::clone(state));
         extensions.insert(Hangup(state.has_hung_up.subscribe()));
-        let request = request.map(|body| match body.is_end_stream() {
-            true => Body::empty(),
-            false => Body::new(Upload {
-                body: Some(body),
-                refused: Arc::clone(&refused),
-                free: FREE_BODY_BYTES,
-                budget: self.requests.clone(),
-                charge: charge.clone(),
-                state: Arc::clone(state),
-            }),
+        let request = request.map(|body| {
+            if body.is_end_stream() {
+                Body::empty()
+            } else {
+                Body::new(Upload {
+                    body: Some(body),
+                    refused: Arc::clone(&refused),
+                    free: FREE_BODY_BYTES,
+                    budget: self.requests.clone(),
+                    charge: charge.clone(),
+                    state: Arc::clone(state),
+                })
+            }
         });
 
         let Ok(response) = self.router.call(request).await;

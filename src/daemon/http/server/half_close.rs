@@ -1,8 +1,9 @@
-//! Answers a client that has closed its sending side.
+//! Answers a client that has closed its sending side, as `socat` and `nc -N` do at the end of their input.
 //!
-//! hyper either abandons a request at the end of its input, or does not look for that end and so
-//! misses a disconnect. This stream reports the end to the request, which stops waiting, and to
-//! hyper only once the response has been sent.
+//! Neither value of hyper's `half_close` will do. Without it, hyper abandons such a request. With it, hyper
+//! reads nothing until it has responded, so a waiter that has disconnected would get its lock. This stream
+//! reports the end of the input to the request, which stops waiting, and to hyper only once the response has
+//! been sent.
 
 use std::io::{self, IoSlice};
 use std::pin::{Pin, pin};

@@ -18,8 +18,8 @@ use std::time::Duration;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, watch};
 use tokio::time::{Instant, timeout};
 
-use crate::daemon::telemetry::Metrics;
-use crate::daemon::telemetry::counters::Refusal;
+use crate::telemetry::Metrics;
+use crate::telemetry::counters::Refusal;
 
 /// A remote source may hold one in this many slots.
 const SHARE: usize = 2;
@@ -132,9 +132,10 @@ impl ConnectionSlots {
         let mut held = self.lock();
         let count = held.sources.get(&source).map_or(0, |source| source.count);
         if !source.is_loopback() && count >= self.share() {
-            return match held.evict(source) {
-                true => Room::Evicted,
-                false => Room::None,
+            return if held.evict(source) {
+                Room::Evicted
+            } else {
+                Room::None
             };
         }
         if self.free.available_permits() > 0 {
@@ -246,8 +247,8 @@ impl Occupancy {
             return None;
         }
         let sources = self.sources.values();
-        let source =
-            sources.max_by_key(|it| (it.incomplete.len(), Reverse(it.incomplete.first())))?;
+        let source = sources
+            .max_by_key(|source| (source.incomplete.len(), Reverse(source.incomplete.first())))?;
         let (_, state) = source.waiting.get(source.incomplete.first()?)?;
         Some(Arc::clone(state))
     }
@@ -292,9 +293,10 @@ impl ConnectionState {
 
     /// Ends a pause, and restarts the wait of a connection that is not busy.
     pub(crate) fn resume(self: &Arc<Self>) {
-        match self.is_busy() && !*self.has_hung_up.borrow() {
-            true => self.slots.lock().stop_waiting(self),
-            false => self.slots.lock().wait(self),
+        if self.is_busy() && !*self.has_hung_up.borrow() {
+            self.slots.lock().stop_waiting(self);
+        } else {
+            self.slots.lock().wait(self);
         }
     }
 

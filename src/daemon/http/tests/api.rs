@@ -13,18 +13,19 @@ use tokio::task::{JoinHandle, JoinSet};
 
 use super::nodes::lone;
 use super::stage::Stage;
-use crate::daemon::catalog::Views;
 use crate::daemon::credentials::{AdminToken, Credentials};
-use crate::daemon::embedded::EmbeddedAgent;
-use crate::daemon::history::History;
+use crate::daemon::diagnostics::history::History;
 use crate::daemon::http::server::connection::Listener;
-use crate::daemon::http::{ConfigState, Reloads, Rules, Subsystems, Writes, serve};
-use crate::daemon::registry::{Registry, Restored};
+use crate::daemon::http::{ConfigState, Reloads, Rules, Writes};
+use crate::daemon::router::{Subsystems, serve};
+use crate::daemon::services::cluster_catalog::Views;
+use crate::daemon::services::local_registry::{Registry, Restored};
 use crate::daemon::settings::HttpSecurity;
-use crate::daemon::store::SqliteStore;
-use crate::daemon::telemetry::Metrics;
+use crate::embedded::EmbeddedAgent;
 use crate::member::{Generation, NodeId};
 use crate::node::{Builder, Durable, Kept, Node, Snapshot, Store};
+use crate::store::SqliteStore;
+use crate::telemetry::Metrics;
 
 /// A generous timeout for operations that should be immediate.
 pub(super) const SOON: Duration = Duration::from_secs(20);
@@ -145,7 +146,7 @@ pub(super) async fn until(mut condition: impl AsyncFnMut() -> bool) {
 #[derive(Debug)]
 pub(super) struct Answer {
     pub(super) status: u16,
-    head: String,
+    pub(super) head: String,
     pub(super) body: String,
 }
 

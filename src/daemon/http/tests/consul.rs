@@ -6,9 +6,9 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use super::api::{Answer, Api, SOON};
-use crate::daemon::catalog::tests::{isolate, mark_link, offering, service};
 use crate::daemon::http::Writes;
 use crate::daemon::http::server::connection::Listener;
+use crate::daemon::services::cluster_catalog::tests::{isolate, mark_link, offering, service};
 use crate::member::Status;
 use crate::node::{Readiness, Snapshot};
 
@@ -57,7 +57,9 @@ async fn every_route_answers_json_with_an_index_and_without_null_lists() {
         let answer = api.get(&format!("{path}?stale&dc=DEFAULT&token=x")).await;
         assert_eq!(answer.status, 200, "{path}");
         assert_eq!(answer.header("content-type"), Some("application/json"));
-        assert_eq!(index(&answer), known, "{path}");
+        // Shell scripts look for this spelling.
+        let line = format!("\r\nX-Consul-Index: {known}\r\n");
+        assert!(answer.head.contains(&line), "{path}: {}", answer.head);
         assert_eq!(answer.header("x-consul-knownleader"), Some("true"));
         assert_eq!(answer.header("x-consul-lastcontact"), Some("0"));
         assert!(!answer.body.contains("null"), "{path}: {}", answer.body);
@@ -302,7 +304,8 @@ async fn filters_narrow_and_near_sorts() {
     api.change(|shown| {
         shown.members[2].rtt = Some(Duration::from_micros(5));
         if let Some(metadata) = &mut shown.members[1].metadata {
-            Arc::make_mut(metadata).tags = [("zone".to_owned(), "c".to_owned())].into();
+            Arc::make_mut(metadata).tags =
+                [("zone".to_owned(), "c".to_owned())].into_iter().collect();
         }
     });
     for (query, expected) in [

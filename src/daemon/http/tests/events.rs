@@ -9,7 +9,7 @@ use super::api::{Api, SOON};
 use super::snapshot;
 use crate::daemon::http::Writes;
 use crate::daemon::http::server::connection::Listener;
-use crate::daemon::json::tests::death;
+use crate::json::tests::death;
 use crate::node::EVENTS_MAX;
 
 pub(super) fn append(api: &Api, count: usize) {

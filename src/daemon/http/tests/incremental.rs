@@ -9,7 +9,7 @@ use rand::{RngExt, SeedableRng};
 use serde_json::Value;
 
 use super::api::{Answer, Api};
-use crate::daemon::catalog::tests::offering;
+use crate::daemon::services::cluster_catalog::tests::offering;
 use crate::member::{Check, Health, ServiceChange, ServiceInstance, Status};
 use crate::node::{MemberView, Snapshot};
 

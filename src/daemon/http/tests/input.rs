@@ -7,7 +7,7 @@ use serde_json::json;
 use super::api::{Answer, Api};
 use super::nodes::lone;
 use super::snapshot;
-use crate::daemon::catalog::tests::{LONG_NAME, give_long_name, offering};
+use crate::daemon::services::cluster_catalog::tests::{LONG_NAME, give_long_name, offering};
 
 const JSON: &str = "Content-Type: application/json";
 
@@ -44,7 +44,7 @@ async fn member_filters_accept_common_spellings() {
     let api = Api::serve(snapshot()).await;
     api.change(|shown| {
         let own = Arc::make_mut(shown.members[0].metadata.as_mut().unwrap());
-        own.tags = [("url".into(), "h:1?a=b,c".into())].into();
+        own.tags = [("url".into(), "h:1?a=b,c".into())].into_iter().collect();
     });
     for (query, names) in [
         ("status=ALIVE", &["n1", "n2"][..]),

@@ -5,7 +5,7 @@ use zeroize::Zeroizing;
 
 use super::api::{Answer, Api};
 use super::nodes::{join, n1, patient};
-use crate::daemon::keyring::key_text;
+use crate::daemon::credentials::keyring::key_text;
 use crate::member::{KEY_BYTES, Key};
 use crate::node::{Node, TestNetwork};
 

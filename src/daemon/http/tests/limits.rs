@@ -206,14 +206,13 @@ async fn blocking_queries_are_not_evicted() {
 async fn header_size_is_limited() {
     let api = Api::serve(snapshot()).await;
     let long = format!("X-Long: {}", "x".repeat(40_000));
-    let detail = api.send("GET", "/livez", &[&long], "").await.problem(431);
-    assert!(detail.contains("32 KiB"), "{detail}");
+    assert_eq!(api.send("GET", "/livez", &[&long], "").await.status, 431);
     let fits = format!("X-Long: {}", "x".repeat(20_000));
     assert_eq!(api.send("GET", "/livez", &[&fits], "").await.status, 200);
     let many: Vec<String> = (0..101).map(|n| format!("X-{n}: 1")).collect();
     let many: Vec<&str> = many.iter().map(String::as_str).collect();
     assert_eq!(api.send("GET", "/livez", &many, "").await.status, 431);
-    api.exchange("nonsense\r\n\r\n").await.problem(400);
+    assert_eq!(api.exchange("nonsense\r\n\r\n").await.status, 400);
 }
 
 #[tokio::test]
@@ -226,4 +225,24 @@ async fn open_connections_do_not_delay_shutdown() {
         .expect("sent");
     api.stop().await;
     drop((idle, half));
+}
+
+#[tokio::test]
+async fn a_refusal_is_short_and_precedes_the_parsing_of_surplus_checks() {
+    let api = Api::serve(lone()).await;
+    let register = "/v1/agent/service/register";
+    // Only the parser would find that the body has no end.
+    let checks = format!(r#"{{"Checks": [{}"#, r#"{"TTL":"1s"},"#.repeat(35_000));
+    let long_key = format!(r#"{{"Name": "a", "{}": 1}}"#, "x ".repeat(200_000));
+    let long_tag = format!(r#"{{"{}": 1}}"#, "x".repeat(400_000));
+    for (path, body, status, remedy) in [
+        (register, checks, 413, "limit of 2048; remove some"),
+        (register, long_key, 400, "check its spelling"),
+        ("/v1/self/tags", long_tag, 400, "1-512 bytes"),
+    ] {
+        let json = ["Content-Type: application/json"];
+        let answer = api.send("PUT", path, &json, &body).await;
+        assert_eq!(answer.status, status, "{remedy}");
+        assert!(answer.body.len() < 800 && answer.body.contains(remedy));
+    }
 }

@@ -7,7 +7,7 @@ use serde_json::json;
 use super::api::{Answer, Api, SOON};
 use super::nodes::lone;
 use crate::daemon::http::Writes;
-use crate::daemon::json::timestamp;
+use crate::json::timestamp;
 
 const JSON: &str = "Content-Type: application/json";
 

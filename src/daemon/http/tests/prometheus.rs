@@ -5,7 +5,7 @@ use std::sync::Arc;
 use serde_json::{Value, json};
 
 use super::api::Api;
-use crate::daemon::catalog::tests::offering;
+use crate::daemon::services::cluster_catalog::tests::offering;
 use crate::member::Status;
 use crate::node::Readiness;
 
@@ -128,7 +128,8 @@ async fn odd_tags_become_good_labels() {
         let metadata = Arc::make_mut(metadata);
         metadata.tags = [("a.b", "1"), ("a-b", "\u{fc}\n\""), ("a_b", "3")]
             .map(|(key, value)| (key.to_owned(), value.to_owned()))
-            .into();
+            .into_iter()
+            .collect();
     }
     let api = Api::serve(shown).await;
     let list = api.get("/v1/sd/prometheus?service=web").await.json();

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use super::api::Api;
 use super::snapshot;
 use crate::daemon::http::route::Route;
-use crate::daemon::http::router::routes;
+use crate::daemon::router::routes;
 use crate::node::Readiness;
 use crate::protocol::{Direction, ProbeKind, ProbeOutcome, Rejection, Transport};
 use crate::wire::MessageKind;

@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use super::api::Api;
 use super::snapshot;
-use crate::daemon::catalog::tests::{isolate, offering};
+use crate::daemon::services::cluster_catalog::tests::{isolate, offering};
 use crate::node::{Readiness, Selection};
 
 fn names(body: &Value) -> Vec<&str> {

@@ -9,8 +9,8 @@ use super::authentication::TokenFile;
 use super::nodes::lone;
 use crate::daemon::credentials::Credentials;
 use crate::daemon::credentials::scope::Scope;
-use crate::daemon::http::router::routes;
 use crate::daemon::http::{Rules, Writes};
+use crate::daemon::router::routes;
 use crate::daemon::settings::HttpReads;
 
 async fn serve(file: &TokenFile) -> Api {

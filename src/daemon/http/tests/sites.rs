@@ -5,7 +5,7 @@ use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
 use super::api::{Answer, Api, SOON};
-use crate::daemon::catalog::tests::{in_sites, isolate, place};
+use crate::daemon::services::cluster_catalog::tests::{in_sites, isolate, place};
 use crate::member::Status;
 use crate::node::{MemberView, Readiness};
 

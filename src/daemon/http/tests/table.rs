@@ -12,7 +12,7 @@ use crate::node::{
 use crate::protocol::{AgreementState, EventBacklog, Queue, Stats};
 
 /// n1 (this node) and n2 alive, n3 dead.
-pub(in crate::daemon) fn snapshot() -> Snapshot {
+pub(crate) fn snapshot() -> Snapshot {
     let web = Service {
         name: "web".parse().expect("valid"),
         port: 8080,

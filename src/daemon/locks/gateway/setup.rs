@@ -125,7 +125,9 @@ impl Gateway {
         // Repeating the command for a group that has formed grants nothing new.
         let has_formed = spec.founders.keys().all(|&voter| {
             let mut advertised = peers.iter().map(|peer| &peer.advertisement);
-            advertised.any(|it| it.voter == voter && it.group == Some(group))
+            advertised.any(|advertisement| {
+                advertisement.voter == voter && advertisement.group == Some(group)
+            })
         });
         let shown = self.transport.shown_groups();
         if !has_formed {
@@ -137,13 +139,16 @@ impl Gateway {
             .replaces
             .filter(|id| known.contains(id) || ancestors.contains(id));
         match (known.first(), named) {
-            (Some(&other), None) => Err(match shown.get(&other) {
-                Some(member) => LockError::Refused(format!(
-                    "{member} has used another lock group, whose leases may still run: {}",
-                    already_exists(other)
-                )),
-                None => already_exists(other),
-            }),
+            (Some(&other), None) => {
+                let refusal = match shown.get(&other) {
+                    Some(member) => LockError::Refused(format!(
+                        "{member} has used another lock group, whose leases may still run: {}",
+                        already_exists(other)
+                    )),
+                    None => already_exists(other),
+                };
+                Err(refusal)
+            }
             (None, _) => Ok(Vec::new()),
             (_, Some(named)) => Ok(known
                 .union(&ancestors)

@@ -80,7 +80,8 @@ impl Survey {
                 && self.status(to).is_none()
             {
                 // The delay lets the direct route win if it works.
-                let (via, delay) = (Some(route.to), self.transport.timing().heartbeat);
+                let via = Some(route.to);
+                let delay = self.transport.timing().heartbeat;
                 self.ask(Route { to, via }, Some(delay));
             }
         }

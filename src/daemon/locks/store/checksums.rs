@@ -6,7 +6,7 @@ use rusqlite::types::{ToSqlOutput, ValueRef};
 use rusqlite::{Connection, Row, ToSql};
 use serde::de::DeserializeOwned;
 
-use super::database::DatabaseError;
+use super::error::DatabaseError;
 
 const SCHEMA: &str = "
     CREATE TABLE IF NOT EXISTS checksums (id ANY PRIMARY KEY, crc INTEGER NOT NULL)

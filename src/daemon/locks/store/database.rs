@@ -1,27 +1,28 @@
 //! The SQLite connection and its thread. Every write is synced, and the first error is final.
 
-use std::fs::{self, OpenOptions};
-use std::io;
+use std::fs::OpenOptions;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 use std::sync::{Arc, Mutex, OnceLock, mpsc};
+use std::{fs, io};
 
-use openraft::{StorageError, StorageIOError};
-use rusqlite::{Connection, ErrorCode};
+use rusqlite::Connection;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::sync::oneshot;
 
-use super::checksums::{self, STATE_ROWS};
+use super::FILE_NAME;
+use super::checksums;
+use super::checksums::STATE_ROWS;
+use super::error::DatabaseError;
 use super::speed::CommitTimer;
 use super::watermark::Watermark;
 use crate::daemon::locks::error::LockError;
 use crate::daemon::locks::group::VoterId;
 use crate::daemon::locks::message::DiskSpeed;
-use crate::daemon::mutex::locked;
-use crate::daemon::wal::{self, Unreadable};
+use crate::store::sqlite::wal::{self, Unreadable};
+use crate::util::mutex::locked;
 
-const FILE_NAME: &str = "locks.db";
 const SCHEMA_VERSION: i64 = 1;
 const SCHEMA: &str = "
     CREATE TABLE state (key TEXT PRIMARY KEY, json TEXT NOT NULL) STRICT;
@@ -34,48 +35,6 @@ const PRAGMAS: &str = "
     PRAGMA cache_size = -512;";
 const VOTER_KEY: &str = "voter";
 const COMMITS_KEY: &str = "commits";
-
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum DatabaseError {
-    #[error(transparent)]
-    Sqlite(#[from] rusqlite::Error),
-    #[error(transparent)]
-    Json(#[from] serde_json::Error),
-    #[error(transparent)]
-    Io(#[from] io::Error),
-    #[error("the file is damaged or has lost commits")]
-    Damaged,
-    #[error("schema {0} needs a newer version of rumord")]
-    Newer(i64),
-}
-
-impl DatabaseError {
-    fn is_damage(&self) -> bool {
-        match self {
-            // A damaged schema or value makes a statement or a conversion fail.
-            DatabaseError::Sqlite(error) => matches!(
-                error.sqlite_error_code(),
-                None | Some(
-                    ErrorCode::DatabaseCorrupt | ErrorCode::NotADatabase | ErrorCode::Unknown
-                )
-            ),
-            DatabaseError::Damaged | DatabaseError::Json(_) => true,
-            DatabaseError::Io(_) | DatabaseError::Newer(_) => false,
-        }
-    }
-}
-
-impl From<DatabaseError> for LockError {
-    fn from(error: DatabaseError) -> Self {
-        LockError::Storage(format!("{FILE_NAME}: {error}"))
-    }
-}
-
-impl From<LockError> for StorageError<VoterId> {
-    fn from(error: LockError) -> Self {
-        StorageIOError::write(&error).into()
-    }
-}
 
 pub(crate) type Job = Box<dyn FnOnce(&mut Connection) + Send>;
 
@@ -200,7 +159,7 @@ fn transact<T>(
     Ok(result)
 }
 
-fn commits(db: &Connection) -> Result<u64, DatabaseError> {
+pub(crate) fn commits(db: &Connection) -> Result<u64, DatabaseError> {
     Ok(get(db, COMMITS_KEY)?.unwrap_or_default())
 }
 

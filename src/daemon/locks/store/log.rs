@@ -8,13 +8,15 @@ use openraft::storage::{LogFlushed, RaftLogStorage};
 use openraft::{LogState, RaftLogReader, StorageError};
 use rusqlite::{Connection, Params};
 
-use super::checksums::{self, LOG_ROWS};
-use super::database::{Database, DatabaseError, get, put};
+use super::checksums;
+use super::checksums::LOG_ROWS;
+use super::database::{Database, get, put};
+use super::error::DatabaseError;
 use super::machine::Machine;
 use crate::daemon::locks::error::LockError;
 use crate::daemon::locks::format::{Entry, EntryData, LogId, LogIdData, Types, Vote, VoteData};
 use crate::daemon::locks::group::VoterId;
-use crate::daemon::mutex::locked;
+use crate::util::mutex::locked;
 
 const VOTE_KEY: &str = "vote";
 const PURGED_KEY: &str = "purged";
@@ -23,7 +25,7 @@ const CACHED_ENTRIES: usize = 32;
 type Stored<T> = Result<T, StorageError<VoterId>>;
 
 #[derive(Clone)]
-pub(in crate::daemon::locks) struct Log {
+pub(crate) struct Log {
     database: Database,
     /// The latest durable entries, which Raft reads back to replicate and apply them.
     tail: Arc<Mutex<BTreeMap<u64, Entry>>>,
@@ -31,7 +33,7 @@ pub(in crate::daemon::locks) struct Log {
 }
 
 impl Log {
-    pub(in crate::daemon::locks) fn new(database: Database) -> Self {
+    pub(crate) fn new(database: Database) -> Self {
         Log {
             database,
             tail: Arc::default(),
@@ -41,7 +43,7 @@ impl Log {
 
     /// Delays each purge until `machine` has stored a snapshot that covers it. openraft purges
     /// while a received snapshot is still being installed, and a crash then would lose both.
-    pub(in crate::daemon::locks) fn purging_after(self, machine: Machine) -> Self {
+    pub(crate) fn purging_after(self, machine: Machine) -> Self {
         Log {
             snapshots: Some(machine),
             ..self
@@ -50,7 +52,7 @@ impl Log {
 
     /// Keeps the stored vote, but forgets that this voter won the election. openraft would resume
     /// as leader without knowing what it had committed, and could then serve stale reads.
-    pub(in crate::daemon::locks) async fn resign(&self) -> Result<(), LockError> {
+    pub(crate) async fn resign(&self) -> Result<(), LockError> {
         let own = self.database.voter;
         let resign = move |db: &Connection| match get::<VoteData>(db, VOTE_KEY)? {
             Some(mut vote) if vote.candidate == own => {

@@ -2,6 +2,7 @@
 //! the stored snapshot.
 
 use std::collections::BTreeSet;
+use std::hash::{DefaultHasher, Hasher};
 use std::io::Cursor;
 use std::sync::{Arc, Mutex, MutexGuard};
 
@@ -10,46 +11,51 @@ use openraft::{EntryPayload, LogIdOptionExt, RaftSnapshotBuilder, Snapshot, Stor
 use rusqlite::Connection;
 use tokio::sync::Notify;
 
-use super::database::{Database, DatabaseError, get, put};
+use super::database::{Database, get, put};
+use super::error::DatabaseError;
 use crate::daemon::locks::error::LockError;
 use crate::daemon::locks::format::{
     Entry, LogId, SnapshotHeader, SnapshotMeta, StoredMembership, Types,
 };
 use crate::daemon::locks::group::VoterId;
-use crate::daemon::locks::table::{Outcome, Table};
-use crate::daemon::mutex::locked;
+use crate::daemon::locks::table::{Command, Outcome, Table};
+use crate::util::mutex::locked;
 
 const HEADER_KEY: &str = "snapshot";
 const TABLE_KEY: &str = "table";
+/// Locks are hashed to this many signals, so that a change rarely wakes the waiters of another lock.
+const LOCK_SIGNALS: usize = 256;
 
 type Stored<T> = Result<T, StorageError<VoterId>>;
 type SnapshotData = Box<Cursor<Vec<u8>>>;
 
 #[derive(Default)]
-pub(in crate::daemon::locks) struct State {
-    pub(in crate::daemon::locks) applied: Option<LogId>,
-    pub(in crate::daemon::locks) membership: StoredMembership,
-    pub(in crate::daemon::locks) table: Table,
+pub(crate) struct State {
+    pub(crate) applied: Option<LogId>,
+    pub(crate) membership: StoredMembership,
+    pub(crate) table: Table,
     /// The member names of all voters since the snapshot that was loaded.
-    pub(in crate::daemon::locks) past_voters: BTreeSet<String>,
+    pub(crate) past_voters: BTreeSet<String>,
     /// The last index in the stored snapshot.
     stored: Option<u64>,
 }
 
 #[derive(Clone)]
-pub(in crate::daemon::locks) struct Machine {
+pub(crate) struct Machine {
     database: Database,
     state: Arc<Mutex<State>>,
     changed: Arc<Notify>,
+    holder_changed: Arc<[Notify]>,
 }
 
 impl Machine {
-    pub(in crate::daemon::locks) async fn load(database: Database) -> Result<Self, LockError> {
+    pub(crate) async fn load(database: Database) -> Result<Self, LockError> {
         let snapshot = database.run(read_snapshot).await?;
         let machine = Machine {
             database,
             state: Arc::default(),
             changed: Arc::default(),
+            holder_changed: (0..LOCK_SIGNALS).map(|_| Notify::new()).collect(),
         };
         if let Some((meta, table)) = snapshot {
             machine.restore(&meta, table);
@@ -57,13 +63,22 @@ impl Machine {
         Ok(machine)
     }
 
-    pub(in crate::daemon::locks) fn state(&self) -> MutexGuard<'_, State> {
+    pub(crate) fn state(&self) -> MutexGuard<'_, State> {
         locked(&self.state)
     }
 
-    pub(in crate::daemon::locks) async fn wait_until(&self, condition: impl Fn(&State) -> bool) {
+    pub(crate) async fn wait_until(&self, condition: impl Fn(&State) -> bool) {
+        self.wait_on(&self.changed, condition).await;
+    }
+
+    /// Like [`Machine::wait_until`], for a `condition` on who holds the lock `name`.
+    pub(crate) async fn wait_for_lock(&self, name: &str, condition: impl Fn(&State) -> bool) {
+        self.wait_on(self.signal_of(name), condition).await;
+    }
+
+    async fn wait_on(&self, signal: &Notify, condition: impl Fn(&State) -> bool) {
         loop {
-            let changed = self.changed.notified();
+            let changed = signal.notified();
             if condition(&self.state()) {
                 return;
             }
@@ -71,9 +86,25 @@ impl Machine {
         }
     }
 
-    /// Makes [`Machine::wait_until`] check conditions that also depend on other data.
-    pub(in crate::daemon::locks) fn wake(&self) {
-        self.changed.notify_waiters();
+    /// Makes [`Machine::wait_for_lock`] check the conditions on `name`.
+    pub(crate) fn wake(&self, name: &str) {
+        self.signal_of(name).notify_waiters();
+    }
+
+    fn signal_of(&self, name: &str) -> &Notify {
+        let mut hasher = DefaultHasher::new();
+        hasher.write(name.as_bytes());
+        &self.holder_changed[hasher.finish() as usize % LOCK_SIGNALS]
+    }
+
+    /// The waiters that this wakes see the result, because they need the lock on the state.
+    fn apply_command(&self, state: &mut State, command: Command) -> Outcome {
+        match &command {
+            Command::Acquire(claim) => self.wake(&claim.name),
+            Command::Release { name, .. } | Command::Expire { name, .. } => self.wake(name),
+            Command::Open { .. } | Command::Renew { .. } => {}
+        }
+        state.table.apply(command)
     }
 
     /// Waits until a stored snapshot includes `index`.
@@ -92,11 +123,13 @@ impl Machine {
             stored: meta.last_log_id.index(),
         };
         self.changed.notify_waiters();
+        self.holder_changed.iter().for_each(Notify::notify_waiters);
     }
 
     /// Stores a snapshot, unless a later one was installed while this one was being built.
     async fn store(&self, meta: &SnapshotMeta, json: Vec<u8>) -> Result<Table, LockError> {
-        let (header, last) = (SnapshotHeader::from(meta), meta.last_log_id);
+        let header = SnapshotHeader::from(meta);
+        let last = meta.last_log_id;
         let write = move |db: &Connection| {
             let table: Table = serde_json::from_slice(&json)?;
             if read_meta(db)?.is_none_or(|stored| stored.last_log_id <= last) {
@@ -167,7 +200,7 @@ impl RaftStateMachine<Types> for Machine {
                 EntryPayload::Blank => Vec::new(),
                 EntryPayload::Normal(commands) => commands
                     .into_iter()
-                    .map(|command| state.table.apply(command))
+                    .map(|command| self.apply_command(&mut state, command))
                     .collect(),
                 EntryPayload::Membership(membership) => {
                     let names = membership

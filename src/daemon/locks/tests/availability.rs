@@ -11,7 +11,7 @@ use super::world::{World, names, pause};
 use crate::daemon::locks::lease::{Lease, TTL_DEFAULT};
 use crate::daemon::locks::timing::Timing;
 use crate::daemon::locks::{Claim, Command, GroupState, Outcome, Overview, Role};
-use crate::daemon::mutex::locked;
+use crate::util::mutex::locked;
 
 /// Renews like `rumord lock` until `end`, and panics if its command would be stopped.
 async fn job(world: Arc<World>, host: usize, end: Duration) {

@@ -7,7 +7,7 @@ use super::history::{Answer, Call, View};
 use super::world::{Tenure, World, pause};
 use crate::daemon::locks::lease::{Lease, TTL_MIN};
 use crate::daemon::locks::{Claim, Command, Gateway, Lock, LockError, Outcome};
-use crate::daemon::mutex::locked;
+use crate::util::mutex::locked;
 
 /// The slowest client clock that the guarantee allows.
 const CLOCK_RATE: f64 = 0.9901;

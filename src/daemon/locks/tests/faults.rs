@@ -7,7 +7,7 @@ use tokio::task::JoinSet;
 
 use super::client::Client;
 use super::world::{World, pause};
-use crate::daemon::mutex::locked;
+use crate::util::mutex::locked;
 
 const LENGTH: Duration = Duration::from_secs(120);
 /// A prime, so that every stride visits all kinds of fault.

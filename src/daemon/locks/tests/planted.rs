@@ -4,7 +4,7 @@ use super::client::Client;
 use super::history::{Answer, Call};
 use super::world::{World, pause};
 use crate::daemon::locks::Command;
-use crate::daemon::mutex::locked;
+use crate::util::mutex::locked;
 
 const NOT_LINEARIZABLE: [(bool, Result<(), &str>); 2] =
     [(false, Ok(())), (true, Err("not linearizable"))];

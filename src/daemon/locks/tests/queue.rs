@@ -1,5 +1,7 @@
 //! The blocking acquire.
 
+use std::future::poll_fn;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -7,8 +9,9 @@ use tokio::task::JoinHandle;
 
 use super::client::{Client, claim, request};
 use super::history::Call;
-use super::world::{World, pause};
+use super::world::{BLOCKED_MAX, World, pause};
 use crate::daemon::locks::{Claim, Command, Lock, Outcome};
+use crate::util::mutex::locked;
 
 /// Waits in requests of `round` seconds, and releases the lock as soon as it is granted.
 fn waiter(world: &Arc<World>, holder: u64, round: u64) -> JoinHandle<Lock> {
@@ -72,6 +75,90 @@ async fn slow_two_hundred_waiters_are_served_in_order_with_two_commands_each() {
         tokens.windows(2).all(|pair| pair[1] == pair[0] + 2),
         "{tokens:?}"
     );
+}
+
+/// The numbers of Raft requests and of reads that are sent in ten seconds.
+async fn traffic(world: &World) -> (u64, u64) {
+    *locked(&world.raft_requests) = 0;
+    *locked(&world.reads) = 0;
+    pause(10_000).await;
+    (*locked(&world.raft_requests), *locked(&world.reads))
+}
+
+#[tokio::test(start_paused = true)]
+async fn waiters_neither_poll_nor_keep_the_followers_busy() {
+    const WAITERS: u64 = 400;
+    // A request is repeated every five seconds, or at the end of a shorter wait.
+    for (round, requests) in [(600, 2), (1, 10)] {
+        let world = World::with_group(0, 3).await;
+        occupy(&world).await;
+        let (idle, _) = traffic(&world).await;
+        for holder in 1..=WAITERS {
+            waiter(&world, holder, round);
+            pause(13).await;
+        }
+
+        let (raft, reads) = traffic(&world).await;
+        assert!(raft < 2 * idle);
+        assert!(reads <= requests * WAITERS);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_waiter_beyond_the_limit_polls_and_keeps_its_place() {
+    let world = World::with_group(0, 3).await;
+    let release = occupy(&world).await;
+    for _ in 0..BLOCKED_MAX {
+        let gateway = world.gateway(3);
+        tokio::spawn(async move { gateway.read("b", 0, Duration::from_secs(600)).await });
+    }
+    pause(200).await;
+    let first = waiter(&world, 1, 600);
+    pause(200).await;
+    let second = waiter(&world, 2, 600);
+
+    *locked(&world.reads) = 0;
+    pause(3000).await;
+    assert!(*locked(&world.reads) >= 10);
+    Client::new(&world, 3, "a").call(release).await;
+    assert!(first.await.unwrap().token < second.await.unwrap().token);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_waiter_is_not_woken_by_time_or_by_other_locks() {
+    let world = World::with_group(0, 3).await;
+    occupy(&world).await;
+    // On the leader's host, the voter handles the request in the waiter's own task.
+    let gateway = world.gateway(world.leader(3).await);
+    let other = world.gateway(3);
+    tokio::spawn(async move {
+        for _ in 0..50 {
+            other.write(claim("b", 2)).await.unwrap();
+            pause(50).await;
+        }
+    });
+
+    let mut wakes = 0;
+    let mut waiting = pin!(gateway.acquire(request("a", 1), Duration::from_secs(4)));
+    let counted = poll_fn(|context| {
+        wakes += 1;
+        waiting.as_mut().poll(context)
+    });
+    assert!(matches!(counted.await, Ok(Outcome::Held(_))));
+    assert!(wakes < 20);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_that_is_cut_off_answers_no_read_from_an_earlier_confirmation() {
+    let world = World::with_group(0, 3).await;
+    occupy(&world).await;
+    let leader = world.leader(3).await;
+    let gateway = world.gateway(leader);
+    let lock = gateway.read("a", 0, Duration::ZERO).await.unwrap().unwrap();
+
+    world.set_side(leader, 1);
+    let read = gateway.read("a", lock.token, Duration::from_millis(100));
+    assert!(read.await.is_err());
 }
 
 #[tokio::test(start_paused = true)]

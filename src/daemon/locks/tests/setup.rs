@@ -8,7 +8,7 @@ use super::client::{Client, claim};
 use super::world::{World, names, pause};
 use crate::daemon::locks::message::{Envelope, Request};
 use crate::daemon::locks::{GroupState, LockError, Role};
-use crate::daemon::mutex::locked;
+use crate::util::mutex::locked;
 
 #[tokio::test(start_paused = true)]
 async fn exactly_one_of_two_overlapping_inits_succeeds() {

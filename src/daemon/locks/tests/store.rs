@@ -11,7 +11,8 @@ use super::client::Client;
 use super::world::World;
 use crate::daemon::locks::Role;
 use crate::daemon::locks::format::{Entry, EntryData, Types};
-use crate::daemon::locks::store::database::{Database, DatabaseError, get, put};
+use crate::daemon::locks::store::database::{Database, get, put};
+use crate::daemon::locks::store::error::DatabaseError;
 use crate::daemon::locks::store::log::Log;
 use crate::daemon::locks::store::machine::Machine;
 

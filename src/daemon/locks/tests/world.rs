@@ -14,12 +14,15 @@ use crate::daemon::locks::format::Payload;
 use crate::daemon::locks::group::{Advertisement, GroupId, VoterId};
 use crate::daemon::locks::message::{Envelope, RaftRequest, Reply, Request};
 use crate::daemon::locks::pin::GroupPin;
-use crate::daemon::locks::store::database::{Database, DatabaseError, Job, prepare};
+use crate::daemon::locks::store::database::{Database, Job, prepare};
+use crate::daemon::locks::store::error::DatabaseError;
 use crate::daemon::locks::timing::Timing;
 use crate::daemon::locks::transport::{Peer, Pending, PendingReply, Transport};
 use crate::daemon::locks::voter::{Tuning, Voter};
 use crate::daemon::locks::{Command, Gateway, LockError, Role};
-use crate::daemon::mutex::locked;
+use crate::util::mutex::locked;
+
+pub(super) const BLOCKED_MAX: usize = 512;
 
 pub(super) async fn pause(milliseconds: u64) {
     sleep(Duration::from_millis(milliseconds)).await;
@@ -73,6 +76,8 @@ pub(super) struct World {
     pub(super) open_claims: Mutex<BTreeMap<String, usize>>,
     pub(super) tenures: Mutex<Vec<Tenure>>,
     pub(super) snapshots_sent: Mutex<u64>,
+    pub(super) raft_requests: Mutex<u64>,
+    pub(super) reads: Mutex<u64>,
 }
 
 fn empty_disk() -> Arc<Mutex<Connection>> {
@@ -109,6 +114,8 @@ impl World {
             open_claims: Mutex::default(),
             tenures: Mutex::default(),
             snapshots_sent: Mutex::default(),
+            raft_requests: Mutex::default(),
+            reads: Mutex::default(),
         });
         for host in 0..hosts {
             world.start(host).await;
@@ -171,7 +178,7 @@ impl World {
             snapshot_entries: 30,
             chunk_bytes: 64,
             wall_clock: || UNIX_EPOCH,
-            ..Tuning::new(self.random(u64::MAX))
+            ..Tuning::new(self.random(u64::MAX), BLOCKED_MAX)
         };
         let voter = Voter::start(database, self.link(host), pin, tuning)
             .await
@@ -315,6 +322,11 @@ impl World {
 
     /// Records the expiries that a leader proposes. None can be committed without being sent.
     fn inspect(&self, request: &Request) {
+        match request {
+            Request::Raft(_) => *locked(&self.raft_requests) += 1,
+            Request::Read { .. } => *locked(&self.reads) += 1,
+            _ => {}
+        }
         if let Request::Raft(RaftRequest::Snapshot { done: true, .. }) = request {
             *locked(&self.snapshots_sent) += 1;
         }

@@ -88,7 +88,9 @@ impl Contacts {
         let answer = Answer {
             sent,
             has_leader: status.leads || status.follows.is_some(),
-            is_near_majority: status.latency.is_some_and(|it| !it.is_excessive()),
+            is_near_majority: status
+                .latency
+                .is_some_and(|latency| !latency.is_excessive()),
             peer_since: is_peer.then(|| peer_since.unwrap_or_else(Instant::now)),
             commit: status.disk.commit,
             round_trips: [sent.elapsed(), earlier],
@@ -104,8 +106,9 @@ impl Contacts {
     pub(super) fn latency(&self, membership: &MembershipData) -> Option<Latency> {
         let time = |answer: &Answer| answer.round_trips[0].min(answer.round_trips[1]);
         let reaches_majority = |limit: &Duration| {
-            membership
-                .has_majority(|id| id == self.own || self.answered(id, |it| time(it) <= *limit))
+            membership.has_majority(|id| {
+                id == self.own || self.answered(id, |answer| time(answer) <= *limit)
+            })
         };
         Some(Latency {
             round_trip: self
@@ -134,8 +137,11 @@ impl Contacts {
         disk: DiskSpeed,
     ) -> Option<Impairment> {
         let others = |condition: &dyn Fn(&Answer) -> bool| {
-            membership
-                .has_majority(|id| self.answered(id, |it| it.peer_since.is_some() && condition(it)))
+            membership.has_majority(|id| {
+                self.answered(id, |answer| {
+                    answer.peer_since.is_some() && condition(answer)
+                })
+            })
         };
         let is_silent = |answer: &Answer| {
             answer.sent > self.probed
@@ -146,10 +152,10 @@ impl Contacts {
         if self.probed.elapsed() > PROBE_SILENCE && others(&is_silent) {
             Some(Impairment::Unreachable)
         } else if self.latency(membership).is_some_and(Latency::is_excessive)
-            && others(&|it| it.is_near_majority)
+            && others(&|answer| answer.is_near_majority)
         {
             Some(Impairment::Distant)
-        } else if disk.is_slow && others(&|it| it.commit < disk.commit / 2) {
+        } else if disk.is_slow && others(&|answer| answer.commit < disk.commit / 2) {
             Some(Impairment::SlowDisk)
         } else {
             None
@@ -163,9 +169,13 @@ impl Contacts {
         is_leader: bool,
     ) -> Option<Impairment> {
         self.is_yielding = impairment.is_some();
-        let resignation = impairment.filter(|_| is_leader);
+        let resignation = if is_leader { impairment } else { None };
         let previous = std::mem::replace(&mut self.resignation, resignation);
-        resignation.filter(|_| resignation != previous)
+        if resignation == previous {
+            None
+        } else {
+            resignation
+        }
     }
 
     fn answered(&self, voter: VoterId, condition: impl Fn(&Answer) -> bool) -> bool {

@@ -42,12 +42,11 @@ impl Timers {
 
 pub(super) async fn run(replica: Arc<Replica>, wall_clock: fn() -> SystemTime) {
     let opens_at = Instant::now() + replica.spec.replaces.map_or(Duration::ZERO, |_| TTL_MAX);
-    let (mut leadership, mut timers) = (None, Timers::default());
+    let mut leadership = None;
+    let mut timers = Timers::default();
     loop {
         sleep(TICK).await;
-        if replica.queues.prune() {
-            replica.machine.wake();
-        }
+        replica.review_queues();
         let current = replica.leadership();
         if current != leadership {
             // Holders could not renew without a leader, so every lease gets a full TTL again.

@@ -22,7 +22,8 @@ const LEADERLESS_PROBE_INTERVAL: Duration = Duration::from_millis(200);
 
 pub(super) async fn run(replica: Arc<Replica>) {
     let mut metrics = replica.raft.metrics();
-    let (mut probes, mut probing) = (JoinSet::new(), BTreeSet::new());
+    let mut probes = JoinSet::new();
+    let mut probing = BTreeSet::new();
     loop {
         if metrics.has_changed().unwrap_or(false) {
             metrics.mark_unchanged();
@@ -62,7 +63,8 @@ fn decide(replica: &Replica) {
 
 /// Returns `voter` when its next probe is due.
 async fn probe(replica: Arc<Replica>, voter: VoterId) -> VoterId {
-    let (transport, sent) = (Arc::clone(&replica.transport), Instant::now());
+    let transport = Arc::clone(&replica.transport);
+    let sent = Instant::now();
     let reply = send_probe(transport, replica.spec.id(), voter).await;
     replica.contacts().record(voter, sent, status_of(&reply));
     let has_leader = replica.leadership().is_some() || replica.contacts().follows().is_some();

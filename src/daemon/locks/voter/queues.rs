@@ -17,7 +17,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use crate::daemon::locks::error::LockError;
-use crate::daemon::mutex::locked;
+use crate::util::mutex::locked;
 
 /// Maximum waiters for all locks together.
 const PLACES_MAX: usize = 4096;
@@ -122,12 +122,11 @@ impl Queues {
         }
     }
 
-    /// Removes the expired places, and returns whether there was any queue.
-    pub(super) fn prune(&self) -> bool {
+    /// Removes the expired places, and calls `visit` with the name of each lock that has waiters.
+    pub(super) fn prune(&self, visit: impl Fn(&str)) {
         let mut queues = locked(&self.0);
-        let had_queues = !queues.is_empty();
         remove_overdue(&mut queues, OVERDUE_RETENTION);
-        had_queues
+        queues.keys().for_each(|name| visit(name));
     }
 }
 
@@ -155,7 +154,7 @@ mod tests {
         for (absence, keeps_place) in [(5 * GRACE, true), (GRACE + OVERDUE_RETENTION, false)] {
             assert!(!queues.is_next("a", "late"));
             advance(absence).await;
-            queues.prune();
+            queues.prune(|_| {});
             assert!(queues.is_next("a", "late"));
             drop(queues.join("a", "early", GRACE));
             assert_eq!(queues.is_next("a", "early"), keeps_place);

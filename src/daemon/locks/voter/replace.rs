@@ -6,7 +6,7 @@ use openraft::ChangeMembers;
 
 use super::replica::Replica;
 use crate::daemon::locks::error::LockError;
-use crate::daemon::locks::format::Membership;
+use crate::daemon::locks::format::RaftMembership;
 use crate::daemon::locks::group::VoterId;
 use crate::daemon::locks::message::{Reply, Response};
 
@@ -54,7 +54,11 @@ fn was_voter(replica: &Replica, name: &str) -> bool {
     names.any(|past| past.eq_ignore_ascii_case(name))
 }
 
-async fn reach(replica: &Replica, current: &Membership, goal: BTreeMap<VoterId, String>) -> Reply {
+async fn reach(
+    replica: &Replica,
+    current: &RaftMembership,
+    goal: BTreeMap<VoterId, String>,
+) -> Reply {
     let voters: BTreeSet<VoterId> = goal.keys().copied().collect();
     let abandoned: BTreeSet<VoterId> = current
         .learner_ids()
@@ -73,7 +77,7 @@ async fn reach(replica: &Replica, current: &Membership, goal: BTreeMap<VoterId, 
 }
 
 /// Finishes an interrupted change, and returns the committed membership.
-async fn settle(replica: &Replica) -> Result<Membership, LockError> {
+async fn settle(replica: &Replica) -> Result<RaftMembership, LockError> {
     loop {
         replica.confirm().await?;
         let committed = replica.machine.state().membership.clone();

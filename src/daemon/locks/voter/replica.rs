@@ -12,21 +12,22 @@ use tokio::time::{Instant, timeout};
 use super::contacts::Contacts;
 use super::proposals::Proposals;
 use super::queues::Queues;
-use super::rpc::{self, Network};
+use super::rpc;
+use super::rpc::Network;
 use crate::daemon::locks::error::LockError;
 use crate::daemon::locks::format::{MembershipData, Raft, Vote};
 use crate::daemon::locks::group::{GroupSpec, VoterId};
 use crate::daemon::locks::message::{
     REQUEST_TIMEOUT, RaftRequest, RaftResponse, Reply, Response, Status, WAIT_MAX,
 };
-use crate::daemon::locks::single_flight::SingleFlight;
 use crate::daemon::locks::store::database::Database;
 use crate::daemon::locks::store::log::Log;
 use crate::daemon::locks::store::machine::{Machine, State};
 use crate::daemon::locks::table::{Claim, Command, Outcome};
 use crate::daemon::locks::timing::Timing;
 use crate::daemon::locks::transport::Transport;
-use crate::daemon::mutex::locked;
+use crate::util::mutex::locked;
+use crate::util::single_flight::SingleFlight;
 
 /// A leader that has not heard from a majority for this long turns requests away. This only makes
 /// gateways look elsewhere; safety does not depend on it.
@@ -37,8 +38,6 @@ const STALL_TIMEOUT: Duration = Duration::from_secs(3);
 const RETURN_TIMEOUT: Duration = Duration::from_millis(1500);
 /// How long the others wait for the claim of a waiter whose turn has come.
 const CLAIM_TIMEOUT: Duration = Duration::from_secs(1);
-/// Maximum blocked readers and waiters. Further ones return at once, and their gateways poll.
-const WAITERS_MAX: usize = 128;
 
 #[derive(Clone, Copy)]
 pub(crate) struct Tuning {
@@ -48,15 +47,18 @@ pub(crate) struct Tuning {
     pub(crate) snapshot_entries: u64,
     pub(crate) chunk_bytes: u64,
     pub(crate) wall_clock: fn() -> SystemTime,
+    /// Maximum blocked readers and waiters. Further ones return at once, and their gateways poll.
+    pub(crate) blocked_max: usize,
 }
 
 impl Tuning {
-    pub(crate) fn new(random: u64) -> Self {
+    pub(crate) fn new(random: u64, blocked_max: usize) -> Self {
         Tuning {
             random,
             snapshot_entries: 10_000,
             chunk_bytes: 32 * 1024,
             wall_clock: SystemTime::now,
+            blocked_max,
         }
     }
 
@@ -94,6 +96,8 @@ pub(super) struct Replica {
     contacts: Arc<sync::Mutex<Contacts>>,
     /// The commit index that a majority has confirmed.
     confirmation: SingleFlight<Result<Option<u64>, LockError>>,
+    /// The latest time after which a confirmation has begun and succeeded.
+    confirmed_after: sync::Mutex<Option<Instant>>,
     waiters: Semaphore,
 }
 
@@ -132,11 +136,12 @@ impl Replica {
             timing,
             contacts,
             confirmation: SingleFlight::default(),
+            confirmed_after: sync::Mutex::default(),
             raft,
             database,
             machine,
             changing: Mutex::default(),
-            waiters: Semaphore::new(WAITERS_MAX),
+            waiters: Semaphore::new(tuning.blocked_max),
         })
     }
 
@@ -257,11 +262,13 @@ impl Replica {
         };
         if !may_claim(&self.machine.state()) {
             // A refusal is answered as a read, because a proposal could overtake the waiters.
-            self.confirm_open().await?;
+            self.confirm_open(Instant::now()).await?;
             let is_settled = |state: &State| state.table.get(&name).is_some() || may_claim(state);
-            let _ = timeout(CLAIM_TIMEOUT, self.machine.wait_until(is_settled)).await;
+            let _ = timeout(CLAIM_TIMEOUT, self.machine.wait_for_lock(&name, is_settled)).await;
             let state = self.machine.state();
-            if let Some(lock) = state.table.get(&name).filter(|_| !may_claim(&state)) {
+            if let Some(lock) = state.table.get(&name)
+                && !may_claim(&state)
+            {
                 return Ok(Outcome::Held(lock.clone()));
             }
         }
@@ -276,29 +283,41 @@ impl Replica {
     /// Queues `holder`, and waits until it has the lock or is next for the free lock.
     pub(super) async fn await_turn(&self, name: &str, holder: &str, wait: Duration) -> Reply {
         self.leadership().ok_or(LockError::NotExecuted)?;
+        let arrived = Instant::now();
         let pause = RETURN_TIMEOUT * self.timing.scale;
         let mut presence = self.queues.join(name, holder, pause)?;
         let has_turn = |state: &State| match state.table.holder(name) {
             Some(current) => current == holder,
             None => self.queues.is_next(name, holder),
         };
-        self.block(wait, has_turn).await;
+        self.block(name, wait, has_turn).await;
         if has_turn(&self.machine.state()) {
             presence.grace = CLAIM_TIMEOUT * self.timing.scale;
             return Ok(Response::Turn);
         }
-        self.confirm_open().await?;
+        self.confirm_open(arrived).await?;
         Ok(Response::Queued(
             self.machine.state().table.get(name).cloned(),
         ))
     }
 
-    /// Waits up to `wait` for `condition`, unless too many requests are blocked.
-    async fn block(&self, wait: Duration, condition: impl Fn(&State) -> bool) {
+    /// Wakes the waiters of free locks, because those ahead of them may have become overdue.
+    pub(super) fn review_queues(&self) {
+        let state = self.machine.state();
+        self.queues.prune(|name| {
+            if state.table.get(name).is_none() {
+                self.machine.wake(name);
+            }
+        });
+    }
+
+    /// Waits up to `wait` for `condition` on the lock `name`, unless too many requests are blocked.
+    async fn block(&self, name: &str, wait: Duration, condition: impl Fn(&State) -> bool) {
         if !wait.is_zero()
             && let Ok(_permit) = self.waiters.try_acquire()
         {
-            let _ = timeout(wait.min(WAIT_MAX), self.machine.wait_until(condition)).await;
+            let fulfilled = self.machine.wait_for_lock(name, condition);
+            let _ = timeout(wait.min(WAIT_MAX), fulfilled).await;
         }
     }
 
@@ -311,6 +330,7 @@ impl Replica {
 
     /// Has a majority confirm this leader, then waits until everything committed is applied.
     pub(super) async fn confirm(&self) -> Result<(), LockError> {
+        let began = Instant::now();
         let round = async {
             let confirmed = self.raft.get_read_log_id().await;
             let (committed, _) = confirmed.map_err(|_| LockError::NotExecuted)?;
@@ -320,18 +340,27 @@ impl Replica {
         self.machine
             .wait_until(|state| state.applied.index() >= committed)
             .await;
+
+        let mut confirmed_after = locked(&self.confirmed_after);
+        *confirmed_after = Some(began).max(*confirmed_after);
         Ok(())
     }
 
-    /// A closed table is not readable, because a replaced group's leases may still be running.
-    async fn confirm_open(&self) -> Result<(), LockError> {
-        self.confirm().await?;
+    /// Makes the table readable for a request that `arrived` at that time. Any confirmation that began
+    /// later shows that the table has all earlier writes, so requests that have waited share one.
+    async fn confirm_open(&self, arrived: Instant) -> Result<(), LockError> {
+        let is_confirmed = *locked(&self.confirmed_after) > Some(arrived);
+        if !is_confirmed || self.leadership().is_none() {
+            self.confirm().await?;
+        }
+
+        // A closed table is not readable, because a replaced group's leases may still be running.
         let is_open = self.machine.state().table.is_open();
         is_open.then_some(()).ok_or_else(|| self.closed())
     }
 
     pub(super) async fn list(&self) -> Reply {
-        self.confirm_open().await?;
+        self.confirm_open(Instant::now()).await?;
         Ok(Response::Locks(
             self.machine.state().table.locks().cloned().collect(),
         ))
@@ -339,10 +368,11 @@ impl Replica {
 
     pub(super) async fn read(&self, name: &str, token: u64, wait: Duration) -> Reply {
         self.leadership().ok_or(LockError::NotExecuted)?;
+        let arrived = Instant::now();
         let has_changed =
             |state: &State| state.table.get(name).map_or(0, |lock| lock.token) != token;
-        self.block(wait, has_changed).await;
-        self.confirm_open().await?;
+        self.block(name, wait, has_changed).await;
+        self.confirm_open(arrived).await?;
         let lock = self.machine.state().table.get(name).cloned();
         Ok(Response::Locks(lock.into_iter().collect()))
     }

@@ -20,7 +20,7 @@ use crate::daemon::locks::format::{Raft, Types};
 use crate::daemon::locks::group::{GroupId, VoterId};
 use crate::daemon::locks::message::{RaftRequest, RaftResponse, Request, Response};
 use crate::daemon::locks::transport::{Transport, call};
-use crate::daemon::mutex::locked;
+use crate::util::mutex::locked;
 
 /// The pause after a failed call, which openraft repeats at once.
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
@@ -108,7 +108,7 @@ impl RaftNetwork<Types> for Client {
             entries: rpc.entries.into_iter().map(Into::into).collect(),
             committed: rpc.leader_commit.map(Into::into),
         };
-        Ok(match self.call(request).await {
+        let response = match self.call(request).await {
             Some(RaftResponse::Appended) => AppendEntriesResponse::Success,
             Some(RaftResponse::AppendedUpTo(last)) => {
                 AppendEntriesResponse::PartialSuccess(last.map(Into::into))
@@ -116,7 +116,8 @@ impl RaftNetwork<Types> for Client {
             Some(RaftResponse::Conflict) => AppendEntriesResponse::Conflict,
             Some(RaftResponse::HigherVote(vote)) => AppendEntriesResponse::HigherVote(vote.into()),
             _ => return Err(unanswered()),
-        })
+        };
+        Ok(response)
     }
 
     async fn install_snapshot(
@@ -150,7 +151,7 @@ impl RaftNetwork<Types> for Client {
 
 pub(super) async fn serve(raft: &Raft, request: RaftRequest) -> Result<RaftResponse, LockError> {
     let stopped = |_| LockError::OutcomeUnknown;
-    Ok(match request {
+    let response = match request {
         RaftRequest::Vote { vote, last } => {
             let rpc = VoteRequest::new(vote.into(), last.map(Into::into));
             let response = raft.vote(rpc).await.map_err(stopped)?;
@@ -201,5 +202,6 @@ pub(super) async fn serve(raft: &Raft, request: RaftRequest) -> Result<RaftRespo
                 Err(RaftError::Fatal(_)) => return Err(LockError::OutcomeUnknown),
             }
         }
-    })
+    };
+    Ok(response)
 }

@@ -2,16 +2,15 @@
 
 use std::time::Duration;
 
-use crate::daemon::settings::addresses::{self, join_addresses};
-use crate::daemon::settings::choices::LinkMarking;
-use crate::daemon::settings::choices::{HttpWrites, LogFormat};
-use crate::daemon::settings::clients::Clients;
+use crate::daemon::settings::targets;
+use crate::daemon::settings::values::addresses::join_addresses;
+use crate::daemon::settings::values::choices::{HttpWrites, LinkMarking, LogFormat};
+use crate::daemon::settings::values::clients::Clients;
 use crate::daemon::settings::values::{
-    Text, invalid, log_directives, on_or_off, put, write_duration,
+    Text, addresses, invalid, log_directives, metadata, on_or_off, put, write_duration,
 };
-use crate::daemon::settings::{metadata, targets};
 use crate::member::NodeName;
-use crate::value;
+use crate::util::value;
 
 use super::{Key, Kind};
 
@@ -491,7 +490,8 @@ fn ephemeral_retention(text: &str) -> Result<Option<Duration>, String> {
     if value::normalize_word(text) == "off" {
         return Ok(None);
     }
-    let is_valid = |it: &Duration| !it.is_zero() && *it <= EPHEMERAL_MAX && it.subsec_nanos() == 0;
+    let is_valid =
+        |time: &Duration| !time.is_zero() && *time <= EPHEMERAL_MAX && time.subsec_nanos() == 0;
     let retention = value::duration(text).ok().filter(is_valid);
     let expected = "whole seconds from 1s to 24h, such as 5m, or off";
     retention

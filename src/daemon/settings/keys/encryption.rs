@@ -3,7 +3,7 @@
 use crate::daemon::settings::values::{on_or_off, put};
 
 use super::{Key, Kind};
-use crate::daemon::settings::choices::Sealing;
+use crate::daemon::settings::values::choices::Sealing;
 
 const HEADING: &str = "Gossip encryption";
 

@@ -1,9 +1,9 @@
 //! Settings for TLS and authentication on the HTTP API.
 
-use crate::daemon::settings::addresses::host_names;
-use crate::daemon::settings::choices::TlsClientAuth;
-use crate::daemon::settings::security::HttpReads;
+use crate::daemon::settings::values::addresses::host_names;
+use crate::daemon::settings::values::choices::TlsClientAuth;
 use crate::daemon::settings::values::put;
+use crate::daemon::settings::values::security::HttpReads;
 
 use super::{Key, Kind};
 

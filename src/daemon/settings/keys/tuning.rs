@@ -1,10 +1,10 @@
 //! Protocol settings: the profile and the parameters that override it.
 
-use crate::daemon::settings::choices::Profile;
+use crate::daemon::settings::values::choices::Profile;
 use crate::daemon::settings::values::{Text, put, write_duration, write_number};
 use crate::protocol::Schedule;
 use crate::protocol::config::parameters::with_parameters;
-use crate::value;
+use crate::util::value;
 
 use super::{Key, Kind};
 

@@ -3,7 +3,7 @@
 use proptest::prelude::*;
 
 use super::*;
-use crate::member::{ServiceSet, initial_metadata};
+use crate::member::{ServiceSet, Tags, initial_metadata};
 
 fn web(port: u16, health: Health) -> ServiceInstance {
     ServiceInstance::new("web", port)
@@ -67,7 +67,7 @@ fn both_readers_enforce_the_count_limits() {
             vec![check; node_checks],
         );
         let mut source = metadata(&[]);
-        Arc::make_mut(&mut source).tags = Tags::from([
+        Arc::make_mut(&mut source).tags = SharedTags::from_iter([
             (
                 Attribute::Services.key().into(),
                 encoding::definitions(&set),

@@ -41,9 +41,8 @@ impl CatalogWaker {
     pub(super) fn compare(&mut self, old: &Snapshot, new: &Snapshot, replaced: Option<&[usize]>) {
         let edit = |&at: &usize| {
             let (old, new) = (&old.members[at], &new.members[at]);
-            self.services_of(old)
-                .filter(|_| host(old) == host(new))
-                .map(|services| (at, services))
+            let services = self.services_of(old)?;
+            (host(old) == host(new)).then_some((at, services))
         };
 
         let authority = |snapshot: &Snapshot| {
@@ -53,12 +52,14 @@ impl CatalogWaker {
                 snapshot.node.returning,
             )
         };
-        let replaced = replaced.filter(|_| authority(old) == authority(new));
-        self.edited = replaced.and_then(|rows| rows.iter().map(edit).collect());
+        self.edited = match replaced {
+            Some(rows) if authority(old) == authority(new) => rows.iter().map(edit).collect(),
+            _ => None,
+        };
     }
 
     /// Call this once `snapshot` is published and its services are indexed. Unless the table
-    /// `has_changed`, it can only show the end of a lease early, which the table then reports for all rows.
+    /// `has_changed`, it can only show the end of a window early, which the table then reports for all rows.
     pub(super) fn announce(&mut self, snapshot: &Snapshot, has_changed: bool) {
         let is_awaited = self.edited.take().is_none_or(|rows| {
             !self.interests.is_empty()

@@ -4,12 +4,13 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::time::SystemTime;
 
-use crate::member::{self, Incarnation, NameHash, Status, Version};
+use crate::member;
+use crate::member::{Incarnation, NameHash, Status, Version};
 use crate::node::clock::Clock;
 use crate::node::snapshot::{MemberView, position};
 use crate::protocol::{MemberState, Node, TableCursor};
-use crate::sorted::outer_join;
 use crate::time::Instant;
+use crate::util::sorted::outer_join;
 
 /// The listed members as of `cursor`, sorted by name.
 pub(super) struct Rows {
@@ -24,7 +25,7 @@ impl Rows {
             .members(now)
             .map(|member| view(member, core, clock))
             .collect();
-        members.sort_unstable_by(|one, other| one.name.cmp(&other.name));
+        members.sort_unstable_by(|a, b| a.name.cmp(&b.name));
         Rows {
             members,
             cursor: core.table_cursor(),
@@ -77,7 +78,7 @@ pub(super) fn replaced(
 /// their tags and services. Both lists are sorted by name.
 pub(super) fn changed_addresses(old: &[MemberView], new: &[MemberView]) -> BTreeSet<SocketAddr> {
     let process = |row: &MemberView| (row.address, row.status.is_active(), row.generation);
-    let pairs = outer_join(old, new, |one, other| one.name.cmp(&other.name));
+    let pairs = outer_join(old, new, |old, new| old.name.cmp(&new.name));
     let changed = pairs.filter(|[old, new]| old.map(process) != new.map(process));
     changed.flatten().filter_map(|row| row?.address).collect()
 }

@@ -90,7 +90,6 @@ impl Entries {
 }
 
 /// Tells a reader of a persistent store which entries are missing from memory.
-#[cfg(feature = "status")]
 impl super::EventLog {
     /// Whether all of `ids` are known to be evicted routine entries.
     pub(crate) fn was_trimmed(&self, ids: &Range<u64>) -> bool {

@@ -48,8 +48,9 @@ impl Fabric {
 
     /// The delay of the next packet on `link`, or `None` if it is lost.
     pub(super) fn draw(&mut self, link: Link) -> Option<Duration> {
-        let is_lost = self.crashed.contains(&link.0)
-            || self.crashed.contains(&link.1)
+        let (from, to) = link;
+        let is_lost = self.crashed.contains(&from)
+            || self.crashed.contains(&to)
             || self.blocked.contains(&link)
             || self.rng.random_bool(self.loss);
         (!is_lost).then(|| self.rng.random_range(self.delay.clone()))

@@ -51,9 +51,10 @@ pub(super) fn pair(fabric: Arc<Mutex<Fabric>>, (from, to): Link) -> [Pipe; 2] {
         (Pipe { stream, is_reset }, wire)
     });
     tokio::spawn(async move {
-        let (mut near, mut far) = (tokio::io::split(near), tokio::io::split(far));
-        let forth = carry(&fabric, (from, to), &mut near.0, &mut far.1);
-        let back = carry(&fabric, (to, from), &mut far.0, &mut near.1);
+        let (mut near_reader, mut near_writer) = tokio::io::split(near);
+        let (mut far_reader, mut far_writer) = tokio::io::split(far);
+        let forth = carry(&fabric, (from, to), &mut near_reader, &mut far_writer);
+        let back = carry(&fabric, (to, from), &mut far_reader, &mut near_writer);
         if tokio::try_join!(forth, back).is_err() {
             is_reset.store(true, Ordering::Relaxed);
         }

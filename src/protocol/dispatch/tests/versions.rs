@@ -1,7 +1,7 @@
 //! Members with other ranges of wire versions.
 
 use super::*;
-use crate::member::{Incarnation, Record, Standing, WireRange};
+use crate::member::{Incarnation, Record, StatusClaim, WireRange};
 use crate::wire::{Age, Gossip, News, RecordUpdate, StatusUpdate};
 
 const COMPATIBLE: [WireRange; 3] = [range(1, 5), range(5, 5), range(4, 9)];
@@ -38,7 +38,7 @@ impl Cluster {
 
     fn tombstone_of_other(&self, status: Status) -> RecordUpdate {
         let mut update = self.record_of_other();
-        Arc::make_mut(&mut update.record).standing.status = status;
+        Arc::make_mut(&mut update.record).claim.status = status;
         update
     }
 
@@ -58,7 +58,7 @@ impl Cluster {
 
     fn status_at(&self, observer: usize, member: usize) -> Option<Status> {
         let record = self.hosts[observer].node.record_of(&name(member))?;
-        Some(record.standing.status)
+        Some(record.claim.status)
     }
 
     /// The members that `observer` has reported as incompatible, with repetitions.
@@ -162,14 +162,14 @@ fn only_a_compatible_process_replaces_the_tombstone() {
     for status in [Status::Dead, Status::Left] {
         let mut cluster = Cluster::beside(range(1, 4));
         cluster.hosts[OTHER].addresses.clear();
-        let alive = cluster.record_of_other().record.standing;
+        let alive = cluster.record_of_other().record.claim;
         let tombstone = cluster.tombstone_of_other(status);
         cluster.gossip(Update::Record(tombstone));
         cluster.run(5);
         assert!(cluster.members_agree());
         assert_eq!(cluster.reported_by(0), []);
 
-        let refuted = Standing {
+        let refuted = StatusClaim {
             incarnation: Incarnation(1),
             ..alive
         };

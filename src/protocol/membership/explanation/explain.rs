@@ -9,18 +9,18 @@ use super::ledger::{
 };
 use super::shown_phi::silence_phi;
 use crate::member::{NameHash, NodeName, Status};
+use crate::protocol::common::heartbeat_phi::{ArrivalWindow, PHI_MAX};
 use crate::protocol::context::Context;
-use crate::protocol::heartbeat_phi::{ArrivalWindow, PHI_MAX};
-use crate::protocol::membership::Membership;
-use crate::protocol::membership::links::eviction::RULE;
-use crate::protocol::membership::status::suspicion::{Phase, Suspicion};
-use crate::protocol::outbox::{
+use crate::protocol::interface::effects::{
     Accusation, CasePhase, CaseReport, Evidence, Explanation, HeartbeatReport, OwnReport,
     PhiSample, ProbeReport, ProbeWay, RefutationReport, Thresholds, VerdictReport, WitnessReport,
 };
+use crate::protocol::membership::Membership;
+use crate::protocol::membership::links::eviction::RULE;
+use crate::protocol::membership::status::suspicion::{Phase, Suspicion};
 use crate::protocol::table::Entry;
-use crate::sorted::SortedSet;
 use crate::time::Instant;
+use crate::util::sorted::SortedSet;
 
 /// The number of latest probes in a suspicion report.
 const REPORTED_PROBES_MAX: usize = 16;
@@ -108,18 +108,18 @@ impl Membership {
         member: NameHash,
         entry: &Entry<ArrivalWindow>,
     ) -> (Cow<'static, str>, Option<Instant>, Option<NameHash>) {
-        let standing = entry.record.standing;
+        let claim = entry.record.claim;
         if member == cx.local.hash {
             let rule = if self.is_evicted(cx) { RULE } else { "self" };
             return (rule.into(), None, None);
         }
 
         let verdict = self.ledgers.verdict(member);
-        let shown = standing.with_status(entry.shown_status());
+        let shown = claim.with_status(entry.shown_status());
         let exited = shown.status == Status::Suspect && cx.has_exited(member);
         // Another node's report of an exit says more than this node's plain suspicion.
         let applies =
-            |note: &&VerdictNote| note.standing == shown && note.evidence.is_exit() == exited;
+            |note: &&VerdictNote| note.claim == shown && note.evidence.is_exit() == exited;
         if let Some(verdict) = verdict.filter(applies) {
             return (verdict.evidence.rule.clone(), Some(verdict.at), None);
         }
@@ -128,7 +128,7 @@ impl Membership {
             return ("isolated".into(), None, None);
         }
         let answered_at = cx.answered_at(member);
-        if let (Status::Alive, Some(at)) = (standing.status, answered_at) {
+        if let (Status::Alive, Some(at)) = (claim.status, answered_at) {
             return ("answered".into(), Some(at), None);
         }
 
@@ -272,7 +272,7 @@ fn witnesses_of(
         })
         .collect();
 
-    reports.sort_by(|one, other| other.decades.total_cmp(&one.decades));
+    reports.sort_by(|a, b| b.decades.total_cmp(&a.decades));
     reports.truncate(REPORTED_WITNESSES_MAX);
     reports
 }
@@ -323,8 +323,8 @@ fn probe_report(cx: &Context, note: &ProbeNote, now: Instant) -> ProbeReport {
 
 fn verdict(note: &VerdictNote, now: Instant) -> VerdictReport {
     VerdictReport {
-        status: note.standing.status,
-        generation: note.standing.generation,
+        status: note.claim.status,
+        generation: note.claim.generation,
         ago: now.since(note.at),
         evidence: note.evidence.clone(),
     }

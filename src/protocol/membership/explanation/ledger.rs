@@ -9,11 +9,11 @@ pub mod traffic;
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use crate::member::{NameHash, Standing};
-use crate::sorted::SortedMap;
+use crate::member::{NameHash, StatusClaim};
 use crate::time::Instant;
+use crate::util::sorted::SortedMap;
 
-use crate::protocol::outbox::Evidence;
+use crate::protocol::interface::effects::Evidence;
 use crate::protocol::stats::ProbeOutcome;
 
 pub use notes::{AccusationNote, PhiNote, ProbeNote, RefutationNote, WitnessNote};
@@ -82,7 +82,7 @@ pub struct VerdictNote {
     pub member: NameHash,
     pub at: Instant,
     /// The resulting member state.
-    pub standing: Standing,
+    pub claim: StatusClaim,
     pub evidence: Evidence,
     revision: u64,
 }
@@ -95,7 +95,7 @@ pub struct RemoteVerdict {
     pub by: Option<NameHash>,
     pub at: Instant,
     /// The resulting member state.
-    pub standing: Standing,
+    pub claim: StatusClaim,
     /// Whether the change was an eviction.
     evicted: bool,
     revision: u64,
@@ -173,9 +173,10 @@ impl Ledgers {
         let same = |held: &&mut ProbeNote| {
             (held.sent_at, held.other, held.way) == (note.sent_at, note.other, note.way)
         };
-        let earlier = match amended {
-            true => probes.0.iter_mut().rev().find(same),
-            false => None,
+        let earlier = if amended {
+            probes.0.iter_mut().rev().find(same)
+        } else {
+            None
         };
         match earlier {
             Some(held) => *held = note,
@@ -257,7 +258,7 @@ impl Ledgers {
     pub fn note_verdict(
         &mut self,
         member: NameHash,
-        standing: Standing,
+        claim: StatusClaim,
         evidence: Evidence,
         now: Instant,
     ) {
@@ -270,7 +271,7 @@ impl Ledgers {
         self.verdicts.push_back(VerdictNote {
             member,
             at: now,
-            standing,
+            claim,
             evidence,
             revision: self.revision,
         });
@@ -281,7 +282,7 @@ impl Ledgers {
         &mut self,
         member: NameHash,
         by: Option<NameHash>,
-        (standing, evicted): (Standing, bool),
+        (claim, evicted): (StatusClaim, bool),
         now: Instant,
     ) {
         self.revision += 1;
@@ -293,7 +294,7 @@ impl Ledgers {
             member,
             by,
             at: now,
-            standing,
+            claim,
             evicted,
             revision: self.revision,
         });
@@ -350,7 +351,7 @@ impl Ledgers {
 
         let received = self.remote_verdict.iter();
         for incoming in received.filter(|incoming| incoming.member == member) {
-            let note = AccusationNote::of(incoming.by, incoming.standing, incoming.at);
+            let note = AccusationNote::of(incoming.by, incoming.claim, incoming.at);
             if note.is_accusation() && !notes.iter().any(|held| held.repeats(&note)) {
                 notes.push(note);
             }
@@ -394,15 +395,15 @@ impl Ledgers {
             .find(|held| held.member == member)
     }
 
-    /// Whether `standing` resulted from an eviction of `member`.
+    /// Whether `claim` resulted from an eviction of `member`.
     #[must_use]
-    pub fn was_evicted(&self, member: NameHash, standing: Standing) -> bool {
+    pub fn was_evicted(&self, member: NameHash, claim: StatusClaim) -> bool {
         let own = self
             .verdict(member)
-            .filter(|verdict| verdict.standing == standing);
+            .filter(|verdict| verdict.claim == claim);
         let incoming = self
             .remote_verdict(member)
-            .filter(|verdict| verdict.standing == standing);
+            .filter(|verdict| verdict.claim == claim);
         own.is_some_and(|verdict| verdict.evidence.rule == DEGRADED)
             || incoming.is_some_and(|verdict| verdict.evicted)
     }

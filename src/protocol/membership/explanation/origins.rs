@@ -1,9 +1,9 @@
 //! Records which node reached each verdict, so that every node can explain it.
 
-use crate::member::{NameHash, NodeName, Standing, Status};
+use crate::member::{NameHash, NodeName, Status, StatusClaim};
 use crate::protocol::context::Context;
 use crate::protocol::gossip::{Disseminator, Form, Urgency};
-use crate::protocol::outbox::{Decision, Evidence};
+use crate::protocol::interface::effects::{Decision, Evidence};
 use crate::wire::{Extension, Gossip, NameHashHigh, Update, VerdictOrigin};
 
 /// Stores the origins in a message. Call this before merging its updates, whose events use them.
@@ -20,23 +20,23 @@ pub fn receive_origins(cx: &mut Context, gossip: &mut Disseminator, message: &Go
 }
 
 /// The subject and claim of `update`, if it is a verdict about a known peer and not outdated.
-fn current_verdict(cx: &Context, update: &Update) -> Option<(NameHash, Standing)> {
-    let known = |member| cx.table.get(member).map(|entry| entry.record.standing);
+fn current_verdict(cx: &Context, update: &Update) -> Option<(NameHash, StatusClaim)> {
+    let known = |member| cx.table.get(member).map(|entry| entry.record.claim);
     let (member, claim) = match update {
-        Update::Record(update) => (update.record.name.hash(), update.record.standing),
-        Update::Announced(update) => (update.name.hash(), update.standing),
-        Update::Status(update) => (update.member, update.standing(&known(update.member)?)?),
+        Update::Record(update) => (update.record.name.hash(), update.record.claim),
+        Update::Announced(update) => (update.name.hash(), update.claim),
+        Update::Status(update) => (update.member, update.claim(&known(update.member)?)?),
     };
     let is_verdict = matches!(claim.status, Status::Suspect | Status::Dead);
     (is_verdict && member != cx.local.hash && claim >= known(member)?).then_some((member, claim))
 }
 
-/// Stores this node as the origin of `standing`.
+/// Stores this node as the origin of `claim`.
 pub fn record_own(
     cx: &mut Context,
     gossip: &mut Disseminator,
     member: NameHash,
-    standing: Standing,
+    claim: StatusClaim,
     evidence: &Evidence,
 ) {
     let witnesses = evidence.report.iter().flat_map(|report| &report.witnesses);
@@ -47,18 +47,18 @@ pub fn record_own(
         witnesses.filter_map(|witness| Some(witness.name.as_ref()?.hash())),
         evidence.is_exit() || cx.has_exited(member),
     );
-    adopt(cx, gossip, member, standing, origin);
+    adopt(cx, gossip, member, claim, origin);
 }
 
 fn adopt(
     cx: &mut Context,
     gossip: &mut Disseminator,
     member: NameHash,
-    standing: Standing,
+    claim: StatusClaim,
     origin: VerdictOrigin,
 ) {
     // If the member was suspect already, no table change follows that would push the exit.
-    if cx.store_origin(member, standing, origin) && cx.is_suspect(member) && cx.has_exited(member) {
+    if cx.store_origin(member, claim, origin) && cx.is_suspect(member) && cx.has_exited(member) {
         gossip.publish(cx, member, Form::Status, Urgency::Verdict);
     }
 }
@@ -84,7 +84,7 @@ pub fn decision(cx: &Context, name: &NodeName) -> Option<Decision> {
         cx.name_of(members.find(|&member| NameHashHigh::of(member) == half)?)
     };
     Some(Decision {
-        standing: cx.table.get(name.hash())?.record.standing,
+        claim: cx.table.get(name.hash())?.record.claim,
         by: cx.name_of(origin.decider),
         exited: origin.exited(),
         phi: origin.phi(),

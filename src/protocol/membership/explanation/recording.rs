@@ -5,10 +5,10 @@ use std::time::Duration;
 use super::explain::phi_by_source;
 use super::ledger::{AccusationNote, Ledgers, PhiNote, ProbeNote, RefutationNote};
 use super::origins;
-use crate::member::{NameHash, Standing, Status};
+use crate::member::{NameHash, Status, StatusClaim};
 use crate::protocol::context::Context;
+use crate::protocol::interface::effects::{Event, Evidence, ProbeWay, Refutation};
 use crate::protocol::membership::Membership;
-use crate::protocol::outbox::{Event, Evidence, ProbeWay, Refutation};
 use crate::protocol::probe::{Probe, Purpose, probe_kind};
 use crate::protocol::stats::ProbeOutcome;
 use crate::protocol::table::Change;
@@ -41,16 +41,16 @@ impl Membership {
 
         // A probe can outlast the generation at which it was aimed.
         let entry = cx.table.get(probe.target.member);
-        let standing = entry.map(|entry| entry.record.standing);
-        if standing.is_some_and(|held| held.forgotten || held.generation > probe.target.generation)
-        {
+        let claim = entry.map(|entry| entry.record.claim);
+        if claim.is_some_and(|held| held.forgotten || held.generation > probe.target.generation) {
             return;
         }
 
         let answered = !matches!(outcome, ProbeOutcome::Missed | ProbeOutcome::Void);
-        let round_trip = match answered {
-            true => cx.now.since(probe.sent_at).as_micros().max(1),
-            false => 0,
+        let round_trip = if answered {
+            cx.now.since(probe.sent_at).as_micros().max(1)
+        } else {
+            0
         };
         let note = ProbeNote {
             sent_at: probe.sent_at,
@@ -106,12 +106,12 @@ impl Membership {
         &mut self,
         cx: &Context,
         member: NameHash,
-        standing: Standing,
+        claim: StatusClaim,
         evidence: &Evidence,
     ) {
         self.record_phi(cx, member);
         self.ledgers
-            .note_verdict(member, standing, evidence.clone(), cx.now);
+            .note_verdict(member, claim, evidence.clone(), cx.now);
     }
 
     /// Records a verdict made during isolation, once.
@@ -123,10 +123,10 @@ impl Membership {
         let Some(entry) = cx.table.get(member).filter(|entry| !entry.isolated_verdict) else {
             return;
         };
-        let standing = entry.record.standing.with_status(Status::Dead);
+        let claim = entry.record.claim.with_status(Status::Dead);
         self.isolated_verdicts.insert(member, cx.now);
         let evidence = self.evidence(cx, "isolated", member);
-        self.record_verdict(cx, member, standing, &evidence);
+        self.record_verdict(cx, member, claim, &evidence);
     }
 
     /// Records a received claim that `member` is suspect or dead.
@@ -134,7 +134,7 @@ impl Membership {
         &mut self,
         cx: &Context,
         member: NameHash,
-        claim: Standing,
+        claim: StatusClaim,
     ) {
         let note = AccusationNote::of(cx.current_sender, claim, cx.now);
         self.ledgers.note_accusation(member, note);
@@ -183,7 +183,7 @@ impl Membership {
             _ => return,
         };
 
-        let incarnation = entry.record.standing.incarnation;
+        let incarnation = entry.record.claim.incarnation;
         let last = self.ledgers.last_probe(member);
         let (how, by) = match last.map(|note| (note.way, note.outcome, note.other)) {
             Some((ProbeWay::Relayed, ProbeOutcome::Nacked, relay)) => {
@@ -219,8 +219,11 @@ impl Membership {
         };
         let was_refuted = matches!(before.status, Status::Suspect | Status::Dead)
             && after.status == Status::Alive
-            && before.instance() == after.instance();
-        let Some(name) = cx.name_of(member).filter(|_| was_refuted) else {
+            && before.process() == after.process();
+        if !was_refuted {
+            return;
+        }
+        let Some(name) = cx.name_of(member) else {
             return;
         };
 
@@ -252,8 +255,8 @@ impl Membership {
     pub(in crate::protocol::membership) fn record_own_refutation(
         &mut self,
         cx: &Context,
-        claim: Standing,
-        refuted: Standing,
+        claim: StatusClaim,
+        refuted: StatusClaim,
     ) {
         let own = cx.local.hash;
         self.record_own_accusation(cx, claim);
@@ -271,7 +274,7 @@ impl Membership {
     pub(in crate::protocol::membership) fn record_own_accusation(
         &mut self,
         cx: &Context,
-        claim: Standing,
+        claim: StatusClaim,
     ) {
         let note = AccusationNote::of(cx.current_sender, claim, cx.now);
         self.ledgers.begin(cx.local.hash);

@@ -10,8 +10,8 @@
 use std::f64::consts::LOG10_E;
 
 use crate::member::{NameHash, Status};
+use crate::protocol::common::heartbeat_phi::{ArrivalWindow, PHI_MAX};
 use crate::protocol::context::{Context, miss_phi};
-use crate::protocol::heartbeat_phi::{ArrivalWindow, PHI_MAX};
 use crate::protocol::membership::Membership;
 use crate::protocol::membership::status::detector::death_threshold;
 use crate::protocol::table::Entry;

@@ -2,20 +2,21 @@
 
 use rand::seq::IndexedRandom;
 
-use super::member_loss::{self, ClosedSuspicion, Finding, LossTest, RELAY_MISSES_MAX, WITNESSES};
+use super::member_loss;
+use super::member_loss::{ClosedSuspicion, Finding, LossTest, RELAY_MISSES_MAX, WITNESSES};
 use super::panel::{Panel, neighbours};
 use super::quarantine::{Quarantine, Step};
-use crate::member::{NameHash, Standing, Status};
-use crate::protocol::context::{Context, Life, Punctuality, Timer};
+use crate::member::{NameHash, Status, StatusClaim};
+use crate::protocol::context::{Context, Punctuality, RunState, Timer};
 use crate::protocol::gossip::{Disseminator, Form, Piggyback};
+use crate::protocol::interface::effects::Evidence;
 use crate::protocol::membership::Membership;
 use crate::protocol::membership::explanation::ledger;
-use crate::protocol::membership::status::updates::set_own_standing;
-use crate::protocol::outbox::Evidence;
+use crate::protocol::membership::status::updates::set_own_claim;
 use crate::protocol::probe::{Priority, Probe, Prober, Purpose};
 use crate::protocol::stats::ProbeOutcome;
-use crate::situation;
 use crate::time::Instant;
+use crate::util::situation;
 use crate::wire::{Nack, RelayedAck};
 
 /// The maximum number of concurrent loss tests. A skipped one starts at its next trigger.
@@ -140,8 +141,10 @@ impl Membership {
 
     /// Counts this node's own `probe` towards the loss test of its target.
     pub fn sample_direct_probe(&mut self, cx: &Context, probe: &Probe, outcome: ProbeOutcome) {
-        let test = self.loss_tests.get_mut(&probe.target.member);
-        let Some(test) = test.filter(|_| probe.purpose == Purpose::LossTest) else {
+        if probe.purpose != Purpose::LossTest {
+            return;
+        }
+        let Some(test) = self.loss_tests.get_mut(&probe.target.member) else {
             return;
         };
         match outcome {
@@ -221,7 +224,7 @@ impl Membership {
         let (Some(entry), Some(test)) = (cx.table.get(member), self.loss_tests.get(&member)) else {
             return;
         };
-        let held = entry.record.standing;
+        let held = entry.record.claim;
         if (member, held.generation) != (test.target.member, test.target.generation) {
             self.drop_loss_test(cx, member);
             return;
@@ -233,7 +236,7 @@ impl Membership {
             witnesses: test.witnesses(),
             ..Evidence::new(RULE, self.silence_of(cx, member))
         };
-        let standing = Standing {
+        let claim = StatusClaim {
             strikes: held.strikes.saturating_add(1),
             status: Status::Dead,
             ..held
@@ -241,7 +244,7 @@ impl Membership {
 
         cx.stats.evictions += 1;
         let gossip = &mut piggyback.gossip;
-        self.declare_standing(cx, gossip, prober, member, standing, evidence);
+        self.declare_claim(cx, gossip, prober, member, claim, evidence);
         piggyback.send_status(cx, member);
     }
 
@@ -250,11 +253,11 @@ impl Membership {
         &mut self,
         cx: &mut Context,
         gossip: &mut Disseminator,
-        claim: Standing,
+        claim: StatusClaim,
     ) {
         self.quarantine = Some(Quarantine::new(claim.strikes, cx.now));
         self.suspicions.clear();
-        self.claim_standing(cx, gossip, claim);
+        self.assert_claim(cx, gossip, claim);
     }
 
     /// Tests, after the quarantine, whether this node has recovered. Runs once per period.
@@ -290,14 +293,14 @@ impl Membership {
 
     fn leave_quarantine(&mut self, cx: &mut Context, gossip: &mut Disseminator) {
         self.quarantine = None;
-        let own = cx.own_standing();
-        let back = Standing {
+        let own = cx.own_claim();
+        let back = StatusClaim {
             incarnation: own.incarnation.past(),
             status: Status::Alive,
             ..own
         };
         cx.stats.refutations += 1;
-        self.claim_standing(cx, gossip, back);
+        self.assert_claim(cx, gossip, back);
     }
 
     /// Drops the quarantine, because the evicted generation has ended.
@@ -306,8 +309,8 @@ impl Membership {
     }
 
     /// Sets the state of this node and reports the change.
-    fn claim_standing(&self, cx: &mut Context, gossip: &mut Disseminator, standing: Standing) {
-        if let Some(change) = set_own_standing(cx, gossip, standing, Form::Status) {
+    fn assert_claim(&self, cx: &mut Context, gossip: &mut Disseminator, claim: StatusClaim) {
+        if let Some(change) = set_own_claim(cx, gossip, claim, Form::Status) {
             let silence = cx.now.since(self.contact_at);
             let evidence = Evidence::new(RULE, silence);
             cx.emit_change(cx.local.hash, &change, Some(evidence));
@@ -322,7 +325,7 @@ impl Membership {
 
     /// Whether this node is evicted and has not returned.
     pub(in crate::protocol::membership) fn is_evicted(&self, cx: &Context) -> bool {
-        cx.life == Life::Ready && self.quarantine.is_some()
+        cx.run_state == RunState::Ready && self.quarantine.is_some()
     }
 }
 
@@ -347,6 +350,6 @@ fn recovery_targets(cx: &mut Context, count: usize) -> Vec<NameHash> {
 
 /// Whether `member` is dead and has been evicted before. If it answers, it is in quarantine.
 pub fn was_evicted(cx: &Context, member: NameHash) -> bool {
-    let held = cx.table.get(member).map(|entry| entry.record.standing);
+    let held = cx.table.get(member).map(|entry| entry.record.claim);
     held.is_some_and(|held| held.status == Status::Dead && held.strikes > 0)
 }

@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use super::panel::{Panel, RELAYS};
 use crate::member::NameHash;
-use crate::situation;
 use crate::time::Instant;
+use crate::util::situation;
 use crate::wire::{ProbeSeq, Target};
 
 /// The interval between probe rounds.

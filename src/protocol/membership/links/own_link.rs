@@ -33,8 +33,8 @@ use crate::protocol::membership::status::suspicion::Suspicion;
 use crate::protocol::metadata;
 use crate::protocol::probe::{Probe, Prober};
 use crate::protocol::stats::ProbeOutcome;
-use crate::situation;
 use crate::time::{Instant, doubled};
+use crate::util::situation;
 use diagnosis::{Finding, LinkTest};
 use mark::{Fault, Mark};
 use misses::Misses;
@@ -48,8 +48,8 @@ pub use {misses::MISSES_MAX, report::SAMPLES_MAX};
 const PEERS_MAX: usize = 24;
 /// The miss rate from which a test is worthwhile. Slight loss on an ordinary network starts few.
 const MISS_RATE_MIN: f64 = 0.07;
-/// The rest after a test, per probe that it has sent. It doubles with each test that proves no fault.
-const REST_PER_PROBE: Duration = Duration::from_millis(200);
+/// The rest after a test, per datagram that it has cost. It doubles with each test that proves no fault.
+const REST_PER_DATAGRAM: Duration = Duration::from_millis(250);
 const REST_MIN: Duration = Duration::from_secs(15);
 const REST_MAX: Duration = Duration::from_secs(240);
 
@@ -155,7 +155,6 @@ impl Link {
     }
 
     fn start_test(&mut self, cx: &mut Context, prober: &Prober) {
-        let lossy = self.misses.lossy_peers(self.explained_until);
         self.explained_until = cx.now;
         if cx.now.since(self.rests_until) > REST_MAX {
             self.negative_tests = 0;
@@ -165,10 +164,19 @@ impl Link {
         let mut peers = nearest_peers(cx, prober);
         peers.shuffle(&mut cx.rngs.link);
         let own_site = cx.site_of(cx.local.hash);
-        peers.sort_by_key(|&peer| {
+        let rank = |&peer: &NameHash| {
             let distance = own_site.distance(cx.site_of(peer));
-            (is_unfit_witness(cx, peer), distance, !lossy.contains(&peer))
-        });
+            (is_unfit_witness(cx, peer), distance)
+        };
+        let lossy = self.misses.lossy_peers(Instant::ORIGIN);
+        peers.sort_by_key(|peer| (rank(peer), !lossy.contains(peer)));
+
+        // Only one witness should be lossy. Two behind the same lossy link would suggest a fault of this node's own,
+        // which is costly to rule out. With one on each side, their nacks end the test.
+        if let Some(second) = peers.get(1).map(rank) {
+            let last_equal = peers.partition_point(|peer| rank(peer) <= second) - 1;
+            peers.swap(1, last_equal);
+        }
 
         if let Some((&witnesses, others)) = peers.split_first_chunk() {
             situation::note("link-is-tested");
@@ -195,7 +203,7 @@ impl Link {
             1 => test.judge(cx.now),
             _ => Finding::Unproven,
         };
-        let rest = REST_MIN.max(REST_PER_PROBE * test.probes_sent());
+        let rest = REST_MIN.max(REST_PER_DATAGRAM * test.datagrams());
         match finding {
             Finding::Open(probes) => {
                 test.run_round(cx, piggyback, prober, probes);

@@ -26,12 +26,12 @@ use super::suspicion::{Phase, Suspicion};
 use crate::member::{NameHash, Status};
 use crate::protocol::context::{Context, Timer};
 use crate::protocol::gossip::Piggyback;
+use crate::protocol::interface::effects::{Allowance, AllowanceBasis};
 use crate::protocol::membership::Membership;
-use crate::protocol::outbox::{Allowance, AllowanceBasis};
 use crate::protocol::probe::{self, Prober, Purpose};
 use crate::protocol::stats::SuspicionOutcome;
-use crate::situation;
 use crate::time::Instant;
+use crate::util::situation;
 
 /// The phi of a silence that is as long as the member's longest recent stall.
 const PHI_OF_LONGEST_STALL: f64 = 2.0;

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::time::Duration;
 
-use crate::member::{NameHash, Standing};
+use crate::member::{NameHash, StatusClaim};
 use crate::time::Instant;
 
 /// The time for which a returned member counts as being from the other side.
@@ -39,7 +39,7 @@ pub enum Absence {
 /// A deferred verdict.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Deferred {
-    pub standing: Standing,
+    pub claim: StatusClaim,
     /// The time of the decision by the local clock, so that the verdict keeps ageing.
     pub decided: Instant,
     /// The time that the subject gets to refute it.
@@ -100,20 +100,20 @@ impl DeferredVerdicts {
     pub fn keep(
         &mut self,
         member: NameHash,
-        standing: Standing,
+        claim: StatusClaim,
         decided: Instant,
         patience: Duration,
         now: Instant,
     ) -> bool {
         if let Some(held) = self.kept.get_mut(&member) {
-            if standing > held.standing {
-                held.standing = standing;
+            if claim > held.claim {
+                held.claim = claim;
                 held.decided = decided;
                 if patience > held.patience {
                     held.patience = patience;
                     held.until = now + patience;
                 }
-            } else if standing == held.standing {
+            } else if claim == held.claim {
                 held.decided = held.decided.min(decided);
             }
             return true;
@@ -123,7 +123,7 @@ impl DeferredVerdicts {
             return false;
         }
         let kept = Deferred {
-            standing,
+            claim,
             decided,
             patience,
             until: now + patience,
@@ -133,10 +133,10 @@ impl DeferredVerdicts {
         true
     }
 
-    /// Drops the verdict about `member` if `standing` supersedes it.
-    pub fn settle(&mut self, member: NameHash, standing: Standing) {
+    /// Drops the verdict about `member` if `claim` supersedes it.
+    pub fn settle(&mut self, member: NameHash, claim: StatusClaim) {
         if let Some(kept) = self.kept.get(&member)
-            && standing >= kept.standing
+            && claim >= kept.claim
         {
             self.kept.remove(&member);
         }
@@ -218,8 +218,8 @@ mod tests {
         NameHash::from_wire(n.to_be_bytes())
     }
 
-    fn dead() -> Standing {
-        Standing::alive(Generation(1), NodeId(1)).with_status(Status::Dead)
+    fn dead() -> StatusClaim {
+        StatusClaim::alive(Generation(1), NodeId(1)).with_status(Status::Dead)
     }
 
     fn deferred() -> DeferredVerdicts {
@@ -244,7 +244,7 @@ mod tests {
         deferred.keep(who(1), dead(), NOW, 1000 * MS, NOW);
         deferred.settle(who(1), dead().with_status(Status::Suspect));
         assert_eq!(deferred.len(), 1);
-        let refuted = Standing {
+        let refuted = StatusClaim {
             incarnation: dead().incarnation.past(),
             ..dead().with_status(Status::Alive)
         };

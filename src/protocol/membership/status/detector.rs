@@ -12,15 +12,16 @@ use super::probe_rounds::{STREAM_STAGE, round_interval};
 use super::suspicion::{Conditions, Suspicion, Verdict};
 use crate::member::{NameHash, Status};
 use crate::protocol::config::{Schedule, Spreading};
-use crate::protocol::context::{self, Context, Timer};
+use crate::protocol::context::{Context, Timer};
 use crate::protocol::gossip::{Disseminator, Piggyback};
 use crate::protocol::membership::Membership;
 use crate::protocol::membership::links::eviction::was_evicted;
 use crate::protocol::membership::links::member_loss::ClosedSuspicion;
-use crate::protocol::probe::{self, Priority, Probe, Prober, Purpose, RINGS};
+use crate::protocol::probe::{Priority, Probe, Prober, Purpose, RINGS};
 use crate::protocol::stats::{ProbeOutcome, Queue, SuspicionOutcome};
-use crate::situation;
+use crate::protocol::{context, probe};
 use crate::time::Instant;
+use crate::util::situation;
 use crate::wire::{Extension, Nack};
 
 /// The maximum number of open suspicions. Further misses are ignored until the next probe.
@@ -170,7 +171,7 @@ impl Membership {
     }
 
     fn has_room_for(&self, cx: &Context, accused: NameHash) -> bool {
-        if !cx.has_leases() {
+        if !cx.has_windows() {
             return self.suspicions.len() < SUSPICIONS_MAX;
         }
 
@@ -373,7 +374,7 @@ impl Membership {
             // New evidence may have changed the allowance.
             Verdict::Undecided => self.announce_when_due(cx, piggyback, prober, member),
             Verdict::Suspect => self.rule_out_loss(cx, piggyback, prober, member),
-            // The lease arrived only just now.
+            // The window arrived only just now.
             Verdict::Dead if cx.in_maintenance(member) => {}
             Verdict::Dead => self.declare_dead(cx, piggyback, prober, member),
         }
@@ -534,7 +535,7 @@ impl Membership {
         };
         if entry.isolated_verdict {
             self.end_isolation(cx);
-        } else if entry.record.standing.status == Status::Suspect {
+        } else if entry.record.claim.status == Status::Suspect {
             // The refutation may have been lost, so keep probing until it arrives.
             let wait = cx.config.probe_period;
             cx.timers.set(Timer::ForeignSuspicion(member), cx.now, wait);

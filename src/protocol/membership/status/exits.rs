@@ -14,13 +14,13 @@ use super::suspicion::Phase;
 use crate::member::{NameHash, Status};
 use crate::protocol::context::{self, Context};
 use crate::protocol::gossip::Piggyback;
+use crate::protocol::interface::effects::Evidence;
 use crate::protocol::membership::Membership;
-use crate::protocol::outbox::Evidence;
 use crate::protocol::probe::{Priority, Prober};
 use crate::protocol::table::Change;
-use crate::situation;
-use crate::sorted::SortedMap;
 use crate::time::Instant;
+use crate::util::situation;
+use crate::util::sorted::SortedMap;
 
 /// The time for which closed watches are distrusted after a member has refuted an exit.
 const DISTRUST: Duration = Duration::from_secs(600);

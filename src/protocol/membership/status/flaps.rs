@@ -7,8 +7,8 @@
 use std::time::Duration;
 
 use crate::member::NameHash;
-use crate::sorted::SortedMap;
 use crate::time::Instant;
+use crate::util::sorted::SortedMap;
 
 /// The time for which a false death counts.
 const REMEMBERED: Duration = Duration::from_secs(600);

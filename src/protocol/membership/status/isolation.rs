@@ -12,14 +12,14 @@
 use super::deferred::Absence;
 use super::suspicion::Suspicion;
 use crate::member::NameHash;
+use crate::protocol::common::heartbeat_phi::ArrivalWindow;
 use crate::protocol::context::Context;
 use crate::protocol::gossip::Piggyback;
-use crate::protocol::heartbeat_phi::ArrivalWindow;
 use crate::protocol::membership::Membership;
 use crate::protocol::probe::{Priority, Probe, Prober, Purpose};
 use crate::protocol::table::Entry;
-use crate::situation;
 use crate::time::Instant;
+use crate::util::situation;
 
 impl Membership {
     /// Whether the silence of `member` is explained without witnesses: it has exited, or it has not
@@ -123,10 +123,9 @@ impl Membership {
 
     /// The time since which `member` has had the status shown to readers.
     pub fn shown_since(&self, member: NameHash, entry: &Entry<ArrivalWindow>) -> Instant {
-        let judged = self.isolated_verdicts.get(&member);
-        match judged.filter(|_| entry.isolated_verdict) {
-            Some(&at) => at,
-            None => entry.since,
+        match self.isolated_verdicts.get(&member) {
+            Some(&at) if entry.isolated_verdict => at,
+            _ => entry.since,
         }
     }
 }

@@ -8,14 +8,15 @@
 use std::time::Duration;
 
 use super::deferred::{Absence, Deferred};
-use crate::member::{NameHash, Record, Standing, Status};
+use crate::member::{NameHash, Record, Status, StatusClaim};
 use crate::protocol::context::{Context, Punctuality, Timer, restated};
-use crate::protocol::gossip::{self, Disseminator};
+use crate::protocol::gossip::Disseminator;
 use crate::protocol::membership::Membership;
-use crate::protocol::probe::{self, Prober, Purpose};
+use crate::protocol::probe::{Prober, Purpose};
 use crate::protocol::stats::Queue;
 use crate::protocol::table::Entry;
-use crate::situation;
+use crate::protocol::{gossip, probe};
+use crate::util::situation;
 use crate::wire::{Age, Extension, Message, News, RecordUpdate, StatusUpdate, Update};
 
 /// The maximum number of age corrections per message. Each takes less than 28 bytes.
@@ -75,7 +76,7 @@ impl Membership {
     }
 
     /// Treats the current sender as having been out of contact if it accuses this node.
-    pub fn record_accuser(&mut self, cx: &Context, claim: Standing) {
+    pub fn record_accuser(&mut self, cx: &Context, claim: StatusClaim) {
         let absence = match claim.status {
             status if status == Status::Dead || claim.forgotten => Absence::Long,
             Status::Suspect => Absence::Brief,
@@ -97,13 +98,12 @@ impl Membership {
             return false;
         };
 
-        let held = entry.record.standing;
-        let claim = incoming.record.standing;
+        let held = entry.record.claim;
+        let claim = incoming.record.claim;
         let is_accusation = matches!(claim.status, Status::Suspect | Status::Dead);
         // An eviction is accepted by its subject, so there is nothing to wait for.
         let is_refutable = claim.forgotten || (is_accusation && claim.strikes == held.strikes);
-        let is_news =
-            held.status.is_active() && claim.instance() == held.instance() && claim > held;
+        let is_news = held.status.is_active() && claim.process() == held.process() && claim > held;
         if !is_refutable || !is_news {
             return false;
         }
@@ -149,7 +149,7 @@ impl Membership {
         let status = |&member: &NameHash| {
             let entry = cx.table.get(member)?;
             let age = Age::from_duration(cx.now.since(entry.since));
-            let claim = StatusUpdate::of(member, &entry.record.standing, age);
+            let claim = StatusUpdate::of(member, &entry.record.claim, age);
             Some(Update::Status(claim))
         };
         let updates: Vec<Update> = misdated.iter().filter_map(status).collect();
@@ -208,7 +208,7 @@ impl Membership {
         };
         let incoming = RecordUpdate {
             age: Age::from_duration(cx.now.since(kept.decided)),
-            ..restated(entry, kept.standing)
+            ..restated(entry, kept.claim)
         };
         if let Some(change) = cx.merge(&incoming) {
             let evidence = self.record_remote_verdict(cx, member, &change);
@@ -240,7 +240,7 @@ fn is_nearer_than_sender(cx: &Context, member: NameHash) -> bool {
 /// The time for which a member may still be paused, as seen from this node. The silence that another site
 /// has counted may be that of the link. A suspect is taken to have been silent for a probe period already.
 fn remaining_tolerance<A>(cx: &Context, entry: &Entry<A>) -> Duration {
-    let silence = match entry.record.standing.status {
+    let silence = match entry.record.claim.status {
         Status::Suspect => cx.now.since(entry.since) + cx.config.probe_period,
         _ => Duration::ZERO,
     };
@@ -249,7 +249,7 @@ fn remaining_tolerance<A>(cx: &Context, entry: &Entry<A>) -> Duration {
 
 fn ask_for_refutation(cx: &mut Context, prober: &mut Prober, member: NameHash, verdict: &Deferred) {
     let age = Age::from_duration(cx.now.since(verdict.decided));
-    let claim = Update::Status(StatusUpdate::of(member, &verdict.standing, age));
+    let claim = Update::Status(StatusUpdate::of(member, &verdict.claim, age));
     let sender = cx.sender();
     let mut gossip = gossip::bare_gossip(cx, vec![claim]);
     gossip
@@ -276,7 +276,7 @@ pub fn answer_accuser(cx: &mut Context, news: &News) {
         && !news.gossip.updates.is_empty()
         && !cx.is_silent()
     {
-        let refutation = StatusUpdate::of(cx.local.hash, &cx.own_standing(), Age(0));
+        let refutation = StatusUpdate::of(cx.local.hash, &cx.own_claim(), Age(0));
         gossip::send_update(cx, news.sender.member, Update::Status(refutation));
     }
 }
@@ -285,12 +285,12 @@ pub fn answer_accuser(cx: &mut Context, news: &News) {
 /// Expired records are not gossiped, so the member would not learn of it otherwise.
 pub fn invite_refutation(cx: &mut Context, running: &Record) {
     let member = running.name.hash();
-    let claim = running.standing;
+    let claim = running.claim;
     let expired = cx.table.get(member).filter(|entry| !entry.listed);
-    if let Some(held) = expired.map(|entry| entry.record.standing)
+    if let Some(held) = expired.map(|entry| entry.record.claim)
         && held.status == Status::Dead
         && claim.status.is_active()
-        && held.instance() == claim.instance()
+        && held.process() == claim.process()
     {
         let death = StatusUpdate::of(member, &held, Age(0));
         gossip::send_update(cx, member, Update::Status(death));

@@ -7,15 +7,17 @@ use std::time::Duration;
 
 use rand::seq::IndexedRandom;
 
-use super::relay_choice::{self, Candidate};
+use super::relay_choice;
+use super::relay_choice::Candidate;
 use super::suspicion::{FEW, Phase, SMALL_CLUSTER, Suspicion, WITNESSES_FOR_DEATH};
 use crate::member::NameHash;
-use crate::protocol::context::{self, Context, Punctuality, Timer};
+use crate::protocol::context::{Context, Punctuality, Timer};
 use crate::protocol::gossip::Piggyback;
 use crate::protocol::membership::Membership;
-use crate::protocol::probe::{self, Priority, Prober, Purpose};
-use crate::situation;
+use crate::protocol::probe::{Priority, Prober, Purpose};
+use crate::protocol::{context, probe};
 use crate::time::Instant;
+use crate::util::situation;
 
 /// The relays per stage, in sixths of `Config::relays`. The number grows until loss cannot explain
 /// the silence. At low loss most first misses are harmless, so the first stage is smaller.
@@ -86,7 +88,7 @@ impl Membership {
                 self.wait_round(cx, piggyback, prober, member, since);
             }
             Phase::Suspect { .. } | Phase::Final { .. } if cx.in_maintenance(member) => {
-                self.wait_for_lease(cx, piggyback, prober, member);
+                self.wait_for_window(cx, piggyback, prober, member);
             }
             Phase::Suspect { .. } | Phase::Final { .. } => {
                 self.final_round(cx, piggyback, prober, member)
@@ -210,7 +212,7 @@ impl Membership {
 
     /// Pings occasionally while the member is in maintenance, during which it is never declared
     /// dead.
-    fn wait_for_lease(
+    fn wait_for_window(
         &mut self,
         cx: &mut Context,
         piggyback: &mut Piggyback,
@@ -222,7 +224,7 @@ impl Membership {
         }
         ping_in_round(cx, piggyback, prober, member);
 
-        let wait = cx.lease_left(member).min(MAINTENANCE_ROUND);
+        let wait = cx.window_left(member).min(MAINTENANCE_ROUND);
         cx.timers.set(Timer::Suspicion(member), cx.now, wait);
     }
 

@@ -1,7 +1,7 @@
 //! Chooses the relays for indirect probes.
 
 use crate::member::{NameHash, Site};
-use crate::sorted::SortedMap;
+use crate::util::sorted::SortedMap;
 
 /// A possible relay.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

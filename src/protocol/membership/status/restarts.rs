@@ -7,8 +7,8 @@
 use crate::member::{NameHash, Record, Status};
 use crate::protocol::context::{Context, restated};
 use crate::protocol::gossip::Disseminator;
+use crate::protocol::interface::effects::Event;
 use crate::protocol::membership::Membership;
-use crate::protocol::outbox::Event;
 use crate::protocol::probe::Prober;
 use crate::protocol::stats::SuspicionOutcome;
 use crate::wire::{Extension, Ping};
@@ -25,7 +25,9 @@ impl Membership {
         }
 
         cx.begin_restart_grace(member);
-        if let Some(name) = cx.name_of(member).filter(|_| cx.is_restarting(member)) {
+        if let Some(name) = cx.name_of(member)
+            && cx.is_restarting(member)
+        {
             cx.emit(Event::RestartAnnounced(name));
             self.drop_suspicion(cx, member, SuspicionOutcome::Refuted);
         }
@@ -41,7 +43,7 @@ impl Membership {
     ) {
         let entry = cx.table.get(member);
         let update =
-            entry.map(|entry| restated(entry, entry.record.standing.with_status(Status::Left)));
+            entry.map(|entry| restated(entry, entry.record.claim.with_status(Status::Left)));
         if let Some(change) = update.and_then(|update| cx.merge(&update)) {
             self.apply_change(cx, gossip, prober, member, &change, None);
         }
@@ -51,8 +53,8 @@ impl Membership {
 /// Whether `incoming` is a suspicion of a process that is restarting.
 pub(super) fn interrupts_restart(cx: &Context, incoming: &Record) -> bool {
     let member = incoming.name.hash();
-    let claim = incoming.standing;
+    let claim = incoming.claim;
     claim.status == Status::Suspect
         && cx.is_restarting(member)
-        && cx.process_of(member) == Some(claim.instance())
+        && cx.process_of(member) == Some(claim.process())
 }

@@ -9,8 +9,8 @@
 use std::time::Duration;
 
 use crate::member::NameHash;
-use crate::sorted::{SortedMap, SortedSet};
 use crate::time::Instant;
+use crate::util::sorted::{SortedMap, SortedSet};
 
 /// The witnesses required for a death, if that many are reachable.
 pub const WITNESSES_FOR_DEATH: usize = 3;

@@ -7,11 +7,12 @@ use std::cmp::Reverse;
 
 use super::suspicion::WITNESSES_FOR_DEATH;
 use crate::member::NameHash;
-use crate::protocol::context::{self, Context};
+use crate::protocol::context::Context;
 use crate::protocol::gossip::Piggyback;
 use crate::protocol::membership::Membership;
-use crate::protocol::probe::{self, Priority, Probe, Prober};
-use crate::situation;
+use crate::protocol::probe::{Priority, Probe, Prober};
+use crate::protocol::{context, probe};
+use crate::util::situation;
 use crate::wire::Nack;
 
 /// The relay timeouts for which a suspicion relies on UDP witnesses. A running member answers its TCP ping
@@ -49,7 +50,10 @@ impl Membership {
     }
 
     fn is_tcp_round_due(&self, cx: &Context, member: NameHash) -> bool {
-        let Some(suspicion) = self.suspicions.get(&member).filter(|_| !self.isolated) else {
+        if self.isolated {
+            return false;
+        }
+        let Some(suspicion) = self.suspicions.get(&member) else {
             return false;
         };
         match suspicion.tcp_round_at {

@@ -5,11 +5,11 @@
 //! for readers and change nothing.
 
 use crate::member::{NameHash, Status};
-use crate::protocol::context::{Context, Life};
+use crate::protocol::context::{Context, RunState};
 use crate::protocol::gossip::Piggyback;
-use crate::protocol::input::TrafficTally;
+use crate::protocol::interface::effects::TrafficReport;
+use crate::protocol::interface::input::TrafficTally;
 use crate::protocol::membership::Membership;
-use crate::protocol::outbox::TrafficReport;
 use crate::protocol::probe::{Prober, Purpose};
 use crate::time::Instant;
 
@@ -53,11 +53,8 @@ impl Membership {
 
     /// Whether an extra probe of `member` is useful and within the rate limit.
     fn may_probe_out_of_turn(&self, cx: &Context, prober: &mut Prober, member: NameHash) -> bool {
-        let status = cx
-            .table
-            .get(member)
-            .map(|entry| entry.record.standing.status);
-        cx.life == Life::Ready
+        let status = cx.table.get(member).map(|entry| entry.record.claim.status);
+        cx.run_state == RunState::Ready
             && status == Some(Status::Alive)
             && prober.allow_early_probe(cx, member)
     }

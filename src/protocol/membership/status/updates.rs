@@ -7,17 +7,17 @@ use std::time::Duration;
 
 use super::deferred::Absence;
 use super::{partition, restarts};
-use crate::member::{NameHash, Record, Standing, Status, Version};
-use crate::protocol::context::{Context, Life, Timer, restated, state_update};
+use crate::member::{NameHash, Record, Status, StatusClaim, Version};
+use crate::protocol::common::heartbeat_phi::ArrivalWindow;
+use crate::protocol::context::{Context, RunState, Timer, restated, state_update};
 use crate::protocol::gossip::{self, Disseminator, Form, Urgency};
-use crate::protocol::heartbeat_phi::ArrivalWindow;
+use crate::protocol::interface::effects::Evidence;
 use crate::protocol::membership::Membership;
 use crate::protocol::membership::explanation::origins;
-use crate::protocol::outbox::Evidence;
 use crate::protocol::probe::Prober;
 use crate::protocol::stats::{Rejection, SuspicionOutcome};
 use crate::protocol::table::Change;
-use crate::situation;
+use crate::util::situation;
 use crate::wire::{RecordUpdate, StatusUpdate, Update};
 
 /// The minimum interval between replies with a tombstone.
@@ -41,23 +41,23 @@ impl Membership {
     ) -> Option<RecordUpdate> {
         // An unknown member makes the fingerprints differ, and anti-entropy brings its record.
         let entry = cx.table.get(incoming.member)?;
-        let standing = incoming.standing(&entry.record.standing)?;
-        let held = entry.record.standing;
+        let claim = incoming.claim(&entry.record.claim)?;
+        let held = entry.record.claim;
         // An incarnation far beyond the last one is refused, so that a refutation stays possible.
-        if !held.incarnation.accepts(standing.incarnation) || !held.accepts_strikes(standing) {
+        if !held.incarnation.accepts(claim.incarnation) || !held.accepts_strikes(claim) {
             cx.reject(Rejection::Incarnation);
             return None;
         }
 
-        let nothing_new = standing < held || (standing == held && held.status.is_active());
+        let nothing_new = claim < held || (claim == held && held.status.is_active());
         if nothing_new && incoming.member != cx.local.hash {
-            self.record_accusation(cx, incoming.member, standing);
+            self.record_accusation(cx, incoming.member, claim);
             return None;
         }
 
         Some(RecordUpdate {
             age: incoming.age,
-            ..state_update(&entry.record, Version::default(), standing)
+            ..state_update(&entry.record, Version::default(), claim)
         })
     }
 
@@ -75,13 +75,13 @@ impl Membership {
             if self.expel_incompatible(cx, gossip, prober, incoming) {
                 return true;
             }
-            if incoming.record.standing.status.is_active() {
+            if incoming.record.claim.status.is_active() {
                 cx.reject_if_incompatible(&incoming.record);
                 return false;
             }
         }
 
-        self.record_accusation(cx, member, incoming.record.standing);
+        self.record_accusation(cx, member, incoming.record.claim);
         if cx.lacks_address(&incoming.record)
             || restarts::interrupts_restart(cx, &incoming.record)
             || self.defer_verdict(cx, member, incoming)
@@ -126,10 +126,10 @@ impl Membership {
         incoming: &RecordUpdate,
     ) -> bool {
         let member = incoming.record.name.hash();
-        let claim = incoming.record.standing;
-        let held = cx.table.get(member).map(|entry| entry.record.standing);
+        let claim = incoming.record.claim;
+        let held = cx.table.get(member).map(|entry| entry.record.claim);
         let Some(held) =
-            held.filter(|held| held.instance() == claim.instance() && held.status.is_active())
+            held.filter(|held| held.process() == claim.process() && held.status.is_active())
         else {
             return false;
         };
@@ -139,7 +139,7 @@ impl Membership {
         self.declare_status(cx, gossip, prober, member, Status::Dead, evidence);
 
         let mut tombstone = incoming.clone();
-        Arc::make_mut(&mut tombstone.record).standing = held.with_status(Status::Dead);
+        Arc::make_mut(&mut tombstone.record).claim = held.with_status(Status::Dead);
         cx.merge(&tombstone);
         true
     }
@@ -147,8 +147,10 @@ impl Membership {
     /// Sends both copies of conflicting metadata to their owner, which republishes the true one.
     fn report_conflict(&mut self, cx: &mut Context, owner: NameHash, received: &RecordUpdate) {
         cx.stats.metadata_conflicts += 1;
-        let is_due = cx.now.since(self.conflict_sent_at) >= cx.config.probe_period;
-        let Some(entry) = cx.table.get(owner).filter(|_| is_due) else {
+        if cx.now.since(self.conflict_sent_at) < cx.config.probe_period {
+            return;
+        }
+        let Some(entry) = cx.table.get(owner) else {
             return;
         };
         self.conflict_sent_at = cx.now;
@@ -178,7 +180,7 @@ impl Membership {
             return;
         };
 
-        let is_claimed_active = incoming.record.standing.status.is_active();
+        let is_claimed_active = incoming.record.claim.status.is_active();
         if is_claimed_active && cx.now.since(self.tombstone_sent_at) >= TOMBSTONE_INTERVAL {
             let update = Update::Record(cx.record_update(tombstone));
             self.tombstone_sent_at = cx.now;
@@ -199,34 +201,34 @@ impl Membership {
         let Some(entry) = cx.table.get(member) else {
             return;
         };
-        let standing = entry.record.standing.with_status(status);
+        let claim = entry.record.claim.with_status(status);
         if status == Status::Suspect && self.is_exit_verified(cx, member) {
             evidence.rule = Evidence::EXITED.into();
         }
-        self.declare_standing(cx, gossip, prober, member, standing, evidence);
+        self.declare_claim(cx, gossip, prober, member, claim, evidence);
     }
 
     /// Like [`Self::declare_status`], with a complete member state.
-    pub(in crate::protocol::membership) fn declare_standing(
+    pub(in crate::protocol::membership) fn declare_claim(
         &mut self,
         cx: &mut Context,
         gossip: &mut Disseminator,
         prober: &mut Prober,
         member: NameHash,
-        standing: Standing,
+        claim: StatusClaim,
         evidence: Evidence,
     ) {
         let Some(entry) = cx.table.get(member) else {
             return;
         };
-        let update = restated(entry, standing);
+        let update = restated(entry, claim);
         let adds_exit = evidence.is_exit() && !cx.has_exited(member);
-        if standing <= entry.record.standing && !adds_exit {
+        if claim <= entry.record.claim && !adds_exit {
             return;
         }
 
-        origins::record_own(cx, gossip, member, standing, &evidence);
-        self.record_verdict(cx, member, standing, &evidence);
+        origins::record_own(cx, gossip, member, claim, &evidence);
+        self.record_verdict(cx, member, claim, &evidence);
         if let Some(change) = cx.merge(&update) {
             self.apply_change(cx, gossip, prober, member, &change, Some(evidence));
         }
@@ -247,7 +249,7 @@ impl Membership {
         };
 
         let version = held.map_or(Version(0), |entry| entry.version);
-        let update = state_update(record, version, record.standing.forgotten());
+        let update = state_update(record, version, record.claim.forgotten());
         if let Some(change) = cx.merge(&update) {
             self.apply_change(cx, gossip, prober, member, &change, None);
         }
@@ -259,13 +261,18 @@ impl Membership {
     }
 
     /// Refutes a claim against this process, or accepts an eviction.
-    pub fn on_accusation(&mut self, cx: &mut Context, gossip: &mut Disseminator, claim: Standing) {
-        let own = cx.own_standing();
+    pub fn on_accusation(
+        &mut self,
+        cx: &mut Context,
+        gossip: &mut Disseminator,
+        claim: StatusClaim,
+    ) {
+        let own = cx.own_claim();
         let is_eviction = claim.status == Status::Dead && claim.strikes > own.strikes;
         if is_eviction {
             self.record_own_accusation(cx, claim);
             let incarnation = claim.incarnation.max(own.incarnation);
-            let evicted = Standing {
+            let evicted = StatusClaim {
                 incarnation,
                 ..claim
             };
@@ -282,14 +289,14 @@ impl Membership {
         self.unprobed.on_refutation(cx);
         self.link.on_refutation(cx);
         cx.stats.refutations += 1;
-        let refuted = Standing {
+        let refuted = StatusClaim {
             incarnation: claim.incarnation.past(),
             status: Status::Alive,
             strikes: claim.strikes.max(own.strikes),
             ..own
         };
         self.record_own_refutation(cx, claim, refuted);
-        set_own_standing(cx, gossip, refuted, Form::Status);
+        set_own_claim(cx, gossip, refuted, Form::Status);
         self.unprobed.publish(cx, gossip);
     }
 
@@ -402,7 +409,8 @@ impl Membership {
         prober: &mut Prober,
         member: NameHash,
     ) {
-        if cx.life == Life::Ready && cx.table.get(member).is_some_and(|entry| entry.listed) {
+        if cx.run_state == RunState::Ready && cx.table.get(member).is_some_and(|entry| entry.listed)
+        {
             self.declare_forgotten(cx, gossip, prober, member, None);
         }
     }
@@ -411,7 +419,7 @@ impl Membership {
 /// Sets the retention timer of `member` if it is ephemeral and has died or left, and cancels it otherwise.
 fn arm_retention(cx: &mut Context, member: NameHash) {
     let entry = cx.table.get(member);
-    let gone = entry.filter(|entry| !entry.record.standing.status.is_active());
+    let gone = entry.filter(|entry| !entry.record.claim.status.is_active());
     let left = gone.and_then(|entry| {
         let retention = entry.record.current_metadata()?.ephemeral_retention()?;
         let retention = retention.min(cx.table.retention());
@@ -425,14 +433,14 @@ fn arm_retention(cx: &mut Context, member: NameHash) {
 }
 
 /// Replaces the state of this node and gossips it.
-pub fn set_own_standing(
+pub fn set_own_claim(
     cx: &mut Context,
     gossip: &mut Disseminator,
-    standing: Standing,
+    claim: StatusClaim,
     form: Form,
 ) -> Option<Change> {
     cx.bump_version();
-    let update = restated(cx.table.get(cx.local.hash)?, standing);
+    let update = restated(cx.table.get(cx.local.hash)?, claim);
     let change = cx.merge(&update);
     gossip.publish(cx, cx.local.hash, form, Urgency::First);
     change

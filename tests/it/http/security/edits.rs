@@ -71,6 +71,7 @@ fn reload_and_restart_follow_a_new_token_address_and_certificate() {
         &["members", "--config", &host.dir.path("link.toml")],
         &[],
     ));
+    assert!(failed(&host.run("reload"), 1).contains("rumord.toml:2: invalid TOML"));
     clean(&host.run("leave"));
 }
 

@@ -185,23 +185,21 @@ fn the_authority_for_clients_does_not_vouch_for_the_agent() {
 }
 
 #[test]
-fn commands_reach_the_agent_after_a_bad_edit_of_its_settings() {
-    let (authority, dir) = (Authority::new("ca"), Dir::new());
-    let (_agent, config) = start(&authority, &dir, SystemTime::now() + 1000 * HOUR);
-    let text = fs::read_to_string(&config).unwrap();
-    for mistake in [
-        "bogus = 1",
-        "probe_period = 'soon'",
-        "cluster = 'open",
-        "cluster",
-    ] {
-        dir.write("rumord.toml", &format!("{mistake}\n{text}"));
-        let output = program(&["tags", "set", "a=b"], &[("RUMORD_CONFIG", &config)]);
-        assert!(output.status.success(), "{mistake}: {output:?}");
-        assert!(String::from_utf8_lossy(&output.stderr).contains("rumord.toml:1"));
+fn commands_name_a_bad_edit_if_the_agent_does_not_report_its_address() {
+    let dir = Dir::new();
+    for mistake in ["bogus = 1", "probe_period = 'soon'", "cluster = 'open"] {
+        let config = dir.write("rumord.toml", mistake);
+        for output in [
+            program(&["members"], &[("RUMORD_CONFIG", &config)]),
+            program(&["members", "--config", &config], &[]),
+        ] {
+            let error = failed(&output, 78);
+            assert!(
+                error.contains("rumord.toml:1") && error.contains("pass --http"),
+                "{error}"
+            );
+        }
     }
-    let other = dir.write("other.toml", "bogus = 1");
-    assert!(failed(&program(&["members", "--config", &other], &[]), 78).contains("bogus"));
 }
 
 #[test]

@@ -126,7 +126,8 @@ fn every_spelling_of_several_addresses_is_served() {
         ));
         clean(&binary::run(&["members", "--config", &array], &[]));
         let invalid = file("bad.toml", format!("[\n'{second}',\n]\ncolour = 1"));
-        clean(&binary::run(&["members", "--config", &invalid], &[]));
+        let error = failed(&binary::run(&["members", "--config", &invalid], &[]), 78);
+        assert!(error.contains("colour"), "{error}");
         // A later file replaces the addresses of an earlier one.
         let later = [
             "--config",

@@ -53,7 +53,12 @@ fn configuration_errors_name_the_place_but_not_the_secret() {
         (consul(r#"{"X": "$"}"#), "Header: invalid type"),
         (consul("$"), "line 1"),
     ] {
-        let file = dir.write("rumord.toml", &text.replace('$', SECRET));
+        let name = if text.starts_with('{') {
+            "check.json"
+        } else {
+            "rumord.toml"
+        };
+        let file = dir.write(name, &text.replace('$', SECRET));
         let said = failed(&program(&["config", "check", &file], &[]), 78);
         assert_discreet(&said, expected);
     }

@@ -1,14 +1,15 @@
 //! The `kind` and `name` filters of `GET /v1/events`, and the reads that apply them.
 
-use crate::api::{self, GAP_KIND, HEALTH_KIND};
+use crate::api;
+use crate::api::{GAP_KIND, HEALTH_KIND};
 use crate::daemon::http::budgets::Permit;
+use crate::daemon::http::error::ApiError;
 use crate::daemon::http::extract::query::Parameters;
-use crate::daemon::http::problem::Problem;
 use crate::daemon::http::state::App;
-use crate::daemon::json::kind;
-use crate::daemon::store::Unreadable;
+use crate::json::kind;
 use crate::node::{LogEntry, Logged, Page};
 use crate::protocol::EventKind;
+use crate::store::{Search, Term, Unreadable};
 
 /// Entries examined per read while filtering.
 const CHUNK: usize = 1024;
@@ -27,10 +28,11 @@ impl HeldPage {
         app: &App,
         after: u64,
         read: impl Future<Output = Result<Page, Unreadable>>,
-    ) -> Result<Self, Problem> {
-        let permit = match app.store.needs_database(app.node.events(), after) {
-            true => Some(app.budgets.wait(&app.store_reads, 1).await?),
-            false => None,
+    ) -> Result<Self, ApiError> {
+        let permit = if app.store.needs_database(app.node.events(), after) {
+            Some(app.budgets.wait(&app.store_reads, 1).await?)
+        } else {
+            None
         };
         Ok(HeldPage {
             page: read.await?,
@@ -61,7 +63,7 @@ impl EventFilter {
     ///
     /// # Errors
     /// Names the parameter that cannot be used.
-    pub(crate) fn from_query(query: &Parameters) -> Result<Self, Problem> {
+    pub(crate) fn from_query(query: &Parameters) -> Result<Self, ApiError> {
         Ok(EventFilter {
             kinds: parse_kinds(query, api::event_kinds())?,
             name: query.one("name")?.map(str::to_owned),
@@ -90,8 +92,23 @@ impl EventFilter {
         (updates && self.name.is_none()) || self.kinds.contains(&HEALTH_KIND)
     }
 
-    fn is_empty(&self) -> bool {
-        self.kinds.is_empty() && self.name.is_none()
+    /// The part of the filter that the store's index can apply.
+    fn search(&self) -> Search {
+        let mut search = Search {
+            stops_at_trimmed: self.may_match_routine(),
+            ..Search::default()
+        };
+        search.require_any(self.kinds.iter().copied().map(Term::kind));
+        if let Some(name) = &self.name {
+            let if_wanted = |kind, term| self.kinds.contains(&kind).then_some(term);
+            let terms = [
+                Some(Term::event(name)),
+                if_wanted(GAP_KIND, Term::kind(GAP_KIND)),
+                if_wanted(HEALTH_KIND, Term::service(name)),
+            ];
+            search.require_any(terms.into_iter().flatten());
+        }
+        search
     }
 
     /// Examines one chunk of the log after `after`, and returns up to `limit` matches with about
@@ -102,7 +119,7 @@ impl EventFilter {
         after: u64,
         limit: usize,
         bytes_max: usize,
-    ) -> Result<HeldPage, Problem> {
+    ) -> Result<HeldPage, ApiError> {
         let mut held = HeldPage::read(app, after, self.scan_chunk(app, after, limit)).await?;
         limit_bytes(&mut held.page, bytes_max);
         Ok(held)
@@ -115,22 +132,27 @@ impl EventFilter {
         app: &App,
         after: u64,
         limit: usize,
-    ) -> Result<HeldPage, Problem> {
+    ) -> Result<HeldPage, ApiError> {
         let mut held = HeldPage::read(app, after, self.scan(app, after, limit)).await?;
         limit_bytes(&mut held.page, PAGE_BYTES_MAX);
         Ok(held)
     }
 
     async fn scan_chunk(&self, app: &App, after: u64, limit: usize) -> Result<Page, Unreadable> {
-        let chunk = if self.is_empty() || limit == 0 {
-            limit
+        let store = &app.store;
+        let log = app.node.events();
+        let search = self.search();
+        let (after, chunk) = if search.matches_everything() || limit == 0 {
+            (after, limit)
         } else {
-            CHUNK
+            let read = store.narrow(log, after, CHUNK, &search).await?;
+            (read.after, read.limit)
         };
-        let (store, log) = (&app.store, app.node.events());
-        let mut page = match self.may_match_routine() {
-            true => store.read_log(log, after, chunk).await?,
-            false => store.read_log_ignoring_trimmed(log, after, chunk).await?,
+
+        let mut page = if self.may_match_routine() {
+            store.read_log(log, after, chunk).await?
+        } else {
+            store.read_log_ignoring_trimmed(log, after, chunk).await?
         };
         page.entries.retain(|entry| self.matches(entry));
         if page.entries.len() >= limit {
@@ -184,14 +206,14 @@ pub(super) fn limit_bytes(page: &mut Page, bytes_max: usize) {
 pub(crate) fn parse_kinds(
     query: &Parameters,
     known: impl Iterator<Item = &'static str>,
-) -> Result<Vec<&'static str>, Problem> {
+) -> Result<Vec<&'static str>, ApiError> {
     let known = Vec::from_iter(known);
     let parse = |word: &str| {
         let found = known
             .iter()
             .find(|kind| kind.eq_ignore_ascii_case(word.trim()));
         found.copied().ok_or_else(|| {
-            Problem::parameter("kind", &format!("must be one of {}", known.join(", ")))
+            ApiError::parameter("kind", &format!("must be one of {}", known.join(", ")))
         })
     };
     query

@@ -8,22 +8,23 @@ use base64::prelude::BASE64_STANDARD as BASE64;
 use serde::Deserialize;
 use utoipa::ToSchema;
 
-use crate::api::{self, schema};
-use crate::daemon::digest::event_key;
+use crate::api;
+use crate::api::schema;
+use crate::daemon::http::budgets::held::Charge;
+use crate::daemon::http::budgets::work;
+use crate::daemon::http::error::ApiError;
 use crate::daemon::http::extract::body::RequiredBody;
 use crate::daemon::http::extract::query::Parameters;
 use crate::daemon::http::extract::values;
-use crate::daemon::http::held::Charge;
 use crate::daemon::http::middleware::idempotency::{is_final, respond};
 use crate::daemon::http::openapi::{Operation, headers};
-use crate::daemon::http::problem::Problem;
 use crate::daemon::http::state::App;
-use crate::daemon::http::work;
-use crate::daemon::json::delivery;
-use crate::daemon::store::{Answer, Keyed, Outcome, Post, Verdict};
-use crate::daemon::telemetry::counters::KeyOutcome;
+use crate::json::delivery;
 use crate::member::{Delivery, EVENT_PAYLOAD_BYTES_MAX, EventError, EventName};
 use crate::node::{Draft, Place, Readiness};
+use crate::store::digest::event_key;
+use crate::store::{Answer, Keyed, Outcome, Post, Verdict};
+use crate::telemetry::counters::KeyOutcome;
 
 /// `Retry-After` for a full backlog.
 const FULL_RETRY_SECONDS: u32 = 1;
@@ -49,10 +50,10 @@ pub(crate) struct EventBody {
 /// Stores the event and responds. It is gossiped afterwards.
 pub(crate) async fn publish(
     State(app): State<App>,
-    query: Result<Parameters, Problem>,
+    query: Result<Parameters, ApiError>,
     keyed: Option<Extension<Keyed>>,
     charge: Option<Extension<Charge>>,
-    body: Result<RequiredBody<EventBody>, Problem>,
+    body: Result<RequiredBody<EventBody>, ApiError>,
 ) -> Response {
     let keyed = keyed.map(|Extension(keyed)| keyed);
     let given = query.and_then(|query| query.allow(&[])).and(body);
@@ -66,8 +67,8 @@ pub(crate) async fn publish(
     let is_keyed = keyed.is_some();
     let post = Post {
         keyed,
-        draft: draft.map_err(|problem| problem.into_answer()),
-        place: place.map_err(|problem| problem.into_answer()),
+        draft: draft.map_err(|error| error.into_answer()),
+        place: place.map_err(|error| error.into_answer()),
         render,
     };
 
@@ -119,20 +120,21 @@ pub(crate) fn publish_doc() -> Operation {
 
 /// The metric label for the outcome of a request with a key.
 fn word(answer: &Answer) -> KeyOutcome {
-    match StatusCode::from_u16(answer.status).is_ok_and(is_final) {
-        true => KeyOutcome::Executed,
-        false => KeyOutcome::Abandoned,
+    if StatusCode::from_u16(answer.status).is_ok_and(is_final) {
+        KeyOutcome::Executed
+    } else {
+        KeyOutcome::Abandoned
     }
 }
 
 /// Validates the body.
-fn draft(app: &App, body: EventBody, keyed: Option<&Keyed>) -> Result<Draft, Problem> {
+fn draft(app: &App, body: EventBody, keyed: Option<&Keyed>) -> Result<Draft, ApiError> {
     let wrong = |error: EventError| {
         let status = match error {
             EventError::LargePayload(_) => StatusCode::PAYLOAD_TOO_LARGE,
             _ => StatusCode::BAD_REQUEST,
         };
-        Problem::new(status, error.to_string())
+        ApiError::new(status, error.to_string())
     };
 
     let payload = payload(body.payload, body.payload_base64)?;
@@ -153,8 +155,8 @@ fn draft(app: &App, body: EventBody, keyed: Option<&Keyed>) -> Result<Draft, Pro
     })
 }
 
-pub(crate) fn payload(text: Option<String>, base64: Option<String>) -> Result<Vec<u8>, Problem> {
-    let refuse = |detail: String| Problem::new(StatusCode::BAD_REQUEST, detail);
+pub(crate) fn payload(text: Option<String>, base64: Option<String>) -> Result<Vec<u8>, ApiError> {
+    let refuse = |detail: String| ApiError::new(StatusCode::BAD_REQUEST, detail);
     match (text, base64) {
         (Some(_), Some(_)) => Err(refuse(
             "payload and payload_base64 are both given; keep one".into(),
@@ -167,13 +169,13 @@ pub(crate) fn payload(text: Option<String>, base64: Option<String>) -> Result<Ve
     }
 }
 
-fn unknown_delivery(word: &str) -> Problem {
+fn unknown_delivery(word: &str) -> ApiError {
     let detail = format!("invalid delivery {word:?}: expected at-least-once or at-most-once");
-    Problem::new(StatusCode::BAD_REQUEST, detail)
+    ApiError::new(StatusCode::BAD_REQUEST, detail)
 }
 
 /// Reserves room in the backlog, so that backpressure applies before anything is stored.
-fn place(app: &App, bytes: usize) -> Result<Place, Problem> {
+fn place(app: &App, bytes: usize) -> Result<Place, ApiError> {
     if app.node.snapshot().node.readiness != Readiness::Ready {
         return Err(not_ready());
     }
@@ -185,15 +187,14 @@ fn place(app: &App, bytes: usize) -> Result<Place, Problem> {
     }
 }
 
-fn busy() -> Problem {
+fn busy() -> ApiError {
     let detail = "too many events are waiting to be sent or acknowledged; retry in a second";
-    let problem = Problem::new(StatusCode::TOO_MANY_REQUESTS, detail);
-    problem.with_retry_after(FULL_RETRY_SECONDS)
+    ApiError::new(StatusCode::TOO_MANY_REQUESTS, detail).with_retry_after(FULL_RETRY_SECONDS)
 }
 
-fn not_ready() -> Problem {
+fn not_ready() -> ApiError {
     let detail = "this node is not part of the cluster; see /readyz?verbose";
-    Problem::new(StatusCode::SERVICE_UNAVAILABLE, detail)
+    ApiError::new(StatusCode::SERVICE_UNAVAILABLE, detail)
 }
 
 /// Builds the response that is sent and stored.

@@ -17,12 +17,12 @@ use tokio::sync::{mpsc, watch};
 
 use super::filter::{EventFilter, HeldPage};
 use crate::api;
+use crate::daemon::http::budgets::work::{Cause, Lane};
 use crate::daemon::http::budgets::{Limit, Permit};
 use crate::daemon::http::caller::Caller;
-use crate::daemon::http::problem::Problem;
+use crate::daemon::http::error::ApiError;
 use crate::daemon::http::render::{Content, Output, Render};
 use crate::daemon::http::state::App;
-use crate::daemon::http::work::{Cause, Lane};
 use crate::node::{Page, Reset};
 
 /// Maximum entries and payload bytes per chunk, which bounds the memory that a stalled client
@@ -59,7 +59,7 @@ pub(crate) fn serve(
     streams: &Limit,
     after: u64,
     filter: EventFilter,
-) -> Result<Response, Problem> {
+) -> Result<Response, ApiError> {
     let budgets = &caller.app.budgets;
     let permits = [budgets.hold(streams)?, budgets.hold(&budgets.blocked)?];
     let (chunks, body) = mpsc::channel(1);
@@ -125,7 +125,7 @@ async fn next_page(
     filter: &EventFilter,
     cursor: &mut u64,
     changes: &mut watch::Receiver<u64>,
-) -> Result<HeldPage, Problem> {
+) -> Result<HeldPage, ApiError> {
     loop {
         let held = filter
             .read_chunk(app, *cursor, PAGE, PAGE_BYTES_MAX)
@@ -141,7 +141,7 @@ async fn next_page(
     }
 }
 
-fn encode(page: &Page, output: &mut Output<'_>) -> Result<(), Problem> {
+fn encode(page: &Page, output: &mut Output<'_>) -> Result<(), ApiError> {
     if let Some(reset) = page.reset {
         let next = page.entries.first().map_or(page.next, |first| first.id - 1);
         let reason = reason(reset);

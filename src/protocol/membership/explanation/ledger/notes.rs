@@ -1,9 +1,9 @@
 //! The entries of the ledger.
 
-use crate::member::{Incarnation, NameHash, Standing, Status};
+use crate::member::{Incarnation, NameHash, Status, StatusClaim};
 use crate::time::Instant;
 
-use crate::protocol::outbox::{ProbeWay, Refutation};
+use crate::protocol::interface::effects::{ProbeWay, Refutation};
 use crate::protocol::stats::ProbeOutcome;
 
 /// A finished probe.
@@ -49,7 +49,7 @@ pub struct AccusationNote {
 impl AccusationNote {
     /// Creates the entry for a `claim` sent by `by`.
     #[must_use]
-    pub fn of(by: Option<NameHash>, claim: Standing, at: Instant) -> Self {
+    pub fn of(by: Option<NameHash>, claim: StatusClaim, at: Instant) -> Self {
         AccusationNote {
             by,
             at,

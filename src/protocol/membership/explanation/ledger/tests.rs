@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::member::{Generation, Incarnation, NodeId, Status};
-use crate::protocol::outbox::{ProbeWay, Refutation};
+use crate::protocol::interface::effects::{ProbeWay, Refutation};
 
 const MS: Duration = Duration::from_millis(1);
 
@@ -24,14 +24,14 @@ fn probe(sent_ms: u32, outcome: ProbeOutcome) -> ProbeNote {
     }
 }
 
-fn standing(status: Status) -> Standing {
-    Standing::alive(Generation(1), NodeId(1)).with_status(status)
+fn claim(status: Status) -> StatusClaim {
+    StatusClaim::alive(Generation(1), NodeId(1)).with_status(status)
 }
 
 fn accusation(by: u64, incarnation: u32, ms: u32) -> AccusationNote {
-    let claim = Standing {
+    let claim = StatusClaim {
         incarnation: Incarnation(incarnation),
-        ..standing(Status::Suspect)
+        ..claim(Status::Suspect)
     };
     AccusationNote::of(Some(who(by)), claim, at(ms))
 }
@@ -87,9 +87,9 @@ fn ledger_memory_is_bounded() {
             ledgers.note_refutation(who(member), refutation);
             ledgers.note_lateness(at(2000 * n), MS);
         }
-        ledgers.note_remote_verdict(who(member), None, (standing(Status::Dead), false), at(0));
+        ledgers.note_remote_verdict(who(member), None, (claim(Status::Dead), false), at(0));
         let evidence = Evidence::new("own", MS);
-        ledgers.note_verdict(who(member), standing(Status::Dead), evidence, at(0));
+        ledgers.note_verdict(who(member), claim(Status::Dead), evidence, at(0));
     }
     assert_eq!(ledgers.members.len(), LEDGERS_MAX);
     assert_eq!(
@@ -144,12 +144,7 @@ fn many_senders_of_one_accusation_leave_room_for_the_next() {
         ledgers.get(member).is_none(),
         "hearsay alone opens no ledger"
     );
-    ledgers.note_remote_verdict(
-        member,
-        Some(who(2)),
-        (standing(Status::Suspect), false),
-        at(1),
-    );
+    ledgers.note_remote_verdict(member, Some(who(2)), (claim(Status::Suspect), false), at(1));
     assert_eq!(ledgers.accusations(member), [accusation(2, 0, 1)]);
     ledgers.note_probe(member, probe(2, ProbeOutcome::Missed), false);
     for sender in 3..30 {
@@ -171,7 +166,7 @@ fn many_senders_of_one_accusation_leave_room_for_the_next() {
 fn changes_are_reported_once_and_witnesses_belong_to_one_suspicion() {
     let mut ledgers = Ledgers::default();
     ledgers.note_probe(who(1), probe(0, ProbeOutcome::Acked), false);
-    ledgers.note_remote_verdict(who(2), None, (standing(Status::Left), false), at(0));
+    ledgers.note_remote_verdict(who(2), None, (claim(Status::Left), false), at(0));
     let changed = |ledgers: &Ledgers, since| {
         let mut members: Vec<_> = ledgers.changed_since(since).collect();
         members.sort();

@@ -1,8 +1,8 @@
 //! Counts the traffic that the application reports.
 
 use crate::member::NameHash;
-use crate::sorted::SortedMap;
 use crate::time::Instant;
+use crate::util::sorted::SortedMap;
 
 /// The maximum number of tracked members. The least recently reported is evicted.
 pub const TRAFFIC_MAX: usize = 256;

@@ -54,6 +54,8 @@ const SEVERAL: usize = 3;
 /// The number of probes of one kind within which several must fail.
 const TRIES: usize = 40;
 
+const UDP_PING: Kind = Kind::Ping(Transport::Datagram);
+
 /// The current result of a test.
 #[derive(Clone, PartialEq, Debug)]
 pub(super) enum Finding {
@@ -82,8 +84,9 @@ impl LinkTest {
         }
     }
 
-    pub fn probes_sent(&self) -> u32 {
-        self.rounds.iter().map(|round| round.len() as u32).sum()
+    /// The datagrams that the probes so far have cost all members, if none was lost.
+    pub fn datagrams(&self) -> u32 {
+        self.rounds.iter().map(Round::datagrams).sum()
     }
 
     /// Sends those of the `probes` for which the budget has room.
@@ -161,11 +164,19 @@ impl LinkTest {
     fn judge_loss(&self, matured: &Results<'_>, now: Instant) -> Finding {
         let results = matured.without_cuts();
         let losses = results.losses(Kind::Witness);
-        let (unaffected, undecided) = self.classify_others(&results, losses.share());
+        let undecided = self.undecided_peers(&results);
+
+        // A reply counts at once. The replies that are still due only make a peer look worse.
+        let latest = Results::until(&self.rounds, now).without_cuts();
+        let share = losses.share().min(latest.losses(Kind::Witness).share());
+        let has_unaffected_peer = undecided.iter().any(|&peer| {
+            let Tally { tried, failed, .. } = latest.losses_of(UDP_PING, peer);
+            binomial_phi(tried, failed, AFFECTED_PART * share) >= OTHERS_PHI
+        });
 
         let is_cut_off = losses.tried == 0 && matured.losses(Kind::Witness).tried >= TRIES;
         let was_only_cut = losses.tried >= TRIES && losses.share() < SUGGESTIVE_SHARE / 2.0;
-        if is_cut_off || was_only_cut || unaffected > 0 {
+        if is_cut_off || was_only_cut || has_unaffected_peer {
             return Finding::Unproven;
         }
 
@@ -182,9 +193,10 @@ impl LinkTest {
         let is_proved = self.is_loss_proved(&results);
         if is_proved && undecided.is_empty() && !needs_tcp && !needs_cross_checks {
             let share = results.datagram_losses().share();
-            return match are_others_connected && tcp_pings.failed >= SEVERAL {
-                true => Finding::Faulty { share },
-                false => Finding::Unproven,
+            return if are_others_connected && tcp_pings.failed >= SEVERAL {
+                Finding::Faulty { share }
+            } else {
+                Finding::Unproven
             };
         }
 
@@ -195,8 +207,13 @@ impl LinkTest {
         if needs_tcp {
             probes.extend(self.in_turn(Kind::Ping(Transport::Stream), &self.witnesses, 1));
         }
-        let pings = PINGS.min(undecided.len());
-        probes.extend(self.in_turn(Kind::Ping(Transport::Datagram), &undecided, pings));
+
+        // One unaffected peer ends the test, so a peer gets all pings for as long as it has lost none.
+        let has_lost_none = |&&peer: &&NameHash| latest.losses_of(UDP_PING, peer).failed == 0;
+        match undecided.iter().find(has_lost_none) {
+            Some(&peer) => probes.extend([(UDP_PING, peer); PINGS]),
+            None => probes.extend(self.in_turn(UDP_PING, &undecided, PINGS.min(undecided.len()))),
+        }
         if needs_cross_checks {
             probes.extend(self.in_turn(Kind::CrossCheck, &self.others, CROSS_CHECKS));
         }
@@ -217,23 +234,12 @@ impl LinkTest {
             && self.witnesses.iter().all(is_affected)
     }
 
-    /// The number of other peers that lose far less than this `share` of their pings, and those that need more.
-    fn classify_others(&self, results: &Results<'_>, share: f64) -> (usize, Vec<NameHash>) {
-        let mut unaffected = 0;
-        let mut undecided = Vec::new();
-        for &peer in &self.others {
-            let Tally { tried, failed, .. } =
-                results.losses_of(Kind::Ping(Transport::Datagram), peer);
-            if failed >= SEVERAL {
-                continue;
-            }
-
-            match binomial_phi(tried, failed, AFFECTED_PART * share) >= OTHERS_PHI {
-                true => unaffected += 1,
-                false => undecided.push(peer),
-            }
-        }
-        (unaffected, undecided)
+    /// The other peers that have not lost several pings.
+    fn undecided_peers(&self, results: &Results<'_>) -> Vec<NameHash> {
+        let others = self.others.iter().copied();
+        others
+            .filter(|&peer| results.losses_of(UDP_PING, peer).failed < SEVERAL)
+            .collect()
     }
 
     /// The `count` probes of this `kind` for the next round, for which the `peers` take turns.

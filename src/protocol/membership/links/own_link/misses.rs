@@ -10,8 +10,8 @@ use crate::protocol::context::Context;
 use crate::protocol::membership::links::member_loss::MATURITY;
 use crate::protocol::probe::{Probe, Prober};
 use crate::protocol::stats::ProbeOutcome;
-use crate::sorted::SortedSet;
 use crate::time::Instant;
+use crate::util::sorted::SortedSet;
 use crate::wire::Target;
 
 /// The maximum number of misses kept.
@@ -64,9 +64,10 @@ impl Misses {
                 && cx.answered_at(member) > Some(miss.sent_at)
                 && cx.target(member) == Some(miss.target);
 
-            let periods = match miss.is_lost {
-                true => WINDOW_PERIODS,
-                false => PROOF_PERIODS,
+            let periods = if miss.is_lost {
+                WINDOW_PERIODS
+            } else {
+                PROOF_PERIODS
             };
             age <= MATURITY + periods * cx.config.probe_period && !prober.is_udp_blocked(member)
         });

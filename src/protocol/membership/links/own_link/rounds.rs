@@ -21,6 +21,16 @@ pub(super) enum Kind {
     Ping(Transport),
 }
 
+impl Kind {
+    /// The datagrams that one probe costs, with its replies. A TCP ping counts like one over UDP.
+    fn datagrams(self) -> u32 {
+        match self {
+            Kind::Witness | Kind::CrossCheck => 4,
+            Kind::Ping(_) => 2,
+        }
+    }
+}
+
 #[derive(Clone, Copy, Debug)]
 struct Sample {
     kind: Kind,
@@ -64,8 +74,9 @@ impl Round {
         }
     }
 
-    pub fn len(&self) -> usize {
-        self.samples.len()
+    pub fn datagrams(&self) -> u32 {
+        let samples = self.samples.iter();
+        samples.map(|sample| sample.kind.datagrams()).sum()
     }
 
     /// Records a reply from `peer`. A late one is as good as any, and a relay's late ack takes back its nack.
@@ -153,7 +164,8 @@ pub(super) struct Results<'a>(Vec<&'a Round>);
 impl<'a> Results<'a> {
     /// The valid `rounds` that were sent up to this `time`.
     pub fn until(rounds: &'a [Round], time: Instant) -> Self {
-        let counts = |round: &&Round| !round.is_void && round.len() > 0 && round.sent_at <= time;
+        let counts =
+            |round: &&Round| !round.is_void && !round.samples.is_empty() && round.sent_at <= time;
         Results(rounds.iter().filter(counts).collect())
     }
 
@@ -161,7 +173,7 @@ impl<'a> Results<'a> {
     pub fn without_cuts(&self) -> Self {
         let runs = self
             .0
-            .chunk_by(|one, next| one.are_witnesses_silent() == next.are_witnesses_silent());
+            .chunk_by(|round, next| round.are_witnesses_silent() == next.are_witnesses_silent());
         let kept = runs.filter(|run| run.len() < CUT_ROUNDS || !run[0].are_witnesses_silent());
         Results(kept.flatten().copied().collect())
     }

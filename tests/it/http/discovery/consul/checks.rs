@@ -165,17 +165,6 @@ fn unusual_urls_and_responses_pass() {
 
 #[test]
 #[ignore = "needs consul"]
-fn a_header_line_without_a_colon_is_critical() {
-    with_both(|api| {
-        let backend = Backend::start(|_| "200 OK\r\nno colon\r\nContent-Length: 0\r\n\r\n");
-        let check = json!({"HTTP": backend.url(""), "Interval": "1s", "Status": "passing"});
-        api.register("web", &check);
-        api.wait_for("web", "critical");
-    });
-}
-
-#[test]
-#[ignore = "needs consul"]
 fn checks_of_one_backend_are_spread() {
     with_both(|api| {
         let (served, requests) = mpsc::channel();

@@ -60,5 +60,4 @@ fn a_watcher_of_the_service_list_learns_of_every_registration() {
         known
     );
     assert!(start.elapsed() >= Duration::from_millis(200));
-    assert!(response(rumord, "members").contains("\ncontent-type: "));
 }

@@ -1,0 +1,134 @@
+//! Checks of the advertised addresses.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+
+use super::check::Check;
+use super::facts::{Facts, is_out_of_sight, should_answer};
+use super::fault::{Fault, Role, Subject};
+use crate::api::{Problem, ProblemKind};
+use crate::daemon::diagnostics::problems::named;
+
+/// Reports shared addresses, then this node's address unless it is one of them.
+pub(super) fn checks(facts: &Facts) -> Vec<Check> {
+    let shared = shared_addresses(facts);
+    let advertised = facts.paths.advertised;
+    let is_shared = advertised.is_some_and(|address| shared.contains_key(&address));
+    let own = (!is_shared).then(|| own_address(facts));
+    shared.into_values().chain(own).collect()
+}
+
+/// Dead members count, because members that share an address declare each other dead.
+fn shared_addresses(facts: &Facts) -> BTreeMap<SocketAddr, Check> {
+    let mut names: BTreeMap<SocketAddr, Vec<&str>> = BTreeMap::new();
+    let members = facts.table.members.iter();
+    for member in members.filter(|member| should_answer(member)) {
+        if let Some(address) = member.address {
+            names.entry(address).or_default().push(&member.name);
+        }
+    }
+    names.retain(|_, names| names.len() > 1);
+    let checks = names.into_iter().map(|(address, names)| {
+        let detail = format!("{} advertise the same address, {address}", named(&names));
+        let remedy = "give each its own with --advertise, or `rumord forget` a replaced member";
+        let sharers = names.iter().map(|name| Subject::member(name));
+        let this_node = names
+            .contains(&&*facts.own.name)
+            .then_some(Subject::ThisNode);
+        let role = Role::new(Fault::UnusableAddress).affecting(sharers.chain(this_node));
+        let check = Check::fail("address", "advertise", detail, remedy);
+        (address, check.with_role(role))
+    });
+    checks.collect()
+}
+
+/// The address is `ok` only if a member has just reached it.
+fn own_address(facts: &Facts) -> Check {
+    let Some(advertised) = &facts.paths.advertised else {
+        let detail = "this node advertises no address";
+        return Check::fail("address", "advertise", detail, "set --advertise");
+    };
+    if advertised.ip().is_loopback()
+        && let Some(failure) = own_loopback(facts, advertised)
+    {
+        return failure;
+    }
+
+    let detail = format!("listening on {}, advertising {advertised}", facts.own.bound);
+    let role = Role::of(Fault::Alone, Subject::ThisNode);
+    let paths = &facts.paths.paths;
+    if facts.paths.advertised_here == Some(false) {
+        let detail = format!("{detail}, which no interface of this host has");
+        let remedy = "this works only if the address is forwarded to this host";
+        return Check::note("address", detail, remedy);
+    }
+    if paths.iter().any(|path| path.back) {
+        Check::ok("address", detail)
+    } else {
+        Check::note(
+            "address",
+            format!("{detail}, not confirmed by any member"),
+            "",
+        )
+        .with_role(role)
+    }
+}
+
+/// Whether the agent's `problem` is that of its own loopback address.
+pub(super) fn is_own_loopback(problem: &Problem, facts: &Facts) -> bool {
+    problem.kind() == Some(ProblemKind::LoopbackAddress)
+        && problem.members.contains(&facts.own.name)
+}
+
+/// Fails if a member is on another host. The agent also knows whether a join address is.
+fn own_loopback(facts: &Facts, advertised: &SocketAddr) -> Option<Check> {
+    let is_remote = |address: SocketAddr| !address.ip().is_loopback();
+    let remote_path = facts
+        .paths
+        .paths
+        .iter()
+        .find(|path| is_remote(path.address));
+    let is_listed = facts
+        .problems
+        .iter()
+        .any(|problem| is_own_loopback(problem, facts));
+    let peer = match remote_path {
+        Some(path) => &path.member,
+        None if is_listed => &facts.own.name,
+        None => return None,
+    };
+
+    // A node that listens on other addresses too can still send to its peers.
+    let (fault, flag) = if facts.own.bound.ip().is_loopback() {
+        (Fault::UnusableAddress, "--bind")
+    } else {
+        (Fault::WrongAddress, "--advertise")
+    };
+    // A death that the cluster has reported to this node has another cause.
+    let cut_off = facts.others(|member| {
+        member.address.is_some_and(is_remote)
+            && (member.status != "dead" || is_out_of_sight(member))
+    });
+    let role = Role::new(fault)
+        .affecting([Subject::ThisNode])
+        .affecting(
+            facts
+                .paths
+                .paths
+                .iter()
+                .map(|path| Subject::member(&path.member)),
+        )
+        .affecting(cut_off)
+        .affecting(facts.seeds(|attempt| attempt.resolved.is_some_and(is_remote)));
+
+    let detail = format!(
+        "this node advertises a loopback address, {advertised}, which {} cannot reach",
+        remote_path.map_or("other hosts", |path| &path.member)
+    );
+    let remedy = format!(
+        "set {flag} to a network address of this host, and restart the agent; a host's own name often \
+         resolves to loopback"
+    );
+    let check = Check::fail("address", "advertise", detail, remedy);
+    Some(check.about(peer).with_role(role))
+}

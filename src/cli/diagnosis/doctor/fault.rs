@@ -1,0 +1,143 @@
+//! The faults that checks can show, and the faults that each can cause.
+
+use std::net::SocketAddr;
+
+/// Something that a check depends on, or that a failure affects.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(super) enum Subject {
+    /// This node's own condition, as opposed to its row in the member table.
+    ThisNode,
+    Member(String),
+    /// A join address.
+    Seed(SocketAddr),
+}
+
+impl Subject {
+    pub(super) fn member(name: &str) -> Self {
+        Subject::Member(name.to_owned())
+    }
+}
+
+/// The faults that are related to others. Causes come before their consequences.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(super) enum Fault {
+    /// An address rules out all contact, because it is shared or on loopback.
+    UnusableAddress,
+    /// This node can send, but advertises an address that cannot lead to it.
+    WrongAddress,
+    /// The cluster refuses this node's name or generation, or has forgotten the node.
+    Refused,
+    Key,
+    Reload,
+    /// A join address has not admitted this node.
+    Join,
+    /// No UDP passes on a path. This also looks like packet loss to the agent.
+    Datagrams,
+    FailedSends,
+    PacketLoss,
+    /// A member responds, but cannot reach this node's advertised address.
+    Unreached,
+    /// The agent has inferred the same from missing probes.
+    Unprobed,
+    /// Large datagrams are lost on a path.
+    Mtu,
+    /// TCP fails on a path.
+    Streams,
+    Evicted,
+    NotJoined,
+    Isolated,
+    Dead,
+    /// A member responds neither over UDP nor over TCP.
+    NoPath,
+    Suspect,
+    Flapping,
+    NextStart,
+    /// Reports or events do not pass between this node and a member.
+    Silence,
+    SilentVoter,
+    /// A check lacks a member to compare this node with.
+    Alone,
+    /// A service or the locks are unavailable. Clients notice that, so the text keeps it as a note.
+    Outage,
+}
+
+impl Fault {
+    pub(super) fn causes(self) -> &'static [Fault] {
+        use Fault::*;
+        match self {
+            UnusableAddress | WrongAddress | Refused | Key | Reload => &[],
+            Join => &[UnusableAddress, Refused, Key],
+            Datagrams => &[UnusableAddress, Key],
+            FailedSends => &[UnusableAddress],
+            PacketLoss => &[UnusableAddress, Key, Datagrams, FailedSends],
+            Unreached => &[UnusableAddress, WrongAddress, Refused, Key, PacketLoss],
+            Unprobed => &[UnusableAddress, WrongAddress],
+            Mtu | Streams => &[UnusableAddress, Key, PacketLoss],
+            Evicted => &[UnusableAddress, FailedSends, PacketLoss],
+            NotJoined => &[UnusableAddress, Refused, Key, Join],
+            Isolated => &[UnusableAddress, Refused, Key, FailedSends],
+            Dead => &[UnusableAddress, Refused, Key, Evicted, NotJoined, Isolated],
+            NoPath => &[UnusableAddress, Refused, Key, Isolated, Dead],
+            Suspect => &[
+                UnusableAddress,
+                Refused,
+                Key,
+                Datagrams,
+                PacketLoss,
+                Isolated,
+                NoPath,
+            ],
+            Flapping => &[UnusableAddress, Datagrams, PacketLoss],
+            NextStart => &[Reload],
+            Silence => &[
+                UnusableAddress,
+                Refused,
+                Key,
+                Datagrams,
+                Unreached,
+                Mtu,
+                Streams,
+                NotJoined,
+                Isolated,
+                Dead,
+                NoPath,
+            ],
+            SilentVoter => &[Refused, Key, Streams, NotJoined, Isolated, Dead, NoPath],
+            Alone => &[UnusableAddress, Refused, Unreached, NotJoined, Isolated],
+            Outage => &[Refused, Evicted, NotJoined, Isolated, Dead, NoPath],
+        }
+    }
+}
+
+/// The relation of a check to the others.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) struct Role {
+    pub(super) fault: Fault,
+    pub(super) depends_on: Vec<Subject>,
+    pub(super) affects: Vec<Subject>,
+}
+
+impl Role {
+    pub(super) fn new(fault: Fault) -> Self {
+        Role {
+            fault,
+            depends_on: Vec::new(),
+            affects: Vec::new(),
+        }
+    }
+
+    /// A fault that depends on `subject` and affects it.
+    pub(super) fn of(fault: Fault, subject: Subject) -> Self {
+        Role::new(fault).on([subject.clone()]).affecting([subject])
+    }
+
+    pub(super) fn on(mut self, subjects: impl IntoIterator<Item = Subject>) -> Self {
+        self.depends_on.extend(subjects);
+        self
+    }
+
+    pub(super) fn affecting(mut self, subjects: impl IntoIterator<Item = Subject>) -> Self {
+        self.affects.extend(subjects);
+        self
+    }
+}

@@ -1,0 +1,199 @@
+//! `rumord history`: prints the retained part of the agent's log, and ends.
+
+use std::time::{Duration, SystemTime};
+
+use clap::Args;
+use serde_json::Value;
+
+use super::watch;
+use super::watch::Page;
+use crate::api::{NOTE_KINDS, describe_drain};
+use crate::cli::client::Target;
+use crate::cli::display::names::FullNames;
+use crate::cli::output::{Format, escape, print_stderr};
+use crate::cli::service::short_reason;
+use crate::cli::{EXIT_USAGE, Failure, print};
+use crate::util::moment;
+
+const EXAMPLES: &str = "\
+Stalls, crashes and API changes are recorded only by the agent at which they happen.
+
+Examples:
+  rumord history --since 2h --service db
+  rumord history --since 17:30 --until 18:00
+  rumord history --since '2026-12-28 09:00' --until '2026-12-28 09:30' --member n3";
+
+/// Arguments of `rumord history`.
+#[derive(Args, Debug)]
+#[command(after_help = EXAMPLES)]
+pub(crate) struct Arguments {
+    #[command(flatten)]
+    target: Target,
+    /// Start this long ago, or at this time of day or date (UTC unless it has an offset)
+    #[arg(long, value_name = "TIME", value_parser = moment)]
+    since: Option<String>,
+    /// End at this time, or this long ago
+    #[arg(long, value_name = "TIME", value_parser = moment)]
+    until: Option<String>,
+    /// Show only entries about this member
+    #[arg(long, value_name = "NAME")]
+    member: Option<String>,
+    /// Show only what has affected this service: its instances, and their hosts' status and maintenance
+    #[arg(long, value_name = "NAME")]
+    service: Option<String>,
+    /// Filter by kind; separate several with commas
+    #[arg(long, value_delimiter = ',', value_parser = watch::kind_parser(&NOTE_KINDS))]
+    kind: Vec<String>,
+    /// Output format; JSON has one entry per line
+    #[arg(long, value_enum, default_value_t = Format::Text)]
+    format: Format,
+}
+
+/// Keeps the text, because the agent's clock dates the entries.
+fn moment(text: &str) -> Result<String, String> {
+    if moment::time_of_day(text, SystemTime::now()).is_none() {
+        moment::parse(text).map_err(|error| format!("{error}, or a time of day such as 17:30"))?;
+    }
+    Ok(text.into())
+}
+
+impl Arguments {
+    /// `--since` and `--until`, with dates for times of day. Each means its last occurrence, except
+    /// that `--until` means the first one after a `--since` that is not a duration.
+    fn period(&self) -> [Option<String>; 2] {
+        let dated = |text: &Option<String>, latest| {
+            let time = moment::time_of_day(text.as_ref()?, latest);
+            time.map(|time| humantime::format_rfc3339(time).to_string())
+                .or(text.clone())
+        };
+
+        let since = dated(&self.since, SystemTime::now());
+        let start = since.as_deref().and_then(moment::timestamp);
+        let latest = start.and_then(|start| start.checked_add(Duration::from_secs(24 * 3600 - 1)));
+        [
+            since,
+            dated(&self.until, latest.unwrap_or_else(SystemTime::now)),
+        ]
+    }
+
+    fn query(&self, [since, until]: &[Option<String>; 2], after: u64) -> Vec<(&str, String)> {
+        let filters = [
+            ("since", since),
+            ("until", until),
+            ("member", &self.member),
+            ("service", &self.service),
+        ];
+        let given = filters
+            .into_iter()
+            .filter_map(|(name, text)| Some((name, text.clone()?)));
+        let kinds = self.kind.iter().map(|kind| ("kind", kind.clone()));
+        given
+            .chain(kinds)
+            .chain([("after", after.to_string())])
+            .collect()
+    }
+}
+
+pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
+    let time = |text: &Option<String>| moment::parse(text.as_ref()?).ok();
+    let period = arguments.period();
+    let is_reversed = time(&period[0])
+        .zip(time(&period[1]))
+        .is_some_and(|(since, until)| since > until);
+    if is_reversed {
+        return Err(Failure::new(
+            EXIT_USAGE,
+            "--since is later than --until; swap them",
+        ));
+    }
+
+    let client = arguments.target.as_admin().client()?;
+    let mut names = FullNames::default();
+    let mut after = 0;
+    let mut end = u64::MAX;
+    let mut count = 0;
+    while after <= end {
+        let mut page: Page = client.get_blocking(
+            "/v1/history",
+            &arguments.query(&period, after),
+            Duration::ZERO,
+        )?;
+        after = page.next;
+        end = end.min(page.head);
+        count += page.events.len();
+
+        let lines = if arguments.format == Format::Text {
+            names.expand_events(&client, &mut page.events);
+            String::from_iter(page.events.iter().map(line))
+        } else {
+            String::from_iter(page.events.iter().map(|entry| format!("{entry}\n")))
+        };
+        print(&lines)?;
+
+        if page.next >= page.head {
+            break;
+        }
+    }
+
+    if count == 0 && arguments.format == Format::Text {
+        let bounds = ["since", "until"].into_iter().zip(&period);
+        let bounds = bounds.filter_map(|(name, time)| Some(format!(" {name} {}", time.as_ref()?)));
+        print_stderr(&escape(&format!(
+            "no retained entry matches{}",
+            String::from_iter(bounds)
+        )));
+    }
+    Ok(())
+}
+
+/// `2026-12-28T09:20:04.512Z api-change       n3 by deploy: drained db for maintenance`
+fn line(entry: &Value) -> String {
+    let text = |field: &str| escape(entry[field].as_str().unwrap_or_default());
+    let subject = text("member")
+        + &match (&*text("client"), &*text("detail")) {
+            (_, "") => match health_change(entry) {
+                Some(change) => format!(" {}{change}", text("instance")),
+                None => watch::details(entry) + &changes(entry),
+            },
+            ("", detail) => format!(" {detail}"),
+            (client, detail) => format!(" by {client}: {detail}"),
+        };
+    format!(
+        "{} {:<16} {}\n",
+        text("time"),
+        text("kind"),
+        subject.trim_start()
+    )
+}
+
+/// The change in a `service-health` entry, such as ` passing -> critical disk full`.
+pub(crate) fn health_change(entry: &Value) -> Option<String> {
+    let text = |field: &str| entry[field].as_str();
+    let id = text("instance")?;
+    let previous = text("previous")?;
+    let reason = text("reason")?;
+
+    let state = match text("drain_note") {
+        Some(note) => describe_drain(note),
+        None => format!("{} {}", text("health")?, short_reason(reason, id)),
+    };
+    Some(escape(format!(" {previous} -> {state}").trim_end()))
+}
+
+/// The changed keys of a `member-updated` entry, such as ` tag:zone added instance:db-1`.
+pub(crate) fn changes(entry: &Value) -> String {
+    let list = |field: &str| entry[field].as_array().into_iter().flatten();
+    let describe = |key: &str| {
+        let id = key.strip_prefix("instance:");
+        let instances =
+            list("instances").filter(|instance| id.is_some() && instance["id"].as_str() == id);
+        let words = instances.filter_map(|instance| instance["change"].as_str());
+        let words = Vec::from_iter(words).join(" and ");
+        format!(" {}", escape(format!("{words} {key}").trim_start()))
+    };
+
+    list("keys")
+        .filter_map(Value::as_str)
+        .map(describe)
+        .collect()
+}

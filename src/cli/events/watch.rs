@@ -1,0 +1,347 @@
+//! `rumord watch`: follows membership changes and events.
+
+use std::time::Duration;
+
+use clap::Args;
+use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
+use serde_json::{Value, json};
+
+use crate::api;
+use crate::api::{Events, GAP_KIND};
+use crate::cli::client::reconnect::Reconnect;
+use crate::cli::client::{Client, Patience, Target};
+use crate::cli::display::names::FullNames;
+use crate::cli::output::{Format, escape};
+use crate::cli::{EXIT_FAILED, Failure, print};
+
+/// Wait time of each blocking query.
+const READ_WAIT: Duration = Duration::from_secs(30);
+/// Maximum events per request.
+const PAGE: u64 = 1000;
+/// Characters of a payload that are shown on a line.
+const PAYLOAD_SHOWN: usize = 80;
+
+/// Arguments of `rumord watch`.
+#[derive(Args, Debug)]
+#[command(after_help = "Example: rumord watch --after 0 --kind member-dead --format json")]
+pub(crate) struct Arguments {
+    #[command(flatten)]
+    target: Target,
+    /// Start after this event ID; 0 replays all retained events. By default only new events are
+    /// shown
+    #[arg(long, value_name = "ID")]
+    after: Option<u64>,
+    /// Filter by event kind; separate several with commas
+    #[arg(long, value_delimiter = ',', value_parser = kind_parser(&[]))]
+    kind: Vec<String>,
+    /// Filter by the name of a user event, or with --kind service-health by that of a service
+    #[arg(long)]
+    name: Option<String>,
+    /// Output format
+    #[arg(long, value_enum, default_value_t = Format::Text)]
+    format: Format,
+}
+
+/// The event kinds and `more`. Aliases cover Serf's names and omitting the `member-` prefix.
+fn kinds(more: &'static [&str]) -> impl Iterator<Item = PossibleValue> {
+    api::event_kinds().chain(more.iter().copied()).map(|name| {
+        let serf = match name {
+            "member-up" => "member-join",
+            "member-dead" => "member-failed",
+            "member-left" => "member-leave",
+            "member-updated" => "member-update",
+            "member-forgotten" => "member-reap",
+            _ => name,
+        };
+        let short = [name, serf].map(|name| name.trim_start_matches("member-"));
+        PossibleValue::new(name).alias(serf).aliases(short)
+    })
+}
+
+pub(super) fn kind_parser(more: &'static [&str]) -> impl TypedValueParser<Value = String> {
+    PossibleValuesParser::new(kinds(more)).map(move |text| {
+        let kind = kinds(more).find(|kind| kind.matches(&text, true));
+        kind.map_or(text, |kind| kind.get_name().into())
+    })
+}
+
+/// One page of the event log.
+pub(crate) type Page = Events<Value>;
+
+/// Prints events until interrupted, reconnecting if the agent restarts.
+pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
+    let client = arguments
+        .target
+        .as_admin()
+        .rereading_client()?
+        .with_patience(Patience::Unlimited);
+    let mut after = match arguments.after {
+        Some(after) => after,
+        None => read(&client, &[], 0, 0, Duration::ZERO)?.head,
+    };
+
+    let kinds = arguments.kind.iter().map(|kind| ("kind", kind.clone()));
+    let name = arguments.name.clone().map(|name| ("name", name));
+    let filter: Vec<_> = kinds.chain(name).collect();
+
+    let mut reconnect = Reconnect::default();
+    let mut names = FullNames::default();
+    let mut wait = Duration::ZERO;
+    loop {
+        if let Some(mut page) = reconnect.take(read(&client, &filter, after, PAGE, wait))? {
+            if arguments.format == Format::Text {
+                names.expand_events(&client, &mut page.events);
+            }
+            print(&format_page(&page, arguments.format)?)?;
+            after = page.next;
+            wait = READ_WAIT;
+        }
+    }
+}
+
+/// Fetches events after the cursor `after`, waiting up to `wait` for the first.
+///
+/// # Errors
+/// The agent is unreachable or returned an error.
+pub(crate) fn read(
+    client: &Client,
+    filter: &[(&str, String)],
+    after: u64,
+    limit: u64,
+    wait: Duration,
+) -> Result<Page, Failure> {
+    let query = [
+        ("after", after.to_string()),
+        ("limit", limit.to_string()),
+        ("wait", format!("{}ms", wait.as_millis())),
+    ];
+    client.get_blocking("/v1/events", &[filter, &query].concat(), wait)
+}
+
+fn format_page(page: &Page, format: Format) -> Result<String, Failure> {
+    let mut text = String::new();
+    if let Some(reason) = &page.reset {
+        text.push_str(&reset_line(reason, page.next, format));
+    }
+    for event in &page.events {
+        match format {
+            Format::Json => text.push_str(&event.to_string()),
+            Format::Text => text.push_str(&line(event)?),
+        }
+        text.push('\n');
+    }
+    Ok(text)
+}
+
+fn reset_line(reason: &str, next: u64, format: Format) -> String {
+    let reason = escape(reason);
+    match format {
+        Format::Json => format!(
+            "{}\n",
+            json!({"kind": "reset", "reason": reason, "next": next})
+        ),
+        Format::Text => format!(
+            "-- reset ({reason}): some events were missed; see `rumord members` for the current \
+             state\n"
+        ),
+    }
+}
+
+/// `2026-11-30T15:20:04.512Z 17 member-dead n3 127.0.0.1:7493 suspect -> dead phi=9.8 rule=own`
+///
+/// # Errors
+/// Required fields are missing.
+pub(crate) fn line(event: &Value) -> Result<String, Failure> {
+    let text = |field: &str| event.get(field).and_then(Value::as_str);
+    let (Some(id), Some(time), Some(kind)) = (event["id"].as_u64(), text("time"), text("kind"))
+    else {
+        let message = "unexpected event format; check --http";
+        return Err(Failure::new(EXIT_FAILED, message));
+    };
+
+    let mut line = format!("{} {id} {:<16}", escape(time), escape(kind));
+    for field in ["member", "address"].into_iter().filter_map(text) {
+        line.push(' ');
+        line.push_str(&escape(field));
+    }
+    Ok(line + &details(event))
+}
+
+/// The part of a line after the member and its address. It starts with a space unless it is empty.
+pub(crate) fn details(event: &Value) -> String {
+    let text = |field: &str| event.get(field).and_then(Value::as_str);
+    let mut line = String::new();
+
+    if let Some(to) = text("to") {
+        let from = text("from").unwrap_or("new");
+        let change = if from == to {
+            format!(" {to}")
+        } else {
+            format!(" {from} -> {to}")
+        };
+        line.push_str(&escape(&change));
+    }
+
+    if let [Some(instance), Some(previous), Some(health), Some(reason)] =
+        ["instance", "previous", "health", "reason"].map(text)
+    {
+        line.push_str(escape(&format!(" {instance} {previous} -> {health} {reason}")).trim_end());
+    }
+
+    line.push_str(&user_details(event));
+    if let (Some(GAP_KIND), Some(origin)) = (text("kind"), text("origin")) {
+        let (first, last) = (&event["first_sequence"], &event["last_sequence"]);
+        let generation = &event["origin_generation"];
+        let lost = format!(" lost #{first} to #{last} from {origin} (generation {generation})");
+        line.push_str(&escape(&lost));
+    }
+
+    if let (Some(name), Some(origin)) = (event["rejected"]["name"].as_str(), text("origin")) {
+        let number = &event["first_sequence"];
+        let winner = &event["rejected"]["winner_id"];
+        let lost = format!(" {name} from {origin} #{number} lost its key to event {winner}");
+        line.push_str(&escape(&lost));
+    }
+
+    if let Some(evidence) = event.get("evidence") {
+        let rule = evidence["rule"].as_str().unwrap_or("unknown");
+        line.push_str(&format!(" phi={} rule={}", evidence["phi"], escape(rule)));
+        if let Some(reporter) = evidence["told_by"].as_str() {
+            line.push_str(&format!(" told-by={}", escape(reporter)));
+        }
+        if evidence["phase"].is_string() || evidence["decided_by"].is_string() {
+            let witnesses = &evidence["witnesses"];
+            let silence = &evidence["silence_ms"];
+            line.push_str(&format!(" witnesses={witnesses} silence={silence}ms"));
+        }
+    }
+    line
+}
+
+/// ` deploy from n1 #4 at-least-once: v1`, for a user event.
+fn user_details(event: &Value) -> String {
+    let text = |field: &str| event.get(field).and_then(Value::as_str);
+    let (Some(name), Some(origin)) = (text("name"), text("origin")) else {
+        return String::new();
+    };
+
+    let number = event["sequence"].as_u64().unwrap_or(0);
+    let delivery = text("delivery").unwrap_or("unknown");
+    let mut user_details = format!(" {name} from {origin} #{number} {delivery}");
+    if let Some(id) = event["overruled"]["id"].as_u64() {
+        user_details.push_str(&format!(" overrules event {id}"));
+    }
+
+    match (text("payload"), text("payload_base64")) {
+        (Some(""), _) | (None, None) => {}
+        (Some(payload), _) => {
+            user_details.push_str(": ");
+            user_details.extend(payload.chars().take(PAYLOAD_SHOWN));
+            if payload.chars().count() > PAYLOAD_SHOWN {
+                user_details.push_str("...");
+            }
+        }
+        (None, Some(bytes)) => {
+            let padding = bytes.bytes().rev().take_while(|byte| *byte == b'=').count();
+            user_details.push_str(&format!(": {} bytes", bytes.len() / 4 * 3 - padding));
+        }
+    }
+    escape(&user_details)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn page() -> Page {
+        let page = json!({
+            "events": [
+                {"id": 17, "time": "2026-11-30T15:20:04.512Z", "kind": "member-dead",
+                 "member": "n3", "address": "127.0.0.1:7493", "generation": 1, "incarnation": 0,
+                 "from": "suspect", "to": "dead", "evidence": {"phi": 9.8, "rule": "own"}},
+                {"id": 18, "time": "2026-11-30T15:20:05.000Z", "kind": "member-up",
+                 "member": "n\u{1b}4", "generation": 1, "incarnation": 0, "to": "alive"},
+            ],
+            "next": 18, "head": 18, "reset": "gap",
+        });
+        serde_json::from_value(page).expect("a page")
+    }
+
+    #[test]
+    fn each_event_is_one_escaped_line() {
+        let text = format_page(&page(), Format::Text).expect("events");
+        let lines: Vec<&str> = text.lines().collect();
+        assert!(lines[0].starts_with("-- reset (gap)"), "{text}");
+        assert_eq!(
+            lines[1],
+            "2026-11-30T15:20:04.512Z 17 member-dead      n3 127.0.0.1:7493 suspect -> dead \
+             phi=9.8 rule=own"
+        );
+        assert_eq!(
+            lines[2],
+            "2026-11-30T15:20:05.000Z 18 member-up        n\\u{1b}4 new -> alive"
+        );
+        assert!(line(&json!({"id": 1})).is_err());
+    }
+
+    #[test]
+    fn a_gap_names_its_origin_and_range() {
+        let gap = json!({
+            "id": 18, "time": "T", "kind": "gap", "origin": "n1", "origin_generation": 7,
+            "first_sequence": 3, "last_sequence": 9,
+        });
+        let expected = "T 18 gap              lost #3 to #9 from n1 (generation 7)";
+        assert_eq!(line(&gap).expect("an event"), expected);
+    }
+
+    #[test]
+    fn json_is_one_object_for_each_line() {
+        let text = format_page(&page(), Format::Json).expect("events");
+        let lines: Vec<Value> = text
+            .lines()
+            .map(|line| serde_json::from_str(line).expect("JSON"))
+            .collect();
+        assert_eq!(
+            lines[0],
+            json!({"kind": "reset", "reason": "gap", "next": 18})
+        );
+        assert_eq!((lines[1]["id"].as_u64(), lines.len()), (Some(17), 3));
+    }
+
+    #[test]
+    fn user_events_show_their_payload() {
+        let event = |more: Value| {
+            let mut event = json!({
+                "id": 18, "time": "T", "kind": "user", "uid": "n1/7/4", "name": "deploy",
+                "origin": "n1", "sequence": 4, "delivery": "at-least-once",
+            });
+            let fields = more.as_object().expect("fields").clone();
+            event.as_object_mut().expect("fields").extend(fields);
+            line(&event).expect("an event")
+        };
+        let head = "T 18 user             deploy from n1 #4 at-least-once";
+        assert_eq!(event(json!({"payload": ""})), head);
+        assert_eq!(
+            event(json!({"payload": "v\n1"})),
+            format!("{head}: v\\u{{a}}1")
+        );
+        let long = event(json!({"payload": "x".repeat(100)}));
+        assert_eq!(long, format!("{head}: {}...", "x".repeat(80)));
+        assert_eq!(
+            event(json!({"payload_base64": "AJ+Slg=="})),
+            format!("{head}: 4 bytes")
+        );
+        let overruled = event(json!({"payload": "a", "overruled": {"id": 17}}));
+        assert_eq!(overruled, format!("{head} overrules event 17: a"));
+    }
+
+    #[test]
+    fn a_rejected_event_names_its_winner() {
+        let rejected = json!({"name": "deploy", "winner_id": 17});
+        let event = json!({"origin": "n2", "first_sequence": 4, "rejected": rejected});
+        assert_eq!(
+            details(&event),
+            " deploy from n2 #4 lost its key to event 17"
+        );
+    }
+}

@@ -1,0 +1,315 @@
+//! `rumord members`: the member table.
+
+mod patterns;
+
+use std::io;
+use std::time::Duration;
+
+use clap::{Args, ValueEnum};
+use serde_json::Value;
+
+pub(super) use self::patterns::Patterns;
+use crate::cli::client::reconnect::Reconnect;
+use crate::cli::client::requests::blocking;
+use crate::cli::client::{Client, Patience, Target, requests};
+use crate::cli::diagnosis::rtt::Locations;
+use crate::cli::display::{colours, table};
+use crate::cli::input::tag_filter::{self, Equals, TagFilter};
+use crate::cli::output::{ListFormat, escape, print_stderr, refresh};
+use crate::cli::{Failure, print};
+use crate::member::NodeName;
+
+/// Wait time of each blocking query with `--watch`.
+const WATCH_WAIT: Duration = Duration::from_secs(60);
+const EXAMPLES: &str = "\
+PHI is the failure detector's suspicion level; 0 is healthy. GENERATION increases when a member \
+restarts, and INCARNATION when it refutes a suspicion. A MAINTENANCE column is added while any \
+listed member is in maintenance.
+
+Examples:
+  rumord members --status suspect,dead
+  rumord members --name 'web-[0-9]+' --tag 'zone~a|b'
+  rumord members --tag zone=a --service web --format json";
+
+/// Arguments of `rumord members`.
+#[derive(Args, Debug)]
+#[command(after_help = EXAMPLES)]
+pub(crate) struct Arguments {
+    #[command(flatten)]
+    target: Target,
+    /// Filter by status; separate several with commas
+    #[arg(long, value_name = "STATUS", value_delimiter = ',')]
+    status: Vec<Status>,
+    /// Filter by a regular expression that matches the whole name, ignoring case
+    #[arg(long, value_name = "REGEX")]
+    name: Option<String>,
+    /// Filter by tag: KEY for any value, KEY=VALUE or KEY:VALUE for an exact one, or KEY~REGEX for
+    /// a regular expression that matches the whole value. May be repeated
+    #[arg(long, value_name = "KEY[=VALUE]")]
+    tag: Vec<String>,
+    /// Show only members with an instance of this service that has no critical check
+    #[arg(long, value_name = "NAME")]
+    service: Option<String>,
+    /// Sort by estimated round-trip time from a member, by default the agent, and show it as RTT
+    #[arg(long, value_name = "NAME")]
+    near: Option<Option<String>>,
+    /// Print the list again on every change (one line per change with JSON)
+    #[arg(long)]
+    watch: bool,
+    /// Output format
+    #[arg(long, value_enum, default_value_t = ListFormat::Table)]
+    format: ListFormat,
+}
+
+#[derive(ValueEnum, Clone, Copy, Debug)]
+pub(crate) enum Status {
+    Alive,
+    #[value(alias = "suspected")]
+    Suspect,
+    #[value(alias = "failed")]
+    Dead,
+    Left,
+}
+
+/// Prints the table, once or whenever it changes.
+pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
+    let client = arguments
+        .target
+        .rereading_client()?
+        .with_patience(Patience::of_watch(arguments.watch));
+    let tags = TagFilter::parse_all(&arguments.tag, Equals::Exact)?;
+    let filter = arguments.filter(&tags);
+    let patterns = Patterns::new(arguments.name.as_deref(), &tags)?;
+    let read = |after| arguments.locate(&client, read(&client, &filter, &patterns, after)?);
+
+    if !arguments.watch {
+        let body = read(0)?;
+        print(&render(&body, arguments)?)?;
+        arguments.explain_if_empty(&body, &tags);
+        warn_if_unreliable(&client, &body);
+        return Ok(());
+    }
+
+    let mut shown = 0;
+    let mut reconnect = Reconnect::default();
+    loop {
+        let Some(body) = reconnect.take(read(shown))? else {
+            continue;
+        };
+
+        let index = body.get("index").and_then(Value::as_u64).unwrap_or(0);
+        if index != shown {
+            redraw(&body, arguments)?;
+            warn_if_unreliable(&client, &body);
+            if shown == 0 {
+                arguments.explain_if_empty(&body, &tags);
+            }
+        }
+
+        // The index can decrease if the agent restarts without its data.
+        shown = index;
+    }
+}
+
+impl Arguments {
+    /// Adds network coordinates if the output needs them, and applies `--near`.
+    fn locate(&self, client: &Client, mut table: Value) -> Result<Value, Failure> {
+        let Some(Value::Array(members)) = table.get_mut("members") else {
+            return Ok(table);
+        };
+        if let Some(near) = &self.near {
+            let locations = Locations::fetch(client, near.as_deref())?;
+            locations.sort(members)?;
+            locations.annotate(members);
+        } else if self.format == ListFormat::Json && !self.watch {
+            // The status server of an embedded node has no coordinates.
+            if let Ok(locations) = Locations::fetch(client, None) {
+                locations.annotate(members);
+            }
+        }
+        Ok(table)
+    }
+
+    /// Names a filter that may not mean what the user expects.
+    fn explain_if_empty(&self, table: &Value, tags: &[TagFilter<'_>]) {
+        if !table["members"].as_array().is_some_and(Vec::is_empty) {
+            return;
+        }
+        let service = if self.format == ListFormat::Table {
+            self.service.as_deref()
+        } else {
+            None
+        };
+        let critical = service.map(escape).map(|name| {
+            format!("--service omits critical instances; `rumord service list {name}` shows all")
+        });
+        if let Some(hint) = tag_filter::hint(tags).or(critical) {
+            print_stderr(&format!("no member matches: {hint}"));
+        }
+    }
+
+    fn filter(&self, tags: &[TagFilter<'_>]) -> Vec<(&'static str, String)> {
+        let mut filter = parameters(&self.status, tags);
+        filter.extend(
+            self.service
+                .iter()
+                .map(|service| ("service", service.clone())),
+        );
+
+        // The dot is the only character of a name that has a meaning in a pattern.
+        let is_literal = |name: &&String| !name.contains('.') && NodeName::shorten(name).is_ok();
+        let name = self.name.as_ref().filter(is_literal);
+        filter.extend(name.map(|name| ("name", name.clone())));
+        filter
+    }
+}
+
+/// The part of a filter that the agent applies. [`Patterns`] applies the rest.
+pub(super) fn parameters(
+    statuses: &[Status],
+    tags: &[TagFilter<'_>],
+) -> Vec<(&'static str, String)> {
+    let mut filter = Vec::new();
+    for status in statuses.iter().filter_map(ValueEnum::to_possible_value) {
+        filter.push(("status", status.get_name().to_owned()));
+    }
+    for tag in tags {
+        // For a pattern, the agent selects the members that have the key.
+        let key = tag.with_colon_in_key.is_none().then_some(tag.condition.key);
+        let parameter = tag.parameter().or(key.map(String::from));
+        filter.extend(parameter.map(|parameter| ("tag", parameter)));
+    }
+    filter
+}
+
+fn read(
+    client: &Client,
+    filter: &[(&str, String)],
+    patterns: &Patterns<'_>,
+    after: u64,
+) -> Result<Value, Failure> {
+    let mut query = filter.to_vec();
+    // The first read does not wait.
+    let wait = if after == 0 {
+        Duration::ZERO
+    } else {
+        WATCH_WAIT
+    };
+    query.extend(blocking(after, wait));
+
+    let mut members = Vec::new();
+    let mut table = client.get_items("/v1/members", &query, wait, "members", |member: Value| {
+        if patterns.matches(&member) {
+            members.push(member);
+        }
+    })?;
+    if let Some(list) = table.get_mut("members") {
+        *list = members.into();
+    }
+    Ok(table)
+}
+
+/// Warns if the agent's `table` does not describe the cluster.
+fn warn_if_unreliable(client: &Client, table: &Value) {
+    // An isolated agent lists its peers as dead, but a filter may hide their rows.
+    if table["incomplete"] != true && table["counts"]["dead"] == 0 {
+        return;
+    }
+    let Ok(own) = client.get::<Value>("/v1/self") else {
+        return;
+    };
+
+    let problem = match own["readiness"].as_str() {
+        None | Some("leaving") => return,
+        Some("ready") if own["isolated"] == true => "is isolated, so these statuses may be wrong",
+        Some("ready") if table["incomplete"] == true => {
+            "does not have the whole table yet, so members may be missing"
+        }
+        Some("ready") => return,
+        Some(_) => "has not joined a cluster",
+    };
+    print_stderr(&format!(
+        "warning: the agent {problem}; run `rumord doctor`"
+    ));
+}
+
+/// Prints an updated table.
+fn redraw(body: &Value, arguments: &Arguments) -> Result<(), Failure> {
+    match arguments.format {
+        ListFormat::Json => print(&format!("{body}\n")),
+        ListFormat::Table => refresh(&render(body, arguments)?),
+    }
+}
+
+fn render(body: &Value, arguments: &Arguments) -> Result<String, Failure> {
+    match arguments.format {
+        ListFormat::Json => Ok(format!("{body:#}\n")),
+        ListFormat::Table => {
+            let mut table: requests::Table = requests::read(body)?;
+            let coloured = colours::enabled(&io::stdout());
+            if arguments.near.is_none() {
+                return Ok(table::members(&table, coloured));
+            }
+            for (index, member) in table.members.iter_mut().enumerate() {
+                member.rtt_ms = body["members"][index]["estimated_rtt_ms"].as_f64();
+            }
+            Ok(table::members_in_order(&table.members, coloured))
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser;
+
+    use super::*;
+    use crate::cli::EXIT_USAGE;
+
+    #[derive(Parser)]
+    struct Line {
+        #[command(flatten)]
+        arguments: Arguments,
+    }
+
+    fn filter(line: &[&str]) -> Result<Vec<(&'static str, String)>, Failure> {
+        let words = std::iter::once("members").chain(line.iter().copied());
+        let arguments = Line::try_parse_from(words).expect("parses").arguments;
+        Ok(arguments.filter(&TagFilter::parse_all(&arguments.tag, Equals::Exact)?))
+    }
+
+    #[test]
+    fn the_agent_applies_a_name_unless_it_is_a_pattern() {
+        let literal = vec![("name", "Web-1".to_owned())];
+        assert_eq!(filter(&["--name", "Web-1"]), Ok(literal));
+        for pattern in ["web.1", "web-[0-9]", "a|b", "a,b", ""] {
+            assert_eq!(filter(&["--name", pattern]), Ok(Vec::new()), "{pattern}");
+        }
+    }
+
+    #[test]
+    fn flags_become_query_parameters() {
+        let line = [
+            "--status",
+            "alive,dead",
+            "--tag",
+            "zone=a=b",
+            "--tag",
+            "rack",
+        ];
+        let expected = [
+            ("status", "alive"),
+            ("status", "dead"),
+            ("tag", "zone:a=b"),
+            ("tag", "rack"),
+        ];
+        assert_eq!(
+            filter(&line),
+            Ok(expected.map(|(name, value)| (name, value.into())).to_vec())
+        );
+        assert_eq!(
+            filter(&["--tag", "=x"]).expect_err("no key").code,
+            EXIT_USAGE
+        );
+        assert!(Line::try_parse_from(["members", "--status", "gone"]).is_err());
+    }
+}

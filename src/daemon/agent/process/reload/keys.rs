@@ -1,0 +1,71 @@
+//! Reloads the key file, which changes the keys of this agent only.
+//!
+//! Once the keyring has superseded the file, a reload only reports how the two differ.
+
+use std::path::Path;
+
+use super::{Report, read_files};
+use crate::daemon::credentials::keyring::key_file::mismatch;
+use crate::daemon::credentials::keyring::{is_related, read_keys};
+use crate::member::{Key, Keyring, Status};
+use crate::node::{Node, name_list};
+use crate::system::files::is_special;
+
+/// Reads the key file at `path`, and gives its keys to the node.
+pub(super) async fn reread(node: &Node, path: &Path, report: &mut Report) {
+    let file = path.display();
+    let source = path.to_owned();
+    let read = move || (!is_special(&source)).then(|| read_keys(&source));
+    let given = match read_files("the key file", read).await {
+        Ok(Some(Ok(given))) => given,
+        Ok(Some(Err(error))) => return report.fail(format!("{error} (keeping the current keys)")),
+        Ok(None) => {
+            return report.warn(format!(
+                "{file}: cannot reload the key file: not a regular file"
+            ));
+        }
+        Err(error) => return report.fail(error),
+    };
+
+    let before = node.keyring().await.ok();
+    let deletes_key =
+        before.is_some_and(|ring| ring.keys().any(|key| given.key(key.id()).is_none()));
+
+    match node.use_key_file(&given).await {
+        Ok(ring) if ring.is_of_file() && deletes_key => warn_of_absent_members(node, report),
+        Ok(ring) if ring.is_of_file() => {}
+        Ok(ring) => report_differences(path, &given, &ring, report),
+        Err(error) => report.fail(format!(
+            "cannot apply {file}, which could cut this agent off: {error}"
+        )),
+    }
+}
+
+/// A host that is off may still have the deleted key first in its file.
+fn warn_of_absent_members(node: &Node, report: &mut Report) {
+    let snapshot = node.snapshot();
+    let members = snapshot.members.iter();
+    let absent = members.filter(|member| matches!(member.status, Status::Dead | Status::Left));
+    let absent = Vec::from_iter(absent.map(|member| member.name.clone()));
+    if !absent.is_empty() {
+        report.warn(format!(
+            "a key was deleted in the absence of {}; give them the present key file before they start",
+            name_list(&absent)
+        ));
+    }
+}
+
+fn report_differences(path: &Path, given: &Keyring, ring: &Keyring, report: &mut Report) {
+    if let Some(mismatch) = mismatch(path, given, ring) {
+        if !is_related(ring, given) {
+            return report.fail(mismatch.message);
+        }
+        report.warn(mismatch.message);
+    }
+
+    for id in given.keys().map(Key::id).filter(|&id| ring.has_removed(id)) {
+        report.warn(format!(
+            "ignored key {id}, which was removed from the keyring; delete it from the key file"
+        ));
+    }
+}

@@ -1,0 +1,195 @@
+//! Keeps the node's join list equal to `join` plus the output of `join_command`.
+//!
+//! The command comes only from the settings. The node receives nothing but addresses, so no join
+//! request can start a program.
+//!
+//! A reload that changes or removes the command kills a run in progress, and drops its addresses. The command is
+//! never logged. The cause of a failure is logged once, with the end of its error output.
+
+mod command;
+mod schedule;
+
+use std::time::Duration;
+
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+use tokio::time::Instant;
+
+use self::command::Failure;
+use self::schedule::{SOON, Schedule};
+use crate::api::{Problem, ProblemKind};
+use crate::daemon::settings::AgentConfig;
+use crate::node::{Node, Stopped};
+
+/// The time limit of one run.
+const TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The settings from which the join list is made.
+#[derive(Clone, PartialEq)]
+struct Sources {
+    addresses: Vec<String>,
+    command: Option<String>,
+}
+
+impl Sources {
+    fn of(config: &AgentConfig) -> Self {
+        Sources {
+            addresses: config.join.clone(),
+            command: config.join_command.clone(),
+        }
+    }
+}
+
+/// Keeps a node's join list up to date until it is dropped.
+pub(crate) struct Follower {
+    sources: watch::Sender<Sources>,
+    problem: watch::Receiver<Option<Problem>>,
+    _task: JoinSet<()>,
+}
+
+impl Follower {
+    /// `node` must have started with the addresses in `config`.
+    pub(crate) fn start(node: &Node, config: &AgentConfig) -> Self {
+        let seeds = Seeds {
+            node: node.clone(),
+            sources: Sources::of(config),
+            printed: Vec::new(),
+            list: config.join.clone(),
+            is_awaited: config.join_command.is_some(),
+            problem: watch::Sender::new(None),
+        };
+        let problem = seeds.problem.subscribe();
+        let mut task = JoinSet::new();
+        let (sources, changes) = watch::channel(seeds.sources.clone());
+        task.spawn(seeds.follow(changes));
+        Follower {
+            sources,
+            problem,
+            _task: task,
+        }
+    }
+
+    /// Applies new settings. A failing command runs again even if they are the same.
+    pub(crate) fn reload(&self, config: &AgentConfig) {
+        let new = Sources::of(config);
+        if *self.sources.borrow() != new || self.problem.borrow().is_some() {
+            self.sources.send_replace(new);
+        }
+    }
+
+    /// The failure of the command's latest run.
+    pub(crate) fn problem(&self) -> watch::Receiver<Option<Problem>> {
+        self.problem.clone()
+    }
+}
+
+struct Seeds {
+    node: Node,
+    sources: Sources,
+    /// The addresses from the last successful run.
+    printed: Vec<String>,
+    /// The list that the node has.
+    list: Vec<String>,
+    /// Whether the node waits for the command's first result, even an empty one.
+    is_awaited: bool,
+    /// The latest problem, until a run prints addresses again.
+    problem: watch::Sender<Option<Problem>>,
+}
+
+impl Seeds {
+    async fn follow(mut self, mut changes: watch::Receiver<Sources>) {
+        loop {
+            // A reload cancels the running command, which kills it.
+            tokio::select! {
+                Err(_) = self.refresh() => return,
+                changed = changes.changed() => if changed.is_err() { return },
+            }
+            let sources = changes.borrow_and_update().clone();
+            if sources.command != self.sources.command {
+                self.printed.clear();
+                self.problem.send_replace(None);
+            }
+            self.sources = sources;
+        }
+    }
+
+    /// Applies the sources, and then runs the command, if any, again and again.
+    async fn refresh(&mut self) -> Result<(), Stopped> {
+        self.update_node(self.sources.command.is_none()).await?;
+        let mut schedule = Schedule::default();
+        while let Some(command) = &self.sources.command {
+            let result = command::addresses(command, TIMEOUT).await;
+            let has_run = result.is_ok();
+            self.record(result);
+            self.update_node(true).await?;
+            self.pause(&mut schedule, has_run).await;
+        }
+        Ok(())
+    }
+
+    /// Waits after a run until the next one is due, or peers are lost.
+    async fn pause(&self, schedule: &mut Schedule, has_run: bool) {
+        let random = getrandom::u32().unwrap_or_default();
+        let ran = Instant::now();
+        let jitter = f64::from(random) / f64::from(u32::MAX);
+        // The join needs this time too, so the run counts as one with peers if it has found them.
+        tokio::time::sleep(SOON).await;
+        let peers = self.count_peers();
+        let mut are_lost = schedule.on_peers(peers);
+        // An empty list is usual while a cluster first boots.
+        schedule.on_run(has_run && (peers == 0 || !self.printed.is_empty()));
+        while let (false, Some(left)) =
+            (are_lost, schedule.pause(jitter).checked_sub(ran.elapsed()))
+        {
+            tokio::time::sleep(left.min(SOON)).await;
+            are_lost = schedule.on_peers(self.count_peers());
+        }
+    }
+
+    fn count_peers(&self) -> usize {
+        let snapshot = self.node.snapshot();
+        let members = snapshot.members.iter();
+        members
+            .filter(|member| !member.local && member.status.is_active())
+            .count()
+    }
+
+    fn record(&mut self, result: Result<Vec<String>, Failure>) {
+        match result {
+            Ok(printed) => {
+                if printed.is_empty() {
+                    self.report("printed no addresses", "running it again later", "");
+                } else if self.problem.send_replace(None).is_some() {
+                    tracing::info!(addresses = printed.len(), "join_command works again");
+                }
+                self.printed = printed;
+            }
+            Err(Failure { cause, detail }) => {
+                self.report(&cause, "keeping its previous addresses", &detail);
+            }
+        }
+    }
+
+    /// Lists a problem, and logs it once. The `detail` may vary between runs, and may hold secrets.
+    fn report(&self, cause: &str, consequence: &str, detail: &str) {
+        let problem = Some(Problem::new(
+            ProblemKind::JoinCommandFailing,
+            "The join command is failing",
+            format!("join_command {cause}"),
+            "see its output in the agent's log, correct it and run `rumord reload`",
+        ));
+        if self.problem.send_replace(problem.clone()) != problem {
+            let detail = (!detail.is_empty()).then_some(detail);
+            tracing::warn!(detail, "join_command {cause}; {consequence}");
+        }
+    }
+
+    async fn update_node(&mut self, is_complete: bool) -> Result<(), Stopped> {
+        let list = [&self.sources.addresses[..], &self.printed].concat();
+        if list != self.list || (is_complete && self.is_awaited) {
+            self.node.set_join(list.clone()).await?;
+            (self.list, self.is_awaited) = (list, false);
+        }
+        Ok(())
+    }
+}

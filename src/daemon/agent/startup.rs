@@ -1,0 +1,175 @@
+//! The steps of a start that can fail. [`check`] runs them for a start that has yet to happen.
+
+pub(crate) mod check;
+mod discarded;
+mod error;
+mod listeners;
+pub(super) mod next;
+
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::{SystemTime, UNIX_EPOCH};
+
+pub use self::error::RunError;
+pub(crate) use self::listeners::{Addresses, Listeners};
+use crate::daemon::credentials::keyring::{KeyringError, Loaded, key_file};
+use crate::daemon::credentials::{AdminToken, Credentials, keyring};
+use crate::daemon::http::Writes;
+use crate::daemon::os::subprocess::KEY_VARIABLE;
+use crate::daemon::services::local_registry::{self, DataDir, Restored};
+use crate::daemon::settings::{AgentConfig, SettingsError};
+use crate::member::{Generation, Keyring, Metadata, NodeId};
+use crate::node::StartError;
+use crate::store::keyring_file::RingFile;
+use crate::store::{SqliteStore, StoreError};
+use crate::system::host::boot_id;
+
+/// Whether any address accepts writes.
+pub(super) fn decide_writes(settings: &AgentConfig) -> Result<Writes, RunError> {
+    let mut writes = Writes::Off;
+    for address in settings.http.possible() {
+        let decided = Writes::on(address, settings.http_writes, settings.identifies_writers());
+        if decided.ok_or(RunError::OpenWrites(address))? == Writes::On {
+            writes = Writes::On;
+        }
+    }
+    Ok(writes)
+}
+
+pub(super) fn load_credentials(settings: &AgentConfig) -> Result<Arc<Credentials>, RunError> {
+    let admin = AdminToken::new().map_err(RunError::System)?;
+    let credentials = Credentials::load(&settings.http_security)?;
+    Ok(Arc::new(credentials.with_admin(admin)))
+}
+
+/// Fails if any host could join. It changes nothing, so a refused start leaves the data as it was.
+pub(crate) fn require_key(settings: &AgentConfig) -> Result<(), RunError> {
+    let has_saved_keyring = |dir| RingFile::of(dir).path().exists();
+    if settings.lacks_key() && !settings.data_dir.as_deref().is_some_and(has_saved_keyring) {
+        return Err(RunError::NoKey);
+    }
+    Ok(())
+}
+
+/// The configured keys, and the file or variable that holds them.
+fn given_keys(settings: &AgentConfig) -> Result<Option<(&Path, Keyring)>, KeyringError> {
+    let given = match &settings.key_file {
+        Some(path) => Some((path.as_path(), key_file::read_keys(path)?)),
+        None => settings
+            .key
+            .clone()
+            .map(|keys| (Path::new(KEY_VARIABLE), keys)),
+    };
+    Ok(given)
+}
+
+fn valid_definitions(settings: &AgentConfig) -> Result<local_registry::Definitions, StartError> {
+    let definitions = settings.all_definitions().map_err(StartError::Instances)?;
+    definitions
+        .validate(&settings.tags)
+        .map_err(|error| StartError::Instances(error.to_string()))?;
+    Ok(definitions)
+}
+
+/// Combines the configured and the saved tags and services.
+pub(super) fn restore_services(
+    settings: &AgentConfig,
+    store: &SqliteStore,
+) -> Result<(Restored, Metadata), RunError> {
+    let boot = boot_id();
+    let data_dir = settings.data_dir.as_deref().map(|path| DataDir {
+        path,
+        previous: store.previous_generation,
+        older_run: store.older_run,
+        boot: boot.as_deref(),
+    });
+    let definitions = valid_definitions(settings)?;
+    let dir = data_dir.map_or(Path::new(""), |dir| dir.path);
+    let (mut restored, metadata) = Restored::load(&settings.tags, &definitions, data_dir)
+        .map_err(|error| unusable_services(dir, &error))?;
+    restored.failures = store.failure_report();
+    Ok((restored, metadata))
+}
+
+fn unusable_services(dir: &Path, error: &io::Error) -> RunError {
+    RunError::Store(StoreError::File {
+        path: dir.join(local_registry::FILE_NAME),
+        reason: error.to_string(),
+    })
+}
+
+/// The keys of a start, and the saved keyring if it is obsolete. A key file overrules a saved
+/// primary key that only came from an earlier file, if no member is known that could be using it.
+fn choose_keys(settings: &AgentConfig) -> Result<(Option<Loaded>, Option<RingFile>), RunError> {
+    let given = given_keys(settings)?;
+    let dir = settings.data_dir.as_deref();
+    let kept = dir.map(RingFile::of);
+    let is_unrotated =
+        |file: &RingFile| matches!(file.read(), Ok(Some(ring)) if !ring.is_rotated());
+
+    let loaded = keyring::read(given.clone(), kept.as_ref());
+    let differs = match &loaded {
+        Ok(loaded) => loaded.as_ref().is_some_and(Loaded::has_stale_file),
+        Err(error) => matches!(error, KeyringError::Conflict { .. }),
+    };
+    if differs
+        && kept.as_ref().is_some_and(is_unrotated)
+        && dir.is_some_and(SqliteStore::knows_no_member)
+    {
+        return Ok((keyring::read(given, None)?, kept));
+    }
+    Ok((loaded?, None))
+}
+
+/// The keyring of this start. An obsolete saved one is moved aside.
+pub(super) fn load_keys(settings: &AgentConfig) -> Result<Option<Keyring>, RunError> {
+    let (ring, obsolete) = choose_keys(settings)?;
+    if let Some(file) = obsolete {
+        let aside = file.path().with_extension("json.unused");
+        std::fs::rename(file.path(), &aside).map_err(RunError::System)?;
+        tracing::warn!(
+            kept = %aside.display(),
+            "the key file replaces the saved keyring, which no known member uses"
+        );
+    }
+    Ok(ring.map(Loaded::announce))
+}
+
+/// The store in the data directory. Without one it is in memory, the generation comes from the
+/// clock, and the node id is random.
+pub(crate) fn open_store(settings: &AgentConfig) -> Result<Arc<SqliteStore>, RunError> {
+    let cluster = &settings.cluster;
+    let now = unix_seconds();
+    let random =
+        getrandom::u64().map_err(|error| RunError::System(io::Error::other(error.to_string())))?;
+    let store = match &settings.data_dir {
+        Some(dir) => SqliteStore::open_as(Some(&settings.name), dir, cluster, now, || random)
+            .map_err(|error| unusable_store(settings, error))?,
+        None => SqliteStore::in_memory(cluster, Generation(now), NodeId(random))?,
+    };
+    store.set_retention(
+        settings.protocol.event_retention,
+        settings.event_retention_size,
+    );
+    store.evict_stored_entries();
+    if let Some(dir) = &settings.data_dir {
+        store.keep_keyring(RingFile::of(dir));
+    }
+    Ok(Arc::new(store))
+}
+
+/// Names the alternatives to a directory that the user has not chosen.
+fn unusable_store(settings: &AgentConfig, error: StoreError) -> RunError {
+    match error {
+        StoreError::Directory { .. } | StoreError::File { .. } if settings.is_data_dir_in_home => {
+            RunError::Home(SettingsError::no_home(&error.to_string()))
+        }
+        _ => error.into(),
+    }
+}
+
+fn unix_seconds() -> u64 {
+    let now = SystemTime::now().duration_since(UNIX_EPOCH);
+    now.unwrap_or_default().as_secs()
+}

@@ -1,0 +1,61 @@
+//! Lists the damaged files that the agent has moved aside or truncated.
+//!
+//! The files themselves are the record. The problem therefore outlasts a restart, and an operator ends it by
+//! removing them.
+
+use std::fs;
+use std::path::Path;
+use std::time::{Duration, SystemTime};
+
+use crate::api::{Problem, ProblemKind};
+
+/// The time for which a discarded file is a problem.
+const LISTED_FOR: Duration = Duration::from_secs(7 * 24 * 3600);
+
+/// The files that can be discarded, each with what is lost then.
+const LOSSES: [(&str, &str); 4] = [
+    (
+        "rumord.db",
+        "its stored events, idempotency keys and pending deliveries were lost, and at a start also the \
+         node's id and saved members",
+    ),
+    (
+        "rumord.db-wal",
+        "its unreadable end was lost, which may have held the last stored events",
+    ),
+    (
+        "services.json",
+        "its saved services, checks, drains and tags were lost",
+    ),
+    (
+        "services.reserve",
+        "the latest changes of its services, checks, drains and tags may have been lost",
+    ),
+];
+
+pub(super) fn find(dir: &Path) -> Vec<Problem> {
+    let entries = fs::read_dir(dir).into_iter().flatten().flatten();
+    entries
+        .filter_map(|entry| describe(&entry.path()))
+        .collect()
+}
+
+fn describe(path: &Path) -> Option<Problem> {
+    let (name, seconds) = path.file_name()?.to_str()?.split_once(".damaged-")?;
+    let (_, loss) = LOSSES.iter().find(|(file, _)| *file == name)?;
+
+    let moved_at =
+        SystemTime::UNIX_EPOCH.checked_add(Duration::from_secs(seconds.parse().ok()?))?;
+    let is_recent = moved_at.elapsed().unwrap_or_default() < LISTED_FOR;
+    is_recent.then(|| {
+        Problem::new(
+            ProblemKind::DataDiscarded,
+            format!("The agent has discarded a damaged {name}"),
+            *loss,
+            format!(
+                "check the disk, restore a backup if you need that data, and remove {}*",
+                path.display()
+            ),
+        )
+    })
+}

@@ -1,0 +1,169 @@
+//! Adds the usable ones among Consul's definitions, and records the others.
+//!
+//! A directory may be shared with Consul, so none of its HCL files may stop an agent.
+//!
+//! A directory's HCL files are read last. An instance is critical if all of its checks are skipped. A skipped
+//! check belongs to the instance that it names, or else to those in its file. A file that cannot be parsed is
+//! searched for `service_id`, and one that cannot be read makes no instance critical. A check of an instance
+//! that is registered over HTTP is skipped only while that instance is absent.
+
+use std::path::Path;
+
+use regex::Regex;
+
+use super::definitions::file::{Content, Entry, service_label};
+use super::files;
+use crate::daemon::settings::skipped::WHOLE_FILE;
+use crate::daemon::settings::sources::RawSettings;
+use crate::daemon::settings::{SettingsError, validate};
+
+/// Maximum steps in the search for conflicting definitions. Beyond it, a group with a conflict is
+/// skipped as a whole, so that thousands of them do not delay a start.
+const SPLITS_MAX: usize = 128;
+
+impl RawSettings {
+    /// Adds those of `entries` that are valid together with the present settings.
+    pub(crate) fn add_usable(&mut self, entries: Vec<(&Path, Entry)>) {
+        let mut services = Vec::new();
+        let mut others = Vec::new();
+        let mut splits = 0;
+        for (path, entry) in entries {
+            match &entry.content {
+                Ok(Content::Service(_)) => services.push((path, entry)),
+                Ok(Content::Check(_)) => others.push((path, entry)),
+                Err(problem) => {
+                    let error = SettingsError::file(path.into(), problem);
+                    self.skip(path, &entry.label, entry.checks_of.as_deref(), error);
+                }
+            }
+        }
+        // A check from another file may belong to one of these services.
+        let defined = self.definitions.clone();
+        let has_owner = |id: &String| defined.service(id).is_some();
+        self.definitions
+            .checks
+            .retain(|(service, _)| service.as_ref().is_none_or(has_owner));
+        self.add_by_halves(&services, &mut splits);
+        self.definitions.checks = defined.checks;
+        self.drop_checks_of_skipped_services();
+        self.add_by_halves(&others, &mut splits);
+    }
+
+    /// One message per definition that is skipped, or that depends on a registration over HTTP.
+    pub(crate) fn definition_notes(&self) -> Vec<String> {
+        let external = self.definitions.external_notes().map(|(_, note)| note);
+        self.skipped.messages().chain(external).collect()
+    }
+
+    fn drop_checks_of_skipped_services(&mut self) {
+        // This includes the services that a flag defines.
+        let Ok(Ok(defined)) = self.apply().map(|applied| applied.all_definitions()) else {
+            return;
+        };
+        let checks = &mut self.definitions.checks;
+        let is_skipped = |id: &String| {
+            defined.service(id).is_none() && self.skipped.has_label(&service_label(id))
+        };
+        let orphans = checks.extract_if(.., |(id, _)| id.as_ref().is_some_and(is_skipped));
+        let keys = Vec::from_iter(orphans.filter_map(|(id, _)| Some(id?.to_ascii_lowercase())));
+        self.definitions.with_skipped_checks.extend(keys);
+    }
+
+    /// Validation encodes all definitions, so it runs for as many at once as possible.
+    fn add_by_halves(&mut self, entries: &[(&Path, Entry)], splits: &mut usize) {
+        if entries.is_empty() {
+            return;
+        }
+        let before = (self.definitions.clone(), self.last_definition.clone());
+        let mut added = Vec::new();
+        let mut refused = Vec::new();
+        for &(path, ref entry) in entries {
+            match files::add(path, entry, self) {
+                Ok(()) => added.push((path, entry)),
+                Err(error) => refused.push((path, entry, error)),
+            }
+        }
+        self.note_external_instances(&added);
+
+        // A refusal is final only if the definitions that took the ID or the room can stay.
+        let validated = if added.is_empty() {
+            Ok(())
+        } else {
+            self.apply()
+                .and_then(|applied| validate::metadata(&applied, self))
+        };
+        let Err(error) = validated else {
+            for (path, entry, error) in refused {
+                self.skip(path, &entry.label, entry.checks_of.as_deref(), error);
+            }
+            return;
+        };
+        (self.definitions, self.last_definition) = before;
+        if entries.len() > 1 && *splits < SPLITS_MAX {
+            *splits += 1;
+            for half in entries.chunks(entries.len().div_ceil(2)) {
+                self.add_by_halves(half, splits);
+            }
+        } else {
+            for (path, entry) in entries {
+                self.skip(
+                    path,
+                    &entry.label,
+                    entry.checks_of.as_deref(),
+                    error.clone(),
+                );
+            }
+        }
+    }
+
+    /// As in Consul, a check may belong to an instance that a client registers.
+    fn note_external_instances(&mut self, entries: &[(&Path, &Entry)]) {
+        let Ok(Ok(defined)) = self.apply().map(|applied| applied.all_definitions()) else {
+            return;
+        };
+        let is_external = |id: &String| {
+            defined.service(id).is_none() && !self.skipped.has_label(&service_label(id))
+        };
+
+        for &(path, entry) in entries {
+            if let (Ok(Content::Check(_)), Some(id)) = (&entry.content, &entry.checks_of)
+                && is_external(id)
+            {
+                let key = id.to_ascii_lowercase();
+                // A client may take the check's ID, which must not leave the instance passing unchecked.
+                self.definitions.with_skipped_checks.insert(key.clone());
+                self.definitions.external.insert(key, path.into());
+            }
+        }
+        // The entries may define the instance of an earlier file's check.
+        self.definitions
+            .external
+            .retain(|id, _| defined.service(id).is_none());
+    }
+
+    /// Records a file that cannot be parsed. Its text may still show whose checks it contains.
+    pub(crate) fn skip_file(&mut self, path: &Path, text: &str, error: SettingsError) {
+        let owner = Regex::new(r#"(?im)^[^#\n]*?service_?id"?\s*[=:]\s*"?([^"\s,]+)"#);
+        let owner = owner.expect("the pattern is valid");
+        let owners = owner
+            .captures_iter(text)
+            .filter_map(|found| Some(found.get(1)?.as_str()));
+        self.skip(path, WHOLE_FILE, owners, error);
+    }
+
+    fn skip<'a>(
+        &mut self,
+        path: &Path,
+        label: &str,
+        checks_of: impl IntoIterator<Item = &'a str>,
+        error: SettingsError,
+    ) {
+        let keys = checks_of.into_iter().map(str::to_ascii_lowercase);
+        self.definitions.with_skipped_checks.extend(keys);
+        self.skipped
+            .0
+            .entry((path.into(), label.into()))
+            .or_default()
+            .push(error);
+    }
+}

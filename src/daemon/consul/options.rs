@@ -1,0 +1,220 @@
+//! Converts the options of a Consul agent.
+//!
+//! The node meta takes precedence over the tags that come from `locality`. A disabled port or an empty
+//! `client_addr` becomes `off`. A template that names one interface or network becomes that interface or
+//! network. With `GetPrivateInterfaces`, only a private network does. The following are left undecided:
+//!
+//! - A `data_dir` that the import may not read, and that may thus hold a keyring.
+//! - DNS with ACLs, unless the default policy is `allow`. If the files set none, `allow` is assumed only for
+//!   a server of the primary datacenter.
+//! - For HTTPS: `ca_path`, a minimum of TLS 1.3, cipher suites, and client certificates together with ACLs.
+//! - `allow_write_http_from` together with tokens or client certificates.
+//! - Other templates, such as `GetPrivateIP`, and a Unix socket as the only address.
+//! - `serf_lan_allowed_cidrs`, `discard_check_output`, `segment`, `partition` and unknown options.
+//! - `block_endpoints`, unless rumord has nothing like those routes.
+//! - Command checks, if script checks are turned off.
+//! - The lack of a join address that can be converted, except on a server with `bootstrap` or
+//!   `bootstrap_expect = 1`.
+
+mod credentials;
+mod hosts;
+mod known;
+mod listeners;
+
+use serde_json::Value;
+
+use self::hosts::bracketed;
+pub(crate) use self::known::{is_distinctive, is_known, is_restriction};
+use crate::daemon::settings::Import;
+use crate::daemon::settings::conversion::{DATA_DIR, Options, reason_to_skip_serf_option};
+use crate::daemon::settings::values::on_or_off;
+
+const DEFAULT_TTL: &str = "dns_config.service_ttl.*";
+/// The options of which either allows commands as checks.
+pub(crate) const SCRIPT_SWITCHES: [&str; 2] =
+    ["enable_script_checks", "enable_local_script_checks"];
+
+/// The blocks whose options are converted one by one.
+const SECTIONS: [&str; 12] = [
+    "acl",
+    "addresses",
+    "auto_config",
+    "auto_encrypt",
+    "dns_config",
+    "http_config",
+    "locality",
+    "ports",
+    "tls",
+    "tls.defaults",
+    "tls.https",
+    "tls.internal_rpc",
+];
+/// The blocks whose keys are data, and so keep their case.
+const MAPS: [&str; 2] = ["dns_config.service_ttl", "node_meta"];
+
+/// Replaces each section by its options, which are named like `ports.dns`.
+pub(crate) fn flatten(options: Vec<(String, Value)>) -> Vec<(String, Value)> {
+    let expand = |(name, value): (String, Value)| {
+        let is_map = MAPS.contains(&name.as_str());
+        let option = |key: String| {
+            if is_map {
+                format!("{name}.{key}")
+            } else {
+                format!("{name}.{}", key.to_ascii_lowercase())
+            }
+        };
+        match (is_map || SECTIONS.contains(&name.as_str()), value) {
+            (true, Value::Array(blocks)) => flatten(
+                blocks
+                    .into_iter()
+                    .map(|block| (name.clone(), block))
+                    .collect(),
+            ),
+            (true, Value::Object(block)) => flatten(
+                block
+                    .into_iter()
+                    .map(|(key, value)| (option(key), value))
+                    .collect(),
+            ),
+            (_, value) => vec![(name, value)],
+        }
+    };
+    options.into_iter().flat_map(expand).collect()
+}
+
+/// Whether commands may run as checks. `None` if the options do not say, because it is usual to allow
+/// them with a flag.
+pub(crate) fn allows_commands(options: &Options) -> Option<bool> {
+    let values = SCRIPT_SWITCHES.iter().filter_map(|&name| options.get(name));
+    values.map(|value| value == true || value == "true").max()
+}
+
+/// Whether the agent is a server that needs no other to start a cluster.
+pub(crate) fn is_lone_server(options: &Options) -> bool {
+    options.get("bootstrap").is_some_and(|value| value == true)
+        || options
+            .get("bootstrap_expect")
+            .is_some_and(|value| value == 1)
+}
+
+impl Import {
+    pub(crate) fn convert_consul(&mut self, mut options: Options) {
+        // An empty `client_addr` turns the servers off. Other empty values select the default.
+        options.retain(|option, value| option == "client_addr" || !is_empty(value));
+        // Files with only definitions can then be merged with any other settings.
+        if options.is_empty() {
+            return;
+        }
+        for (name, default) in [
+            ("cluster", "dc1"),
+            ("dns_zone", "consul"),
+            ("dns_trim", "on"),
+        ] {
+            self.set(name, name, default);
+        }
+        for tag in ["region", "zone"] {
+            if let Some(value) = options.remove(&format!("locality.{tag}")) {
+                options.entry(format!("node_meta.{tag}")).or_insert(value);
+            }
+        }
+
+        let access = self.convert_credentials(&mut options);
+        self.convert_listeners(&mut options, &access);
+        let port = self.convert_gossip(&mut options);
+        self.set_ttl(&options);
+        for (option, value) in options.iter().filter(|entry| entry.0 != DEFAULT_TTL) {
+            self.convert_consul_option(option, value, &port);
+        }
+    }
+
+    /// `port` is the suffix for a join address that has none.
+    fn convert_consul_option(&mut self, option: &str, value: &Value, port: &str) {
+        if let Some(key) = option.strip_prefix("node_meta.") {
+            return self.set_tag(option, key, value);
+        }
+
+        match (option, value) {
+            ("datacenter", Value::String(text)) => {
+                self.set(option, "cluster", &text.to_ascii_lowercase())
+            }
+            ("node_name", Value::String(text)) => self.set(option, "name", text),
+            ("domain", Value::String(text)) => self.set(option, "dns_zone", text),
+            ("start_join" | "retry_join", Value::Array(items)) => {
+                for item in items {
+                    self.convert_consul_option(option, item, port);
+                }
+            }
+            ("start_join" | "retry_join", Value::String(text)) => {
+                let text = bracketed(text);
+                let has_port = text.contains(':') && !text.ends_with(']');
+                let port = if has_port { "" } else { port };
+                self.set_address(option, "join", &format!("{text}{port}"));
+            }
+            ("dns_config.only_passing", &Value::Bool(on)) => {
+                self.set(option, "dns_only_passing", &on_or_off(on))
+            }
+            ("dns_config.enable_truncate", &Value::Bool(on)) => {
+                self.set(option, "dns_trim", &on_or_off(!on))
+            }
+            ("leave_on_terminate", &Value::Bool(on)) => {
+                self.set(option, "leave_on_sigterm", &on_or_off(on))
+            }
+            ("reconnect_timeout", Value::String(text)) => self.set(option, "dead_retention", text),
+            ("log_level", Value::String(text)) => {
+                self.set(option, option, &text.to_ascii_lowercase())
+            }
+            ("log_json", &Value::Bool(on)) => {
+                self.set(option, "log_format", if on { "json" } else { "text" })
+            }
+            ("data_dir", _) => {
+                self.set(option, option, DATA_DIR);
+                self.note(
+                    option,
+                    "Consul's data is not read; repeat the registrations made over HTTP",
+                );
+            }
+            ("discard_check_output", Value::Bool(false)) => {}
+            ("discard_check_output", _) => self.refuse(
+                option,
+                "the output of checks is visible to all readers; allow that, or keep secrets out \
+                 of it",
+            ),
+            ("serf_lan_allowed_cidrs", _) => self.refuse(
+                option,
+                "members are not filtered by address; set key_file, or restrict the gossip port \
+                 in the firewall",
+            ),
+            ("partition", _) if value == "default" => {}
+            _ => match known::reason_to_skip(option).or(reason_to_skip_serf_option(option)) {
+                Some(reason) => self.skip(option, reason),
+                None => self.refuse(
+                    option,
+                    "this option or value is not converted, and may restrict access; replace it \
+                     if it does",
+                ),
+            },
+        }
+    }
+
+    /// One TTL applies to all services, so it is the shortest of theirs.
+    fn set_ttl(&mut self, options: &Options) {
+        let ttls = options
+            .iter()
+            .filter(|(option, _)| option.starts_with(DEFAULT_TTL.trim_end_matches('*')));
+        let ttls = ttls.map(|(_, ttl)| ttl.as_str().unwrap_or_default());
+        let shortest = ttls.min_by_key(|ttl| crate::util::value::duration(ttl).ok());
+        if let Some(ttl) = shortest
+            && options.contains_key(DEFAULT_TTL)
+        {
+            self.set(DEFAULT_TTL, "dns_ttl", ttl);
+        }
+    }
+}
+
+pub(crate) fn is_empty(value: &Value) -> bool {
+    match value {
+        Value::Array(items) => items.iter().all(is_empty),
+        Value::Object(fields) => fields.values().all(is_empty),
+        _ => value.is_null() || value == "",
+    }
+}

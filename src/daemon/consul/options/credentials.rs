@@ -1,0 +1,175 @@
+//! Converts ACLs, gossip encryption and TLS.
+//!
+//! Consul's catalog is protected by its servers. Here every member can read and add to it, so
+//! whatever restricted the servers becomes a gossip key.
+
+use std::io;
+use std::path::Path;
+
+use serde_json::Value;
+
+use crate::daemon::settings::Import;
+use crate::daemon::settings::conversion::Options;
+
+/// The switches that make agents prove their identity to each other.
+const AGENT_TLS: [&str; 13] = [
+    "auto_config.enabled",
+    "auto_encrypt.allow_tls",
+    "auto_encrypt.tls",
+    "tls.defaults.verify_incoming",
+    "tls.defaults.verify_outgoing",
+    "tls.defaults.verify_server_hostname",
+    "tls.internal_rpc.verify_incoming",
+    "tls.internal_rpc.verify_outgoing",
+    "tls.internal_rpc.verify_server_hostname",
+    "verify_incoming",
+    "verify_incoming_rpc",
+    "verify_outgoing",
+    "verify_server_hostname",
+];
+
+/// The ACL policy for clients without a token.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Policy {
+    Allow,
+    /// A server's files name no policy, and Consul's default is to allow.
+    Default,
+    /// Also if the files leave it to other servers.
+    Deny,
+}
+
+/// The restrictions that the listeners must keep.
+pub(super) struct Credentials {
+    /// `None` without ACLs.
+    pub(super) acl: Option<Policy>,
+    /// Whether HTTPS clients need a certificate.
+    pub(super) verifies_clients: bool,
+}
+
+impl Import {
+    pub(super) fn convert_credentials(&mut self, options: &mut Options) -> Credentials {
+        let acl = self.convert_acl(options);
+        let mut verifies_clients = self.take(options, "verify_incoming_https") == Some(true);
+        for option in AGENT_TLS {
+            if self.take(options, option) == Some(true) {
+                verifies_clients |=
+                    ["verify_incoming", "tls.defaults.verify_incoming"].contains(&option);
+                self.require_key(option);
+            }
+        }
+        let for_https = self.take(options, "tls.https.verify_incoming");
+        if options.remove("encrypt").is_some() {
+            self.require_key("encrypt");
+        } else if !self.settings.contains_key("key_file") {
+            match has_stored_keyring(options) {
+                Ok(true) => self.require_key("data_dir"),
+                Ok(false) => {}
+                Err(error) => self.refuse(
+                    "data_dir",
+                    &format!("it may hold a gossip key ({error}); import as root, or set key_file"),
+                ),
+            }
+        }
+        Credentials {
+            acl,
+            verifies_clients: for_https.unwrap_or(verifies_clients),
+        }
+    }
+
+    fn convert_acl(&mut self, options: &mut Options) -> Option<Policy> {
+        // The servers may enforce ACLs although this agent does not.
+        let is_sign = |(name, value): (&String, &Value)| match name.as_str() {
+            "acl_datacenter" | "acl.tokens" => true,
+            "acl.default_policy" | "acl_default_policy" => value != "allow",
+            "auto_config.enabled" => value != false,
+            name => name.starts_with("acl_") && name.ends_with("_token"),
+        };
+        let sign = options
+            .iter()
+            .find(|entry| is_sign(*entry))
+            .map(|(name, _)| name.clone());
+        let option = match self.take::<bool>(options, "acl.enabled") {
+            Some(is_enabled) => is_enabled.then(|| "acl.enabled".to_owned()),
+            None => sign,
+        }?;
+
+        let policies =
+            ["acl.default_policy", "acl_default_policy"].map(|name| options.remove(name));
+        let primaries = ["primary_datacenter", "acl_datacenter"].map(|name| options.get(name));
+        let is_own = |primary| Some(primary) == options.get("datacenter");
+        let is_authority = options.get("server") == Some(&Value::Bool(true))
+            && primaries.into_iter().flatten().all(is_own);
+        let policy = match policies.into_iter().flatten().next() {
+            Some(policy) if policy == "allow" => Policy::Allow,
+            None if is_authority => Policy::Default,
+            _ => Policy::Deny,
+        };
+
+        self.require_key(&option);
+        self.require_token(&option, policy != Policy::Allow);
+        Some(policy)
+    }
+
+    /// Converts the certificates of the HTTPS port. Returns whether clients need one.
+    pub(super) fn convert_https(&mut self, options: &mut Options, access: &Credentials) -> bool {
+        let mut find = |name: &str| {
+            let places = ["tls.https.", "tls.defaults.", ""];
+            let found =
+                places.map(|prefix| self.take::<String>(options, &format!("{prefix}{name}")));
+            found.into_iter().flatten().next()
+        };
+        let [certificate, key, ca, version, ciphers] = [
+            "cert_file",
+            "key_file",
+            "ca_file",
+            "tls_min_version",
+            "tls_cipher_suites",
+        ]
+        .map(&mut find);
+
+        if let Some((certificate, key)) = certificate.zip(key) {
+            self.set("cert_file", "tls_cert", &certificate);
+            self.set("key_file", "tls_key", &key);
+        } else {
+            let decision = "the files name no certificate for HTTPS; set tls_cert and tls_key";
+            self.refuse("ports.https", decision);
+        }
+
+        if version.is_some_and(|version| version.ends_with('3')) {
+            let decision = "TLS 1.2 is accepted too; allow that, or put a proxy in front";
+            self.refuse("tls_min_version", decision);
+        }
+        if ciphers.is_some() {
+            let decision = "all AEAD suites with forward secrecy are accepted; allow that, or put a \
+                            proxy in front";
+            self.refuse("tls_cipher_suites", decision);
+        }
+
+        if !access.verifies_clients {
+            return false;
+        }
+        match ca {
+            Some(ca) => self.set("ca_file", "tls_client_ca", &ca),
+            None => self.refuse(
+                "verify_incoming",
+                "clients needed a certificate; put their CAs in one file, and set tls_client_ca",
+            ),
+        }
+        if access.acl.is_some() {
+            self.refuse(
+                "acl.enabled",
+                "clients needed both a certificate and a token; give every token scopes, such as \
+                 admin, so that a certificate alone has no rights",
+            );
+        }
+        true
+    }
+}
+
+/// Consul goes on using a key that it was once given, for example by a flag.
+fn has_stored_keyring(options: &Options) -> io::Result<bool> {
+    let dir = options.get("data_dir").and_then(Value::as_str);
+    dir.map_or(Ok(false), |dir| {
+        Path::new(dir).join("serf/local.keyring").try_exists()
+    })
+}

@@ -1,0 +1,130 @@
+//! The options of Consul that can be left out without giving anybody access.
+//!
+//! An option that is neither converted nor listed here stops the result from starting, so a
+//! restriction that a later Consul adds is never lost. A `*` in a name stands for any text.
+
+use crate::daemon::settings::conversion::reason_to_skip_serf_option;
+/// The names of options, and the reason for leaving them out.
+const HARMLESS: &[(&str, &str)] = &[
+    (
+        "server server_name server_rejoin_age_max bootstrap* raft_* autopilot performance rpc \
+         non_voting_server read_replica session_ttl_min snapshot_agent ports.server ports.rpc \
+         addresses.rpc",
+        "there are no servers",
+    ),
+    ("ui ui_*", "the web page is always served on the HTTP port"),
+    (
+        "connect enable_central_service_config config_entries default_intention_policy xds \
+         enable_xds_load_balancing ports.grpc* ports.sidecar_* ports.expose_* ports.proxy_* \
+         addresses.grpc* tls.grpc",
+        "there is no service mesh",
+    ),
+    (
+        "acl.* acl_* enable_acl_replication",
+        "scopes in http_token_file take the place of ACLs",
+    ),
+    (
+        "ca_file ca_path cert_file key_file tls_* tls.defaults.ca_* tls.defaults.*_file \
+         tls.defaults.tls_* tls.https.ca_* tls.https.*_file tls.https.tls_* tls.internal_rpc.ca_* \
+         tls.internal_rpc.*_file tls.internal_rpc.tls_* auto_encrypt.*_san auto_config.*",
+        "the gossip key protects traffic between agents, and HTTPS has only the settings tls_*",
+    ),
+    (
+        "encrypt_verify_*",
+        "with a key, plaintext is refused unless you set sealing",
+    ),
+    (
+        "retry_join_wan start_join_wan",
+        "clusters are not federated; forward DNS queries to the other datacenters, as in \"Separate \
+         clusters\" in docs/recipes/sites.md",
+    ),
+    (
+        "primary_* *_wan *_wan_ipv4 *_wan_ipv6 serf_wan_* translate_wan_addrs peering",
+        "a cluster is one datacenter",
+    ),
+    (
+        "enable_script_checks enable_local_script_checks",
+        "command checks can be defined in files, and never over HTTP",
+    ),
+    (
+        "disable_remote_exec",
+        "queries run only the handlers that the settings define",
+    ),
+    ("unix_sockets", "there are no Unix sockets"),
+    (
+        "limits http_config.max_header_bytes",
+        "the agent has limits of its own; see http_connections",
+    ),
+    (
+        "dns_config.node_ttl dns_config.service_ttl.*",
+        "dns_ttl applies to all records",
+    ),
+    (
+        "telemetry dogstatsd_* statsite_prefix",
+        "metrics are served at /metrics for Prometheus",
+    ),
+    ("log_file log_rotate_* log_sublevels", "logs go to stderr"),
+    ("audit", "`rumord history` lists the changes"),
+    (
+        "watches",
+        "run `rumord service watch` or `consul watch` against the agent; for events, add a handler",
+    ),
+    (
+        "advertise_addr_* advertise_addrs advertise_reconnect_timeout alt_domain atlas_* \
+         auto_reload_config cache check_* default_query_time \
+         disable_anonymous_signature disable_host_node_id disable_http_unprintable_char_filter \
+         disable_keyring_file disable_kv_key_validation disable_update_check discovery_max_stale \
+         enable_agent_tls_for_checks enable_debug experiments gossip_lan license_path locality.* \
+         max_query_time node_id pid_file reporting retry_join_* retry_max tagged_addresses \
+         use_streaming_backend http_api_response_headers http_config.response_headers \
+         http_config.use_cache dns_config.a_record_limit dns_config.allow_stale \
+         dns_config.cache_max_age dns_config.disable_compression dns_config.max_stale \
+         dns_config.enable_additional_node_meta_txt dns_config.prefer_namespace \
+         dns_config.recursor_* dns_config.soa dns_config.udp_answer_limit dns_config.use_cache",
+        "this option has no equivalent",
+    ),
+];
+
+/// The top-level options that can restrict access.
+const RESTRICTIONS: &str = "acl acl_* addresses auto_config auto_encrypt bind_addr client_addr \
+    cloud discard_check_output encrypt http_config partition ports segment segments serf_lan \
+    serf_lan_* tls verify_*";
+
+/// The other top-level options that are converted, and that Serf lacks.
+const CONVERTED: &str = "advertise_addr data_dir datacenter dns_config domain locality log_json \
+    node_meta recursor recursors";
+
+/// The options that are converted, and that Serf has too.
+const SHARED: &str = "log_level node_name reconnect_timeout retry_join start_join";
+
+pub(super) fn reason_to_skip(option: &str) -> Option<&'static str> {
+    let row = HARMLESS
+        .iter()
+        .find(|(patterns, _)| includes(patterns, option));
+    row.map(|&(_, reason)| reason)
+}
+
+pub(crate) fn is_restriction(option: &str) -> bool {
+    includes(RESTRICTIONS, option)
+}
+
+/// Whether Consul has this top-level option and Serf does not.
+pub(crate) fn is_distinctive(option: &str) -> bool {
+    is_restriction(option) || includes(CONVERTED, option) || reason_to_skip(option).is_some()
+}
+
+/// Whether the import knows this top-level option.
+pub(crate) fn is_known(option: &str) -> bool {
+    is_distinctive(option)
+        || includes(SHARED, option)
+        || reason_to_skip_serf_option(option).is_some()
+}
+
+fn includes(patterns: &str, option: &str) -> bool {
+    patterns
+        .split(' ')
+        .any(|pattern| match pattern.split_once('*') {
+            Some((start, end)) => option.starts_with(start) && option.ends_with(end),
+            None => pattern == option,
+        })
+}

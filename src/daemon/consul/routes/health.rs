@@ -1,0 +1,194 @@
+//! `/v1/health`: instances and checks across the cluster.
+
+use std::cell::LazyCell;
+use std::collections::BTreeSet;
+
+use axum::http::StatusCode;
+use serde_json::json;
+
+use super::doc::{instances_doc, named_node_doc, sorted_doc};
+use super::json::{CheckJson, HealthEntry};
+use super::lookup::{Lookup, Reading};
+use super::{Answer, Named};
+use crate::daemon::http::error::ApiError;
+use crate::daemon::http::extract::path::path_text;
+use crate::daemon::http::openapi::Operation;
+use crate::daemon::http::route::Route;
+use crate::daemon::services::cluster_catalog::{Instance, Term, Topic};
+use crate::discovery::{Candidate, Policy, Reason, Verdict};
+use crate::member::Health;
+
+/// No check is ever `unknown`, but Consul accepts the word.
+const STATES: [&str; 5] = ["any", "passing", "warning", "critical", "unknown"];
+const ISOLATED: &str = "The list is empty, but this node does not know the whole cluster.";
+
+pub(super) fn routes() -> Vec<Route> {
+    vec![
+        Route::get("/v1/health/service/{*name}", service, service_doc),
+        Route::get("/v1/health/node/{name}", node, node_doc),
+        Route::get("/v1/health/checks/{*name}", checks, checks_doc),
+        Route::get("/v1/health/state/{state}", state, state_doc),
+    ]
+}
+
+async fn service(name: Named, lookup: Lookup) -> Answer {
+    let name = path_text(name)?;
+    let answer = lookup.answer(Topic::service(&name), move |reading, output| {
+        let entries = entries(reading, &name)?.into_iter();
+        reading.list(
+            output,
+            entries.map(|(instance, is_bypassed)| {
+                Ok(HealthEntry::new(reading.catalog, instance, is_bypassed))
+            }),
+        )
+    });
+    answer.await
+}
+
+/// The selected instances of the service `name`, each with whether others take its traffic.
+fn entries<'a>(reading: &Reading<'a>, name: &str) -> Result<Vec<(Instance<'a>, bool)>, ApiError> {
+    let accepts = |instance, is_bypassed| {
+        reading
+            .filter
+            .accepts(&HealthEntry::new(reading.catalog, instance, is_bypassed))
+    };
+
+    let mut candidates = Vec::new();
+    for instance in reading.candidates(name)? {
+        candidates.push((instance, accepts(instance, false)?));
+    }
+    let matching = candidates
+        .iter()
+        .filter_map(|&(instance, matches)| matches.then_some(instance));
+    let decide = |only_passing| {
+        // Without `passing`, an error would freeze all of Traefik's routes, and critical entries would remove this
+        // one for longer than a network outage lasts.
+        let policy = Policy {
+            only_passing,
+            accepts_hidden: !reading.query.passing,
+            ..Policy::default()
+        };
+        reading.catalog.decide(matching.clone(), policy)
+    };
+    if reading.query.passing {
+        let chosen = decide(true).into_offered();
+        return Ok(chosen
+            .into_iter()
+            .map(|instance| (instance, false))
+            .collect());
+    }
+
+    let decision = decide(false);
+    let verdicts = decision.verdicts.iter();
+    let avoided = verdicts.filter(|(_, verdict)| *verdict == Verdict::Withheld(Reason::FaultyLink));
+    let avoided = BTreeSet::from_iter(avoided.map(|(instance, _)| instance.key()));
+    let best_passing = LazyCell::new(|| decide(true).tier);
+
+    let mut entries = Vec::new();
+    for &(instance, matches) in &candidates {
+        // Some clients drop the entries with a warning, and must not be left empty while this agent is away.
+        let rival = if instance.is_withdrawn() && instance.check_health() == Health::Passing {
+            *best_passing
+        } else {
+            decision.tier
+        };
+        let is_bypassed =
+            (rival.is_some() && instance.host.tier > rival) || avoided.contains(&instance.key());
+
+        let is_listed = if is_bypassed {
+            // A bypassed instance has other checks for the filter to match.
+            !instance.is_withdrawn() && accepts(instance, true)?
+        } else {
+            matches
+        };
+        entries.extend(is_listed.then_some((instance, is_bypassed)));
+    }
+    Ok(entries)
+}
+
+fn service_doc() -> Operation {
+    instances_doc("consulHealthService", "list instances with their health")
+        .flag(
+            "passing",
+            "Only instances whose checks all pass. Those that are suspect, or in doubt but reachable, \
+             are included if there are no others.",
+        )
+        .json_list::<HealthEntry<'_>>(200, "The instances.")
+        .error(503, ISOLATED)
+}
+
+async fn node(name: Named, lookup: Lookup) -> Answer {
+    let name = path_text(name)?;
+    let answer = lookup.answer(Topic::host(&name), move |reading, output| {
+        reading.refuse_if_host_withdrawn(&name)?;
+        reading.select(output, |reading| {
+            let host = reading.catalog.host(&name).into_iter();
+            Ok(host.flat_map(|host| CheckJson::all(host, Health::Passing)))
+        })
+    });
+    answer.await
+}
+
+fn node_doc() -> Operation {
+    named_node_doc("consulHealthNode", "list a node's checks")
+        .json_list::<CheckJson<'_>>(200, "The checks of the node and of its instances.")
+}
+
+async fn checks(name: Named, lookup: Lookup) -> Answer {
+    let name = path_text(name)?;
+    let answer = lookup.answer(Topic::service(&name), move |reading, output| {
+        reading.select(output, |reading| {
+            let instances = reading.instances(&name)?.into_iter();
+            Ok(instances.flat_map(CheckJson::own_or_inherited))
+        })
+    });
+    answer.await
+}
+
+fn checks_doc() -> Operation {
+    instances_doc("consulHealthChecks", "list a service's checks").json_list::<CheckJson<'_>>(
+        200,
+        "The checks of each instance, or of its node if it has none.",
+    )
+}
+
+async fn state(state: Named, lookup: Lookup) -> Answer {
+    let state = path_text(state)?.to_ascii_lowercase();
+    if !STATES.contains(&state.as_str()) {
+        let detail = format!("invalid state {state:?}: expected any, passing, warning or critical");
+        return Err(ApiError::new(StatusCode::BAD_REQUEST, detail));
+    }
+    let answer = lookup.answer(Topic::All, move |reading, output| {
+        let least = state.parse().unwrap_or(Health::Passing);
+        let is_wanted = |check: &CheckJson<'_>| state == "any" || state == check.status.as_str();
+
+        reading.select(output, |reading| {
+            let hosts = match state.as_str() {
+                "any" | "passing" => reading.hosts()?,
+                _ => reading.hosts_among(reading.catalog.hosts_with(Term::Unhealthy))?,
+            };
+            let checks = hosts
+                .into_iter()
+                .flat_map(move |host| CheckJson::all(host, least));
+
+            // Clients such as Fabio derive their routes from these checks, and keep them while this agent is away.
+            let last = reading
+                .catalog
+                .last_withdrawn(|instance| reading.query.keeps(instance.host));
+            let kept = last.into_iter().flat_map(CheckJson::of_instance);
+            Ok(checks.chain(kept).filter(is_wanted))
+        })
+    });
+    answer.await
+}
+
+fn state_doc() -> Operation {
+    sorted_doc("consulHealthState", "list checks by state")
+        .path(
+            "state",
+            json!({"type": "string", "enum": STATES}),
+            "The state.",
+        )
+        .json_list::<CheckJson<'_>>(200, "The checks.")
+        .error(503, ISOLATED)
+}

@@ -1,0 +1,370 @@
+//! Answers reads of the catalog, with caching and blocking.
+
+use std::sync::Arc;
+
+use axum::extract::FromRequestParts;
+use axum::http::request::Parts;
+use axum::http::{HeaderValue, header};
+use axum::response::{IntoResponse, Response};
+use serde::Serialize;
+
+use super::query::Selector;
+use super::{Answer, ConsulQuery};
+use crate::daemon::http::agent::Agent;
+use crate::daemon::http::budgets::work::{Lane, Meter};
+use crate::daemon::http::caller::Caller;
+use crate::daemon::http::caller::blocking::Blocking;
+use crate::daemon::http::error::{ApiError, isolated, withdrawn};
+use crate::daemon::http::extract::query::Parameters;
+use crate::daemon::http::render::response_cache::{CachedRead, Stamp};
+use crate::daemon::http::render::{Content, Output};
+use crate::daemon::http::routes::diagnostics::health::not_ready;
+use crate::daemon::http::state::App;
+use crate::daemon::services::cluster_catalog::{Catalog, Held, Host, Instance, Topic, View};
+use crate::discovery::Candidate;
+use crate::node::Coordinates;
+
+/// Means this node in `near`.
+const NEAR_AGENT: &str = "_agent";
+
+pub(super) type Written = Result<(), ApiError>;
+
+/// One read of the catalog.
+pub(super) struct Lookup(Arc<Request>);
+
+struct Request {
+    caller: Caller,
+    query: ConsulQuery,
+    /// Equal for the requests that have the same result.
+    key: String,
+}
+
+/// A query applied to one view of the catalog.
+pub(super) struct Reading<'a> {
+    pub(super) catalog: Catalog<'a>,
+    pub(super) awaits_restarts: bool,
+    pub(super) query: &'a ConsulQuery,
+    pub(super) filter: Selector<'a>,
+    /// Set only for the final rendering. Coordinates drift, so they do not count as a change.
+    pub(super) coordinates: Option<&'a Coordinates>,
+    meter: &'a Meter,
+    steps_per_tag: usize,
+}
+
+impl FromRequestParts<Agent> for Lookup {
+    type Rejection = ApiError;
+
+    async fn from_request_parts(parts: &mut Parts, app: &Agent) -> Result<Self, ApiError> {
+        let snapshot = app.node.snapshot();
+        let query = ConsulQuery::of(&Parameters::of(&parts.uri)?, &snapshot)?;
+        // Watchers share a response, whatever their index.
+        let parameters = parts.uri.query().unwrap_or_default().split('&');
+        let key = parameters
+            .filter(|pair| !pair.starts_with("index=") && !pair.starts_with("wait="))
+            .fold(format!("{}?", parts.uri.path()), |key, pair| {
+                key + pair + "&"
+            });
+        let Ok(caller) = Caller::from_request_parts(parts, app).await;
+        Ok(Lookup(Arc::new(Request { caller, query, key })))
+    }
+}
+
+impl<'a> Reading<'a> {
+    /// Fails if the result `is_denial`, such as an empty one, and this node cannot know that.
+    pub(super) fn vouch(&self, is_denial: bool) -> Written {
+        if is_denial && !self.catalog.may_deny() {
+            return Err(isolated());
+        }
+        Ok(())
+    }
+
+    /// Fails if `finds` would succeed but for this node's own leave.
+    fn refuse_if_withdrawn(&self, finds: impl Fn(&Self) -> Result<bool, ApiError>) -> Written {
+        let Some(catalog) = self.catalog.withdrawn() else {
+            return Ok(());
+        };
+
+        let filter = self.query.selector(self.meter)?;
+        let own = Reading {
+            catalog,
+            filter,
+            ..*self
+        };
+        if finds(&own)? && !finds(self)? {
+            return Err(withdrawn());
+        }
+        Ok(())
+    }
+
+    /// Fails if `name` is this node, and its leave has removed it or its instances.
+    pub(super) fn refuse_if_host_withdrawn(&self, name: &str) -> Written {
+        self.refuse_if_withdrawn(|reading| Ok(reading.catalog.host(name).is_some()))?;
+        self.refuse_if_withdrawn(|reading| {
+            let host = reading.catalog.host(name);
+            Ok(host.is_some_and(|host| host.instances().next().is_some()))
+        })
+    }
+
+    /// Writes the items that `find` returns and that the filter accepts.
+    pub(super) fn select<T: Serialize, I: Iterator<Item = T>>(
+        &self,
+        output: &mut Output<'_>,
+        find: impl Fn(&Self) -> Result<I, ApiError>,
+    ) -> Written {
+        self.refuse_if_withdrawn(|reading| {
+            let first = reading.filter.select(find(reading)?).next();
+            Ok(first.transpose()?.is_some())
+        })?;
+        self.list(output, self.filter.select(find(self)?))
+    }
+
+    /// Writes the result of a lookup.
+    pub(super) fn list<T: Serialize>(
+        &self,
+        output: &mut Output<'_>,
+        items: impl Iterator<Item = Result<T, ApiError>>,
+    ) -> Written {
+        let mut items = items.peekable();
+        self.vouch(items.peek().is_none())?;
+        output.list(items)
+    }
+
+    /// The hosts that match `node-meta`, sorted by `near`.
+    pub(super) fn hosts(&self) -> Result<Vec<Host<'a>>, ApiError> {
+        self.hosts_among(self.catalog.hosts())
+    }
+
+    /// Like [`hosts`](Self::hosts), for some of them.
+    pub(super) fn hosts_among(
+        &self,
+        candidates: impl Iterator<Item = Host<'a>>,
+    ) -> Result<Vec<Host<'a>>, ApiError> {
+        let mut hosts = Vec::new();
+        for host in candidates {
+            if self.keeps(host)? {
+                hosts.push(host);
+            }
+        }
+        Ok(self.sorted(hosts, |host| host))
+    }
+
+    /// The candidates of the service `name` that match `node-meta` and `tag`, sorted by `near`. Those behind a
+    /// faulty link come last.
+    pub(super) fn candidates(&self, name: &str) -> Result<Vec<Instance<'a>>, ApiError> {
+        // The name is the rest of the path, so the router leaves a trailing slash on it.
+        let name = match name.strip_suffix('/') {
+            Some(trimmed) if self.catalog.candidates(name).next().is_none() => trimmed,
+            _ => name,
+        };
+        let mut instances = Vec::new();
+        for instance in self.catalog.candidates(name) {
+            let service = instance.service();
+            self.meter
+                .spend(self.steps_per_tag * service.tags().count())?;
+            if self.keeps(instance.host)? && self.query.keeps_service(service) {
+                instances.push(instance);
+            }
+        }
+        let mut instances = self.sorted(instances, |instance| &instance.host);
+        instances.sort_by_key(Instance::is_marked);
+        Ok(instances)
+    }
+
+    /// Like [`candidates`](Self::candidates), without those that this node's leave has withdrawn.
+    pub(super) fn instances(&self, name: &str) -> Result<Vec<Instance<'a>>, ApiError> {
+        let mut instances = self.candidates(name)?;
+        if self.catalog.withdrawn().is_some() {
+            instances.retain(|instance| !instance.is_withdrawn());
+        }
+        Ok(instances)
+    }
+
+    /// Whether `host` matches `node-meta`.
+    pub(super) fn keeps(&self, host: Host<'_>) -> Result<bool, ApiError> {
+        self.meter.spend(4 * (1 + self.steps_per_tag))?;
+        Ok(self.query.keeps(host))
+    }
+
+    fn sorted<T>(&self, mut items: Vec<T>, host: impl Fn(&T) -> &Host<'_>) -> Vec<T> {
+        let catalog = self.catalog;
+        let origin = self.query.near.as_deref().and_then(|name| match name {
+            NEAR_AGENT => catalog.host(catalog.local.as_str()),
+            name => catalog.host(name),
+        });
+        if let Some((Host { member, .. }, coordinates)) = origin.zip(self.coordinates) {
+            if member.local {
+                // The measured round-trip times order the members that have no coordinate.
+                items.sort_by(|a, b| host(a).compare_distance(host(b)));
+            }
+            coordinates.sort_nearest(&member.name, &mut items, |item| &host(item).member.name);
+        }
+        items
+    }
+}
+
+impl Lookup {
+    /// Responds with the output of `write`, which must read nothing outside `topic`. If the client
+    /// already has that output, first blocks until it changes or the wait elapses.
+    pub(super) async fn answer(
+        self,
+        topic: Topic,
+        write: impl Fn(&Reading<'_>, &mut Output<'_>) -> Written + Clone + Send + Sync + 'static,
+    ) -> Answer {
+        if self.0.query.near.is_some() {
+            let answer = async {
+                // The order also depends on the sampled round-trip times.
+                self.0.caller.app.sampled().await;
+                self.answer_with_coordinates(topic, write.clone(), write)
+                    .await
+            };
+            return Box::pin(answer).await;
+        }
+        let read = self.cached(topic, write);
+        let (held, index, content) = self.0.wait(topic, &read).await?;
+        let (index, response) = match content {
+            Some(content) => (index, read.respond(content).await?),
+            None => {
+                let version = self.0.view()?.index(topic);
+                read.get(version).await?
+            }
+        };
+        Ok(self.0.with_index(held, index, response))
+    }
+
+    /// Blocks on the output of `watched`, and responds with that of `write`, which can also read
+    /// the coordinates. They are fetched first, so that they do not delay the news of a change.
+    pub(super) async fn answer_with_coordinates(
+        &self,
+        topic: Topic,
+        watched: impl Fn(&Reading<'_>, &mut Output<'_>) -> Written + Send + Sync + 'static,
+        write: impl Fn(&Reading<'_>, &mut Output<'_>) -> Written + Send + Sync + 'static,
+    ) -> Answer {
+        let coordinates = self.0.caller.app.node.coordinates().await;
+        let (held, index, _) = self.0.wait(topic, &self.cached(topic, watched)).await?;
+        let request = Arc::clone(&self.0);
+        let response = self
+            .0
+            .caller
+            .app
+            .renderer
+            .json(self.0.query.lane(), move |output| {
+                let view = request.view()?;
+                let reading = request.reading(&view, Some(&coordinates), output.meter)?;
+                write(&reading, output)
+            });
+        Ok(self.0.with_index(held, index, Box::pin(response).await?))
+    }
+
+    fn cached(
+        &self,
+        topic: Topic,
+        write: impl Fn(&Reading<'_>, &mut Output<'_>) -> Written + Send + Sync + 'static,
+    ) -> CachedRead<'_> {
+        let request = Arc::clone(&self.0);
+        let mut read = self
+            .0
+            .caller
+            .app
+            .responses
+            .read(&self.0.key, move |output| {
+                let view = request.view()?;
+                write(&request.reading(&view, None, output.meter)?, output)?;
+                Ok(Stamp {
+                    version: view.index(topic),
+                    index: view.consul_index(topic),
+                })
+            });
+        read.lane = self.0.query.lane();
+        read
+    }
+}
+
+impl Request {
+    fn with_index(&self, held: Held, current: u64, response: Response) -> Response {
+        let indexes = &self.caller.app.views.consul_indexes;
+        with_index(indexes.issue(held, current), response)
+    }
+
+    /// Fails while the node answers no discovery requests.
+    fn view(&self) -> Result<View, ApiError> {
+        let view = self.caller.app.view();
+        if view.snapshot.may_answer() {
+            Ok(view)
+        } else {
+            Err(not_ready(&view.snapshot))
+        }
+    }
+
+    fn reading<'a>(
+        &'a self,
+        view: &'a View,
+        coordinates: Option<&'a Coordinates>,
+        meter: &'a Meter,
+    ) -> Result<Reading<'a>, ApiError> {
+        Ok(Reading {
+            catalog: Catalog::partial(view),
+            awaits_restarts: view.snapshot.authority.awaits_restarts,
+            query: &self.query,
+            filter: self.query.selector(meter)?,
+            coordinates,
+            meter,
+            steps_per_tag: self.query.steps_per_tag(),
+        })
+    }
+
+    /// Returns the meaning of the client's index, the result's index, and its content if that is at
+    /// hand.
+    async fn wait(
+        &self,
+        topic: Topic,
+        read: &CachedRead<'_>,
+    ) -> Result<(Held, u64, Option<Content>), ApiError> {
+        let blocking = Blocking {
+            caller: &self.caller,
+            read,
+            topic,
+        };
+        let indexes = &self.caller.app.views.consul_indexes;
+        let mut held = Held::default();
+        let patience = |current| {
+            held = indexes.held(self.query.after, current);
+            held.patience(current, self.query.timeout())
+        };
+        let (index, content) = blocking.wait(patience, || self.view()).await?;
+        Ok((held, index, content))
+    }
+}
+
+/// Responds with a small value without blocking, whether or not the node is ready.
+pub(super) fn answer_now(app: &App, value: &impl Serialize) -> Answer {
+    let json = axum::Json(value).into_response();
+    Ok(with_index(current_index(app), json))
+}
+
+/// Like [`answer_now`], for a response that can be large or expensive.
+pub(super) async fn answer_with(
+    app: &App,
+    lane: Lane,
+    write: impl Fn(&mut Output<'_>) -> Written + Send + Sync + 'static,
+) -> Answer {
+    let index = current_index(app);
+    Ok(with_index(index, app.renderer.json(lane, write).await?))
+}
+
+fn current_index(app: &App) -> u64 {
+    app.views
+        .consul_indexes
+        .issue_latest(app.view().consul_index(Topic::All))
+}
+
+fn with_index(index: u64, response: Response) -> Response {
+    let name = header::HeaderName::from_static;
+    let value = HeaderValue::from_static;
+    let head = [
+        (header::CACHE_CONTROL, value("no-store")),
+        (name("x-consul-index"), index.into()),
+        (name("x-consul-knownleader"), value("true")),
+        (name("x-consul-lastcontact"), value("0")),
+    ];
+    (head, response).into_response()
+}

@@ -1,0 +1,267 @@
+//! Records what operators need after an incident, as log lines and as notes beside the event log.
+
+mod hosts;
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant, SystemTime};
+
+use tokio::sync::watch;
+
+use self::hosts::Hosts;
+use super::problems::address::AddressWatch;
+use super::problems::planned::{Plans, Symptom};
+use crate::api;
+use crate::api::{Note, Problem, UnreachablePair};
+use crate::daemon::credentials::Credentials;
+use crate::json::timestamp;
+use crate::member::NodeName;
+use crate::node::{Node, Snapshot};
+use crate::protocol::ReachCause;
+use crate::store::SqliteStore;
+use crate::telemetry::Metrics;
+use crate::telemetry::incidents::{Incident, Incidents, WINDOW};
+use crate::util::mutex::locked;
+
+/// The interval at which members, paths and certificates are reviewed.
+const REVIEW_PERIOD: Duration = Duration::from_secs(2);
+/// Clients poll the removal of a member by repeating it. Within this time, that is recorded once.
+const REPEAT_TIME: Duration = Duration::from_secs(10);
+const DETAIL_CHARS_MAX: usize = 300;
+
+/// The default only writes log lines.
+#[derive(Clone, Default)]
+pub(crate) struct History(Option<Arc<Recorder>>);
+
+struct Recorder {
+    node: Node,
+    store: Arc<SqliteStore>,
+    last_change: Mutex<Option<(Instant, Note)>>,
+    address_problem: watch::Sender<Option<Problem>>,
+}
+
+/// Records the changes of one client.
+#[derive(Clone)]
+pub(crate) struct Audit {
+    pub(crate) history: History,
+    /// `None` without authentication.
+    pub(crate) client: Option<String>,
+}
+
+impl Audit {
+    pub(crate) fn record(&self, detail: &str) {
+        self.record_about(None, None, detail);
+    }
+
+    /// Like [`record`](Self::record), for a change to a service or to another member.
+    pub(crate) fn record_about(&self, service: Option<&str>, peer: Option<NodeName>, detail: &str) {
+        let detail = String::from_iter(detail.chars().take(DETAIL_CHARS_MAX));
+        tracing::info!(
+            client = self.client,
+            service,
+            change = detail,
+            "change over HTTP"
+        );
+
+        let Some(recorder) = &self.history.0 else {
+            return;
+        };
+        let note = Note {
+            peer: peer.map(|peer| peer.to_string()),
+            service: service.map(String::from),
+            client: self.client.clone(),
+            ..recorder.note(api::API_CHANGE, detail)
+        };
+
+        // Clients poll the removal of a member by repeating it, so such repeats are recorded once.
+        let last = locked(&recorder.last_change).replace((Instant::now(), note.clone()));
+        let is_new = |(at, last): (Instant, Note)| last != note || at.elapsed() >= REPEAT_TIME;
+        if note.peer.is_none() || last.is_none_or(is_new) {
+            recorder.append(note);
+        }
+    }
+}
+
+impl History {
+    /// Returns the history, and the task that records the agent's own observations.
+    pub(crate) fn start(
+        node: &Node,
+        store: &Arc<SqliteStore>,
+        metrics: &Arc<Metrics>,
+        credentials: Arc<Credentials>,
+    ) -> (Self, impl Future<Output = ()> + use<>) {
+        let recorder = Arc::new(Recorder {
+            node: node.clone(),
+            store: Arc::clone(store),
+            last_change: Mutex::default(),
+            address_problem: watch::Sender::new(None),
+        });
+        recorder.review_start(metrics);
+
+        let history = History(Some(Arc::clone(&recorder)));
+        let mut stalls = metrics.stalls.subscribe();
+        let metrics = Arc::clone(metrics);
+        let mut snapshot = node.snapshot();
+        let task = async move {
+            let mut hosts = Hosts::new(Arc::clone(&recorder)).await;
+            let mut broken = BTreeMap::new();
+            let mut warned = None;
+            let mut address = AddressWatch::default();
+
+            loop {
+                let before = std::mem::replace(&mut snapshot, recorder.node.snapshot());
+                hosts.review(before, &snapshot);
+                recorder.review_paths(&snapshot, &mut broken);
+                recorder.on_address(address.review(&snapshot));
+
+                metrics.incidents().excuse(|name| {
+                    let member = snapshot.member(name.as_str());
+                    member.is_some_and(|member| {
+                        Plans::of(member, &Incidents::default()).explain(Symptom::Interruptions)
+                    })
+                });
+
+                let expiry = credentials.expiry().problem();
+                if expiry != warned
+                    && let Some(problem) = &expiry
+                {
+                    tracing::warn!("{problem}");
+                }
+                warned = expiry;
+
+                tokio::select! {
+                    Ok(()) = stalls.changed() => {
+                        let length = *stalls.borrow_and_update();
+                        recorder.on_stall(length);
+                    }
+                    () = hosts.follow() => {}
+                    () = tokio::time::sleep(REVIEW_PERIOD) => {}
+                }
+            }
+        };
+        (history, task)
+    }
+
+    /// The problem of an advertised address that members cannot reach.
+    pub(crate) fn address_problem(&self) -> watch::Receiver<Option<Problem>> {
+        let recorder = self.0.as_ref();
+        recorder.map_or_else(
+            || watch::channel(None).1,
+            |recorder| recorder.address_problem.subscribe(),
+        )
+    }
+}
+
+impl Recorder {
+    /// A note about this node, still without its time and position.
+    fn note(&self, kind: &str, detail: impl Into<String>) -> Note {
+        Note {
+            after: 0,
+            time: String::new(),
+            kind: kind.into(),
+            member: self.node.snapshot().local.to_string(),
+            peer: None,
+            service: None,
+            services: Vec::new(),
+            client: None,
+            detail: detail.into(),
+        }
+    }
+
+    fn append(&self, note: Note) {
+        self.store.add_note(Note {
+            after: self.node.events().head(),
+            time: timestamp(SystemTime::now()),
+            ..note
+        });
+    }
+
+    /// Records how the previous run ended, and counts the crashes of earlier runs.
+    fn review_start(&self, metrics: &Metrics) {
+        let local = self.node.snapshot().local.clone();
+        let crashes = self
+            .store
+            .notes()
+            .filter(|note| note.kind == api::AGENT_CRASHED);
+        let ages = crashes
+            .filter_map(|note| humantime::parse_rfc3339(&note.time).ok()?.elapsed().ok())
+            .filter(|&age| age < WINDOW);
+        for age in ages.chain(self.store.has_crashed.then_some(Duration::ZERO)) {
+            let at = Instant::now().checked_sub(age).unwrap_or_else(Instant::now);
+            metrics.incidents().add(at, Incident::Crash(local.clone()));
+        }
+
+        if self.store.has_crashed {
+            let detail = "started after a run that ended without a shutdown";
+            tracing::info!("{detail}");
+            self.append(self.note(api::AGENT_CRASHED, detail));
+        } else if self.store.previous_generation.is_some() {
+            metrics.incidents().on_departure(&local);
+        }
+    }
+
+    fn on_address(&self, problem: Option<Problem>) {
+        let previous = self.address_problem.send_replace(problem.clone());
+        if previous.is_none()
+            && let Some(problem) = problem
+        {
+            tracing::warn!("{problem}");
+        }
+    }
+
+    fn on_stall(&self, length: Duration) {
+        let detail = format!("was stalled for at least {length:.1?}");
+        tracing::warn!(
+            "this agent {detail}, so members may have suspected it or declared it dead; check \
+             the host for CPU limits, swapping and VM pauses"
+        );
+        self.append(self.note(api::AGENT_STALLED, detail));
+    }
+
+    /// Records the differences between the paths that were `broken` and those that are now.
+    fn review_paths(
+        &self,
+        snapshot: &Snapshot,
+        broken: &mut BTreeMap<(NodeName, NodeName), ReachCause>,
+    ) {
+        let record = |kind: &str, (member, peer): (NodeName, NodeName), detail: String| {
+            let note = Note {
+                member: member.to_string(),
+                peer: Some(peer.to_string()),
+                ..self.note(kind, detail)
+            };
+            if member == snapshot.local {
+                tracing::info!(kind, "{}", note.detail);
+            }
+            self.append(note);
+        };
+
+        let mut before = std::mem::take(broken);
+        for pair in &snapshot.unreached {
+            let ends = (pair.observer.clone(), pair.subject.clone());
+            if before.remove(&ends) != Some(pair.cause) {
+                record(
+                    api::PATH_BROKEN,
+                    ends.clone(),
+                    UnreachablePair::new(pair).detail,
+                );
+            }
+            broken.insert(ends, pair.cause);
+        }
+
+        // A path also leaves the list with one of its members.
+        let is_active = |name: &NodeName| {
+            snapshot
+                .member(name.as_str())
+                .is_some_and(|member| member.status.is_active())
+        };
+        for ends in before
+            .into_keys()
+            .filter(|(from, to)| is_active(from) && is_active(to))
+        {
+            let (from, to) = &ends;
+            let detail = format!("the path from {from} to {to} is no longer reported as broken");
+            record(api::PATH_REPAIRED, ends, detail);
+        }
+    }
+}

@@ -1,0 +1,62 @@
+//! Problems of the lock group. A cluster without voters has none.
+
+use crate::api::{Problem, ProblemKind as Kind};
+use crate::daemon::locks::{GroupState, Overview, Role};
+
+const FAILED: &str =
+    "has stopped voting after an error; see its log, repair its disk and restart it";
+const UNREACHABLE: &str = "does not answer; check its host and network, or run \
+                           `rumord voters replace` if it or its data is gone";
+
+/// A voter that `is_excused` may be away, and may cause an election. An agent that `is_new` may have
+/// missed the restart that caused one.
+pub(crate) fn find(
+    group: &Overview,
+    is_new: bool,
+    is_excused: impl Fn(&str) -> bool,
+) -> Vec<Problem> {
+    let working = group
+        .voters
+        .iter()
+        .filter(|voter| voter.role == Role::Follower)
+        .count();
+    let is_electing = 2 * working > group.voters.len()
+        && (is_new || group.voters.iter().any(|voter| is_excused(&voter.name)));
+
+    let state = match group.state {
+        GroupState::Ready => None,
+        GroupState::NoGroup if group.voters.is_empty() => None,
+        GroupState::NoQuorum if is_electing => None,
+        GroupState::NoQuorum => Some((Kind::LocksUnavailable, "have no quorum")),
+        GroupState::Conflict => Some((Kind::LockGroupConflict, "belong to different groups")),
+        GroupState::NoGroup => Some((Kind::LockGroupChanging, "have not formed a group")),
+        GroupState::Recovering => Some((Kind::LockGroupChanging, "are recovering")),
+    };
+    let message = group.problem.as_deref().unwrap_or_default();
+    let mut all = Vec::from_iter(state.map(|(kind, state)| {
+        Problem::from_message(kind, format!("The lock voters {state}"), message)
+    }));
+
+    if group.changing {
+        all.push(Problem::new(
+            Kind::LockGroupChanging,
+            "The lock voters are changing",
+            "a change of the voters is unfinished",
+            "repeat `rumord voters replace` or `set`",
+        ));
+    }
+
+    for voter in &group.voters {
+        let (kind, state, message) = match (voter.role, voter.problem.as_deref()) {
+            (Role::Failed, problem) => (Kind::VoterFailed, "has failed", problem.unwrap_or(FAILED)),
+            (_, Some(problem)) => (Kind::VoterImpaired, "has a problem", problem),
+            (Role::Unreachable, _) if !is_excused(&voter.name) => {
+                (Kind::VoterUnreachable, "is unreachable", UNREACHABLE)
+            }
+            _ => continue,
+        };
+        let title = format!("Lock voter {} {state}", voter.name);
+        all.push(Problem::from_message(kind, title, message).about(&voter.name));
+    }
+    all
+}

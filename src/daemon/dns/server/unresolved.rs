@@ -1,0 +1,107 @@
+//! Remembers the host names of instances for which no recursor has responded.
+//!
+//! Forwarded queries do not count, because any client can ask for a domain that is broken.
+//!
+//! After a failure, the response has the service's other instances if they have IP addresses or
+//! host names in the zone. For the next 10 s, their host names outside the zone are also preferred
+//! to the one that failed, so that a client's retry succeeds.
+
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use domain::base::iana::Rtype;
+use tokio::time::Instant;
+
+use crate::api::{Problem, ProblemKind};
+use crate::daemon::dns::zone::DnsName;
+use crate::util::mutex::locked;
+
+/// How long a failure is listed if nobody asks for the name again.
+const MEMORY: Duration = Duration::from_secs(5 * 60);
+/// How long other instances are preferred after a failure.
+const AVOIDANCE: Duration = Duration::from_secs(10);
+const LOOKUPS_MAX: usize = 10;
+
+/// The names and types whose last lookup failed. The latest is first.
+#[derive(Clone, Default)]
+pub(crate) struct Unresolved(Arc<Mutex<Vec<FailedLookup>>>);
+
+struct FailedLookup {
+    name: DnsName,
+    kind: Rtype,
+    at: Instant,
+}
+
+impl FailedLookup {
+    fn is_for(&self, name: &DnsName, kind: Rtype) -> bool {
+        self.name == *name && self.kind == kind
+    }
+}
+
+impl Unresolved {
+    pub(crate) fn record(&self, name: &DnsName, kind: Rtype, has_failed: bool) {
+        let mut failures = locked(&self.0);
+        failures.retain(|failure| !failure.is_for(name, kind));
+        if has_failed {
+            let failure = FailedLookup {
+                name: name.clone(),
+                kind,
+                at: Instant::now(),
+            };
+            failures.insert(0, failure);
+            failures.truncate(LOOKUPS_MAX);
+        }
+    }
+
+    pub(super) fn has_just_failed(&self, name: &DnsName, kind: Rtype) -> bool {
+        locked(&self.0)
+            .iter()
+            .any(|failure| failure.is_for(name, kind) && failure.at.elapsed() < AVOIDANCE)
+    }
+
+    pub(crate) fn problem(&self) -> Option<Problem> {
+        let failures = locked(&self.0);
+        let recent = failures
+            .iter()
+            .filter(|failure| failure.at.elapsed() < MEMORY);
+        let mut names = Vec::from_iter(recent.map(|failure| failure.name.to_string()));
+        names.sort();
+        names.dedup();
+        (!names.is_empty()).then(|| {
+            Problem::new(
+                ProblemKind::RecursorsFailing,
+                "DNS cannot resolve the host names of some instances",
+                format!("every recursor failed to look up {}", names.join(", ")),
+                "check that the servers in `recursors` are reachable and can resolve these names",
+            )
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_failure_is_listed_until_its_name_resolves_or_nobody_asks() {
+        let unresolved = Unresolved::default();
+        let [db, other] = ["db.example", "a.example"].map(|it| it.parse::<DnsName>().unwrap());
+        unresolved.record(&db, Rtype::A, true);
+        unresolved.record(&other, Rtype::A, false);
+        unresolved.record(&db, Rtype::AAAA, false);
+        tokio::time::advance(AVOIDANCE).await;
+        assert!(!unresolved.has_just_failed(&db, Rtype::A));
+        assert!(
+            unresolved
+                .problem()
+                .unwrap()
+                .detail
+                .ends_with("up db.example")
+        );
+        unresolved.record(&db, Rtype::A, false);
+        assert_eq!(unresolved.problem(), None);
+        unresolved.record(&db, Rtype::A, true);
+        tokio::time::advance(MEMORY).await;
+        assert_eq!(unresolved.problem(), None);
+    }
+}

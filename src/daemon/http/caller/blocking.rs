@@ -1,0 +1,68 @@
+//! Blocking queries of the service catalog.
+
+use std::time::Duration;
+
+use super::Caller;
+use crate::daemon::http::budgets::work::Cause;
+use crate::daemon::http::error::ApiError;
+use crate::daemon::http::render::Content;
+use crate::daemon::http::render::response_cache::CachedRead;
+use crate::daemon::services::cluster_catalog::{Topic, View};
+
+/// A read that waits until its result differs from the one that the client holds.
+pub(crate) struct Blocking<'a> {
+    pub(crate) caller: &'a Caller,
+    /// Its version must be the index of `topic`.
+    pub(crate) read: &'a CachedRead<'a>,
+    pub(crate) topic: Topic,
+}
+
+/// The highest index that this node has given out: the table's, unless the catalog has changed
+/// ahead of it.
+pub(crate) fn latest_index(view: &View) -> u64 {
+    view.snapshot.index.max(view.index(Topic::All))
+}
+
+impl Blocking<'_> {
+    /// Blocks for the time that `patience` returns for the result's current index, if any.
+    ///
+    /// Returns the result's index, and its content if that is at hand. An error from `view` ends
+    /// the wait.
+    pub(crate) async fn wait(
+        &self,
+        patience: impl FnOnce(u64) -> Option<Duration>,
+        view: impl Fn() -> Result<View, ApiError>,
+    ) -> Result<(u64, Option<Content>), ApiError> {
+        let version = || view().map(|view| view.index(self.topic));
+        let (known, content) = self.read.peek(Cause::Request, version()?).await?;
+        let Some(timeout) = patience(known) else {
+            return Ok((known, content));
+        };
+        drop(content);
+
+        let changed = async {
+            // The result is read again after subscribing, so no change can fall between the two.
+            let mut watcher = self.caller.app.views.watch(self.topic);
+            loop {
+                let (index, content) = self.read.peek(Cause::Change, version()?).await?;
+                if index != known {
+                    return Ok::<_, ApiError>(Some((index, content)));
+                }
+                drop(content);
+                if !watcher.changed().await {
+                    return Ok(None);
+                }
+            }
+        };
+
+        let waited = self
+            .caller
+            .block(tokio::time::timeout(timeout, changed))
+            .await?;
+        let found = waited.and_then(Result::ok).unwrap_or(Ok(None))?;
+        match found {
+            Some(found) => Ok(found),
+            None => self.read.peek(Cause::Request, version()?).await,
+        }
+    }
+}

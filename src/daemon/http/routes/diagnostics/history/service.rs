@@ -1,0 +1,122 @@
+//! Selects the entries that concern one service: those that name it, and the statuses of its hosts.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::api;
+use crate::api::Note;
+use crate::daemon::http::state::App;
+use crate::member::{ChangedKey, NodeName};
+use crate::node::{Change, LogEntry, Logged};
+use crate::protocol::{EventKind, MemberEvent};
+use crate::store::Term;
+
+pub(super) struct Service {
+    name: String,
+    /// The hosts that the table and the notes name, with the IDs of their listed instances.
+    hosts: BTreeMap<String, BTreeSet<String>>,
+    /// The hosts that the examined entries name, each with the id of the entry in which it removed its
+    /// last instance.
+    logged_hosts: BTreeMap<NodeName, Option<u64>>,
+}
+
+impl Service {
+    pub(super) fn find(name: &str, app: &App) -> Self {
+        let mut hosts = BTreeMap::<_, BTreeSet<_>>::new();
+        // Unlike the catalog, the table has the members that have left.
+        for member in &app.node.snapshot().members {
+            let services = member
+                .metadata
+                .as_ref()
+                .map(|metadata| app.views.cache.read(&member.name, metadata, None));
+            for instance in services.iter().flat_map(|index| index.named(name)) {
+                hosts
+                    .entry(member.name.to_string())
+                    .or_default()
+                    .insert(instance.id().to_owned());
+            }
+        }
+        let kinds = [api::INSTANCE_LOST, api::INSTANCE_CHANGE];
+        let notes = app.store.notes();
+        for note in notes.filter(|note| kinds.contains(&&*note.kind)) {
+            if note
+                .service
+                .as_ref()
+                .is_some_and(|service| service.eq_ignore_ascii_case(name))
+            {
+                hosts.entry(note.member.clone()).or_default();
+            }
+        }
+        Service {
+            name: name.into(),
+            hosts,
+            logged_hosts: BTreeMap::new(),
+        }
+    }
+
+    /// An entry that changes one of the service's instances has one of these terms.
+    pub(super) fn terms(&self) -> impl Iterator<Item = Term> {
+        let names = self.hosts.values().flatten().chain([&self.name]);
+        names.map(|name| Term::service(name))
+    }
+
+    /// Learns from the next entry of the log, and returns whether it may concern the service.
+    pub(super) fn examine(&mut self, LogEntry { id, what, .. }: &LogEntry) -> bool {
+        let change = self.change(what);
+        if let Some(change) = change {
+            let end = (change == Change::Removed).then_some(*id);
+            self.logged_hosts.insert(what.member().clone(), end);
+        }
+        change.is_some() || what.status_change().is_some()
+    }
+
+    /// Whether an entry concerns the service, given all that have been examined.
+    pub(super) fn concerns(&self, LogEntry { id, what, .. }: &LogEntry) -> bool {
+        let is_of_host = |event: &MemberEvent| {
+            // A leaver may withdraw its instances first.
+            let is_before = |end| *id < end || event.kind == EventKind::MemberLeft;
+            let logged = self.logged_hosts.get(&event.member);
+            self.hosts.contains_key(event.member.as_str())
+                || logged.is_some_and(|end| end.is_none_or(is_before))
+        };
+        self.change(what).is_some() || what.status_change().is_some_and(is_of_host)
+    }
+
+    pub(super) fn takes_note(&self, note: &Note) -> bool {
+        match (&*note.kind, &note.service) {
+            (_, Some(name)) => self.is_named(name),
+            (api::MAINTENANCE, _) => note.services.iter().any(|service| self.is_named(service)),
+            // The instances have `service-health` entries of their own.
+            (api::NODE_CHECK, _) => false,
+            // Any other note about a whole host concerns all of its services.
+            _ => note.peer.is_none() && self.hosts.contains_key(&note.member),
+        }
+    }
+
+    /// The change of one of the service's instances that `what` describes.
+    fn change(&self, what: &Logged) -> Option<Change> {
+        match what {
+            Logged::Health(event) => self.is_named(&event.service).then_some(Change::Changed),
+            Logged::Update(update) if !update.instances.is_empty() => {
+                let own = update
+                    .instances
+                    .iter()
+                    .filter(|instance| self.is_named(&instance.service));
+                own.map(|instance| instance.change)
+                    .min_by_key(|&change| change == Change::Removed)
+            }
+            // Earlier releases logged only the IDs.
+            Logged::Update(update) => {
+                let ids = self.hosts.get(what.member().as_str());
+                let mut changed = update.keys.iter().filter_map(ChangedKey::instance);
+                let is_own =
+                    changed.any(|id| self.is_named(id) || ids.is_some_and(|ids| ids.contains(id)));
+                is_own.then_some(Change::Changed)
+            }
+            _ => None,
+        }
+    }
+
+    fn is_named(&self, name: &str) -> bool {
+        name.eq_ignore_ascii_case(&self.name)
+    }
+}

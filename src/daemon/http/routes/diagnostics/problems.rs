@@ -1,0 +1,184 @@
+//! `GET /v1/problems`: gathers the state to which [`problems`] applies its rules.
+
+use std::time::Duration;
+
+use axum::Json;
+use axum::extract::State;
+use axum::http::header;
+use axum::response::{IntoResponse, Response};
+
+use crate::api;
+use crate::api::Problem;
+use crate::daemon::diagnostics::problems::planned::{Plans, Symptom};
+use crate::daemon::diagnostics::problems::{
+    self, conditions, events, incidents, members, node, services,
+};
+use crate::daemon::http::budgets::work::Lane;
+use crate::daemon::http::error::ApiError;
+use crate::daemon::http::extract::query::Parameters;
+use crate::daemon::http::openapi::Operation;
+use crate::daemon::http::state::App;
+use crate::daemon::services::cluster_catalog::table::ServiceTable;
+use crate::member::Status;
+use crate::node::{MemberView, Snapshot};
+
+/// The time after a start for which a request waits for the join instead of reporting it.
+const JOIN_TIME: Duration = Duration::from_secs(2);
+/// A list up to this length is sent without queueing, so that it is available during overload.
+const SHORT_LIST_MAX: usize = 32;
+
+pub(crate) async fn list(State(app): State<App>, query: Parameters) -> Result<Response, ApiError> {
+    query.allow(&[])?;
+    let uptime = app
+        .node
+        .snapshot()
+        .node
+        .started
+        .elapsed()
+        .unwrap_or(JOIN_TIME);
+    let mut changes = app.node.changes();
+    let joined =
+        async { while !app.node.snapshot().is_complete() && changes.changed().await.is_ok() {} };
+    let _ = tokio::time::timeout(JOIN_TIME.saturating_sub(uptime), joined).await;
+
+    let mut all = Vec::new();
+    #[cfg(feature = "locks")]
+    if let Some(gateway) = &app.process.locks {
+        let group = gateway.overview().await;
+        let snapshot = app.node.snapshot();
+        let is_new = uptime < crate::telemetry::incidents::RESTART_TIME;
+        all = problems::locks::find(&group, is_new, |name| {
+            snapshot.member(name).is_some_and(|member| {
+                Plans::of(member, &app.metrics.incidents()).explain(Symptom::MissingVote)
+            })
+        });
+    }
+
+    let snapshot = app.sampled().await;
+    all.extend(known(&app, &snapshot).await);
+    members::advise_smaller_side(&mut all, &snapshot);
+    if let Some(isolated) = all
+        .iter_mut()
+        .find(|problem| problem.kind() == Some(api::ProblemKind::Isolated))
+    {
+        let last = app.store.last_run().view.unwrap_or_default();
+        node::name_absent(isolated, &snapshot, &last.left);
+        services::name_last_resorts(isolated, ServiceTable::of(&app.view()));
+    }
+
+    let body = api::ProblemList {
+        problems: problems::sorted(all),
+    };
+    let response = if body.problems.len() <= SHORT_LIST_MAX {
+        Json(body).into_response()
+    } else {
+        app.renderer
+            .json(Lane::Plain, move |output| output.json(&body))
+            .await?
+    };
+    Ok(([(header::CACHE_CONTROL, "no-store")], response).into_response())
+}
+
+pub(crate) fn list_doc() -> Operation {
+    Operation::new(
+        "listProblems",
+        "List everything that this node knows to be wrong",
+    )
+    .json::<api::ProblemList>(200, "The problems, with their remedies.")
+}
+
+/// The problems that are known without asking other members, which is all but those of locks.
+pub(crate) async fn known(app: &App, snapshot: &Snapshot) -> Vec<Problem> {
+    let stalls = app.node.event_stalls().await.unwrap_or_default();
+    let host_loss = app.node.host_loss().await.unwrap_or_default();
+    let recent = app.metrics.incidents().clone();
+    let own = api::AgentInfo::new(snapshot, &app.process);
+
+    let mut all = Vec::from_iter(conditions::find(snapshot).chain(node::find(&own)));
+    all.extend(
+        snapshot
+            .overdue_members()
+            .map(|member| members::missing_metadata(&member.name)),
+    );
+    all.extend(app.process.credentials.expiry().problem());
+    for source in &app.process.reported {
+        all.extend(source.problems().await);
+    }
+
+    all.extend(of_members(app, snapshot).await);
+    let view = app.view();
+    all.extend(members::unhealthy(&view, &recent));
+    let pairs = snapshot.unreached.iter().map(api::UnreachablePair::new);
+    all.extend(pairs.map(|pair| members::broken_path(&pair)));
+    all.extend(incidents::find(&recent, snapshot));
+
+    let (losses, flapping) = {
+        let outages = app.views.cache.outages();
+        (outages.losses(), outages.flapping())
+    };
+    all.extend(services::find(ServiceTable::of(&view), &recent, &losses));
+    all.extend(flapping.into_iter().map(services::flapping));
+
+    let own_row = snapshot.member(snapshot.local.as_str());
+    let fault = own_row.and_then(MemberView::link_fault);
+    all.extend(host_loss.map(|share| node::packet_loss(share, fault)));
+    all.extend(stalls.iter().map(events::stalled));
+    all.extend(app.store.failing_calls().into_iter().map(events::failing));
+
+    let attempts = match own.advertised {
+        Some(address) if address.ip().is_loopback() => {
+            app.node.join_attempts().await.unwrap_or_default()
+        }
+        _ => Vec::new(),
+    };
+    let seeds = Vec::from_iter(attempts.iter().filter_map(|attempt| attempt.resolved));
+    members::blame_loopback_addresses(&mut all, snapshot, &seeds);
+    all
+}
+
+pub(super) async fn of_members(app: &App, snapshot: &Snapshot) -> Vec<Problem> {
+    let exited = app.node.exited_members().await.unwrap_or_default();
+    let failed = snapshot
+        .members
+        .iter()
+        .filter(|member| matches!(member.status, Status::Suspect | Status::Dead))
+        .filter(|member| !Plans::of(member, &app.metrics.incidents()).explain(Symptom::Silence));
+
+    // A node cannot tell whether the failures that it found when it joined were exits. They suggest a
+    // partition only if they make up half of the cluster.
+    let (mut witnessed, mut found_at_join): (Vec<_>, Vec<_>) =
+        failed.partition(|member| app.metrics.incidents().has_seen_failure(&member.name));
+    if 2 * found_at_join.len() >= cluster_size_at(&found_at_join, snapshot) {
+        witnessed.append(&mut found_at_join);
+    }
+
+    let find = |group: &[&MemberView]| {
+        let rows = group
+            .iter()
+            .map(|member| api::Member::cached(member, Some(&app.views.cache)));
+        members::find_among(&Vec::from_iter(rows), &exited, |site| {
+            let mut members = snapshot.members.iter();
+            members.any(|member| member.status == Status::Alive && member.site() == site)
+        })
+    };
+    found_at_join
+        .chunks(1)
+        .chain([&witnessed[..]])
+        .flat_map(find)
+        .collect()
+}
+
+/// The size of the cluster when the last of these members `failed`. Members that have left since then still
+/// count, so that a stop cannot turn old failures into a partition.
+fn cluster_size_at(failed: &[&MemberView], snapshot: &Snapshot) -> usize {
+    let started = snapshot.node.started;
+    let times = failed.iter().map(|member| member.since.min(started));
+    let failed_at = times.max().unwrap_or(started);
+
+    let counts = |member: &&MemberView| match member.status {
+        Status::Alive | Status::Suspect => true,
+        Status::Dead if !member.is_ephemeral() => true,
+        Status::Dead | Status::Left => member.since >= failed_at,
+    };
+    snapshot.members.iter().filter(counts).count()
+}

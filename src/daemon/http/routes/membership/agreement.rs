@@ -1,0 +1,132 @@
+//! `GET /v1/agreement`: convergence of the members on this node's table.
+
+use std::time::Duration;
+
+use axum::Json;
+use axum::http::{HeaderValue, header};
+use axum::response::{IntoResponse, Response};
+
+use crate::api;
+use crate::daemon::http::caller::Caller;
+use crate::daemon::http::error::ApiError;
+use crate::daemon::http::extract::query::Parameters;
+use crate::daemon::http::openapi::{Operation, integer, string};
+use crate::member::NodeName;
+
+/// The upper limit for `wait`.
+const WAIT_MAX: Duration = Duration::from_secs(10 * 60);
+/// The default interval between convergence messages while a client is waiting.
+const PAUSE_DEFAULT: Duration = Duration::from_millis(200);
+/// The allowed range of that interval.
+const PAUSE_MIN: Duration = Duration::from_millis(50);
+const PAUSE_MAX: Duration = Duration::from_secs(1);
+
+/// Reports convergence, optionally waiting for it.
+pub(crate) async fn show(caller: Caller, query: Parameters) -> Result<Response, ApiError> {
+    query.allow(&["wait", "pause", "checkpoint"])?;
+    let pause = query.duration("pause")?.unwrap_or(PAUSE_DEFAULT);
+    if !(PAUSE_MIN..=PAUSE_MAX).contains(&pause) {
+        return Err(ApiError::parameter(
+            "pause",
+            "expected a duration from 50ms to 1s",
+        ));
+    }
+    let index = query.integer("checkpoint")?;
+    let wait = query.duration("wait")?.unwrap_or_default().min(WAIT_MAX);
+
+    let outcome = converge(&caller, index, wait, pause).await?;
+    let mut agreement = api::Agreement::new(&*caller.app.sampled().await);
+    agreement.checkpoint = index.map(|_| {
+        let mut laggards = agreement.laggards.clone();
+        // The members that hold the present table have reached every earlier one.
+        laggards.retain(|name| match &outcome {
+            Progress::Reached => false,
+            Progress::Behind(names) => {
+                names.is_empty()
+                    || names
+                        .binary_search_by_key(&&**name, NodeName::as_str)
+                        .is_ok()
+            }
+        });
+        api::Checkpoint {
+            reached: matches!(outcome, Progress::Reached) || agreement.converged,
+            laggards,
+        }
+    });
+
+    let head = [(header::CACHE_CONTROL, HeaderValue::from_static("no-store"))];
+    Ok((head, Json(agreement)).into_response())
+}
+
+pub(crate) fn show_doc() -> Operation {
+    Operation::new("getAgreement", "Check or wait for convergence")
+        .query(
+            "wait",
+            string(),
+            "Block until all members have the same table, for at most this long (capped at 10m).",
+        )
+        .query(
+            "pause",
+            string(),
+            "The interval between members' convergence messages while blocking: 50ms to 1s, \
+             default 200ms.",
+        )
+        .query(
+            "checkpoint",
+            integer(0),
+            "An earlier `index`. The wait then also ends once all members have what this node had \
+             at that index, which happens even if the cluster keeps changing.",
+        )
+        .json::<api::Agreement>(200, "The state of convergence.")
+        .error(503, "There are too many blocking queries.")
+}
+
+enum Progress {
+    Reached,
+    /// The members that lag behind the checkpoint. It is empty if they are not known.
+    Behind(Vec<NodeName>),
+}
+
+/// Waits until the cluster converges or reaches the `checkpoint`, `wait` elapses, or the node or server
+/// stops.
+async fn converge(
+    caller: &Caller,
+    checkpoint: Option<u64>,
+    wait: Duration,
+    pause: Duration,
+) -> Result<Progress, ApiError> {
+    let app = &caller.app;
+    let unknown = || Progress::Behind(Vec::new());
+    if app.node.snapshot().agreement.converged {
+        return Ok(Progress::Reached);
+    } else if wait.is_zero() && checkpoint.is_none() {
+        return Ok(unknown());
+    }
+
+    // An error means that the node has stopped.
+    let agreed = async {
+        let mut converged = app.node.await_agreement(wait, pause).await.ok()?;
+        converged
+            .wait_for(|converged| *converged)
+            .await
+            .ok()
+            .map(drop)
+    };
+    let reached = async {
+        let outcome = app.node.await_checkpoint(checkpoint?, wait).await;
+        match outcome {
+            Ok(Ok(())) => Some(Progress::Reached),
+            Ok(Err(laggards)) => Some(Progress::Behind(laggards)),
+            Err(_) => Some(unknown()),
+        }
+    };
+
+    let outcome = async {
+        tokio::select! {
+            agreed = agreed => agreed.map_or_else(unknown, |()| Progress::Reached),
+            Some(outcome) = reached => outcome,
+            () = tokio::time::sleep(wait), if checkpoint.is_none() => unknown(),
+        }
+    };
+    Ok(caller.block(outcome).await?.unwrap_or_else(unknown))
+}

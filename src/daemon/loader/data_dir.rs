@@ -1,0 +1,80 @@
+//! Chooses the data directory: the setting, else `RUMORD_DEFAULT_DATA_DIR`, else a directory in the
+//! user's state directory.
+//!
+//! Only `rumord agent` takes the last step. Other commands read the same settings, but may run as
+//! another user or without a home.
+
+use std::ffi::OsString;
+use std::path::PathBuf;
+
+use crate::daemon::settings::{AgentConfig, Phase, SettingsError};
+use crate::store::SqliteStore;
+
+/// The variable with the data directory to use if no source sets one.
+pub(crate) const DEFAULT_DATA_DIR: &str = "RUMORD_DEFAULT_DATA_DIR";
+
+impl AgentConfig {
+    /// Sets the data directory, or selects memory if `value` is `off`.
+    pub(crate) fn set_data_dir(&mut self, value: PathBuf) {
+        self.is_data_dir_off = value.as_os_str().eq_ignore_ascii_case("off");
+        self.data_dir = (!self.is_data_dir_off).then_some(value);
+    }
+
+    fn is_data_dir_chosen(&self) -> bool {
+        self.data_dir.is_some() || self.is_data_dir_off
+    }
+
+    /// Applies the default that the systemd unit and the image set. Unlike `RUMORD_DATA_DIR`, it
+    /// does not override files.
+    pub(super) fn with_default_data_dir(mut self, env: impl Fn(&str) -> Option<OsString>) -> Self {
+        let default = env(DEFAULT_DATA_DIR).filter(|dir| !dir.is_empty());
+        if let Some(default) = default
+            && !self.is_data_dir_chosen()
+        {
+            self.set_data_dir(default.into());
+        }
+        self
+    }
+
+    /// Falls back to `rumord/CLUSTER/NAME` in the state directory of this process's user. Nothing is
+    /// created yet.
+    pub(crate) fn with_user_data_dir(mut self, phase: Phase) -> Result<Self, SettingsError> {
+        if self.is_data_dir_chosen() {
+            return Ok(self);
+        }
+
+        let mut dir = user_state_dir()
+            .ok_or_else(|| SettingsError::no_home("this user has no home directory"))?;
+        // Member names ignore case, unlike cluster names.
+        let name = self.name.to_ascii_lowercase();
+        dir.extend(["rumord", component(&self.cluster), component(&name)]);
+
+        // A disk that fails later must not fail a reload.
+        if phase == Phase::Startup && SqliteStore::check_access(&dir, true).is_err() {
+            let problem = format!("cannot write to {}", dir.display());
+            return Err(SettingsError::no_home(&problem));
+        }
+        self.data_dir = Some(dir);
+        self.is_data_dir_in_home = true;
+        Ok(self)
+    }
+}
+
+/// The state directory of the XDG Base Directory Specification, which ignores relative paths.
+fn user_state_dir() -> Option<PathBuf> {
+    let named = std::env::var_os("XDG_STATE_HOME").map(PathBuf::from);
+    named.filter(|dir| dir.is_absolute()).or_else(|| {
+        // Root could create a placeholder such as `/nonexistent`.
+        let home = std::env::home_dir().filter(|home| home.is_absolute() && home.is_dir())?;
+        Some(home.join(".local/state"))
+    })
+}
+
+/// A cluster or member name as a directory name. Names contain neither `/` nor `%`.
+fn component(name: &str) -> &str {
+    match name {
+        "." => "%2E",
+        ".." => "%2E%2E",
+        _ => name,
+    }
+}

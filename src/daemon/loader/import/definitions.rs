@@ -1,0 +1,169 @@
+//! Converts Consul's definitions to `[[service]]` and `[[check]]` tables, or links to them.
+
+use std::path::{self, PathBuf};
+
+use toml::{Table, Value};
+
+use super::Files;
+use crate::daemon::consul::options;
+use crate::daemon::services::checks::{Check, CheckSpec};
+use crate::daemon::services::local_registry::{Definition, Definitions};
+use crate::daemon::settings::link::Fingerprints;
+use crate::daemon::settings::sources::RawSettings;
+use crate::daemon::settings::{Import, Product, SettingsError};
+use crate::member::ServiceInstance;
+
+impl Import {
+    /// Refers to the `paths` of `files`, and notes the definitions that a start would skip.
+    pub(super) fn link_definitions(
+        &mut self,
+        mut files: Files,
+        paths: &[PathBuf],
+    ) -> Result<(), SettingsError> {
+        for path in paths {
+            let absolute = path::absolute(path)
+                .map_err(|error| SettingsError::unreadable(path.clone(), &error))?;
+            self.set("--link", "consul_config", &absolute.to_string_lossy());
+        }
+
+        for item in Fingerprints::of(&files.options).items() {
+            self.set("--link", "consul_imported", &item);
+        }
+
+        // Consul would not have started with commands unless the files or a flag had allowed them.
+        let permission = options::allows_commands(&files.options);
+        let has_flag = files.has_commands() && permission.is_none();
+        if has_flag {
+            let name = "consul_script_checks";
+            self.set(name, name, "on");
+            self.note(name, "turned on, because the files contain script checks");
+        } else if files.has_commands() && permission == Some(false) {
+            let decision = "the files forbid their own script checks; set this option to true in \
+                            them, or let the agent skip those checks";
+            self.refuse("enable_local_script_checks", decision);
+        }
+
+        let mut raw = RawSettings::default();
+        files.link_into(&mut raw, has_flag);
+        self.notes.append(&mut raw.warnings);
+        self.notes.extend(raw.definition_notes());
+        Ok(())
+    }
+
+    pub(super) fn copy_definitions(&mut self, mut files: Files) {
+        if files.product == Product::Consul {
+            let note = "copied, so later edits of Consul's files are ignored; import with --link to \
+                        follow them";
+            self.note("services and checks", note);
+        }
+        if files.has_commands() && options::allows_commands(&files.options) == Some(false) {
+            let decision = "checks could not run commands, but those in this file would; allow \
+                            that, or remove them";
+            self.refuse("enable_local_script_checks", decision);
+        }
+
+        let mut raw = RawSettings::default();
+        raw.add_usable(files.take_definitions(&mut self.notes));
+        self.notes.extend(raw.skipped.messages());
+        for id in raw.definitions.external.keys() {
+            let reason = "no file defines this service instance; if a client registers it, import \
+                          with --link";
+            self.skip(&format!("the checks of {id:?}"), reason);
+        }
+        self.add_tables(&raw.definitions);
+    }
+
+    fn add_tables(&mut self, all: &Definitions) {
+        let mut services = Vec::new();
+        for service in &all.services {
+            let checks = checks_of(service, all);
+            let ServiceInstance { id, name, port, .. } = &service.instance;
+            if *id == format!("{name}-{port}")
+                && all
+                    .service(name)
+                    .is_some_and(|found| found.instance.id != *name)
+            {
+                let note = format!("its ID is {id}, because IDs ignore case and {name} is taken");
+                self.note(&format!("service {name}"), &note);
+            }
+            if checks.is_empty() && all.with_skipped_checks.contains(&id.to_ascii_lowercase()) {
+                self.skip(
+                    &format!("service {id}"),
+                    "without its checks, it would always be passing",
+                );
+            } else {
+                services.push(service_table(&service.instance, checks));
+            }
+        }
+        let of_node = all.checks.iter().filter(|(service, _)| service.is_none());
+        let checks = of_node.map(|(_, check)| check_table(None, check)).collect();
+        for (name, tables) in [("service", services), ("check", checks)] {
+            if !tables.is_empty() {
+                self.settings.insert(name.into(), tables.into());
+            }
+        }
+    }
+}
+
+/// The checks inside and outside the definition. Default IDs depend on their number, so all get
+/// explicit ones.
+fn checks_of(service: &Definition, all: &Definitions) -> Vec<Table> {
+    let is_own = |id: &String| id.eq_ignore_ascii_case(&service.instance.id);
+    let outside = all
+        .checks
+        .iter()
+        .filter(|(owner, _)| owner.as_ref().is_some_and(is_own));
+    let inside = service
+        .identified_checks()
+        .map(|(id, check)| check_table(Some(id), check));
+    inside
+        .chain(outside.map(|(_, check)| check_table(None, check)))
+        .collect()
+}
+
+fn check_table(id: Option<String>, check: &Check) -> Table {
+    let [mut table, defaults] = [&check.spec, &CheckSpec::default()]
+        .map(|spec| Table::try_from(spec).expect("TOML can represent a check"));
+    table.retain(|key, value| defaults.get(key) != Some(value));
+    table.extend(id.map(|id| ("id".into(), id.into())));
+    table
+}
+
+fn service_table(instance: &ServiceInstance, checks: Vec<Table>) -> Table {
+    let number = |number: u16| Value::Integer(number.into());
+    let fields = [
+        ("name", instance.name.as_str().into(), true),
+        (
+            "id",
+            instance.id.as_str().into(),
+            instance.id != instance.name,
+        ),
+        (
+            "address",
+            instance.address.as_deref().unwrap_or_default().into(),
+            instance.address.is_some(),
+        ),
+        ("port", number(instance.port), true),
+        ("portless", true.into(), instance.port == 0),
+        ("weight", number(instance.weight), instance.weight != 1),
+        (
+            "warning_weight",
+            number(instance.warning_weight),
+            instance.warning_weight != 1,
+        ),
+        (
+            "tags",
+            instance.tags.clone().into(),
+            !instance.tags.is_empty(),
+        ),
+        // Without this table, the tags would become the meta.
+        (
+            "meta",
+            instance.meta.clone().into(),
+            !instance.meta.is_empty() || !instance.tags.is_empty(),
+        ),
+        ("check", checks.clone().into(), !checks.is_empty()),
+    ];
+    let needed = fields.into_iter().filter(|&(.., is_needed)| is_needed);
+    needed.map(|(key, value, _)| (key.into(), value)).collect()
+}

@@ -1,0 +1,176 @@
+//! Warnings about settings that are valid but probably unintended.
+
+use std::fs;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
+
+use crate::daemon::handlers::Recipient;
+use crate::daemon::os::subprocess;
+use crate::daemon::settings::error::Location;
+use crate::daemon::settings::sources::{RawSettings, Value};
+use crate::daemon::settings::{AgentConfig, HttpWrites, Key, Profile, keys, tag_list_warning};
+use crate::store::outbox::Action;
+use crate::system::secret_file::misplaced_secret;
+
+/// Warnings that depend only on the values, not on this host.
+pub(super) fn suspicious_values(config: &AgentConfig, raw: &RawSettings) -> Vec<String> {
+    let mut warnings = raw.warnings.clone();
+    let mut profiles = [Profile::Lan, Profile::Wan, Profile::Local].into_iter();
+    warnings.extend(profiles.find_map(|other| cancelled_profile(config, raw, other)));
+
+    if let Some(Value { place, .. }) = raw.last("dns")
+        && config.protects_reads()
+        && config.dns.possible().any(|dns| !dns.ip().is_loopback())
+    {
+        warnings.push(format!(
+            "{place}: http_reads does not apply to DNS, which reveals members and services to any \
+             client; bind it to a loopback address or firewall it"
+        ));
+    }
+
+    if let Some(Value { place, .. }) = raw.last("dns_forward_from")
+        && config.recursors.is_empty()
+    {
+        warnings.push(format!(
+            "{place}: dns_forward_from has no effect without recursors; set them"
+        ));
+    }
+
+    if let Some(Value { place, .. }) = raw.last("http_write_from")
+        && refuses_local_writes(config)
+    {
+        warnings.push(format!(
+            "{place}: http_write_from omits loopback, so commands on this host cannot change \
+             anything; add 127.0.0.1"
+        ));
+    }
+
+    for Value { text, place } in raw.all("tag") {
+        warnings.extend(tag_list_warning(text).map(|warning| format!("{place}: {warning}")));
+    }
+    for (_, Value { text, place }) in paths(raw, "FILE").chain(paths(raw, "DIR")) {
+        if text.starts_with(['~', '$']) {
+            warnings.push(format!(
+                "{place}: {text:?} is not expanded; use an absolute path"
+            ));
+        }
+    }
+    warnings
+}
+
+/// Whether the agent listens on loopback, and accepts writes only from other networks.
+fn refuses_local_writes(config: &AgentConfig) -> bool {
+    let is_local = |ip: IpAddr| ip.is_loopback() || ip.is_unspecified();
+    let is_listed = |ip| config.http_write_from.scopes_of(ip).is_some();
+    config.http_writes != HttpWrites::Off
+        && !config.http_security.authenticates()
+        && config.http.known().any(|address| is_local(address.ip()))
+        && !is_listed(Ipv4Addr::LOCALHOST.into())
+        && !is_listed(Ipv6Addr::LOCALHOST.into())
+}
+
+/// Detects files that pin the defaults of `other` although a different profile is selected.
+///
+/// Any pinned LAN default is reported, since it probably comes from the default file. A single
+/// value that matches another profile is ordinary tuning, so there all of them must match.
+fn cancelled_profile(config: &AgentConfig, raw: &RawSettings, other: Profile) -> Option<String> {
+    let differs = |key: &Key, profile| key.default_text(other) != key.default_text(profile);
+    let distinctive = || {
+        keys::all()
+            .filter(|key| key.name != "profile" && differs(key, config.profile))
+            .filter(|key| other == Profile::Lan || differs(key, Profile::Lan))
+    };
+    let (names, places): (Vec<_>, Vec<_>) = distinctive()
+        .filter(|key| (key.default)(config) == key.default_text(other))
+        .filter_map(|key| Some((key.name, &raw.last(key.name)?.place)))
+        .filter(|(_, place)| matches!(place, Location::Line(..)))
+        .unzip();
+    let place = places.first()?;
+    (other == Profile::Lan || names.len() == distinctive().count()).then(|| {
+        format!(
+            "{place}: profile {:?} is overridden by {} defaults for {}; remove those lines to \
+             use the profile's values",
+            config.profile.as_str(),
+            other.as_str(),
+            names.join(", "),
+        )
+    })
+}
+
+/// Referenced files and programs that this host lacks. They are not errors, because a
+/// configuration is often checked on a different host than it runs on.
+pub(super) fn missing_files(raw: &RawSettings) -> Vec<String> {
+    let files = paths(raw, "FILE").filter_map(|(key, Value { text, place })| {
+        if let Some(error) = misplaced_secret(Path::new(text)) {
+            return Some(format!("{place}: {} {error}", key.name));
+        }
+        let problem = match fs::metadata(text) {
+            Ok(file) if file.is_dir() => "it is a directory".into(),
+            Ok(file) if file.is_file() => fs::File::open(text).err()?.to_string(),
+            // Opening a pipe could block.
+            Ok(_) => return None,
+            Err(error) => error.to_string(),
+        };
+        Some(format!(
+            "{place}: cannot read {} {text:?}: {problem}",
+            key.name
+        ))
+    });
+
+    let programs = raw
+        .recipients
+        .iter()
+        .filter_map(|Recipient { target, .. }| {
+            let Action::Program { command } = &target.action else {
+                return None;
+            };
+            let name = &target.name;
+            let program = command.first()?;
+            (!is_runnable(program)).then(|| {
+                format!("handler {name:?}: program {program:?} is missing or not executable")
+            })
+        });
+
+    let secrets = raw.recipients.iter().filter_map(|recipient| {
+        let error = recipient.keys.as_ref()?.load().err()?;
+        Some(format!("webhook {:?}: {error}", recipient.target.name))
+    });
+
+    let seeds = raw.last("join_command").and_then(|Value { text, place }| {
+        let program = first_program(text).filter(|program| !is_runnable(program))?;
+        Some(format!(
+            "{place}: join_command: program {program:?} is missing or not executable"
+        ))
+    });
+
+    files.chain(programs).chain(secrets).chain(seeds).collect()
+}
+
+/// The program with which a shell command begins, unless that takes a shell to tell.
+fn first_program(command: &str) -> Option<&str> {
+    const SHELL_WORDS: &str = ". case cd command eval exec exit export for if read set source trap ulimit umask unset until while";
+    let word = command.split_whitespace().next()?;
+    let is_plain = word
+        .chars()
+        .all(|c| c.is_alphanumeric() || "/._-".contains(c));
+    (is_plain && !SHELL_WORDS.split(' ').any(|reserved| reserved == word)).then_some(word)
+}
+
+/// The values of the settings whose placeholder is `value_name`.
+fn paths<'a>(
+    raw: &'a RawSettings,
+    value_name: &'a str,
+) -> impl Iterator<Item = (&'static Key, &'a Value)> {
+    keys::all()
+        .filter(move |key| key.value_name == value_name)
+        .filter_map(|key| Some((key, raw.last(key.name)?)))
+}
+
+fn is_runnable(program: &str) -> bool {
+    let is_executable = |path: &Path| {
+        fs::metadata(path)
+            .is_ok_and(|file| file.is_file() && file.permissions().mode() & 0o111 != 0)
+    };
+    subprocess::resolves(program.as_ref(), is_executable)
+}

@@ -1,0 +1,101 @@
+//! A voter's reports: its gossiped advertisement, its metrics and its log messages.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::sleep;
+
+use crate::daemon::locks::error::LockError;
+use crate::daemon::locks::gateway::Gateway;
+use crate::daemon::locks::voter::Voter;
+use crate::member::Attribute;
+use crate::node::Node;
+use crate::telemetry::Metrics;
+use crate::telemetry::locks::LockGauges;
+
+const ADVERTISE_INTERVAL: Duration = Duration::from_millis(100);
+const MONITOR_INTERVAL: Duration = Duration::from_secs(1);
+/// Intervals without a group before the warning, which leave time to join the cluster.
+const GROUPLESS_INTERVALS: u64 = 5;
+
+/// Gossips the voter's id, and later its group, which never changes again.
+pub(super) async fn advertise(node: Node, voter: Arc<Voter>) {
+    let mut published = None;
+    let mut has_warned = false;
+    loop {
+        let current = voter.advertisement();
+        if published.as_ref() != Some(&current) {
+            match node
+                .set_attribute(Attribute::Voter, current.to_string())
+                .await
+            {
+                Ok(()) if current.group.is_some() => return,
+                Ok(()) => published = Some(current),
+                Err(_) if has_warned => {}
+                Err(error) => {
+                    tracing::error!(%error, "cannot advertise this voter; remove some of its tags");
+                    has_warned = true;
+                }
+            }
+        }
+        sleep(ADVERTISE_INTERVAL).await;
+    }
+}
+
+/// Updates the metrics and logs changes.
+pub(crate) async fn monitor(gateway: Arc<Gateway>, voter: Arc<Voter>, metrics: Arc<Metrics>) {
+    let mut was_leader = false;
+    let mut last_problem = None;
+    await_group(&gateway, &voter, &metrics).await;
+    loop {
+        let leader = gateway.leader_status().await;
+        let duplicate = voter.duplicate_problem().map(LockError::Refused);
+        let problem = duplicate.or(voter.check().and(leader.clone()).err());
+        let Some(own) = voter.status() else { return };
+        let is_leader = own.leads && problem.is_none();
+        let status = leader.unwrap_or(own);
+        let gauges = LockGauges {
+            is_voter: status.membership.names.contains_key(&voter.id()),
+            is_leader,
+            has_quorum: problem.is_none(),
+            held: status.locks,
+            lacks_group: false,
+        };
+        metrics.recording(|| gauges.record());
+        if is_leader && !was_leader {
+            tracing::info!(group = %status.spec.id(), "this voter leads the lock group");
+        }
+        match &problem {
+            _ if problem == last_problem => {}
+            Some(error) => tracing::warn!(%error, "this voter is not part of a quorum"),
+            None => tracing::info!("this voter is part of a quorum again"),
+        }
+        (was_leader, last_problem) = (is_leader, problem);
+        sleep(MONITOR_INTERVAL).await;
+    }
+}
+
+/// Waits until `voter` is in a group, and reports if no voter is. That is the only sign that all
+/// of them have lost their data.
+async fn await_group(gateway: &Gateway, voter: &Voter, metrics: &Metrics) {
+    let mut intervals = 0;
+    loop {
+        sleep(MONITOR_INTERVAL).await;
+        let is_in_group = voter.advertisement().group.is_some();
+        let missing = gateway.missing_group().await;
+        let problem = if is_in_group { None } else { missing };
+        intervals = problem.as_ref().map_or(0, |_| intervals + 1);
+        let gauges = LockGauges {
+            lacks_group: problem.is_some(),
+            ..LockGauges::default()
+        };
+        metrics.recording(|| gauges.record());
+        match problem {
+            Some(error) if intervals == GROUPLESS_INTERVALS => {
+                tracing::warn!(%error, "no voter belongs to a lock group");
+            }
+            None if is_in_group => return,
+            _ => {}
+        }
+    }
+}

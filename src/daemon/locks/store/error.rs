@@ -1,0 +1,52 @@
+//! Errors of a voter's database.
+
+use std::io;
+
+use openraft::{StorageError, StorageIOError};
+use rusqlite::ErrorCode;
+
+use super::FILE_NAME;
+use crate::daemon::locks::error::LockError;
+use crate::daemon::locks::group::VoterId;
+
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum DatabaseError {
+    #[error(transparent)]
+    Sqlite(#[from] rusqlite::Error),
+    #[error(transparent)]
+    Json(#[from] serde_json::Error),
+    #[error(transparent)]
+    Io(#[from] io::Error),
+    #[error("the file is damaged or has lost commits")]
+    Damaged,
+    #[error("schema {0} needs a newer version of rumord")]
+    Newer(i64),
+}
+
+impl DatabaseError {
+    pub(crate) fn is_damage(&self) -> bool {
+        match self {
+            // A damaged schema or value makes a statement or a conversion fail.
+            DatabaseError::Sqlite(error) => matches!(
+                error.sqlite_error_code(),
+                None | Some(
+                    ErrorCode::DatabaseCorrupt | ErrorCode::NotADatabase | ErrorCode::Unknown
+                )
+            ),
+            DatabaseError::Damaged | DatabaseError::Json(_) => true,
+            DatabaseError::Io(_) | DatabaseError::Newer(_) => false,
+        }
+    }
+}
+
+impl From<DatabaseError> for LockError {
+    fn from(error: DatabaseError) -> Self {
+        LockError::Storage(format!("{FILE_NAME}: {error}"))
+    }
+}
+
+impl From<LockError> for StorageError<VoterId> {
+    fn from(error: LockError) -> Self {
+        StorageIOError::write(&error).into()
+    }
+}

@@ -1,8 +1,0 @@
-//! The agent as a Unix process: signals, readiness, reload and the service manager.
-
-pub(crate) mod admin_socket;
-pub mod ready;
-pub(super) mod reload;
-pub(super) mod signals;
-pub(crate) mod socket;
-pub(super) mod supervisor;

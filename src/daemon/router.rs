@@ -1,0 +1,279 @@
+//! The route table and the middleware applied to each route.
+
+mod fuzz;
+#[cfg(feature = "locks")]
+mod locks;
+pub(super) mod serve;
+
+/// A build without locks has no routes or parsers for them.
+#[cfg(not(feature = "locks"))]
+mod locks {
+    pub(crate) fn routes() -> [crate::daemon::http::route::Route; 0] {
+        []
+    }
+
+    pub(super) fn read_untrusted(
+        _: &[u8],
+    ) -> [Result<(), crate::daemon::http::error::ApiError>; 0] {
+        []
+    }
+}
+
+use std::sync::OnceLock;
+
+use axum::Router;
+use axum::extract::DefaultBodyLimit;
+use axum::http::{StatusCode, Uri, header};
+use axum::middleware::from_fn_with_state;
+use axum::response::{IntoResponse, Response};
+use serde_json::json;
+
+pub use self::fuzz::read_untrusted;
+pub(crate) use self::serve::{Subsystems, serve_agent};
+use super::consul;
+use super::credentials::scope::Scope::{Admin, Events, Queries, Read, Services};
+use super::http::access::anonymous::Restriction;
+use super::http::agent::Agent;
+use super::http::budgets::Limit;
+use super::http::error::ApiError;
+use super::http::extract::body::{BODY_BYTES_MAX, EVENT_BODY_BYTES_MAX, METADATA_BODY_BYTES_MAX};
+use super::http::middleware::guard::admit;
+use super::http::middleware::idempotency::KeyMode;
+use super::http::openapi::{Operation, document};
+use super::http::route::Route;
+use super::http::routes::diagnostics::paths;
+use super::http::routes::events::publish;
+use super::http::routes::local::{lifecycle, maintenance, metadata};
+use super::http::routes::membership::{agreement, coordinates, forget};
+use super::http::routes::services::{prometheus, registration, retire};
+use super::http::routes::{keys, outbox, queries};
+use super::http::status;
+
+/// The reads that never need credentials. Health probes cannot send any, and the page must load
+/// before it can ask for a token.
+const PUBLIC: [&str; 7] = [
+    "/livez",
+    "/readyz",
+    "/v1/status/leader",
+    "/v1/status/peers",
+    "/",
+    "/page/{file}",
+    "/openapi.json",
+];
+
+/// The reads that show event payloads or the output of handlers.
+const PRIVATE: [&str; 4] = ["/v1/events", "/v1/events/{id}", "/v1/history", "/v1/outbox"];
+
+/// The writes that could take over the cluster's key or its locks.
+const PRIVILEGED: [&str; 4] = [
+    "/v1/keys",
+    "/v1/voters/init",
+    "/v1/voters/replace",
+    "/v1/voters/set",
+];
+
+const TAGS: &str = "/v1/self/tags";
+const SERVICE: &str = "/v1/self/services/{name}";
+const SERVICE_MAINTENANCE: &str = "/v1/self/services/{name}/maintenance";
+
+/// These are not blocked requests, because `rumord doctor` must work while there are too many.
+fn diagnoses() -> Limit {
+    Limit::of_route(16, "too many connectivity tests are running; retry later")
+}
+
+fn service_routes() -> Vec<Route> {
+    vec![
+        Route::delete(
+            Admin,
+            "/v1/services/{name}",
+            retire::retire,
+            retire::retire_doc,
+        ),
+        Route::get(SERVICE, registration::show, registration::show_doc),
+        Route::put(Services, SERVICE, registration::put, registration::put_doc)
+            .body_limit(METADATA_BODY_BYTES_MAX),
+        Route::delete(
+            Services,
+            SERVICE,
+            registration::remove,
+            registration::remove_doc,
+        ),
+        Route::post(
+            Services,
+            SERVICE_MAINTENANCE,
+            registration::disable,
+            registration::disable_doc,
+        ),
+        Route::delete(
+            Services,
+            SERVICE_MAINTENANCE,
+            registration::enable,
+            registration::enable_doc,
+        ),
+        Route::get(
+            "/v1/self/checks",
+            registration::checks,
+            registration::checks_doc,
+        ),
+        Route::put(
+            Services,
+            "/v1/self/checks/{id}",
+            registration::report,
+            registration::report_doc,
+        ),
+    ]
+}
+
+/// Every route that is served and documented.
+pub(super) fn routes() -> Vec<Route> {
+    let own = vec![
+        Route::delete(
+            Admin,
+            "/v1/members/{name}",
+            forget::forget,
+            forget::forget_doc,
+        ),
+        Route::post(Events, "/v1/events", publish::publish, publish::publish_doc)
+            .body_limit(EVENT_BODY_BYTES_MAX)
+            .keys(Some(KeyMode::Transacted)),
+        Route::post(Queries, "/v1/queries", queries::send, queries::send_doc)
+            .body_limit(EVENT_BODY_BYTES_MAX),
+        Route::get(TAGS, metadata::tags, metadata::tags_doc),
+        Route::put(Admin, TAGS, metadata::put_tags, metadata::put_tags_doc)
+            .body_limit(METADATA_BODY_BYTES_MAX),
+        Route::post(
+            Admin,
+            "/v1/maintenance",
+            maintenance::begin,
+            maintenance::begin_doc,
+        ),
+        Route::delete(
+            Admin,
+            "/v1/maintenance",
+            maintenance::end,
+            maintenance::end_doc,
+        ),
+        Route::get("/v1/outbox", outbox::list, outbox::list_doc),
+        Route::delete(
+            Admin,
+            "/v1/outbox/{id}",
+            outbox::discard,
+            outbox::discard_doc,
+        ),
+        Route::post(
+            Admin,
+            "/v1/outbox/{id}/redrive",
+            outbox::redrive,
+            outbox::redrive_doc,
+        ),
+        Route::get("/v1/keys", keys::list, keys::list_doc),
+        Route::post(Admin, "/v1/keys", keys::change, keys::change_doc),
+        Route::get("/v1/agreement", agreement::show, agreement::show_doc),
+        Route::get("/v1/coordinates", coordinates::list, coordinates::list_doc),
+        Route::get("/v1/paths", paths::show, paths::show_doc).limit(&diagnoses()),
+        Route::post(Admin, "/v1/join", lifecycle::join, lifecycle::join_doc),
+        Route::post(Admin, "/v1/leave", lifecycle::leave, lifecycle::leave_doc),
+        Route::post(
+            Admin,
+            "/v1/reload",
+            lifecycle::reload,
+            lifecycle::reload_doc,
+        ),
+        Route::post(
+            Admin,
+            "/v1/restart",
+            lifecycle::restart,
+            lifecycle::restart_doc,
+        ),
+        Route::get(
+            "/v1/sd/prometheus",
+            prometheus::targets,
+            prometheus::targets_doc,
+        ),
+        Route::get("/openapi.json", openapi, openapi_doc),
+    ];
+
+    let reads = status::routes().into_iter();
+    reads
+        .map(|read| Route::new(Read, "get", read.path, read.handler, read.doc))
+        .chain(own)
+        .chain(locks::routes())
+        .chain(service_routes())
+        .chain(consul::routes())
+        .map(with_access_rules)
+        .collect()
+}
+
+fn with_access_rules(mut route: Route) -> Route {
+    match route.method {
+        "get" if PUBLIC.contains(&route.path) => route.scope = None,
+        "get" if PRIVATE.contains(&route.path) => route.restriction = Some(Restriction::Private),
+        "post" if PRIVILEGED.contains(&route.path) => {
+            route.restriction = Some(Restriction::Privileged)
+        }
+        _ => {}
+    }
+    route
+}
+
+pub(super) fn router(app: Agent) -> Router {
+    routes()
+        .into_iter()
+        .fold(Router::new(), |router, route| {
+            let path = route.path;
+            let handler = route.into_service(&app);
+
+            // A trailing slash is ignored, except after a wildcard, where it is part of the value.
+            if path == "/" || path.contains('*') {
+                return router.route(path, handler);
+            }
+            router
+                .route(&format!("{path}/"), handler.clone())
+                .route(path, handler)
+        })
+        .method_not_allowed_fallback(wrong_method)
+        .fallback(unknown_route)
+        .layer(DefaultBodyLimit::max(BODY_BYTES_MAX))
+        .layer(from_fn_with_state(app.clone(), admit))
+        .with_state(app)
+}
+
+async fn unknown_route(uri: Uri) -> ApiError {
+    if let Some(error) = consul::unsupported(uri.path()) {
+        return error;
+    }
+    let detail = format!(
+        "no route matches {:?}; see /openapi.json for the available routes",
+        uri.path()
+    );
+    ApiError::new(StatusCode::NOT_FOUND, detail)
+}
+
+async fn wrong_method(uri: Uri) -> ApiError {
+    let detail = format!(
+        "method not allowed for {:?}; the Allow header lists the supported methods",
+        uri.path()
+    );
+    ApiError::new(StatusCode::METHOD_NOT_ALLOWED, detail)
+}
+
+async fn openapi() -> Result<Response, ApiError> {
+    // Built on first use, because most agents are never asked for it.
+    static DOCUMENT: OnceLock<String> = OnceLock::new();
+    let text = match DOCUMENT.get() {
+        Some(text) => text,
+        None => {
+            let describe = |route: Route| (route.method, route.path, route.operation());
+            let document = document(routes().into_iter().map(describe))?;
+            DOCUMENT.get_or_init(|| format!("{document:#}\n"))
+        }
+    };
+    Ok(([(header::CONTENT_TYPE, "application/json")], text.as_str()).into_response())
+}
+
+fn openapi_doc() -> Operation {
+    Operation::new("describe", "Get this document")
+        .without_input()
+        .response(200, "The OpenAPI document.")
+        .content(200, "application/json", json!({"type": "object"}))
+}

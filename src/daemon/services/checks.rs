@@ -1,0 +1,92 @@
+//! Health checks: their definitions, and running one to an [`Outcome`].
+//!
+//! A run is an ordinary future, so a hanging check occupies no thread, and dropping the future
+//! closes its connection or kills its command.
+
+mod command;
+mod definition;
+mod grpc;
+mod http;
+mod outcome;
+mod page;
+mod size;
+mod slots;
+mod spec;
+#[cfg(test)]
+mod tests;
+
+pub(crate) use self::definition::{Check, Kind, Target};
+pub(crate) use self::outcome::Outcome;
+pub(crate) use self::page::Page;
+pub(crate) use self::slots::{CheckSlots, Demand, History};
+pub(crate) use self::spec::{CheckSpec, InvalidField};
+use crate::member::Health;
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use crate::connector::within;
+use crate::daemon::credentials::redact::without_url_secrets;
+
+/// Sent with every request of an HTTP check, so that an agent does not take it for a local client's.
+pub(crate) const MARKER_HEADER: &str = "rumord-check";
+/// A command holds only two descriptors, but its processes take memory.
+const COMMAND_COST: u32 = 8;
+
+impl Check {
+    /// The form of `output` that may leave this host, by gossip or in a log.
+    pub(crate) fn public_output(&self, output: &str) -> String {
+        // A TTL report is the service's own text, which no definition can have leaked into.
+        if matches!(self.kind, Kind::Ttl(_)) {
+            return output.to_owned();
+        }
+        let arguments = self.spec.command.iter().flatten();
+        without_url_secrets(output, arguments.chain(&self.spec.http))
+    }
+}
+
+impl Target {
+    /// The number of [`CheckSlots`] that a run takes. Two addresses of a host name are tried at once.
+    pub(crate) fn cost(&self) -> u32 {
+        match self {
+            Target::Command(_) => COMMAND_COST,
+            _ => 1 + u32::from(self.backend().parse::<SocketAddr>().is_err()),
+        }
+    }
+
+    /// The backend that the check contacts: a host and port, or the program of a command.
+    pub(crate) fn backend(&self) -> String {
+        match self {
+            Target::Http(check) => check.endpoint().to_string(),
+            Target::Grpc(check) => check.endpoint.to_string(),
+            Target::Tcp(endpoint) => endpoint.to_string(),
+            Target::Command(words) => words.first().cloned().unwrap_or_default(),
+        }
+    }
+
+    /// Runs the check once. An error or a timeout gives a critical outcome. The outcome does not wait
+    /// for the end of a slow HTTP response, which is returned with it.
+    pub(crate) async fn run(&self, timeout: Duration) -> (Outcome, Option<Page>) {
+        let mut page = None;
+        let result = match self {
+            Target::Http(check) => check.run(timeout, &mut page).await,
+            Target::Grpc(check) => within(timeout, check.run()).await,
+            Target::Command(words) => {
+                let result = within(timeout, async { Ok(command::run(words).await) }).await;
+                result.map(|result| result.unwrap_or_else(|error| (Health::Critical, error)))
+            }
+            Target::Tcp(endpoint) => {
+                let connected = within(timeout, endpoint.connect()).await;
+                connected.map(|_| (Health::Passing, "Success".to_owned()))
+            }
+        };
+        let (status, detail) = result.unwrap_or_else(|error| (Health::Critical, error.to_string()));
+        let output = match self {
+            Target::Http(check) => format!("HTTP {check}: {detail}"),
+            Target::Grpc(check) => format!("gRPC check {check}: {detail}"),
+            Target::Tcp(endpoint) => format!("TCP connect {endpoint}: {detail}"),
+            Target::Command(_) => detail,
+        };
+        (Outcome::new(status, output), page)
+    }
+}

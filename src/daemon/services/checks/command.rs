@@ -1,0 +1,58 @@
+//! Command checks, with the exit codes of Nagios plugins.
+
+use std::io;
+use std::process::Stdio;
+use std::time::Duration;
+
+use tokio::io::AsyncReadExt;
+use tokio::net::unix::pipe::Receiver;
+use tokio::process::Command;
+
+use super::outcome::OUTPUT_BYTES_MAX;
+use crate::daemon::os::subprocess::Child;
+use crate::member::Health;
+
+/// How long to wait for the rest of the output. A process that has left the command's process
+/// group can keep the pipe open indefinitely.
+const DRAIN_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// Runs a program. Exit code 0 is passing, 1 is warning and anything else is critical.
+pub(super) async fn run(words: &[String]) -> Result<(Health, String), String> {
+    let (mut child, mut pipe) = Child::spawn(words, redirect).map_err(|error| error.to_string())?;
+    let mut output = Vec::new();
+    let exit = tokio::select! {
+        exit = child.wait() => exit,
+        () = read_output(&mut pipe, &mut output) => child.wait().await,
+    };
+    drop(child);
+    let _ = tokio::time::timeout(DRAIN_TIMEOUT, read_output(&mut pipe, &mut output)).await;
+
+    let exit = exit.map_err(|error| error.to_string())?;
+    let status = match exit.code() {
+        Some(0) => Health::Passing,
+        Some(1) => Health::Warning,
+        _ => Health::Critical,
+    };
+    if output.is_empty() && !exit.success() {
+        return Ok((status, exit.to_string()));
+    }
+    Ok((status, String::from_utf8_lossy(&output).into_owned()))
+}
+
+/// Sends stdout and stderr to one pipe.
+fn redirect(command: &mut Command) -> io::Result<Receiver> {
+    let (reader, writer) = io::pipe()?;
+    command
+        .stdin(Stdio::null())
+        .stdout(writer.try_clone()?)
+        .stderr(writer);
+    Receiver::from_owned_fd(reader.into())
+}
+
+/// Reads `pipe` to its end and keeps the first bytes.
+async fn read_output(pipe: &mut Receiver, output: &mut Vec<u8>) {
+    let mut buffer = vec![0; OUTPUT_BYTES_MAX];
+    while let Ok(read @ 1..) = pipe.read(&mut buffer).await {
+        output.extend_from_slice(&buffer[..read.min(OUTPUT_BYTES_MAX - output.len())]);
+    }
+}

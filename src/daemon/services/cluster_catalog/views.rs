@@ -1,0 +1,159 @@
+//! Keeps the directory in step with the node's snapshots, and wakes the watchers of what changed.
+//!
+//! An update reads only the changed rows, unless members were added or removed or samples were
+//! refreshed. Instances are decoded on demand, and every read first brings the directory up to date.
+
+mod watcher;
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+
+use tokio::sync::{Notify, watch};
+use tokio::time::Instant;
+
+use super::directory::{Directory, Topic};
+use crate::member::{ServiceIndex, Tags};
+use crate::node::{Interests, MemberView, Node, RowCursor, ServiceCache, Snapshot};
+
+/// A snapshot with its directory. Read it through a [`ServiceTable`](super::table::ServiceTable).
+///
+/// Drop it before a long wait: while a view exists, an update has to copy the directory.
+#[derive(Clone)]
+pub(crate) struct View {
+    pub(crate) snapshot: Arc<Snapshot>,
+    pub(super) directory: Arc<Directory>,
+}
+
+/// The source of views for one node.
+pub(crate) struct Views {
+    pub(crate) cache: ServiceCache,
+    pub(crate) consul_indexes: super::indexes::Indexes,
+    interests: Interests,
+    state: Mutex<State>,
+    /// Notified when the directory is updated. An agent that is never asked builds none.
+    used: Notify,
+}
+
+#[derive(Default)]
+struct State {
+    /// The directory's snapshot. A strong reference would keep the publisher from reusing its rows.
+    snapshot: Weak<Snapshot>,
+    cursor: RowCursor,
+    directory: Arc<Directory>,
+    watchers: HashMap<Topic, watch::Sender<()>>,
+    has_stopped: bool,
+    /// The last time that a watcher was woken.
+    woken_at: Option<Instant>,
+}
+
+impl Views {
+    /// With `keep_suspects`, discovery treats suspect members as alive.
+    pub(crate) fn new(keep_suspects: bool, node: &Node) -> Self {
+        let state = State {
+            cursor: node.history.cursor(),
+            directory: Arc::new(Directory::empty(keep_suspects, node.services.clone())),
+            ..State::default()
+        };
+        Views {
+            cache: node.services.clone(),
+            consul_indexes: Default::default(),
+            interests: node.interests.clone(),
+            state: Mutex::new(state),
+            used: Notify::new(),
+        }
+    }
+
+    /// Returns the view of the latest snapshot of `node`.
+    pub(crate) fn latest(&self, node: &Node) -> View {
+        // The snapshot is loaded under the lock, so that the directory never goes back to an older one.
+        let mut state = self.lock();
+        let snapshot = node.snapshot();
+
+        if !std::ptr::eq(state.snapshot.as_ptr(), Arc::as_ptr(&snapshot)) {
+            state.advance(&snapshot);
+            if !state.has_stopped {
+                self.used.notify_one();
+            }
+        }
+        View {
+            snapshot,
+            directory: Arc::clone(&state.directory),
+        }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl State {
+    /// Brings the directory up to `snapshot`, and wakes the watchers of what changed.
+    fn advance(&mut self, snapshot: &Arc<Snapshot>) {
+        self.snapshot = Arc::downgrade(snapshot);
+        let replaced = self.cursor.advance(snapshot);
+        let directory = Arc::make_mut(&mut self.directory);
+        if let Some(rows) = snapshot.withdrawn() {
+            directory.set_withdrawn(rows);
+        }
+        directory.doubts = Arc::clone(&snapshot.authority.doubts);
+        let changed = directory.update(&snapshot.members, replaced, snapshot.index);
+        let is_same_view = directory.set_authority(snapshot.may_deny(), snapshot.index);
+
+        let mut has_woken = false;
+        let wake = |watchers: &watch::Sender<()>| {
+            watchers.send_replace(());
+            has_woken = true;
+        };
+        if snapshot.may_answer() && is_same_view {
+            changed
+                .iter()
+                .filter_map(|topic| self.watchers.get(topic))
+                .for_each(wake);
+        } else {
+            self.watchers.values().for_each(wake);
+        }
+        if has_woken {
+            self.woken_at = Some(Instant::now());
+        }
+    }
+}
+
+impl View {
+    /// The view of a built snapshot.
+    #[cfg(test)]
+    pub(crate) fn of(snapshot: &Snapshot) -> Self {
+        let snapshot = Arc::new(snapshot.clone());
+        let mut state = State::default();
+        state.advance(&snapshot);
+        View {
+            snapshot,
+            directory: state.directory,
+        }
+    }
+
+    /// Every member with its tags and services.
+    pub(crate) fn members(&self) -> impl Iterator<Item = (&MemberView, &Tags, &ServiceIndex)> {
+        let members = self.snapshot.members.iter().zip(&self.directory.rows);
+        members.map(|(member, row)| (member, &*row.tags, &*row.services))
+    }
+
+    /// Like [`members`](Self::members), but only those with an instance of `service`, if one is given.
+    pub(crate) fn members_of<'a>(
+        &'a self,
+        service: Option<&str>,
+    ) -> impl Iterator<Item = (&'a MemberView, &'a Tags, &'a ServiceIndex)> + use<'a> {
+        let providers = &self.directory.providers;
+        let providers = service.and_then(|name| providers.get(&name.to_ascii_lowercase()));
+        let listed = providers.into_iter().flatten().map(|&position| {
+            let row = &self.directory.rows[position];
+            (&self.snapshot.members[position], &*row.tags, &*row.services)
+        });
+        let all = service.is_none().then(|| self.members());
+        listed.chain(all.into_iter().flatten())
+    }
+
+    /// The `X-Consul-Index` of the last change of `topic`.
+    pub(crate) fn consul_index(&self, topic: Topic) -> u64 {
+        super::indexes::EPOCH + self.directory.last_change(topic).time
+    }
+}

@@ -1,0 +1,128 @@
+//! A requested change of the registry, and its precondition.
+
+use std::sync::Arc;
+
+use tokio::sync::OwnedSemaphorePermit;
+
+use super::error::RegistryError;
+use super::keys::Keys;
+use super::state::State;
+use super::state::changes::Author;
+use crate::node::{DescribeError, Described, Expected, RegisterError};
+
+/// The condition under which a resource may be changed.
+#[derive(Clone)]
+pub(crate) struct Precondition {
+    /// It holds if the resource has one of these digests.
+    pub(crate) digests: Vec<u64>,
+    /// Otherwise the node checks this.
+    pub(crate) expected: Expected,
+}
+
+impl Precondition {
+    pub(crate) const NONE: Self = Precondition {
+        digests: Vec::new(),
+        expected: Expected::Any,
+    };
+
+    pub(super) fn is_none(&self) -> bool {
+        matches!(self.expected, Expected::Any)
+    }
+}
+
+type Apply = Arc<dyn Fn(&mut State) -> Result<(), RegistryError> + Send + Sync>;
+
+/// A request's share of its mailbox. The agent's own requests have none.
+pub(super) type Share = Option<Arc<OwnedSemaphorePermit>>;
+
+/// How an edit depends on the disk.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Kind {
+    /// It is refused unless it can be saved.
+    Addition,
+    /// It is an addition that has not asked to be saved. From the library it counts as an update, so
+    /// that a program can replace its saved predecessor while the disk fails. If that change is lost, the
+    /// program's next report is refused, and it registers again.
+    Replacement,
+    /// It needs the disk only if it must wait for an addition.
+    Update,
+    /// It waits for an addition only if it cannot apply before that. Repeating it must be harmless.
+    Drain,
+}
+
+/// A change that takes effect only if it can be applied and published.
+pub(super) struct Edit {
+    pub(super) kind: Kind,
+    pub(super) keys: Keys,
+    /// The ID of the instance that the request is about, with its precondition.
+    pub(super) subject: Option<(String, Precondition)>,
+    apply: Apply,
+    /// The drains that have overtaken this edit.
+    overtakers: Vec<(Apply, Share)>,
+    /// `None` unless a client has asked for it.
+    pub(super) author: Option<Author>,
+}
+
+/// The result of an edit.
+pub(crate) struct Edited {
+    pub(crate) described: Described,
+    /// The new digest of the instance that it was about.
+    pub(crate) digest: Option<u64>,
+}
+
+impl Edit {
+    pub(super) fn new(
+        kind: Kind,
+        keys: Keys,
+        author: Option<Author>,
+        apply: impl Fn(&mut State) -> Result<(), RegistryError> + Send + Sync + 'static,
+    ) -> Self {
+        Edit {
+            kind,
+            keys,
+            subject: None,
+            author,
+            apply: Arc::new(apply),
+            overtakers: Vec::new(),
+        }
+    }
+
+    pub(super) fn about(mut self, id: String, precondition: Precondition) -> Self {
+        self.subject = Some((id, precondition));
+        self
+    }
+
+    /// Makes `drain` the last step of this edit.
+    pub(super) fn end_with(&mut self, drain: &Edit, share: Share) {
+        self.overtakers.push((Arc::clone(&drain.apply), share));
+    }
+
+    /// The state after this edit, and the condition that the node has yet to check.
+    pub(super) fn preview(&self, state: &State) -> Result<(State, Expected), RegistryError> {
+        let mut next = state.clone();
+        (self.apply)(&mut next)?;
+        for (drain, _) in &self.overtakers {
+            // An error means that it does not apply to the result of this edit.
+            let _ = drain(&mut next);
+        }
+        next.check_budget(state)?;
+        let Some((id, Precondition { digests, expected })) = &self.subject else {
+            return Ok((next, Expected::Any));
+        };
+        if !digests.is_empty()
+            && state
+                .digest(id)
+                .is_some_and(|digest| digests.contains(&digest))
+        {
+            return Ok((next, Expected::Any));
+        }
+        let exists = state.instances.contains_key(&id.to_ascii_lowercase());
+        let error = match expected {
+            Expected::OneOf(versions) if versions.is_empty() => DescribeError::Stale,
+            Expected::Absent if exists => DescribeError::Exists,
+            Expected::Present if !exists && state.has_all_instances => DescribeError::Missing,
+            _ => return Ok((next, expected.clone())),
+        };
+        Err(RegisterError::Rejected(error).into())
+    }
+}

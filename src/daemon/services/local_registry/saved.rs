@@ -1,0 +1,321 @@
+//! The contents of `services.json`, and the rules for restoring them.
+//!
+//! `docs/reference/restarts.md` lists what survives each kind of stop. An announced restart needs no boot id, because
+//! a pod may have moved.
+//!
+//! The `rise` and `fall` counts of a resumed check apply from its first new result. A periodic check with a new
+//! target starts critical.
+
+pub(super) mod change;
+pub(super) mod files;
+mod legacy;
+mod overflow;
+mod reserve;
+pub(super) mod restore;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use tokio::time::Instant;
+
+use self::change::Change;
+use super::definition::Definition;
+use super::state::tags::Overrides;
+use super::state::window::Window;
+use super::state::{Departure, LocalCheck, Origin, State, target_digest};
+use crate::daemon::services::checks::Check;
+use crate::member::{Health, ServiceInstance};
+use crate::store::digest::Sum;
+
+pub(crate) const FILE_NAME: &str = "services.json";
+/// The time for which an announced restart counts. No member waits longer for one.
+const RESTART_AGE_MAX: Duration = Duration::from_secs(60);
+
+/// The contents of the file. The instances, checks and tags at this level are the persistent ones.
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Saved {
+    /// The time of the write, which gives each version of the file its own digest.
+    pub(super) written: Option<SystemTime>,
+    /// The [`DataDir::older_run`](super::DataDir::older_run) of the run that wrote this.
+    pub(super) older_run: Option<u64>,
+    instances: Instances,
+    checks: BTreeMap<String, SavedCheck>,
+    pub(super) reports: Reports,
+    service_maintenance: BTreeMap<String, String>,
+    node_maintenance: Option<String>,
+    tags: Overrides,
+    /// The configured values that persistent and transient tags override.
+    overridden_tags: Overrides,
+    pub(super) transient: Transient,
+}
+
+/// The state that a leave or a reboot ends.
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Transient {
+    /// The host's boot id. The file omits it if there is nothing to restore.
+    boot: Option<String>,
+    instances: Instances,
+    pub(super) checks: BTreeMap<String, SavedCheck>,
+    tags: Overrides,
+    pub(super) window: Option<Window>,
+    pub(super) restart: Option<Restart>,
+}
+
+/// Instances by lower-case ID. The file has them as a list.
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(
+    from = "Vec<Shared<ServiceInstance>>",
+    into = "Vec<Shared<ServiceInstance>>"
+)]
+struct Instances(BTreeMap<String, Shared<ServiceInstance>>);
+
+impl Instances {
+    fn insert(&mut self, instance: Shared<ServiceInstance>) {
+        self.0.insert(instance.0.id.to_ascii_lowercase(), instance);
+    }
+}
+
+impl From<Vec<Shared<ServiceInstance>>> for Instances {
+    fn from(list: Vec<Shared<ServiceInstance>>) -> Self {
+        let mut instances = Instances::default();
+        for instance in list {
+            instances.insert(instance);
+        }
+        instances
+    }
+}
+
+impl From<Instances> for Vec<Shared<ServiceInstance>> {
+    fn from(instances: Instances) -> Self {
+        instances.0.into_values().collect()
+    }
+}
+
+/// An announced restart.
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
+pub(super) struct Restart {
+    pub(super) at: SystemTime,
+    /// The states of all checks, by ID.
+    pub(super) results: BTreeMap<String, CheckResult>,
+}
+
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
+pub(super) struct CheckResult {
+    /// The digest of the target that `status` describes.
+    pub(super) target: Sum,
+    pub(super) status: Health,
+    pub(super) output: String,
+}
+
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
+pub(crate) struct SavedCheck {
+    pub(super) service: Option<String>,
+    pub(super) check: Shared<Check>,
+}
+
+/// A definition that is shared with the [`State`], which makes it cheap to copy and compare.
+#[derive(Clone)]
+pub(crate) struct Shared<T>(Arc<T>);
+
+impl<T: PartialEq> PartialEq for Shared<T> {
+    fn eq(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.0, &other.0) || self.0 == other.0
+    }
+}
+
+impl<T: Serialize> Serialize for Shared<T> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        T::serialize(&self.0, serializer)
+    }
+}
+
+impl<'de, T: Deserialize<'de>> Deserialize<'de> for Shared<T> {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        T::deserialize(deserializer).map(|value| Shared(Arc::new(value)))
+    }
+}
+
+/// TTL states by check ID.
+pub(super) type Reports = BTreeMap<String, Report>;
+
+/// The state of a TTL check.
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) struct Report {
+    status: Health,
+    output: String,
+    /// `None` once the TTL has passed.
+    expires: Option<SystemTime>,
+    /// The time that `expires` was converted from. Each conversion gives a slightly different result.
+    #[serde(skip)]
+    deadline: Option<Instant>,
+}
+
+impl PartialEq for Report {
+    fn eq(&self, other: &Self) -> bool {
+        (self.status, &self.output, self.deadline) == (other.status, &other.output, other.deadline)
+    }
+}
+
+impl Saved {
+    pub(super) fn of(state: &State) -> Self {
+        let mut saved = Saved::default();
+        for change in Change::between(&State::default(), state) {
+            change.apply(&mut saved);
+        }
+
+        match state.departure {
+            Some(Departure::Leave) => saved.transient = Transient::default(),
+            Some(Departure::Restart(at)) => saved.transient.restart = Some(Restart::of(state, at)),
+            Some(Departure::Stop) | None => {}
+        }
+        if !saved.transient.is_empty() {
+            saved.transient.boot.clone_from(&state.boot);
+        }
+        saved
+    }
+
+    /// Whether the two are equal apart from the circumstances of their writes.
+    fn has_same_state(&self, other: &Saved) -> bool {
+        let other = Saved {
+            written: self.written,
+            older_run: self.older_run,
+            ..other.clone()
+        };
+        *self == other
+    }
+
+    /// Adds the saved entries to `state`. The settings take precedence for the IDs that they define.
+    pub(super) fn restore(self, state: &mut State) {
+        let transient = self.transient.still_valid(state.boot.as_deref());
+
+        // A check may belong to an instance of another origin.
+        restore_instances(state, self.instances, Origin::Persistent);
+        restore_instances(state, transient.instances, Origin::Transient);
+        restore_checks(state, self.checks, Origin::Persistent);
+        restore_checks(state, transient.checks, Origin::Transient);
+        restore_reports(state, self.reports);
+        if let Some(restart) = transient.restart {
+            restart.resume(state);
+        }
+
+        for (key, reason) in self.service_maintenance {
+            if let Ok(local) = state.instance_mut(&key) {
+                local.maintenance = Some(reason);
+            }
+        }
+        state.maintenance = self.node_maintenance;
+        state.window = transient.window;
+
+        state.tags.persistent = Arc::new(self.tags);
+        state.tags.transient = Arc::new(transient.tags);
+        state.tags.end_outdated(&self.overridden_tags);
+        state.expire(Instant::now());
+    }
+}
+
+impl Transient {
+    fn is_empty(&self) -> bool {
+        self.instances.0.is_empty()
+            && self.checks.is_empty()
+            && self.tags.is_empty()
+            && self.window.is_none()
+            && self.restart.is_none()
+    }
+
+    /// The part that applies to a start in the boot with this id.
+    fn still_valid(mut self, boot: Option<&str>) -> Self {
+        self.restart.take_if(|restart| !restart.is_recent());
+        let is_same_boot = boot.is_some() && boot == self.boot.as_deref();
+        if is_same_boot || self.restart.is_some() {
+            return self;
+        }
+
+        if self.boot.is_some() && !self.is_empty() {
+            tracing::info!(
+                "a reboot has ended the instances, tags and maintenance window that were not persistent"
+            );
+        }
+        Transient::default()
+    }
+}
+
+impl Restart {
+    fn of(state: &State, at: SystemTime) -> Self {
+        let results = state.checks.iter().map(|(id, local)| {
+            let result = CheckResult {
+                target: target_digest(&local.definition),
+                status: local.status,
+                output: local.output.clone(),
+            };
+            (id.clone(), result)
+        });
+        Restart {
+            at,
+            results: results.collect(),
+        }
+    }
+
+    fn is_recent(&self) -> bool {
+        // The clock may have been set back.
+        let age = self.at.elapsed().unwrap_or_else(|ahead| ahead.duration());
+        age <= RESTART_AGE_MAX
+    }
+
+    fn resume(self, state: &mut State) {
+        for (id, result) in self.results {
+            state.checks.update(&id, |check| {
+                if result.target == target_digest(&check.definition) {
+                    check.resume(&id, result.status, result.output);
+                } else {
+                    check.await_first_result();
+                }
+            });
+        }
+    }
+}
+
+fn restore_instances(state: &mut State, instances: Instances, origin: Origin) {
+    for Shared(instance) in instances.0.into_values() {
+        let instance = Arc::unwrap_or_clone(instance);
+        if state.instance_mut(&instance.id).is_err()
+            && let Err(error) = state.register(&Definition::from(instance), origin, true)
+        {
+            tracing::warn!(%error, "skipped a saved service instance");
+        }
+    }
+}
+
+fn restore_checks(state: &mut State, checks: BTreeMap<String, SavedCheck>, origin: Origin) {
+    for (id, SavedCheck { service, check }) in checks {
+        if !state.may_restore_check(&id) {
+            continue;
+        }
+        if let Err(error) = state.put_check(id.clone(), service.as_deref(), &check.0, origin) {
+            tracing::warn!(%error, "skipped a saved health check");
+        } else {
+            // The initial status applied to the registration, and may be long out of date.
+            state.checks.update(&id, LocalCheck::await_first_result);
+        }
+    }
+}
+
+fn restore_reports(state: &mut State, reports: Reports) {
+    let now = Instant::now();
+    for (id, report) in reports {
+        state.checks.update(&id, |check| {
+            let Some(full_ttl) = check.expires else {
+                return;
+            };
+            let left = report
+                .expires
+                .and_then(|time| time.duration_since(SystemTime::now()).ok());
+            // The wall clock may have been set back.
+            check.expires = Some(now + left.unwrap_or_default().min(full_ttl - now));
+            check.set(&id, report.status, report.output);
+        });
+    }
+}

@@ -1,0 +1,278 @@
+//! Reads and writes the registry's files, which are private because checks may hold credentials.
+//!
+//! `services.json` holds a whole state, and is replaced atomically. Later [changes](Change) are appended to the
+//! [reserve](super::reserve), until they amount to half of that file and it is rewritten. A change therefore costs a
+//! fixed multiple of its own size on average. A shutdown rewrites the file too, so that a copy of it is complete.
+//! So does a drain, because a rollback after a crash would otherwise return its instances to traffic.
+//!
+//! While the file cannot be rewritten, as on a full disk, each save begins a new log with the whole state. The reserve
+//! thus never runs out unless the state grows.
+//!
+//! Releases up to 0.9.0 ignore the transient state and the reserve, and may leave both in place. Both are out of date
+//! once such a release has run. The store detects that run, unless the disk was full for all of it.
+
+use std::path::{Path, PathBuf};
+use std::time::SystemTime;
+use std::{fs, io};
+
+use sha2::{Digest, Sha256};
+
+use super::change::Change;
+use super::reserve::Reserve;
+use super::{FILE_NAME, Saved, Transient, legacy};
+use crate::daemon::services::local_registry::error::RegistryError;
+use crate::daemon::services::local_registry::state::State;
+use crate::member::Generation;
+use crate::store::digest::Sum;
+use crate::system::files::{PRIVATE, read_private, write_atomically};
+
+/// Rewriting a file of up to this size costs no more than amending it.
+const BLOCK_BYTES: usize = 4096;
+/// The log may exceed half of the file by this much.
+const LOG_EXTRA_BYTES: usize = 16 << 10;
+/// On a full disk, the state may grow by half of the file and this much.
+const HEADROOM_BYTES: usize = 32 << 10;
+
+/// The files and what they hold.
+pub(crate) struct Files {
+    dir: PathBuf,
+    reserve: Reserve,
+    /// The saved state: `services.json` with the changes in the reserve applied.
+    contents: Saved,
+    /// The state that `contents` were made from, unless the last save has failed or there has been none.
+    source: Option<State>,
+    /// The digest and the size of `services.json`.
+    digest: Sum,
+    size: usize,
+    /// The digest of the `services.json` for which one record in the reserve holds all of `contents`.
+    reserved_for: Option<Sum>,
+    older_run: Option<u64>,
+    /// Whether the next save rewrites `services.json` in any case.
+    pub(crate) must_rewrite: bool,
+}
+
+impl Files {
+    /// Reads the files, and creates those that are missing. A damaged `services.json` is renamed, so that the
+    /// agent can start. [`DataDir`](crate::daemon::services::local_registry::DataDir) describes the arguments.
+    pub(super) fn open(
+        dir: &Path,
+        previous: Option<Generation>,
+        older_run: Option<u64>,
+    ) -> io::Result<Self> {
+        let path = dir.join(FILE_NAME);
+        let bytes = read_private(&path)?;
+        let parsed = match bytes.as_deref().map(serde_json::from_slice).transpose() {
+            Ok(parsed) => parsed,
+            Err(error) => move_aside(&path, &error).map(|()| None)?,
+        };
+        let bytes = bytes.unwrap_or_default();
+
+        let digest = digest(&bytes);
+        let (reserve, records) = Reserve::open(dir, &digest)?;
+        let mut files = Files {
+            dir: dir.to_owned(),
+            must_rewrite: parsed.is_none() || reserve.is_damaged,
+            reserve,
+            contents: parsed.unwrap_or_default(),
+            source: None,
+            digest,
+            size: bytes.len(),
+            reserved_for: None,
+            older_run,
+        };
+
+        // A new database knows of no earlier run.
+        let is_current = |saved: &Saved| older_run.is_none() || saved.older_run == older_run;
+        if !is_current(&files.contents) {
+            files.contents.transient = Transient::default();
+            files.must_rewrite = true;
+        }
+        files.must_rewrite |= legacy::merge(dir, previous, &digest, &mut files.contents);
+
+        if !records.is_empty() {
+            files.must_rewrite = true;
+            let mut amended = files.contents.clone();
+            let parse = |body: &Vec<u8>| serde_json::from_slice::<Vec<Change>>(body).ok();
+            for change in records.iter().map_while(parse).flatten() {
+                change.apply(&mut amended);
+            }
+            if is_current(&amended) {
+                files.contents = amended;
+                return Ok(files);
+            }
+            tracing::error!(
+                "dropped the latest changes of services and tags, because an older release has run or the \
+                 database was replaced; repeat those that are missing"
+            );
+        }
+
+        // Failed writes do not stop the start. The saver repeats and reports them.
+        if files.must_rewrite {
+            drop(files.rewrite(files.contents.clone()));
+        } else {
+            files.must_rewrite = files.allocate().is_err();
+        }
+        Ok(files)
+    }
+
+    pub(crate) fn check(dir: &Path) -> io::Result<()> {
+        read_private(&dir.join(FILE_NAME))?;
+        Reserve::check(dir)
+    }
+
+    pub(super) fn contents(&self) -> &Saved {
+        &self.contents
+    }
+
+    /// Makes the state durable, in `services.json` alone if the agent is stopping. Writes nothing if it already is.
+    ///
+    /// `planned` is the state after the additions that wait for this write, if there are any. A failure refuses
+    /// those, so the reserve then gets `in_effect`.
+    pub(crate) fn save(
+        &mut self,
+        in_effect: &State,
+        planned: Option<&State>,
+    ) -> Result<(), RegistryError> {
+        let state = planned.unwrap_or(in_effect);
+        let result = match self.source.take() {
+            _ if self.must_rewrite => self.rewrite(Saved::of(state)),
+            Some(old) if state.departure.is_none() => self.amend(&old, state),
+            _ => self.complete_file(Saved::of(state)),
+        };
+        let Err(source) = result else {
+            if state.departure.is_some() {
+                // The records would apply again to a restored copy of an earlier file.
+                drop(self.reserve.erase());
+            }
+            self.source = Some(state.clone());
+            return Ok(());
+        };
+
+        let path = self.dir.join(FILE_NAME);
+        let is_full = matches!(
+            source.kind(),
+            io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded
+        );
+        match self.save_in_reserve(Saved::of(in_effect)) {
+            Err(_) if is_full => Err(RegistryError::NoRoom { path }),
+            _ => Err(RegistryError::Save { path, source }),
+        }
+    }
+
+    /// Saves the changes from `old`, which the files hold, to `new`.
+    fn amend(&mut self, old: &State, new: &State) -> io::Result<()> {
+        let mut changes = Change::between(old, new);
+        if changes.is_empty() {
+            return Ok(());
+        }
+        if self.reserve.log_bytes() == 0 {
+            changes.push(Change::Boot(new.boot.clone()));
+        }
+
+        let has_drain = changes
+            .iter()
+            .any(|change| matches!(change, Change::Drain(..) | Change::NodeDrain(_)));
+        if has_drain || self.size <= BLOCK_BYTES || !self.append(&changes).unwrap_or(false) {
+            return self.rewrite(Saved::of(new));
+        }
+        for change in changes {
+            change.apply(&mut self.contents);
+        }
+        Ok(())
+    }
+
+    /// Adds `changes` to the log, unless it is time for a rewrite. Returns whether it has.
+    fn append(&mut self, changes: &[Change]) -> io::Result<bool> {
+        let body = serde_json::to_vec(changes)?;
+        // The log is useless if the file has been deleted or replaced.
+        let is_in_place = fs::metadata(self.dir.join(FILE_NAME))?.len() == self.size as u64;
+        if !is_in_place || self.reserve.log_bytes() + body.len() > self.log_bytes_max() {
+            return Ok(false);
+        }
+
+        let written = self.reserve.write(&self.digest, &body)?;
+        self.reserve.sync(&written).map(|()| true)
+    }
+
+    fn log_bytes_max(&self) -> usize {
+        self.size / 2 + LOG_EXTRA_BYTES
+    }
+
+    /// Makes room for the largest state that the file and its log can hold, and for growth on a full disk.
+    fn allocate(&mut self) -> io::Result<()> {
+        let state_bytes = self.size + self.log_bytes_max();
+        self.reserve
+            .allocate(state_bytes + self.size / 2 + HEADROOM_BYTES)
+    }
+
+    /// Makes `services.json` alone hold `saved`, unless it already does.
+    fn complete_file(&mut self, saved: Saved) -> io::Result<()> {
+        if self.reserve.log_bytes() == 0 && saved.has_same_state(&self.contents) {
+            return Ok(());
+        }
+        self.rewrite(saved)
+    }
+
+    /// Puts all of `saved` into the reserve, unless it is there already.
+    fn save_in_reserve(&mut self, mut saved: Saved) -> io::Result<()> {
+        if self.reserved_for == Some(self.digest) && saved.has_same_state(&self.contents) {
+            return Ok(());
+        }
+
+        self.reserved_for = None;
+        saved.older_run = self.older_run;
+        let body = serde_json::to_vec(&[Change::Everything(Box::new(saved.clone()))])?;
+        self.reserve.end_log();
+        let written = self.reserve.write(&self.digest, &body)?;
+        // If this fails, the record still outlasts the process.
+        if self.reserve.sync(&written).is_ok() {
+            self.contents = saved;
+            self.reserved_for = Some(self.digest);
+        }
+        Ok(())
+    }
+
+    /// Replaces `services.json`.
+    fn rewrite(&mut self, mut saved: Saved) -> io::Result<()> {
+        self.must_rewrite = true;
+        saved.written = Some(SystemTime::now());
+        saved.older_run = self.older_run;
+        let bytes = serde_json::to_vec(&saved)?;
+        let path = self.dir.join(FILE_NAME);
+        if let Err(error) = write_atomically(&path, &bytes, PRIVATE) {
+            // Only the sync of the directory may have failed, after the file was replaced.
+            if let Ok(present) = fs::read(&path) {
+                self.digest = digest(&present);
+            }
+            return Err(error);
+        }
+
+        self.contents = saved;
+        self.reserve.end_log();
+        self.digest = digest(&bytes);
+        self.size = bytes.len();
+        self.must_rewrite = false;
+
+        legacy::remove(&self.dir);
+        if let Err(error) = self.allocate() {
+            tracing::warn!(%error, "cannot reserve disk space for the state of services");
+        }
+        Ok(())
+    }
+}
+
+fn digest(bytes: &[u8]) -> Sum {
+    Sha256::digest(bytes).into()
+}
+
+fn move_aside(path: &Path, error: &serde_json::Error) -> io::Result<()> {
+    let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
+    let moved = path.with_extension(format!("json.damaged-{}", now.as_secs()));
+    fs::rename(path, &moved)?;
+    // The message of the error could quote a check's credentials.
+    tracing::error!(
+        moved_to = %moved.display(), line = error.line(), column = error.column(),
+        "the saved services are damaged; register them again"
+    );
+    Ok(())
+}

@@ -1,0 +1,78 @@
+//! Assembles the registry at startup.
+
+use std::io;
+use std::path::Path;
+
+use super::files::Files;
+use super::overflow;
+use crate::daemon::services::local_registry::definition::Definitions;
+use crate::daemon::services::local_registry::state::{Output, State};
+use crate::member;
+use crate::member::{Generation, MaintenanceWindow, Metadata, Tags};
+use crate::store::FailureReport;
+
+/// A data directory, and the circumstances of this start.
+#[derive(Clone, Copy)]
+pub(crate) struct DataDir<'a> {
+    pub(crate) path: &'a Path,
+    /// The generation of the last run that used the directory.
+    pub(crate) previous: Option<Generation>,
+    /// The generation of the last run of a release up to 0.9.0, if the database has had one.
+    pub(crate) older_run: Option<u64>,
+    /// The host's boot id, if it has one.
+    pub(crate) boot: Option<&'a [u8]>,
+}
+
+/// The registry's contents before the node starts.
+#[derive(Default)]
+pub(crate) struct Restored {
+    pub(crate) state: State,
+    pub(crate) files: Option<Files>,
+    pub(crate) failures: FailureReport,
+}
+
+impl Restored {
+    /// Fails if [`load`](Self::load) could not read the files in `dir`.
+    pub(crate) fn check(dir: &Path) -> io::Result<()> {
+        Files::check(dir)
+    }
+
+    /// The rest of the maintenance window that the last run was in.
+    pub(crate) fn window(&self) -> Option<MaintenanceWindow> {
+        self.state.window.as_ref()?.remainder()
+    }
+
+    /// Combines the settings with the contents of `data_dir`. The returned metadata has the tags
+    /// and services that the node must start with.
+    pub(crate) fn load(
+        tags: &Tags,
+        definitions: &Definitions,
+        data_dir: Option<DataDir<'_>>,
+    ) -> io::Result<(Self, Metadata)> {
+        let mut state = State::new(tags.clone());
+        state
+            .configure(&Definitions::default(), definitions)
+            .map_err(io::Error::other)?;
+
+        let mut files = None;
+        if let Some(dir) = data_dir {
+            let boot = dir.boot.map(<[u8]>::trim_ascii);
+            state.boot = boot.map(|id| String::from_utf8_lossy(id).into_owned());
+            let configured = state.clone();
+            let opened = files.insert(Files::open(dir.path, dir.previous, dir.older_run)?);
+            opened.contents().clone().restore(&mut state);
+            state = overflow::fit(state, configured, opened.contents(), dir.path)?;
+        }
+
+        let metadata =
+            member::initial_metadata(&state.tags.current(), &state.service_set(Output::Gossiped));
+        Ok((
+            Restored {
+                state,
+                files,
+                failures: FailureReport::default(),
+            },
+            metadata.map_err(io::Error::other)?,
+        ))
+    }
+}

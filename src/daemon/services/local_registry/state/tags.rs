@@ -1,0 +1,106 @@
+//! The node's tags in three layers: the settings, persistent changes, and transient changes.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use crate::member::{Attribute, Tags};
+use crate::util::sorted::outer_join;
+
+/// Values by key. `None` stands for the absence of the tag.
+pub(crate) type Overrides = BTreeMap<String, Option<String>>;
+
+#[derive(Clone, Default)]
+pub(crate) struct TagLayers {
+    configured: Arc<Tags>,
+    pub(crate) persistent: Arc<Overrides>,
+    pub(crate) transient: Arc<Overrides>,
+}
+
+impl TagLayers {
+    pub(crate) fn new(configured: Tags) -> Self {
+        TagLayers {
+            configured: Arc::new(configured),
+            ..TagLayers::default()
+        }
+    }
+
+    /// Whether neither has been written since one was copied from the other.
+    pub(crate) fn is_copy_of(&self, other: &TagLayers) -> bool {
+        Arc::ptr_eq(&self.configured, &other.configured)
+            && Arc::ptr_eq(&self.persistent, &other.persistent)
+            && Arc::ptr_eq(&self.transient, &other.transient)
+    }
+
+    /// The tags that result from all layers.
+    pub(crate) fn current(&self) -> Tags {
+        applied(self.lasting(), &self.transient)
+    }
+
+    /// The tags that remain after a leave or a reboot.
+    fn lasting(&self) -> Tags {
+        applied(Tags::clone(&self.configured), &self.persistent)
+    }
+
+    /// Makes `tags` the current ones, through transient changes.
+    pub(crate) fn set(&mut self, tags: &Tags) {
+        self.transient = Arc::new(differences(&self.lasting(), tags));
+    }
+
+    /// Makes `tags` the lasting ones. The current ones stay, because they may be newer.
+    pub(crate) fn persist(&mut self, tags: &Tags) {
+        let current = self.current();
+        self.persistent = Arc::new(differences(&self.configured, tags));
+        self.set(&current);
+    }
+
+    /// Replaces the settings. A change ends if the configured value of its tag differs.
+    pub(crate) fn configure(&mut self, tags: Tags) {
+        let before = self.overridden();
+        self.configured = Arc::new(tags);
+        self.end_outdated(&before);
+    }
+
+    /// The configured values of the tags that have been changed.
+    pub(crate) fn overridden(&self) -> Overrides {
+        let keys = self.persistent.keys().chain(self.transient.keys());
+        keys.map(|key| (key.clone(), self.configured.get(key).cloned()))
+            .collect()
+    }
+
+    /// Ends the changes of those tags whose configured value is no longer the one in `before`.
+    pub(crate) fn end_outdated(&mut self, before: &Overrides) {
+        for (key, value) in before {
+            if self.configured.get(key) != value.as_ref() {
+                Arc::make_mut(&mut self.persistent).remove(key);
+                Arc::make_mut(&mut self.transient).remove(key);
+            }
+        }
+    }
+}
+
+fn applied(mut tags: Tags, overrides: &Overrides) -> Tags {
+    for (key, value) in overrides {
+        match value {
+            Some(value) => tags.insert(key.clone(), value.clone()),
+            None => tags.remove(key),
+        };
+    }
+    tags
+}
+
+fn differences(old: &Tags, new: &Tags) -> Overrides {
+    differing(old, new)
+        .filter(|(key, _)| !Attribute::is_reserved(key))
+        .map(|(key, value)| (key.clone(), value.cloned()))
+        .collect()
+}
+
+/// The keys whose entries differ, each with its value in `new`.
+pub(crate) fn differing<'a, T: PartialEq>(
+    old: &'a BTreeMap<String, T>,
+    new: &'a BTreeMap<String, T>,
+) -> impl Iterator<Item = (&'a String, Option<&'a T>)> {
+    outer_join(old, new, |old, new| old.0.cmp(new.0))
+        .filter(|[old, new]| old != new)
+        .filter_map(|[old, new]| Some((old.or(new)?.0, new.map(|(_, value)| value))))
+}

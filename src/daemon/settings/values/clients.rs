@@ -1,0 +1,75 @@
+//! The clients that an entry of `http_write_from` or `dns_forward_from` admits.
+
+use std::net::{IpAddr, Ipv6Addr, UdpSocket};
+
+use ipnet::IpNet;
+
+use super::invalid;
+
+/// The word for [`Clients::ThisHost`].
+pub(crate) const THIS_HOST: &str = "self";
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) enum Clients {
+    Network(IpNet),
+    /// Loopback, and the other addresses that this host has at the time of a request.
+    ThisHost,
+    Address(IpAddr),
+}
+
+impl Clients {
+    /// Parses a network in CIDR notation, a single IP address, or [`THIS_HOST`].
+    pub(crate) fn parse(text: &str) -> Result<Self, String> {
+        let expected = "one such as 172.17.0.0/16, an IP address, or self for this host";
+        match text.parse().map(|ip: IpAddr| ip.to_canonical()) {
+            Ok(ip) if ip.is_unspecified() => {
+                Err(invalid("network", text, &format!("{ip}/0 for all hosts")))
+            }
+            Ok(ip) => Ok(Clients::Address(ip)),
+            Err(_) if text.eq_ignore_ascii_case(THIS_HOST) => Ok(Clients::ThisHost),
+            Err(_) => match text.parse::<IpNet>() {
+                Ok(network) if network.prefix_len() == network.max_prefix_len() => {
+                    Ok(Clients::Address(network.addr()))
+                }
+                Ok(network) => Ok(Clients::Network(network)),
+                Err(_) => Err(invalid("network", text, expected)),
+            },
+        }
+    }
+
+    pub(crate) fn contains(&self, peer: IpAddr) -> bool {
+        let peer = peer.to_canonical();
+        match self {
+            Clients::Network(network) => network.contains(&peer),
+            Clients::ThisHost => peer.is_loopback() || is_routed_to_this_host(peer),
+            Clients::Address(ip) => *ip == peer,
+        }
+    }
+
+    /// Of two entries that contain a client, the narrower one has the higher value.
+    pub(super) fn narrowness(&self) -> u32 {
+        match self {
+            Clients::Network(network) => network.prefix_len().into(),
+            Clients::ThisHost => u32::MAX - 1,
+            Clients::Address(_) => u32::MAX,
+        }
+    }
+}
+
+/// Whether replies to `ip` stay on this host. Connecting a UDP socket only consults the routing table.
+///
+/// The list of interfaces is too slow to read for each query. It also has link-local and duplicate
+/// addresses, which another host may be using.
+fn is_routed_to_this_host(ip: IpAddr) -> bool {
+    // IPv4 has no route from a foreign source, even with `ip_nonlocal_bind`. IPv6 has one, but
+    // chooses the destination as the source if that is its own (RFC 6724).
+    let source = match ip {
+        IpAddr::V4(_) => ip,
+        IpAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
+    };
+    let routed = UdpSocket::bind((source, 0)).and_then(|socket| {
+        socket.connect((ip, 1))?;
+        socket.local_addr()
+    });
+    routed.is_ok_and(|local| local.ip() == ip)
+}

@@ -1,0 +1,240 @@
+//! Serves inbound TCP connections.
+//!
+//! A slow peer cannot delay others. Every frame has a deadline, and at the connection limit the
+//! oldest incomplete request is evicted. A normal request arrives within one round trip.
+
+use std::io;
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
+use tokio::task::JoinSet;
+use tokio::time::{Instant, timeout, timeout_at};
+
+use super::accept_errors::Refusals;
+use super::{Handover, Reply, StreamInput, read_frame, watch, write_frames};
+use crate::node::net::connection::Connection;
+use crate::node::net::tcp::Listener;
+use crate::node::net::udp::canonical;
+use crate::protocol::{StreamId, TRANSFER_TIME_MAX};
+use crate::util::sorted::SortedMap;
+
+/// Maximum concurrent connections.
+const STREAMS_MAX: usize = 256;
+/// Timeout for receiving one frame.
+const FRAME_TIMEOUT: Duration = Duration::from_secs(2);
+/// Timeout for receiving a whole request and preparing its reply.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+/// Maximum frames per request.
+const FRAMES_MAX: usize = 4096;
+
+/// Connections with an incomplete request, in eviction order: those without any frame first, then
+/// by age.
+#[derive(Debug, Default)]
+struct IncompleteRequests(Mutex<SortedMap<(bool, StreamId), oneshot::Sender<()>>>);
+
+impl IncompleteRequests {
+    fn lock(&self) -> MutexGuard<'_, SortedMap<(bool, StreamId), oneshot::Sender<()>>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Registers a connection. The receiver resolves when it is evicted.
+    fn enter(&self, stream: StreamId) -> oneshot::Receiver<()> {
+        let (evict, evicted) = oneshot::channel();
+        self.lock().insert((false, stream), evict);
+        evicted
+    }
+
+    fn note_frame(&self, stream: StreamId) {
+        let mut incomplete = self.lock();
+        if let Some(evict) = incomplete.remove(&(false, stream)) {
+            incomplete.insert((true, stream), evict);
+        }
+    }
+
+    /// Exempts a connection from eviction.
+    fn leave(&self, stream: StreamId) {
+        let mut incomplete = self.lock();
+        incomplete.remove(&(false, stream));
+        incomplete.remove(&(true, stream));
+    }
+
+    fn evict_oldest(&self) {
+        // Dropping the sender wakes the receiver.
+        if let Some(((_, stream), _)) = self.lock().pop_first() {
+            tracing::debug!(?stream, "evicting a slow TCP connection");
+        }
+    }
+}
+
+/// Accepts connections until the driver stops, then closes them all.
+pub(in crate::node) async fn serve(mut listener: Listener, inputs: mpsc::Sender<StreamInput>) {
+    let mut streams = JoinSet::new();
+    tokio::select! {
+        biased;
+        () = inputs.closed() => {}
+        () = accept(&mut listener, &inputs, &mut streams) => {}
+    }
+    drop(listener);
+    streams.shutdown().await;
+}
+
+/// Serves each accepted connection in a task of `streams`.
+async fn accept(
+    listener: &mut Listener,
+    inputs: &mpsc::Sender<StreamInput>,
+    streams: &mut JoinSet<()>,
+) {
+    let permits = Arc::new(Semaphore::new(STREAMS_MAX));
+    let incomplete = Arc::new(IncompleteRequests::default());
+    let mut refusals = Refusals::new("a gossip connection");
+    let mut next = 0;
+
+    loop {
+        match listener.accept().await {
+            Ok((stream, from)) => {
+                let from = canonical(from);
+                if permits.available_permits() == 0 {
+                    incomplete.evict_oldest();
+                }
+                let Ok(permit) = Arc::clone(&permits).acquire_owned().await else {
+                    return;
+                };
+                while streams.try_join_next().is_some() {}
+
+                next += 1;
+                let inputs = inputs.clone();
+                let incomplete = Arc::clone(&incomplete);
+                streams.spawn(async move {
+                    serve_stream(StreamId(next), stream, from, &inputs, &incomplete, permit).await;
+                });
+            }
+            Err(error) => refusals.endure(&error).await,
+        }
+    }
+}
+
+async fn serve_stream(
+    stream: StreamId,
+    socket: Box<dyn Connection>,
+    from: SocketAddr,
+    inputs: &mpsc::Sender<StreamInput>,
+    incomplete: &IncompleteRequests,
+    permit: OwnedSemaphorePermit,
+) {
+    let evicted = incomplete.enter(stream);
+    let served = transfer(stream, socket, from, inputs, incomplete, evicted);
+    match timeout(TRANSFER_TIME_MAX, served).await {
+        Ok(Ok(None)) => {}
+        Ok(Ok(Some(watch))) => {
+            // The core limits watches, so they need no place among the requests.
+            drop(permit);
+            if let Err(error) = watch.hold(stream, from, inputs).await {
+                tracing::debug!(%from, %error, "inbound watch failed");
+            }
+        }
+        Ok(Err(error)) => tracing::debug!(%from, %error, "inbound TCP connection failed"),
+        Err(_) => tracing::debug!(%from, "inbound TCP connection timed out"),
+    }
+
+    incomplete.leave(stream);
+    // An error means that the driver has stopped.
+    let _ = inputs.send(StreamInput::Closed { stream }).await;
+}
+
+/// Serves one request. Returns the connection if it becomes a watch.
+async fn transfer(
+    stream: StreamId,
+    mut socket: Box<dyn Connection>,
+    from: SocketAddr,
+    inputs: &mpsc::Sender<StreamInput>,
+    incomplete: &IncompleteRequests,
+    evicted: oneshot::Receiver<()>,
+) -> io::Result<Option<watch::Incoming>> {
+    socket.set_nodelay()?;
+    socket.limit_unsent();
+
+    let (reply, mut answer) = oneshot::channel();
+    let opened = StreamInput::Opened { stream, reply };
+    if inputs.send(opened).await.is_err() {
+        return Ok(None);
+    }
+
+    let deadline = Instant::now() + REQUEST_TIMEOUT;
+    let reply = tokio::select! {
+        biased;
+        answer = &mut answer => answer,
+        read = timeout_at(deadline, read_requests(stream, from, &mut socket, inputs, incomplete)) => {
+            match read?? {
+                // An empty request is a health check or a port scan.
+                0 => return Ok(None),
+                _ => {
+                    incomplete.leave(stream);
+                    timeout_at(deadline, answer).await?
+                }
+            }
+        }
+        _ = evicted => return Err(io::ErrorKind::TimedOut.into()),
+    };
+    incomplete.leave(stream);
+
+    let Ok(Reply {
+        frames,
+        next,
+        handover,
+    }) = reply
+    else {
+        // The core sent no reply.
+        return Ok(None);
+    };
+
+    if let Some(Handover(take)) = handover {
+        if let Some(socket) = socket.into_tcp() {
+            take(socket);
+        }
+        return Ok(None);
+    }
+    match next {
+        Some(last) => Ok(Some(watch::Incoming {
+            socket,
+            frames,
+            last,
+        })),
+        None => write_frames(&mut socket, &frames).await.map(|()| None),
+    }
+}
+
+/// Forwards all request frames to the driver and returns their number.
+async fn read_requests(
+    stream: StreamId,
+    from: SocketAddr,
+    reader: &mut Box<dyn Connection>,
+    inputs: &mpsc::Sender<StreamInput>,
+    incomplete: &IncompleteRequests,
+) -> io::Result<usize> {
+    for count in 0..FRAMES_MAX {
+        let frame = match timeout(FRAME_TIMEOUT, read_frame(reader)).await {
+            Ok(frame) => frame?,
+            Err(_) => return Err(io::ErrorKind::TimedOut.into()),
+        };
+        let Some(frame) = frame else {
+            return Ok(count);
+        };
+        incomplete.note_frame(stream);
+
+        let request = StreamInput::Request {
+            stream,
+            from,
+            frame,
+        };
+        if inputs.send(request).await.is_err() {
+            return Ok(count);
+        }
+    }
+
+    Err(io::Error::new(
+        io::ErrorKind::InvalidData,
+        "a request has too many frames",
+    ))
+}

@@ -1,0 +1,625 @@
+//! Resolves the configured join list and join commands, and collects their outcomes.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use tokio::sync::{mpsc, oneshot};
+use tokio::task::JoinSet;
+
+use super::attempt;
+use super::attempt::JoinAttempt;
+use super::resolve::{Family, JoinAddress, ResolveError, resolve, resolve_in_memory};
+use crate::node::net::memory::VirtualHost;
+use crate::node::net::stream::ExchangeFault;
+use crate::protocol::JoinOutcome;
+use crate::time::Instant;
+use crate::util::sorted::{SortedMap, SortedSet};
+
+/// Intervals for re-resolving names without and with peers. DNS may be stale or incomplete
+/// at startup (prometheus/alertmanager#1449, grafana/mimir#10866).
+const RESOLVE_SOON: Duration = Duration::from_secs(5);
+const RESOLVE_LATER: Duration = Duration::from_secs(30);
+
+/// The maximum number of addresses from join requests that stay seeds.
+const REQUESTED_MAX: usize = 256;
+/// Above this number, the outcomes of addresses that are not in the join list are dropped.
+const OUTCOMES_MAX: usize = 1024;
+
+/// The result of joining through one address.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct JoinResult {
+    /// The address or name as given.
+    pub address: String,
+    /// The outcome. A name with several addresses counts as joined if any of them admits the node.
+    pub outcome: Result<JoinOutcome, ResolveError>,
+}
+
+/// The origin of a lookup.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Requester {
+    /// The join list.
+    List,
+    /// The join command with this number.
+    Command(u64),
+}
+
+/// The result of resolving one join address.
+#[derive(Debug)]
+pub(in crate::node) struct Lookup {
+    address: String,
+    found: Result<Vec<SocketAddr>, ResolveError>,
+    requester: Requester,
+}
+
+/// A command that waits until each of its addresses has answered.
+#[derive(Debug)]
+struct Pending {
+    number: u64,
+    reply: oneshot::Sender<Vec<JoinResult>>,
+    /// Number of lookups in progress.
+    looked_up: usize,
+    settled: Vec<JoinResult>,
+    open: Vec<Open>,
+}
+
+/// One address of a command, with its pending socket addresses and the best outcome so far.
+#[derive(Debug)]
+struct Open {
+    address: String,
+    waiting: SortedSet<SocketAddr>,
+    best: Option<JoinOutcome>,
+}
+
+/// Tracks lookups and join commands in progress.
+#[derive(Debug)]
+pub(in crate::node) struct Joins {
+    list: SortedSet<String>,
+    family: Family,
+    host: Option<VirtualHost>,
+    renew_at: Option<Instant>,
+    /// Number of lookups in progress for the list.
+    listed: usize,
+    /// The socket addresses already passed to the core, per list entry.
+    submitted: SortedMap<String, SortedSet<SocketAddr>>,
+    /// The socket addresses of the join requests since the list was last replaced, oldest first.
+    requested: Vec<SocketAddr>,
+    /// Whether an address may have ceased to be a seed.
+    has_changed: bool,
+    /// Whether the list still lacks the first output of `join_command`.
+    is_incomplete: bool,
+    unresolved: SortedMap<String, ResolveError>,
+    /// The last outcome of each socket address.
+    outcomes: SortedMap<SocketAddr, (JoinOutcome, Option<ExchangeFault>)>,
+    /// The connections that have failed since the last flush. The core reports only that a join got no reply.
+    faults: SortedMap<SocketAddr, ExchangeFault>,
+    commands: u64,
+    pending: Vec<Pending>,
+    lookups: mpsc::Sender<Lookup>,
+    results: mpsc::Receiver<Lookup>,
+    tasks: JoinSet<()>,
+}
+
+impl Joins {
+    pub(in crate::node) fn new(
+        list: Vec<String>,
+        family: Family,
+        host: Option<VirtualHost>,
+    ) -> Self {
+        let (lookups, results) = mpsc::channel(16);
+        Joins {
+            list: list.into_iter().collect(),
+            family,
+            host,
+            renew_at: Some(Instant::ORIGIN),
+            listed: 0,
+            submitted: SortedMap::new(),
+            requested: Vec::new(),
+            has_changed: false,
+            is_incomplete: false,
+            unresolved: SortedMap::new(),
+            outcomes: SortedMap::new(),
+            faults: SortedMap::new(),
+            commands: 0,
+            pending: Vec::new(),
+            lookups,
+            results,
+            tasks: JoinSet::new(),
+        }
+    }
+
+    /// Declares whether the first [`set_list`](Self::set_list) will complete the list.
+    pub(in crate::node) fn incomplete(self, is_incomplete: bool) -> Self {
+        Joins {
+            is_incomplete,
+            ..self
+        }
+    }
+
+    /// Replaces the join list, and the addresses of earlier join requests. Late results for removed
+    /// entries are ignored.
+    pub(in crate::node) fn set_list(&mut self, list: Vec<String>) {
+        self.list = list.into_iter().collect();
+        self.renew_at = Some(Instant::ORIGIN);
+        self.listed = 0;
+        self.requested.clear();
+        self.is_incomplete = false;
+        self.has_changed = true;
+        self.submitted
+            .retain(|address, _| self.list.contains(address));
+        self.unresolved
+            .retain(|address, _| self.list.contains(address));
+    }
+
+    /// The entries of the join list.
+    pub(in crate::node) fn list(&self) -> impl Iterator<Item = &String> {
+        self.list.iter()
+    }
+
+    /// All addresses that the core may still dial, if they have changed and all lookups have ended.
+    pub(in crate::node) fn take_changed_seeds(&mut self) -> Option<Vec<SocketAddr>> {
+        if self.is_incomplete || self.listed > 0 || !std::mem::take(&mut self.has_changed) {
+            return None;
+        }
+        let open = self.pending.iter().flat_map(|pending| &pending.open);
+        let awaited = open.flat_map(|open| &open.waiting);
+        let listed = self.submitted.values().flatten();
+        Some(
+            listed
+                .chain(&self.requested)
+                .chain(awaited)
+                .copied()
+                .collect(),
+        )
+    }
+
+    /// The time at which [`renew_list`](Self::renew_list) is due.
+    pub(in crate::node) fn next_renewal(&self) -> Option<Instant> {
+        self.renew_at
+    }
+
+    /// Resolves the join list and schedules the next round.
+    pub(in crate::node) fn renew_list(&mut self, now: Instant, joined: Joined) {
+        self.look_up_list();
+        self.renew_at = self.look_up_again(joined).map(|pause| now + pause);
+    }
+
+    /// Resolves the join list, unless a previous round is still running.
+    fn look_up_list(&mut self) {
+        if self.listed == 0 {
+            self.listed = self.list.len();
+            for address in self.list.clone() {
+                self.spawn_lookup(address, Requester::List);
+            }
+        }
+    }
+
+    /// Resolves the addresses of a join command.
+    pub(in crate::node) fn look_up(
+        &mut self,
+        addresses: Vec<String>,
+        reply: oneshot::Sender<Vec<JoinResult>>,
+    ) {
+        let addresses: SortedSet<String> = addresses.into_iter().collect();
+        self.commands += 1;
+        let number = self.commands;
+        self.pending.push(Pending {
+            number,
+            reply,
+            looked_up: addresses.len(),
+            settled: Vec::new(),
+            open: Vec::new(),
+        });
+        for address in addresses {
+            self.spawn_lookup(address, Requester::Command(number));
+        }
+        self.answer_complete();
+    }
+
+    /// Uses one task per name, so that a slow one does not delay the others.
+    fn spawn_lookup(&mut self, address: String, requester: Requester) {
+        while self.tasks.try_join_next().is_some() {}
+        let lookups = self.lookups.clone();
+        let family = self.family;
+        let host = self.host.clone();
+        self.tasks.spawn(async move {
+            let found = match host {
+                Some(host) => resolve_in_memory(&address, &host),
+                None => resolve(&address, family).await,
+            };
+            let lookup = Lookup {
+                address,
+                found,
+                requester,
+            };
+            // An error means that the driver has stopped.
+            let _ = lookups.send(lookup).await;
+        });
+    }
+
+    /// Cancels all lookups.
+    pub(in crate::node) async fn end(&mut self) {
+        self.tasks.shutdown().await;
+    }
+
+    /// The delay until the list is resolved again; `None` if it holds only IP addresses.
+    fn look_up_again(&self, joined: Joined) -> Option<Duration> {
+        let named =
+            |text: &String| !matches!(JoinAddress::parse(text), Ok(JoinAddress::Literal(_)));
+        self.list.iter().any(named).then_some(match joined {
+            Joined::NotYet => RESOLVE_SOON,
+            Joined::Yes => RESOLVE_LATER,
+        })
+    }
+
+    /// Waits for a result to pass to [`take`](Self::take).
+    pub(in crate::node) async fn next_lookup(&mut self) -> Option<Lookup> {
+        self.results.recv().await
+    }
+
+    pub(in crate::node) fn queued_lookup(&mut self) -> Option<Lookup> {
+        self.results.try_recv().ok()
+    }
+
+    /// Processes a lookup result and returns the addresses to join.
+    pub(in crate::node) fn take(&mut self, lookup: Lookup) -> Vec<SocketAddr> {
+        match lookup.requester {
+            Requester::Command(number) => {
+                self.take_for_command(number, lookup.address, lookup.found)
+            }
+            Requester::List => {
+                self.listed = self.listed.saturating_sub(1);
+                self.has_changed = true;
+                self.warn_unresolved(&lookup.address, &lookup.found);
+                self.take_for_list(lookup.address, lookup.found)
+            }
+        }
+    }
+
+    /// Returns only new addresses, because the core retries the others. An address that leaves DNS
+    /// counts as new if it returns.
+    fn take_for_list(
+        &mut self,
+        address: String,
+        found: Result<Vec<SocketAddr>, ResolveError>,
+    ) -> Vec<SocketAddr> {
+        let Ok(found) = found else {
+            return Vec::new();
+        };
+        if !self.list.contains(&address) {
+            return Vec::new();
+        }
+
+        let known = |found: &SocketAddr| {
+            self.submitted
+                .values()
+                .any(|submitted| submitted.contains(found))
+        };
+        let fresh = found
+            .iter()
+            .filter(|found| !known(found))
+            .copied()
+            .collect();
+        self.submitted.insert(address, found.into_iter().collect());
+        fresh
+    }
+
+    fn take_for_command(
+        &mut self,
+        number: u64,
+        address: String,
+        found: Result<Vec<SocketAddr>, ResolveError>,
+    ) -> Vec<SocketAddr> {
+        let pending = self.pending.iter_mut().find(|held| held.number == number);
+        let Some(pending) = pending else {
+            return Vec::new();
+        };
+        pending.looked_up = pending.looked_up.saturating_sub(1);
+
+        let asked = match found {
+            Ok(found) => {
+                pending.open.push(Open {
+                    address,
+                    waiting: found.iter().copied().collect(),
+                    best: None,
+                });
+
+                self.requested.retain(|held| !found.contains(held));
+                self.requested.extend(&found);
+                let surplus = self.requested.len().saturating_sub(REQUESTED_MAX);
+                self.requested.drain(..surplus);
+                found
+            }
+            Err(error) => {
+                pending.settled.push(JoinResult {
+                    address,
+                    outcome: Err(error),
+                });
+                Vec::new()
+            }
+        };
+
+        self.answer_complete();
+        asked
+    }
+
+    /// Logs once when a name stops resolving and once when it recovers.
+    fn warn_unresolved(&mut self, address: &str, found: &Result<Vec<SocketAddr>, ResolveError>) {
+        match found {
+            Err(error) if self.unresolved.get(address) != Some(error) => {
+                tracing::warn!("join address {error}; retrying in the background");
+                self.unresolved.insert(address.to_owned(), error.clone());
+            }
+            Ok(_) if self.unresolved.remove(address).is_some() => {
+                tracing::info!(address, "join address resolved");
+            }
+            _ => {}
+        }
+    }
+
+    pub(in crate::node) fn note_fault(&mut self, address: SocketAddr, fault: ExchangeFault) {
+        self.faults.insert(address, fault);
+    }
+
+    /// Must be called once the core's events have been passed to [`settle`](Self::settle).
+    pub(in crate::node) fn forget_faults(&mut self) {
+        self.faults.clear();
+    }
+
+    /// One attempt for each socket address of the join list, and for each name that does not resolve.
+    pub(in crate::node) fn attempts(&self) -> Vec<JoinAttempt> {
+        let mut attempts = Vec::new();
+        for address in &self.list {
+            let found = self.submitted.get(address);
+            let error = self.unresolved.get(address);
+            if found.is_none() || error.is_some() {
+                attempts.push(JoinAttempt {
+                    address: address.clone(),
+                    resolved: None,
+                    outcome: error.cloned().map(Err),
+                    fault: None,
+                });
+            }
+
+            for resolved in found.into_iter().flatten() {
+                let (outcome, fault) = self.outcomes.get(resolved).cloned().unzip();
+                attempts.push(JoinAttempt {
+                    address: address.clone(),
+                    resolved: Some(*resolved),
+                    outcome: outcome.map(Ok),
+                    fault: fault.flatten(),
+                });
+            }
+        }
+        attempts
+    }
+
+    /// Keeps `outcome`, and logs it unless it repeats a failure.
+    fn record(&mut self, address: SocketAddr, outcome: &JoinOutcome) {
+        if self.outcomes.len() > OUTCOMES_MAX {
+            let is_listed =
+                |address: &SocketAddr| self.submitted.values().any(|found| found.contains(address));
+            self.outcomes.retain(|address, _| is_listed(address));
+        }
+
+        let fault = self.faults.get(&address).copied();
+        let latest = (outcome.clone(), fault);
+        if joined(Some(outcome)) || self.outcomes.get(&address) != Some(&latest) {
+            attempt::log(address, outcome, fault);
+        }
+        self.outcomes.insert(address, latest);
+    }
+
+    /// Records the outcome of joining through `address`.
+    pub(in crate::node) fn settle(&mut self, address: SocketAddr, outcome: &JoinOutcome) {
+        self.record(address, outcome);
+
+        for open in self
+            .pending
+            .iter_mut()
+            .flat_map(|pending| &mut pending.open)
+        {
+            if open.waiting.remove(&address) {
+                let better = open
+                    .best
+                    .as_ref()
+                    .is_none_or(|best| rank(outcome) < rank(best));
+                if better {
+                    open.best = Some(outcome.clone());
+                }
+            }
+        }
+        self.answer_complete();
+    }
+
+    fn answer_complete(&mut self) {
+        for pending in &mut self.pending {
+            let (done, open): (Vec<Open>, Vec<Open>) = std::mem::take(&mut pending.open)
+                .into_iter()
+                .partition(|open| open.waiting.is_empty() || joined(open.best.as_ref()));
+            pending.open = open;
+            pending
+                .settled
+                .extend(done.into_iter().map(|open| JoinResult {
+                    address: open.address,
+                    outcome: Ok(open.best.unwrap_or(JoinOutcome::Unreachable)),
+                }));
+        }
+        let complete = self.pending.extract_if(.., |pending| {
+            pending.open.is_empty() && pending.looked_up == 0
+        });
+        for mut pending in complete {
+            pending.settled.sort_by(|a, b| a.address.cmp(&b.address));
+            // The caller may have stopped waiting.
+            let _ = pending.reply.send(pending.settled);
+        }
+    }
+}
+
+/// Whether the node is in a cluster with other members.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(in crate::node) enum Joined {
+    NotYet,
+    Yes,
+}
+
+fn joined(outcome: Option<&JoinOutcome>) -> bool {
+    matches!(outcome, Some(JoinOutcome::Joined { .. }))
+}
+
+/// Smaller is better.
+fn rank(outcome: &JoinOutcome) -> u8 {
+    match outcome {
+        JoinOutcome::Joined { .. } => 0,
+        JoinOutcome::Itself => 1,
+        JoinOutcome::Refused(_) => 2,
+        JoinOutcome::Unreachable => 3,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn address(port: u16) -> SocketAddr {
+        ([127, 0, 0, 1], port).into()
+    }
+
+    fn found(requester: Requester, name: &str, ports: &[u16]) -> Lookup {
+        Lookup {
+            address: name.into(),
+            found: Ok(ports.iter().copied().map(address).collect()),
+            requester,
+        }
+    }
+
+    fn failed(requester: Requester, name: &str) -> Lookup {
+        let error = ResolveError {
+            address: name.into(),
+            reason: "no".into(),
+        };
+        Lookup {
+            address: name.into(),
+            found: Err(error),
+            requester,
+        }
+    }
+
+    /// hashicorp/consul#1711: only the first of several addresses counted, or an early failure
+    /// hid a later success.
+    #[tokio::test]
+    async fn the_end_of_the_first_lookups_is_reported_even_without_a_result() {
+        let mut joins = Joins::new(vec!["n1".into()], Family::V4, None);
+        joins.take(failed(Requester::List, "n1"));
+        assert_eq!(joins.take_changed_seeds(), Some(Vec::new()));
+
+        let mut joins = Joins::new(vec!["n1".into()], Family::V4, None).incomplete(true);
+        joins.take(failed(Requester::List, "n1"));
+        assert_eq!(joins.take_changed_seeds(), None);
+        joins.set_list(Vec::new());
+        assert_eq!(joins.take_changed_seeds(), Some(Vec::new()));
+    }
+
+    #[tokio::test]
+    async fn every_address_gets_its_own_answer() {
+        let mut joins = Joins::new(Vec::new(), Family::V4, None);
+        let (reply, mut answer) = oneshot::channel();
+        let names = ["many", "dead", "x", "dead"];
+        joins.look_up(names.map(str::to_owned).to_vec(), reply);
+        let requester = Requester::Command(1);
+        assert_eq!(joins.take(found(requester, "dead", &[4])), [address(4)]);
+        joins.settle(address(4), &JoinOutcome::Unreachable);
+        assert!(answer.try_recv().is_err(), "two are still looked up");
+        assert_eq!(joins.take(found(requester, "many", &[1, 2, 3])).len(), 3);
+        assert!(joins.take(failed(requester, "x")).is_empty());
+        joins.settle(address(1), &JoinOutcome::Unreachable);
+        assert!(
+            answer.try_recv().is_err(),
+            "two addresses of `many` are open"
+        );
+        joins.settle(address(2), &JoinOutcome::Joined { members: 3 });
+        let results = answer.await.expect("complete");
+        let outcomes: Vec<_> = results
+            .into_iter()
+            .map(|result| result.outcome.map_err(|error| error.reason))
+            .collect();
+        assert_eq!(
+            outcomes,
+            [
+                Ok(JoinOutcome::Unreachable),
+                Ok(JoinOutcome::Joined { members: 3 }),
+                Err("no".into())
+            ]
+        );
+    }
+
+    #[tokio::test]
+    async fn each_address_is_passed_to_the_core_once() {
+        let mut joins = Joins::new(vec!["n1".into(), "n2".into()], Family::V4, None);
+        let list = Requester::List;
+        assert_eq!(joins.take(found(list, "n1", &[1])), [address(1)]);
+        assert!(joins.take(found(list, "n1", &[1])).is_empty());
+        assert!(joins.take(found(list, "n2", &[1])).is_empty(), "told by n1");
+        assert!(joins.take(failed(list, "n2")).is_empty());
+        assert_eq!(joins.take(found(list, "n2", &[2])), [address(2)], "moved");
+        assert!(joins.take(found(list, "n1", &[2])).is_empty());
+        assert_eq!(joins.take(found(list, "n1", &[1])), [address(1)], "back");
+    }
+
+    #[tokio::test]
+    async fn replacing_the_list_discards_late_results() {
+        let mut joins = Joins::new(vec!["n1".into(), "n2".into()], Family::V4, None);
+        let list = Requester::List;
+        assert_eq!(joins.take(found(list, "n1", &[1])), [address(1)]);
+        joins.listed = 1;
+        joins.set_list(vec!["127.0.0.1:3".into()]);
+        assert!(joins.take(found(list, "n2", &[2])).is_empty(), "late");
+        joins.look_up_list();
+        let lookup = joins.next_lookup().await.expect("looked up");
+        assert_eq!(joins.take(lookup), [address(3)]);
+    }
+
+    #[tokio::test]
+    async fn seeds_are_the_latest_answers_and_the_commands_since_the_list_was_set() {
+        let mut joins = Joins::new(vec!["n1".into()], Family::V4, None);
+        joins.take(found(Requester::List, "n1", &[1]));
+        joins.take(found(Requester::List, "n1", &[2]));
+        joins.take(failed(Requester::List, "n1"));
+        assert_eq!(joins.take_changed_seeds(), Some(vec![address(2)]));
+        joins.look_up(vec!["x".into()], oneshot::channel().0);
+        joins.take(found(Requester::Command(1), "x", &[3, 4]));
+        joins.settle(address(3), &JoinOutcome::Unreachable);
+        joins.settle(address(4), &JoinOutcome::Joined { members: 2 });
+        joins.take(found(Requester::List, "n1", &[2]));
+        assert_eq!(
+            joins.take_changed_seeds(),
+            Some([2, 3, 4].map(address).into())
+        );
+        assert_eq!(joins.take_changed_seeds(), None);
+        joins.set_list(Vec::new());
+        assert_eq!(joins.take_changed_seeds(), Some(Vec::new()));
+    }
+
+    #[tokio::test]
+    async fn only_names_are_looked_up_again() {
+        let again = |list: &[&str], joined| {
+            let list = list.iter().map(|&text| text.to_owned()).collect();
+            Joins::new(list, Family::V4, None).look_up_again(joined)
+        };
+        assert_eq!(again(&["127.0.0.1:1", "[::1]:1"], Joined::NotYet), None);
+        assert_eq!(again(&["n1"], Joined::NotYet), Some(RESOLVE_SOON));
+        let service = ["127.0.0.1:1", "_rumord._tcp.x"];
+        assert_eq!(again(&service, Joined::Yes), Some(RESOLVE_LATER));
+    }
+
+    #[tokio::test]
+    async fn a_list_that_is_being_looked_up_is_not_looked_up_twice() {
+        let mut joins = Joins::new(vec!["127.0.0.1:1".into()], Family::V4, None);
+        joins.look_up_list();
+        joins.look_up_list();
+        let lookup = joins.next_lookup().await.expect("looked up");
+        assert!(joins.queued_lookup().is_none(), "once");
+        assert_eq!(joins.take(lookup), [address(1)]);
+        joins.look_up_list();
+        assert!(joins.next_lookup().await.is_some());
+    }
+}

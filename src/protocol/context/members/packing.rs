@@ -1,0 +1,161 @@
+//! Caches what is expensive about the wire form of each member's metadata.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::Arc;
+
+use crate::member::{Compression, Metadata, NameHash, Record};
+use crate::protocol::context::{Context, ProcessKey};
+use crate::wire;
+use crate::wire::{MetadataDigest, RecordUpdate, packing};
+
+/// One entry per member that has instances or large metadata.
+#[derive(Clone, Default)]
+pub struct PackingCache(RefCell<BTreeMap<NameHash, Cached>>);
+
+#[derive(Clone, Default)]
+struct Cached {
+    digest: Option<(ProcessKey, MetadataDigest)>,
+    compression: Compression,
+}
+
+impl PackingCache {
+    pub fn drop(&mut self, member: NameHash) {
+        self.0.get_mut().remove(&member);
+    }
+}
+
+/// Omits the content, which must not affect the state hash.
+impl fmt::Debug for PackingCache {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("PackingCache").finish_non_exhaustive()
+    }
+}
+
+impl Context {
+    /// Runs `work` with the cached compression of the definitions of `member`.
+    pub fn with_compression<T>(
+        &self,
+        member: NameHash,
+        work: impl FnOnce(&mut Compression) -> T,
+    ) -> T {
+        let mut cache = self.packing.0.borrow_mut();
+        if let Some(cached) = cache.get_mut(&member) {
+            return work(&mut cached.compression);
+        }
+        let mut cached = Cached::default();
+        let result = work(&mut cached.compression);
+        if !cached.compression.is_empty() {
+            cache.insert(member, cached);
+        }
+        result
+    }
+
+    /// The digest that announces `metadata`.
+    pub fn metadata_digest(&self, member: NameHash, metadata: &Arc<Metadata>) -> MetadataDigest {
+        let process = (metadata.generation, metadata.node_id);
+        let cached = self
+            .packing
+            .0
+            .borrow()
+            .get(&member)
+            .and_then(|cached| cached.digest);
+        if let Some((_, digest)) =
+            cached.filter(|(owner, digest)| (*owner, digest.version) == (process, metadata.version))
+        {
+            return digest;
+        }
+        let (packed, _) =
+            self.with_compression(member, |compression| packing::pack(metadata, compression));
+        let digest = wire::metadata_digest(&packed);
+        self.keep_digest(member, process, digest);
+        digest
+    }
+
+    /// Caches a digest that has been verified.
+    pub fn keep_digest(&self, member: NameHash, process: ProcessKey, digest: MetadataDigest) {
+        self.packing
+            .0
+            .borrow_mut()
+            .entry(member)
+            .or_default()
+            .digest = Some((process, digest));
+    }
+
+    /// `update` in wire form, and the whole content if that holds only an excerpt.
+    pub fn pack(&self, update: RecordUpdate) -> (RecordUpdate, Vec<u8>) {
+        let Some(metadata) = update.record.current_metadata() else {
+            return (update, Vec::new());
+        };
+        let member = update.record.name.hash();
+        let (packed, content) =
+            self.with_compression(member, |compression| packing::pack(metadata, compression));
+        (with_metadata(update, packed), content)
+    }
+
+    /// A received record in the form of the table, unless its metadata is outdated. Call
+    /// [`discard_unlisted`](Self::discard_unlisted) after the merge.
+    pub fn unpack(&self, update: RecordUpdate) -> RecordUpdate {
+        let member = update.record.name.hash();
+        let process = update.record.claim.process();
+        let held = self.metadata_of(member, process).map(|held| held.version);
+        let Some(metadata) = update
+            .record
+            .current_metadata()
+            .filter(|metadata| Some(metadata.version) >= held)
+        else {
+            return update;
+        };
+        let expanded =
+            self.with_compression(member, |compression| packing::expand(metadata, compression));
+        with_metadata(update, expanded)
+    }
+
+    /// Drops the cache entry of a member that the table has not taken.
+    pub fn discard_unlisted(&mut self, member: NameHash) {
+        if self.table.get(member).is_none() {
+            self.packing.drop(member);
+        }
+    }
+}
+
+/// `update` with other metadata.
+pub fn with_metadata(mut update: RecordUpdate, metadata: Arc<Metadata>) -> RecordUpdate {
+    if update
+        .record
+        .metadata
+        .as_ref()
+        .is_none_or(|cached| !Arc::ptr_eq(cached, &metadata))
+    {
+        Arc::<Record>::make_mut(&mut update.record).metadata = Some(metadata);
+    }
+    update
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::protocol::context::testing::{context, member};
+
+    #[test]
+    fn digests_are_cached_per_process_and_version() {
+        let cx = context(0, 2);
+        let own = cx.own_metadata().unwrap();
+        let kept = MetadataDigest {
+            hash: 7,
+            ..wire::metadata_digest(own)
+        };
+        let changes: [fn(&mut Metadata); 2] = [|it| it.version += 1, |it| it.generation.0 += 1];
+        for change in changes {
+            cx.keep_digest(member(0), (own.generation, own.node_id), kept);
+            assert_eq!(cx.metadata_digest(member(0), own), kept);
+            let mut other = Arc::clone(own);
+            change(Arc::make_mut(&mut other));
+            assert_eq!(
+                cx.metadata_digest(member(0), &other),
+                wire::metadata_digest(&other)
+            );
+        }
+    }
+}

@@ -1,0 +1,130 @@
+//! The state that a node takes from one run to the next.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::member::{EventRange, EventRef, NodeName, Remembered, UserEvent};
+
+/// How often the last-seen time of live members is saved. A crash overstates their silence by up to this.
+pub(crate) const SEEN_PERIOD: Duration = Duration::from_secs(10);
+
+/// Everything that earlier runs have saved, for [`Startup`](crate::protocol::Startup). The default is a first start.
+///
+/// [`Node::saved_state`](crate::protocol::Node::saved_state) supplies the core's part. A caller that stores
+/// events adds `events`, `gaps`, `origins`, and the ages of the events and of the member.
+#[derive(Clone, Debug, Default, PartialEq)]
+#[non_exhaustive]
+pub struct SavedState {
+    /// The members that had not left. They are probed, and shown as dead until they reappear.
+    #[doc(hidden)]
+    pub members: Vec<Remembered>,
+    /// The node's place in its cluster.
+    #[doc(hidden)]
+    pub last_run: LastRun,
+    /// Whether any earlier run knew another member. Until then, every start counts as the first.
+    pub has_known_others: bool,
+    /// The most recent retained events, in sequence order.
+    #[doc(hidden)]
+    pub events: Vec<Arc<UserEvent>>,
+    /// The high-water mark of each origin.
+    #[doc(hidden)]
+    pub marks: Vec<EventMark>,
+    /// The events that were reported as lost or rejected.
+    #[doc(hidden)]
+    pub gaps: Vec<EventRange>,
+    /// The origins of all unexpired events in the store.
+    #[doc(hidden)]
+    pub origins: Vec<NodeName>,
+    /// The local event up to which nothing remains to be handed over.
+    #[doc(hidden)]
+    pub handed_over: Option<EventRef>,
+    /// The ages of the member, its events and its peers.
+    #[doc(hidden)]
+    pub ages: StoredAges,
+}
+
+impl SavedState {
+    /// The same state once the node has been stopped for `downtime`.
+    #[must_use]
+    pub fn after(mut self, downtime: Duration) -> Self {
+        let silences = self.members.iter_mut().map(|member| &mut member.silence);
+        let events = self.ages.events.iter_mut().map(|(_, age)| age);
+        let peers = self.ages.peers.iter_mut().map(|(_, age)| age);
+        for age in silences
+            .chain(events)
+            .chain(peers)
+            .chain(&mut self.ages.member)
+        {
+            *age = age.saturating_add(downtime);
+        }
+        self
+    }
+}
+
+/// The high-water mark of one event sequence. Events up to it are durable or not needed.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct EventMark {
+    /// The last event that the mark covers.
+    pub upto: EventRef,
+}
+
+/// A node's place in its cluster at the end of a run.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct LastRun {
+    /// The cluster, unless the node has never been a member.
+    pub view: Option<LastView>,
+    /// Whether the node left it.
+    pub has_left: bool,
+    /// The entries of the join list.
+    pub join: Vec<String>,
+}
+
+/// Ages measured across restarts. They must not depend on a clock that can be set.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct StoredAges {
+    /// The time since the member's first start, if it is known.
+    pub member: Option<Duration>,
+    /// At-least-once events, each with the time since it was stored.
+    pub events: Vec<(EventRef, Duration)>,
+    /// Stored members, each with the time since it was first stored under its node id.
+    pub peers: Vec<(NodeName, Duration)>,
+}
+
+/// The other members at the end of a run.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum Peers {
+    /// Some may have been running.
+    #[default]
+    Running,
+    /// All had left or were dead.
+    Departed,
+    /// The node was a cluster of one.
+    None,
+}
+
+/// The cluster as a member last knew it.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[non_exhaustive]
+pub struct LastView {
+    /// The state of the other members.
+    pub peers: Peers,
+    /// The members that had left, or may have been [scaled down](crate::protocol::Startup::expects_scale_downs).
+    pub left: Vec<NodeName>,
+    /// The members that left at the same time as the node. They are contacted but never awaited or listed.
+    pub left_together: Vec<Remembered>,
+    /// The members that the node was still searching for. The next run expects them, although it has seen others since.
+    pub awaited: Vec<NodeName>,
+    /// The former names of saved members whose node id was active under another name.
+    pub renamed: Vec<NodeName>,
+    /// The members that were forgotten during what may have been a partition. They are contacted but
+    /// never listed.
+    pub forgotten: Vec<Remembered>,
+    /// The ephemeral members, each with the silence after which it is forgotten.
+    pub ephemeral: Vec<(NodeName, Duration)>,
+    /// The members that had announced a restart, each with the rest of its grace period.
+    pub restarting: Vec<(NodeName, Duration)>,
+    /// The members that were down for maintenance, each with the silence at which its window ends.
+    pub in_maintenance: Vec<(NodeName, Duration)>,
+}

@@ -1,0 +1,109 @@
+//! Delays a departure until the other members have stored the local events.
+//!
+//! Members ignore the events of a node that has left, so the announcement must come last. A leave also
+//! gives the last change of the metadata a probe period to spread, because nobody can fetch it from a
+//! node that has stopped.
+//!
+//! That wait is at most half of `leave_timeout`. The handover before a restart can take all of `leave_timeout` if a
+//! peer is restarting too.
+
+use std::time::Duration;
+
+use super::{Departure, ROUND};
+use crate::protocol::context::{Context, RunState, Timer};
+use crate::protocol::events::UserEvents;
+use crate::protocol::interface::effects::Event;
+use crate::protocol::lifecycle::Lifecycle;
+use crate::time::Instant;
+use crate::util::situation;
+
+/// The time left for the announcement after a handover that used up the timeout.
+const ANNOUNCEMENT_MIN: Duration = Duration::from_millis(300);
+
+/// A departure that has not been announced.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Handover {
+    departure: Departure,
+    timeout: Duration,
+    since: Instant,
+    /// The time until which the last change of the metadata may spread.
+    not_before: Instant,
+}
+
+impl Lifecycle {
+    /// Starts to depart. A leave replaces any other departure.
+    pub fn begin_handover(&mut self, cx: &Context, departure: Departure, timeout: Duration) {
+        // Only a leave waits for the last change of the metadata to spread.
+        let spread_time = cx.config.probe_period.min(timeout / 2);
+        let not_before = match cx.local.metadata_sent_at {
+            Some(sent_at) if departure == Departure::Leave => sent_at + spread_time,
+            _ => cx.now,
+        };
+
+        let handover = self.handover.get_or_insert(Handover {
+            departure,
+            timeout,
+            not_before,
+            since: cx.now,
+        });
+        if departure == Departure::Leave {
+            handover.departure = departure;
+        }
+    }
+
+    /// Whether a departure waits for the local events.
+    pub fn is_handing_over(&self) -> bool {
+        self.handover.is_some()
+    }
+
+    /// Ends the handover if it is complete or cannot continue. Returns the departure to announce,
+    /// and the timeout of the announcement.
+    pub fn end_handover(
+        &mut self,
+        cx: &mut Context,
+        events: &mut UserEvents,
+    ) -> Option<(Departure, Duration)> {
+        let handover = self.handover?;
+        let remaining = (handover.since + handover.timeout).since(cx.now);
+
+        // Every active member must have the events. So must one that has died during the handover, because it
+        // may only be cut off.
+        let was_active = |member| {
+            let entry = cx.table.get(member);
+            cx.table.is_active(member) || entry.is_some_and(|entry| entry.since > handover.since)
+        };
+        let count = events.count_not_handed_over(cx, &self.awaited(cx), &was_active);
+        let is_spreading = events.is_broadcasting() || cx.now < handover.not_before;
+        let is_pending = count > 0 || (is_spreading && !self.is_outsider(cx));
+
+        if cx.run_state != RunState::Leaving && !remaining.is_zero() && is_pending {
+            situation::note_if("outsider-hands-over", || self.is_outsider(cx));
+            if cx.timers.deadline(Timer::Leave).is_none() {
+                cx.timers.set(Timer::Leave, cx.now, remaining.min(ROUND));
+                events.hurry_retries(cx);
+            }
+            return None;
+        }
+
+        self.handover = None;
+        self.events_given_up = self.events_given_up.max(count);
+        let at_least = handover.timeout.min(ANNOUNCEMENT_MIN);
+        Some((handover.departure, remaining.max(at_least)))
+    }
+
+    /// Reports the events that remain after the announcement. The only members that had them may have
+    /// left with this node.
+    pub(super) fn report_handover(&self, cx: &mut Context, events: &UserEvents) {
+        // No particular member is required, so this counts the events that no member has.
+        let is_required = |_| false;
+        let count = events.count_not_handed_over(cx, &self.awaited(cx), &is_required);
+        if count > 0 {
+            cx.emit(Event::EventsNotHandedOver(count));
+        }
+
+        let partly_handed_over = self.events_given_up.saturating_sub(count);
+        if partly_handed_over > 0 {
+            cx.emit(Event::EventsPartlyHandedOver(partly_handed_over));
+        }
+    }
+}

@@ -1,0 +1,149 @@
+//! Brings together nodes that left at the same time, and start again without their seed.
+//!
+//! Each of them has seen the others leave, so none has saved another as a member. They save each other in a separate
+//! list instead, and these peers are not cached.
+//!
+//! A node must not simply ping such a peer. The host may have moved to another cluster, with its name, node id and
+//! address. A ping would make it join the sender, and would merge the two clusters. A node therefore only announces
+//! its own return, with a message that gets no reply. The receiver joins it only if it has saved that node id too. A
+//! host that has moved ignores its saved state and a new host has none, so neither announces nor joins.
+//!
+//! A node never waits for these peers or shows them as members. They only stand in for the seeds, so it drops them
+//! once a seed has admitted it, and otherwise after the dead retention.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use super::cache_entry;
+use crate::member::{NodeId, Remembered, Status};
+use crate::protocol::context::{Context, RunState};
+use crate::protocol::lifecycle::Lifecycle;
+use crate::time::{Instant, doubled};
+use crate::util::situation;
+use crate::wire::Message;
+
+/// The maximum number of these peers that are saved. Those that left last stay.
+pub const LEFT_TOGETHER_MAX: usize = 256;
+/// A peer that left more than this time before this node cannot have seen this node leave.
+const LEFT_WITHIN: Duration = Duration::from_secs(30);
+const ANNOUNCEMENTS_PER_PERIOD: usize = 16;
+/// The longest pause between two passes over the peers. A peer that starts later announces its own return.
+const PAUSE_MAX: Duration = Duration::from_secs(30);
+
+/// The peers that left together with an earlier run, and have not returned.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct LeftTogether {
+    pub(crate) peers: Vec<Remembered>,
+    /// The index of the next peer in the current pass.
+    next: usize,
+    /// The completed passes. Each doubles the pause before the next.
+    passes: u32,
+    due: Instant,
+}
+
+impl LeftTogether {
+    /// Restores the saved `peers`. Announcements start only after a period, because a seed's table is more
+    /// likely to be whole.
+    pub(super) fn restored(cx: &Context, peers: &[Remembered]) -> Self {
+        LeftTogether {
+            peers: peers.iter().take(LEFT_TOGETHER_MAX).cloned().collect(),
+            due: cx.now + cx.config.probe_period,
+            ..LeftTogether::default()
+        }
+    }
+
+    /// Announces this node's return to the next batch of peers.
+    fn announce(&mut self, cx: &mut Context) {
+        let Some(address) = cx.address_of(cx.local.hash) else {
+            return;
+        };
+
+        let message = Message::Returned((cx.local.node_id, address));
+        let remaining = self.peers.iter().skip(self.next);
+        for peer in remaining.take(ANNOUNCEMENTS_PER_PERIOD) {
+            cx.send(peer.address, &message);
+        }
+
+        self.next += ANNOUNCEMENTS_PER_PERIOD;
+        if self.next >= self.peers.len() {
+            self.next = 0;
+            self.due = cx.now + doubled(cx.config.probe_period, self.passes, PAUSE_MAX);
+            self.passes = self.passes.saturating_add(1);
+        }
+    }
+}
+
+impl Lifecycle {
+    /// The peers that are leaving with this node, and those of earlier runs that are still missing.
+    pub(super) fn left_together_to_save(&self, cx: &Context) -> Vec<Remembered> {
+        let mut peers = leaving_with(cx);
+
+        let earlier = self.left_together.peers.iter();
+        let unknown = earlier.filter(|peer| peers.iter().all(|new| new.name != peer.name));
+        peers.extend(Vec::from_iter(unknown.cloned()));
+
+        peers.truncate(LEFT_TOGETHER_MAX);
+        peers
+    }
+
+    /// Announces this node's return while its seeds are silent. Runs once per period.
+    pub fn announce_return(&mut self, cx: &mut Context) {
+        let peers = &mut self.left_together.peers;
+        let has_expired = cx.now.since(self.started_at) >= cx.table.retention();
+        if has_expired || self.seeds.joined().next().is_some() {
+            peers.clear();
+        }
+
+        // A peer that is back or has been forgotten needs no announcement.
+        peers.retain(|peer| {
+            let entry = cx.table.get(peer.name.hash());
+            entry
+                .is_none_or(|entry| !entry.is_forgotten() && !entry.record.claim.status.is_active())
+        });
+
+        let lacks_seed = !self.has_table || self.seeds.is_trying_any();
+        let may_announce = matches!(cx.run_state, RunState::Joining | RunState::Ready);
+        if !peers.is_empty() && lacks_seed && may_announce && cx.now >= self.left_together.due {
+            self.left_together.announce(cx);
+        }
+    }
+
+    /// Joins through `address`, where `node_id` has announced its return, if this node has saved that id.
+    pub fn on_peer_returned(&mut self, cx: &mut Context, node_id: NodeId, address: SocketAddr) {
+        // If this node missed the sender's leave, it has the sender as a stored peer instead. Its pings are for the
+        // saved name, so they do not find a sender that has returned under a new one.
+        let is_stored = self.peer_cache.has_stored(node_id) && !self.shared_ids.contains(&node_id);
+        let mut peers = self.left_together.peers.iter();
+        let is_saved = is_stored || peers.any(|peer| peer.node_id == node_id);
+
+        // After a change of address, a node may receive its own announcement.
+        let is_other = cx.address_of(cx.local.hash) != Some(address);
+
+        if is_saved && is_other && cx.active_at(address).is_none() {
+            situation::note("peers-that-left-together-meet");
+            self.join_through_member(cx, address);
+        }
+    }
+}
+
+/// The members whose leave overlaps that of this node, the latest first.
+fn leaving_with(cx: &Context) -> Vec<Remembered> {
+    let own = cx.table.get(cx.local.hash);
+    let Some(own) = own.filter(|own| own.record.claim.status == Status::Left) else {
+        return Vec::new();
+    };
+
+    let mut members = Vec::from_iter(cx.table.iter().filter(|&(member, entry)| {
+        member != cx.local.hash
+            && entry.is_shown()
+            && entry.shown_status() == Status::Left
+            && own.since.since(entry.since) <= LEFT_WITHIN
+    }));
+    members.sort_by_key(|(_, entry)| cx.now.since(entry.since));
+
+    members
+        .into_iter()
+        .filter_map(|(member, _)| cache_entry(cx, member, Duration::ZERO))
+        .take(LEFT_TOGETHER_MAX)
+        .collect()
+}

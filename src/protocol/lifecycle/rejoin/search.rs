@@ -1,0 +1,481 @@
+//! Decides for how long a node searches for a cluster that its table does not list yet, as after a restart.
+//!
+//! Gossip brings members one by one, so a node cannot tell from it when it knows them all. Only the table from a join
+//! shows that. If the sender of that table is searching too, as when a whole cluster restarts, the node waits a
+//! moment longer for its former peers.
+//!
+//! A node that finds nobody cannot tell whether its peers have stopped or it is cut off from them. If they were
+//! running when it last knew them, it keeps searching, however long that takes. Otherwise it would tell clients that
+//! their services do not exist. If they had all left or died by then, it can give up after [`SEARCH_TIME`].
+//!
+//! When a whole cluster restarts, the wait for former peers ends once 1.5 probe periods pass in which the node finds
+//! no further one. Peers that start later still rejoin.
+//!
+//! Former peers that find only each other may still be cut off from the rest. While they are a minority, neither a
+//! partial table nor a timeout ends their search. A whole table does, because its sender knows why the rest is gone.
+//!
+//! # Terms
+//!
+//! - The *expected* peers are those for which the search waits: they were active last, or an interrupted search was
+//!   still waiting for them.
+//! - A table is *partial* if its sender still lacks expected peers, or has only received a partial table itself. The
+//!   sender says so with a *mark*, the extension [`Extension::PARTIAL_TABLE`]. Any other table is *whole*.
+//! - A node is in a *minority* if it has met a former peer, but the missing expected peers outnumber those that it
+//!   has met, including itself.
+//! - A search *settles* when it stops waiting for the peers that are still missing.
+//! - A search is *overdue* when it has taken too long. It then goes on, but the node reports itself as alone.
+//! - An *outsider* is a node that must not answer queries as a member, for example before its first admission.
+
+use std::time::Duration;
+
+use super::is_missing;
+use crate::member::{NameHash, NodeName, Remembered, Status};
+use crate::protocol::context::{Context, RunState, Timer};
+use crate::protocol::events::UserEvents;
+use crate::protocol::interface::effects::ExchangeId;
+use crate::protocol::interface::saved::Peers;
+use crate::protocol::lifecycle::join::is_for_own_name;
+use crate::protocol::lifecycle::{Lifecycle, become_ready};
+use crate::protocol::membership::Membership;
+use crate::time::Instant;
+use crate::util::situation;
+use crate::util::sorted::SortedSet;
+use crate::wire::{Extension, Gossip, Ping};
+
+/// The time after which a search is overdue. Until then, the node answers discovery queries with an error.
+const SEARCH_TIME: Duration = Duration::from_secs(10);
+/// The time after which nodes that reach each other stop waiting for the rest of their cluster, as
+/// one side of a partition does. It does not apply to a minority.
+pub(super) const RETURN_TIMEOUT: Duration = Duration::from_secs(30);
+/// The probe periods for which a node that has a usable table still waits for its missing peers.
+const SETTLE_PERIODS: f64 = 1.5;
+/// The probe periods after which a node in a minority asks for a table again.
+const MINORITY_PAUSE_PERIODS: u32 = 3;
+/// Peers last seen within this time of each other were lost together.
+const LOST_TOGETHER: Duration = Duration::from_secs(1);
+/// The longest pause within a [`ContactSeries`]. It is twice the slowest probe interval for a lost member.
+const CONTACT_PAUSE_MAX: Duration = Duration::from_secs(60);
+
+/// Pings and replies, with no long pause between them, from a cluster whose table this node lacks. They can span
+/// several searches.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct ContactSeries {
+    first: Instant,
+    latest: Instant,
+}
+
+impl ContactSeries {
+    /// Extends `series` by a contact, or starts a new one after a long pause.
+    fn extend(series: Option<Self>, now: Instant) -> Self {
+        let current = series.filter(|series| now.since(series.latest) <= CONTACT_PAUSE_MAX);
+        ContactSeries {
+            first: current.map_or(now, |series| series.first),
+            latest: now,
+        }
+    }
+
+    /// Whether the cluster is presumed to be running. That holds until it has been silent for as long as the series
+    /// has lasted: after 20 s of pings, for another 20 s. A brief contact, such as that of a departing member,
+    /// therefore does not prolong a search.
+    fn is_ongoing(self, now: Instant) -> bool {
+        now.since(self.latest) < self.latest.since(self.first).min(CONTACT_PAUSE_MAX)
+    }
+}
+
+/// The state of a search.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Search {
+    /// The peers that were the last to be active.
+    expected: SortedSet<NameHash>,
+    /// All members that this node knew before.
+    former: SortedSet<NameHash>,
+    /// Whether a cluster has contacted this node or sent it a table.
+    is_contacted: bool,
+    /// The search's own clock. It advances only at a deadline or when a table arrives, so that no other input can
+    /// make one of the search's time limits expire.
+    now: Instant,
+    /// The time at which a node that has found nobody considers itself alone.
+    overdue_at: Instant,
+    /// The start of the current contact with any member.
+    in_contact_since: Option<Instant>,
+    /// The time at which the missing peers count as down, once a usable table has arrived.
+    settles_at: Option<Instant>,
+    /// Whether the latest table came from a node that lacks members itself.
+    has_partial_table: bool,
+    /// The time before which a node in a minority asks for no further table.
+    asks_again_at: Instant,
+}
+
+impl Search {
+    fn until(overdue_at: Instant) -> Self {
+        Search {
+            overdue_at,
+            ..Search::default()
+        }
+    }
+
+    pub(crate) fn is_overdue(&self) -> bool {
+        self.now >= self.overdue_at
+    }
+
+    /// Looks for `successor` wherever the search has looked for `former`.
+    pub(super) fn replace_peer(&mut self, former: NameHash, successor: NameHash) {
+        if self.expected.remove(&former) {
+            self.expected.insert(successor);
+        }
+        self.former.insert(successor);
+    }
+
+    /// The active members that this node knew before.
+    fn met_peers(&self, cx: &Context) -> impl Iterator<Item = NameHash> {
+        let active = cx.table.active().iter().copied();
+        active.filter(|member| self.former.contains(member))
+    }
+
+    fn has_met_peer(&self, cx: &Context) -> bool {
+        self.met_peers(cx).next().is_some()
+    }
+
+    /// Whether the table does not list some expected peer.
+    fn misses_peers(&self, cx: &Context) -> bool {
+        let mut expected = self.expected.iter();
+        expected.any(|&member| cx.table.get(member).is_none_or(|entry| !entry.listed))
+    }
+}
+
+impl Lifecycle {
+    /// Whether this node is still searching for its cluster, or began to depart before it had the cluster's table. In
+    /// both cases its table may lack running members or their metadata.
+    pub fn is_returning(&self, cx: &Context) -> bool {
+        self.search.is_some() || (cx.run_state == RunState::Leaving && !self.has_table)
+    }
+
+    /// Whether the search waits for `member`.
+    pub(super) fn expects(&self, member: NameHash) -> bool {
+        self.search
+            .as_ref()
+            .is_some_and(|search| search.expected.contains(&member))
+    }
+
+    /// The search, if its expected peers were running when this node last knew them.
+    fn search_for_running_peers(&self) -> Option<&Search> {
+        let were_running = self.last_view.as_ref()?.peers == Peers::Running;
+        if were_running {
+            self.search.as_ref()
+        } else {
+            None
+        }
+    }
+
+    /// Whether this node has met a former peer, but still misses most of its cluster. Peers that had died, are
+    /// ephemeral or may have been scaled down do not count. Nor do newcomers, which know nothing about the missing peers.
+    pub(super) fn is_in_minority(&self, cx: &Context) -> bool {
+        let Some(search) = self.search_for_running_peers() else {
+            return false;
+        };
+
+        let missing = search.expected.iter().filter(|&&member| {
+            is_missing(cx, member)
+                && !self.has_left_earlier(member)
+                && !self.saved_peers.is_ephemeral(member)
+        });
+        let met = search.met_peers(cx).count();
+        met > 0 && missing.count() > met + 1
+    }
+
+    /// The missing peers that the next run must expect too.
+    pub(super) fn awaited_to_save(&self, cx: &Context) -> Vec<NodeName> {
+        let Some(search) = self.search_for_running_peers() else {
+            return Vec::new();
+        };
+
+        let names = self.remembered(cx, cx.now).map(|peer| peer.name);
+        names
+            .filter(|name| search.expected.contains(&name.hash()))
+            .collect()
+    }
+
+    /// Advances the search's clock. Runs after every deadline.
+    pub fn on_deadline(&mut self, cx: &Context) {
+        if let Some(search) = &mut self.search {
+            search.now = cx.now;
+        }
+    }
+
+    /// Ends the search once there is nobody left to wait for.
+    pub(crate) fn advance_search(
+        &mut self,
+        cx: &mut Context,
+        membership: &Membership,
+        events: &mut UserEvents,
+    ) {
+        let is_in_minority = self.is_in_minority(cx);
+        let Some(search) = &mut self.search else {
+            return;
+        };
+
+        // Contact starts the `RETURN_TIMEOUT`, which ends the search. It counts only once this node has some member's
+        // metadata, because it would otherwise end the search without knowing any peer's services.
+        let is_in_contact = cx.run_state == RunState::Ready
+            && !is_in_minority
+            && cx.now.since(membership.last_contact()) <= cx.config.pause_tolerance
+            && cx
+                .table
+                .active()
+                .iter()
+                .any(|&member| !cx.lacks_metadata(member));
+        search.in_contact_since = is_in_contact.then(|| search.in_contact_since.unwrap_or(cx.now));
+
+        let is_over = |search: &Search| self.is_over(cx, search);
+        if self.search.as_ref().is_some_and(is_over) {
+            if !self.is_outsider(cx) {
+                become_ready(cx, events);
+            }
+            self.search = None;
+            cx.table.note_seen_change();
+        }
+    }
+
+    /// Whether `search` has nobody left to wait for.
+    fn is_over(&self, cx: &Context, search: &Search) -> bool {
+        // The reply to a join only announces large metadata, which this node then fetches. If the search ended before
+        // that had arrived, the node would find none of those members' services, and would claim their keys.
+        let has_settled = search.settles_at.is_some_and(|at| search.now >= at)
+            && !cx
+                .announced
+                .members()
+                .any(|member| cx.lacks_metadata(member));
+
+        // Peers that have left or were forgotten will not return. After a partial table, however, the sender still
+        // lacks members, and this node may never have known them.
+        let all_expected_are_removed = !search.expected.is_empty()
+            && !search.has_partial_table
+            && search
+                .expected
+                .iter()
+                .all(|&member| self.is_removed(cx, member));
+
+        let has_timed_out = search
+            .in_contact_since
+            .is_some_and(|since| search.now.since(since) >= RETURN_TIMEOUT);
+
+        has_settled
+            || all_expected_are_removed
+            || has_timed_out
+            || (cx.table.active().is_empty() && self.is_cluster_of_one(cx, search))
+    }
+
+    /// Whether `member` has left or was forgotten.
+    fn is_removed(&self, cx: &Context, member: NameHash) -> bool {
+        match cx.table.get(member) {
+            Some(entry) => entry.is_forgotten() || entry.shown_status() == Status::Left,
+            None => self.peer_cache.get(member).is_none(),
+        }
+    }
+
+    /// Whether a node that has found nobody is a cluster of one.
+    fn is_cluster_of_one(&self, cx: &Context, search: &Search) -> bool {
+        let expects_peers = !search.expected.is_empty();
+        let has_silent_seeds = cx.run_state == RunState::Joining;
+        let has_left = |&member: &NameHash| self.has_left_earlier(member);
+        let is_ongoing = |series: ContactSeries| series.is_ongoing(search.now);
+
+        match self
+            .last_view
+            .as_ref()
+            .map_or(Peers::None, |view| view.peers)
+        {
+            // Peers that were running may only be out of reach, however long that lasts. The exception is a peer that
+            // counts as having left, because it may have been scaled down.
+            Peers::Running if !search.expected.iter().all(has_left) => false,
+            // No seed has answered yet, and this node's former cluster may still be running at their addresses.
+            Peers::Running | Peers::Departed if has_silent_seeds => false,
+            // A cluster keeps contacting this node.
+            _ if self.contact_series.is_some_and(is_ongoing) => false,
+            // Somebody may still answer, so the search gets its full time.
+            _ if expects_peers || has_silent_seeds || search.is_contacted => search.is_overdue(),
+            _ => true,
+        }
+    }
+
+    /// Ends a search that waits only for the seeds, because an operator has declared them gone.
+    pub(crate) fn stop_waiting_for_seeds(&mut self) {
+        if let Some(search) = &mut self.search
+            && search.expected.is_empty()
+        {
+            search.settles_at = Some(search.now);
+        }
+    }
+
+    /// Stops waiting for `member`. If that was the last expected peer, the search settles, unless a cluster has made
+    /// contact whose table is still to be fetched.
+    pub(super) fn stop_expecting(&mut self, member: NameHash) {
+        // A table also sets `is_contacted`, so `has_partial_table` is what shows that the fetch has already happened.
+        // A whole table needs no such test, because `on_table` has then set `settles_at`.
+        if let Some(search) = &mut self.search
+            && search.expected.remove(&member)
+            && search.expected.is_empty()
+            && (search.has_partial_table || !search.is_contacted)
+        {
+            search.settles_at = Some(search.now);
+        }
+    }
+
+    /// Whether this node should ask a member for its table. A node that is joining, or has yielded its name to
+    /// another process ([`RunState::Silent`]), always does, because the same request asks for admission.
+    ///
+    /// A ready node that expects former peers asks only once it has met one. Until then, its members are newcomers,
+    /// which may know only what it has told them.
+    pub(crate) fn needs_table(&self, cx: &Context) -> bool {
+        let is_waiting = |search: &Search| {
+            let is_pausing = cx.now < search.asks_again_at && self.is_in_minority(cx);
+            search.settles_at.is_none()
+                && !is_pausing
+                && (search.expected.is_empty() || search.has_met_peer(cx))
+        };
+
+        matches!(cx.run_state, RunState::Joining | RunState::Silent)
+            || (cx.run_state == RunState::Ready && self.search.as_ref().is_some_and(is_waiting))
+    }
+
+    /// Starts the search of a former member, given the `peers` that it knew.
+    pub(super) fn expect_peers(&mut self, cx: &mut Context, peers: &[Remembered]) {
+        let is_recent = |peer: &Remembered| peer.stored && peer.silence < cx.table.retention();
+        // The last run may have saved members but no last view. If any of them was seen within the retention, this
+        // node was a member all the same.
+        if self.last_view.is_none() && peers.iter().any(is_recent) {
+            self.presume_running_peers();
+        }
+        let Some(last) = &mut self.last_view else {
+            return;
+        };
+
+        // A stop or a suspension may have interrupted a search, which then goes on.
+        let saved = std::mem::take(&mut last.awaited);
+        let mut awaited = SortedSet::from_iter(saved.iter().map(NodeName::hash));
+        if let Some(search) = &self.search {
+            for &member in search.expected.iter() {
+                awaited.insert(member);
+            }
+        }
+
+        // Otherwise, only the peers that were seen last are expected. The others were gone before this node stopped.
+        let shortest_silence = peers
+            .iter()
+            .map(|peer| peer.silence)
+            .min()
+            .unwrap_or_default();
+        let expected = peers.iter().filter(|peer| {
+            let was_seen_last = peer.silence - shortest_silence <= LOST_TOGETHER;
+            let is_expected = was_seen_last || awaited.contains(&peer.name.hash());
+            is_expected && (last.peers == Peers::Running || is_recent(peer))
+        });
+        let former = peers.iter().map(|peer| &peer.name).chain(&last.left);
+
+        self.search = Some(Search {
+            expected: expected.map(|peer| peer.name.hash()).collect(),
+            former: former.map(NodeName::hash).collect(),
+            ..Search::until(cx.now + SEARCH_TIME)
+        });
+        cx.table.note_seen_change();
+    }
+
+    /// Searches for `members`, which this node had to declare dead without reaching anybody.
+    pub fn expect_lost(&mut self, cx: &Context, members: &[NameHash]) {
+        for &member in members {
+            situation::note("isolation-outlasts-the-records");
+            self.presume_running_peers();
+
+            let search = self.search.get_or_insert_with(|| Search::until(cx.now));
+            search.expected.insert(member);
+            search.former.insert(member);
+            search.settles_at = None;
+        }
+    }
+
+    /// Notes that a cluster has contacted this node. A node that has never had a table, as after a restart without
+    /// saved peers, learns from this that there is one to fetch.
+    pub fn expect_cluster(&mut self, cx: &Context) {
+        if cx.run_state == RunState::Joining || cx.is_alone() {
+            let new = || Search::until(cx.now + cx.config.pause_tolerance.min(SEARCH_TIME));
+            self.search.get_or_insert_with(new).is_contacted = true;
+            self.contact_series = Some(ContactSeries::extend(self.contact_series, cx.now));
+        }
+    }
+
+    /// Expects the cluster of a member that pings this node's name.
+    ///
+    /// A ping for an earlier run that the sender has forgotten is ignored. The host may have been reused since, and
+    /// the sender will not join it, so this node would wait for a table that never comes.
+    pub fn expect_sender(&mut self, cx: &Context, ping: &Ping) {
+        let seeks_forgotten_run = ping.gossip.extensions.has(Extension::TARGET_FORGOTTEN)
+            && ping.target.generation != cx.local.generation;
+        if is_for_own_name(cx, ping) && !seeks_forgotten_run {
+            self.expect_cluster(cx);
+        }
+    }
+
+    /// The extension that warns a joiner that this node's table is partial. `None` if it is not known to be.
+    pub fn table_mark(&self, cx: &Context) -> Option<Extension> {
+        let search = self.search.as_ref()?;
+        let is_partial = search.has_partial_table || search.misses_peers(cx);
+        is_partial.then(|| Extension::mark(Extension::PARTIAL_TABLE))
+    }
+
+    /// Records that the table in the reply to the join `exchange` will be partial, if the `gossip` that precedes it
+    /// has the mark.
+    pub fn on_table_mark(&mut self, cx: &Context, exchange: ExchangeId, gossip: &Gossip) {
+        if gossip.extensions.has(Extension::PARTIAL_TABLE) {
+            // Drop the marks of joins that have ended without a table.
+            self.partial_replies
+                .retain(|&other| cx.exchange_purpose(other).is_some());
+            self.partial_replies.insert(exchange);
+        }
+    }
+
+    /// Updates the search after the reply to a join has been merged, and before the node is ready.
+    pub fn on_table(&mut self, cx: &mut Context, exchange: ExchangeId, sender: NameHash) {
+        // During a long isolation, this node has declared its peers dead. Those verdicts outrank the records in the
+        // table until the peers refute them. If even the sender is still not active, the table therefore counts as
+        // partial.
+        let is_sender_inactive = self.expects(sender) && !cx.table.is_active(sender);
+        let is_partial = self.partial_replies.remove(&exchange) || is_sender_inactive;
+        // This node already had its cluster's table, so there is no search to update.
+        if self.has_table && self.search.is_none() {
+            return;
+        }
+
+        self.drop_obsolete_saved_peers(cx);
+        let is_outsider = self.is_outsider(cx);
+        let is_in_minority = self.is_in_minority(cx);
+
+        let search = self.search.get_or_insert_default();
+        search.now = cx.now;
+        // Until now this node was an outsider, so its `SEARCH_TIME` starts only with this table.
+        if is_outsider {
+            search.overdue_at = cx.now + SEARCH_TIME;
+        }
+        if search.expected.is_empty() && !search.has_partial_table {
+            // This node is a newcomer: it expects no peers of its own. It restarts its `RETURN_TIMEOUT`, so that it
+            // searches for at least as long as the sender does. If it finished first, it would stop marking its table
+            // as partial. The sender could then fetch its own partial table back, and take it for the whole cluster.
+            search.in_contact_since = None;
+        }
+        search.is_contacted = true;
+        search.has_partial_table = is_partial;
+
+        if !is_partial && !search.misses_peers(cx) {
+            // The table is whole and lists every expected peer.
+            search.settles_at = Some(cx.now);
+        } else if is_partial && is_in_minority {
+            // The missing peers may all be running. The node keeps asking, in case a member learns otherwise.
+            search.asks_again_at = cx.now + MINORITY_PAUSE_PERIODS * cx.config.probe_period;
+        } else if !is_partial || search.has_met_peer(cx) {
+            // A whole table or a former peer shows that this node has reached its cluster. The peers that
+            // stay silent for a moment longer are then down, and not merely out of reach.
+            let wait = cx.config.probe_period.mul_f64(SETTLE_PERIODS);
+            search.settles_at = Some(cx.now + wait);
+            cx.timers.set(Timer::Return, cx.now, wait);
+        }
+    }
+}

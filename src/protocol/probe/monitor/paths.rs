@@ -1,0 +1,630 @@
+//! Tracks per member whether UDP, full-size datagrams and TCP get through.
+//!
+//! A miss says nothing about the path while the member may be dead or paused. It counts once
+//! another path proves that the member was alive at the time. A path is blocked after a run of such
+//! misses that chance cannot explain, and one ack unblocks it. Only paths with misses are stored.
+
+use std::time::Duration;
+
+use crate::member::NameHash;
+use crate::time::Instant;
+use crate::util::sorted::SortedMap;
+
+/// The initial loss estimate, and the weight of one probe.
+const LOSS_PRIOR: f64 = 0.02;
+const LOSS_WEIGHT: f64 = 1.0 / 64.0;
+/// The maximum number of consecutive losses that one eventual ack adds to the estimate.
+const COUNTED_LOSSES_MAX: u32 = 64;
+
+/// The maximum number of tracked members. Further misses are ignored.
+const WATCHED_MAX: usize = 64;
+/// The minimum number of misses in a run.
+const MISSES: u32 = 3;
+/// The minimum phi of a run, given the general miss rate.
+const EVIDENCE: f64 = 6.0;
+/// Misses closer together count as one, since a loss burst hits them all.
+const GAP: Duration = Duration::from_millis(500);
+/// The minimum duration of a run, which exceeds any loss burst.
+const SPAN: Duration = Duration::from_secs(2);
+/// The maximum time between a miss and the proof of life that validates it.
+const BESIDE: Duration = Duration::from_secs(1);
+/// A slower proof may come from a member that was paused in between.
+const TIMELY: Duration = Duration::from_secs(1);
+/// The probe intervals for doubtful paths and for blocked ones.
+const PACE_DATAGRAMS: Duration = Duration::from_secs(1);
+const PACE_STREAMS: Duration = Duration::from_secs(3);
+const PACE_BLOCKED: Duration = Duration::from_secs(10);
+/// The reverse direction works if a datagram from the member arrived within this time.
+const HEARD_WITHIN: Duration = Duration::from_secs(25);
+/// The time without a miss after which an unblocked path is dropped.
+const QUIET: Duration = Duration::from_secs(60);
+/// One in this many TCP checks also sends a full-size datagram.
+const LARGE_TURNS: u32 = 5;
+/// The minimum interval between MTU probes on paths that have not lost one.
+const SIZE_PACE: Duration = Duration::from_secs(180);
+
+/// The kinds of traffic that are tracked separately.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum Way {
+    Datagrams,
+    LargeDatagrams,
+    Streams,
+}
+
+impl Way {
+    const ALL: [Way; 3] = [Way::Datagrams, Way::LargeDatagrams, Way::Streams];
+}
+
+/// The state of a path that blocks some traffic.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Blocked {
+    /// The time since which each kind of traffic is blocked, in the order of [`Way`].
+    pub since: [Option<Instant>; 3],
+    /// Whether streams are known to get through.
+    pub streams_pass: bool,
+    /// Whether datagrams of the member arrive here.
+    pub heard: bool,
+}
+
+/// Consecutive missed probes of one kind.
+#[derive(Clone, Copy, Debug, Default)]
+struct Run {
+    /// The send and timeout times of a miss that has not been validated.
+    pending: Option<(Instant, Instant)>,
+    /// The current phi of one miss.
+    weight: f64,
+    /// The number of consecutive misses, validated or not.
+    unanswered: u32,
+    misses: u32,
+    /// The send times of the first and last miss.
+    first: Instant,
+    last: Instant,
+    /// The time since which the traffic is blocked.
+    blocked: Option<Instant>,
+    /// The send time of the latest answered probe.
+    answered: Option<Instant>,
+    /// The time of the next probe.
+    next: Instant,
+}
+
+impl Run {
+    fn certify(&mut self, proof: Instant) {
+        let Some((asked, missed)) = self.pending else {
+            return;
+        };
+        let is_unrelated = proof + BESIDE < asked || proof > missed + BESIDE;
+        if is_unrelated {
+            return;
+        }
+        self.pending = None;
+
+        if self.misses == 0 {
+            self.first = asked;
+        } else if asked < self.last + GAP {
+            return;
+        }
+        self.misses = self.misses.saturating_add(1);
+        self.last = asked;
+
+        let outlasts_a_burst = self.last.since(self.first) >= SPAN;
+        let rules_out_chance = f64::from(self.misses) * self.weight >= EVIDENCE;
+        if self.misses >= MISSES && rules_out_chance && outlasts_a_burst {
+            self.blocked = self.blocked.or(Some(self.first));
+        }
+    }
+
+    fn is_clean(&self) -> bool {
+        self.pending.is_none() && self.misses == 0
+    }
+}
+
+#[derive(Clone, Debug, Default)]
+struct Watched {
+    runs: [Run; 3],
+    /// The send time of the latest timely answered probe on any path.
+    proof: Option<Instant>,
+    heard: Option<Instant>,
+    /// The end of the probing caused by the member's report about this node.
+    wanted_until: Instant,
+    /// Whether the largest datagram is to be tried. Only an ack ends that, because a miss may be void.
+    large_wanted: bool,
+    changed: Instant,
+    /// The number of path probes sent to the member so far.
+    asked: u32,
+}
+
+impl Watched {
+    fn prove(&mut self, asked: Instant) {
+        self.proof = self.proof.max(Some(asked));
+        for run in &mut self.runs {
+            run.certify(asked);
+        }
+    }
+}
+
+/// A path probe that is due.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct PathProbe {
+    pub member: NameHash,
+    pub way: Way,
+    /// The number of path probes sent to the member so far.
+    pub number: u32,
+}
+
+/// The paths with recent misses.
+#[derive(Clone, Debug)]
+pub struct Paths {
+    watched: SortedMap<NameHash, Watched>,
+    size_at: Instant,
+    turns: u32,
+    cursor: NameHash,
+    /// The UDP miss rate on paths that are not blocked.
+    loss: f64,
+}
+
+impl Default for Paths {
+    fn default() -> Self {
+        Paths {
+            watched: SortedMap::new(),
+            size_at: Instant::ORIGIN,
+            turns: 0,
+            cursor: NameHash::MIN,
+            loss: LOSS_PRIOR,
+        }
+    }
+}
+
+impl Paths {
+    /// Records a missed probe sent at `asked`, whose phi is `phi`.
+    pub fn missed(&mut self, now: Instant, member: NameHash, way: Way, asked: Instant, phi: f64) {
+        let Some(watched) = self.watch(member) else {
+            return;
+        };
+        watched.changed = now;
+
+        let run = &mut watched.runs[way as usize];
+        if run.answered.is_some_and(|answered| answered > asked) {
+            return;
+        }
+
+        run.unanswered = run.unanswered.saturating_add(1);
+        run.pending = Some((asked, now));
+        run.weight = phi;
+        if run.blocked.is_none() {
+            run.next = run.next.min(now + pace(way));
+        }
+
+        if let Some(proof) = watched.proof {
+            watched.runs[way as usize].certify(proof);
+        }
+    }
+
+    fn watch(&mut self, member: NameHash) -> Option<&mut Watched> {
+        if self.watched.len() >= WATCHED_MAX && !self.watched.contains_key(&member) {
+            return None;
+        }
+        Some(self.watched.get_or_insert_with(member, Default::default))
+    }
+
+    /// Records the ack of a probe sent at `asked`.
+    pub fn answered(&mut self, now: Instant, member: NameHash, way: Way, asked: Instant) {
+        if way != Way::Streams {
+            self.loss -= LOSS_WEIGHT * self.loss;
+        }
+        let Some(watched) = self.watched.get_mut(&member) else {
+            return;
+        };
+
+        let run = watched.runs[Way::Datagrams as usize];
+        if way != Way::Streams && run.blocked.is_none() {
+            for _ in 0..run.unanswered.min(COUNTED_LOSSES_MAX) {
+                self.loss += LOSS_WEIGHT * (1.0 - self.loss);
+            }
+        }
+
+        watched.large_wanted &= way != Way::LargeDatagrams;
+        let small = (way == Way::LargeDatagrams).then_some(Way::Datagrams);
+        for way in small.into_iter().chain([way]) {
+            let run = &mut watched.runs[way as usize];
+            *run = Run {
+                answered: run.answered.max(Some(asked)),
+                next: run.next,
+                ..Run::default()
+            };
+        }
+
+        self.proved(now, member, asked);
+    }
+
+    /// Records a proof, from any path, that `member` was alive after `asked`.
+    pub fn proved(&mut self, now: Instant, member: NameHash, asked: Instant) {
+        if let Some(watched) = self.watched.get_mut(&member)
+            && now.since(asked) <= TIMELY
+        {
+            watched.prove(asked);
+        }
+    }
+
+    /// Records a datagram from `member`.
+    pub fn heard(&mut self, now: Instant, member: NameHash) {
+        if let Some(watched) = self.watched.get_mut(&member) {
+            watched.heard = Some(now);
+            watched.prove(now);
+        }
+    }
+
+    /// An upper estimate of the general UDP miss rate: two deviations above the mean, excluding
+    /// doubtful paths.
+    #[must_use]
+    pub fn loss(&self) -> f64 {
+        let samples = 2.0 / LOSS_WEIGHT;
+        self.loss + 2.0 * (self.loss * (1.0 - self.loss) / samples).sqrt()
+    }
+
+    /// Whether no path is tracked.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.watched.is_empty()
+    }
+
+    /// Whether the path to `member` is tracked.
+    #[must_use]
+    pub fn is_watched(&self, member: NameHash) -> bool {
+        self.watched.contains_key(&member)
+    }
+
+    /// The validated misses of `member` on this `way` since its last ack there.
+    #[must_use]
+    pub fn misses(&self, member: NameHash, way: Way) -> u32 {
+        let watched = self.watched.get(&member);
+        watched.map_or(0, |watched| watched.runs[way as usize].misses)
+    }
+
+    /// Whether UDP to `member` is known to be blocked.
+    #[must_use]
+    pub fn is_blocked(&self, member: NameHash) -> bool {
+        let is_blocked =
+            |watched: &Watched| watched.runs[Way::Datagrams as usize].blocked.is_some();
+        self.watched.get(&member).is_some_and(is_blocked)
+    }
+
+    /// The members that have answered over TCP since they stopped answering over UDP.
+    pub fn tcp_only(&self) -> impl Iterator<Item = NameHash> {
+        self.watched.iter().filter_map(|(&member, watched)| {
+            let [datagrams, _, streams] = &watched.runs;
+            (datagrams.misses > 0 && streams.answered >= Some(datagrams.first)).then_some(member)
+        })
+    }
+
+    /// Probes `member` for the time `length`, so that it can determine which direction is blocked.
+    pub fn want(&mut self, now: Instant, member: NameHash, length: Duration) {
+        if let Some(watched) = self.watch(member) {
+            watched.wanted_until = now + length;
+            watched.changed = now;
+        }
+    }
+
+    /// Schedules an MTU probe of `member`.
+    pub fn want_large(&mut self, now: Instant, member: NameHash) {
+        if now < self.size_at {
+            return;
+        }
+        if let Some(watched) = self.watch(member) {
+            watched.changed = now;
+            watched.large_wanted = true;
+            self.size_at = now + SIZE_PACE;
+        }
+    }
+
+    /// Counts a TCP check of `member`, and returns whether it should include an MTU probe. That
+    /// probe is repeated unless it is answered.
+    pub fn take_large_turn(&mut self, now: Instant, member: NameHash) -> bool {
+        let is_turn = self.turns.is_multiple_of(LARGE_TURNS);
+        self.turns = self.turns.wrapping_add(1);
+        if is_turn && let Some(watched) = self.watch(member) {
+            watched.changed = now;
+            watched.large_wanted = true;
+            watched.runs[Way::LargeDatagrams as usize].next = now + PACE_BLOCKED;
+        }
+        is_turn
+    }
+
+    /// Drops healthy paths and those to members that are not `active`.
+    pub fn sweep(&mut self, now: Instant, active: impl Fn(NameHash) -> bool) {
+        self.watched.retain(|&member, watched| {
+            for run in &mut watched.runs {
+                // A miss that is still not validated was the member's silence.
+                run.pending = run.pending.filter(|(_, missed)| now <= *missed + BESIDE);
+            }
+
+            let blocked = watched.runs.iter().any(|run| run.blocked.is_some());
+            let quiet = watched.runs.iter().all(Run::is_clean)
+                && !watched.large_wanted
+                && watched.wanted_until <= now;
+            let idle = quiet || now.since(watched.changed) > QUIET;
+            active(member) && (blocked || !idle || now.since(watched.changed) < BESIDE)
+        });
+    }
+
+    /// Takes the next due probe, rotating through the paths.
+    pub fn take_due(&mut self, now: Instant) -> Option<PathProbe> {
+        let cursor = self.cursor;
+        let due = |(&member, watched): (&NameHash, &Watched)| {
+            let way = Way::ALL
+                .into_iter()
+                .find(|&way| is_due(watched, way, now))?;
+            Some((member, way))
+        };
+        let after = self
+            .watched
+            .range(cursor..)
+            .filter(|(member, _)| **member > cursor);
+        let before = self.watched.range(..=cursor);
+        let (member, way) = after.chain(before).find_map(due)?;
+        self.cursor = member;
+
+        let watched = self.watched.get_mut(&member)?;
+        let run = &mut watched.runs[way as usize];
+        // A miss will bring the next probe forward.
+        let doubtful = run.blocked.is_none() && run.misses > 0;
+        run.next = now + if doubtful { pace(way) } else { PACE_BLOCKED };
+
+        watched.asked = watched.asked.wrapping_add(1);
+        Some(PathProbe {
+            member,
+            way,
+            number: watched.asked,
+        })
+    }
+
+    /// The members with blocked traffic, ordered by name hash.
+    pub fn blocked(&self, now: Instant) -> impl Iterator<Item = (NameHash, Blocked)> + '_ {
+        self.watched.iter().filter_map(move |(&member, watched)| {
+            let blocked = watched.blocked(now);
+            let any = blocked.since.iter().any(Option::is_some);
+            any.then_some((member, blocked))
+        })
+    }
+}
+
+impl Watched {
+    fn blocked(&self, now: Instant) -> Blocked {
+        let [small, large, streams] = &self.runs;
+        // A lost large datagram indicates an MTU problem only if small ones pass.
+        let small_ones_pass = small.blocked.is_none() && small.answered >= Some(large.first);
+        let begun = small.blocked.or(streams.blocked);
+        let heard = self.heard.is_some_and(|at| {
+            now.since(at) <= HEARD_WITHIN && begun.is_none_or(|begun| at > begun + BESIDE)
+        });
+
+        Blocked {
+            since: [
+                small.blocked,
+                large.blocked.filter(|_| small_ones_pass),
+                streams.blocked,
+            ],
+            streams_pass: streams.blocked.is_none() && streams.answered.is_some(),
+            heard,
+        }
+    }
+}
+
+/// The probe interval for a doubtful path.
+const fn pace(way: Way) -> Duration {
+    match way {
+        Way::Streams => PACE_STREAMS,
+        Way::Datagrams | Way::LargeDatagrams => PACE_DATAGRAMS,
+    }
+}
+
+/// Whether a probe is due. A path is probed periodically while it has misses or a probe is wanted.
+/// Small datagrams need two consecutive misses.
+fn is_due(watched: &Watched, way: Way, now: Instant) -> bool {
+    let run = &watched.runs[way as usize];
+    let wanted = watched.wanted_until > now;
+    let is_needed = match way {
+        Way::Datagrams => (run.misses > 0 && run.unanswered > 1) || wanted,
+        Way::LargeDatagrams => {
+            let small = &watched.runs[Way::Datagrams as usize];
+            let lost = run.misses > 0 || run.pending.is_some();
+            small.blocked.is_none() && (lost || watched.large_wanted)
+        }
+        Way::Streams => run.misses > 0,
+    };
+    is_needed && now >= run.next
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const SECOND: Duration = Duration::from_secs(1);
+    const MS: Duration = Duration::from_millis(1);
+
+    fn member() -> NameHash {
+        NameHash::from_wire([7; 8])
+    }
+
+    fn begin() -> Instant {
+        Instant::ORIGIN + 1000 * SECOND
+    }
+
+    /// Records a miss at `at` while another path answers in time.
+    fn miss_beside_proof(paths: &mut Paths, way: Way, at: Instant, phi: f64) {
+        paths.missed(at + 20 * MS, member(), way, at, phi);
+        paths.proved(at + 40 * MS, member(), at + 20 * MS);
+    }
+
+    fn ways(paths: &Paths, now: Instant) -> Vec<[bool; 3]> {
+        let blocked = paths.blocked(now);
+        blocked
+            .map(|(_, it)| it.since.map(|since| since.is_some()))
+            .collect()
+    }
+
+    #[test]
+    fn validated_misses_block_a_path_and_one_ack_unblocks_it() {
+        let mut paths = Paths::default();
+        let mut now = begin();
+        for _ in 0..8 {
+            miss_beside_proof(&mut paths, Way::Datagrams, now, 0.7);
+            now = now + SECOND;
+        }
+        assert!(!paths.is_blocked(member()), "5.6 decades");
+        miss_beside_proof(&mut paths, Way::Datagrams, now, 0.7);
+        assert!(paths.is_blocked(member()));
+        let (_, blocked) = paths.blocked(now).next().expect("one");
+        assert_eq!(blocked.since, [Some(begin()), None, None]);
+        assert!(!blocked.heard && !blocked.streams_pass);
+        paths.heard(now + SECOND, member());
+        assert!(paths.blocked(now + SECOND).next().expect("one").1.heard);
+        paths.answered(now + 2 * SECOND, member(), Way::Datagrams, now + 2 * SECOND);
+        assert_eq!(ways(&paths, now), [[false; 3]; 0]);
+    }
+
+    /// A dead or paused member answers on no path, so none is blocked.
+    #[test]
+    fn silence_is_no_blocked_path() {
+        let mut paths = Paths::default();
+        let mut now = begin();
+        paths.proved(now, member(), now);
+        for _ in 0..60 {
+            paths.missed(now + 20 * MS, member(), Way::Datagrams, now, 2.0);
+            now = now + SECOND;
+            paths.sweep(now, |_| true);
+        }
+        // The member resumes and answers an old indirect probe.
+        paths.proved(now, member(), now.before(2 * SECOND));
+        assert_eq!(ways(&paths, now), [[false; 3]; 0]);
+    }
+
+    #[test]
+    fn a_burst_is_one_miss() {
+        let mut paths = Paths::default();
+        for n in 0..40 {
+            miss_beside_proof(&mut paths, Way::Datagrams, begin() + n * 10 * MS, 2.0);
+        }
+        assert_eq!(ways(&paths, begin() + SECOND), [[false; 3]; 0]);
+    }
+
+    #[test]
+    fn an_mtu_problem_requires_small_datagrams_to_pass() {
+        let lose_large = |answers: bool| {
+            let mut paths = Paths::default();
+            let mut now = begin();
+            for _ in 0..6 {
+                miss_beside_proof(&mut paths, Way::LargeDatagrams, now, 1.7);
+                if answers {
+                    paths.answered(now + 30 * MS, member(), Way::Datagrams, now);
+                }
+                now = now + SECOND;
+            }
+            ways(&paths, now)
+        };
+        assert_eq!(lose_large(true), [[false, true, false]]);
+        assert_eq!(lose_large(false), [[false; 3]; 0]);
+    }
+
+    #[test]
+    fn path_probes_are_paced_and_stop_after_recovery() {
+        let mut paths = Paths::default();
+        let mut asked = 0;
+        miss_beside_proof(&mut paths, Way::Datagrams, begin(), 0.7);
+        assert_eq!(
+            paths.take_due(begin()),
+            None,
+            "one miss is no reason to ask"
+        );
+        paths.missed(
+            begin() + 60 * MS,
+            member(),
+            Way::Datagrams,
+            begin() + 40 * MS,
+            0.7,
+        );
+        for tenth in 10..1000 {
+            let now = begin() + tenth * 100 * MS;
+            if let Some(probe) = paths.take_due(now) {
+                assert_eq!((probe.member, probe.way), (member(), Way::Datagrams));
+                asked += 1;
+                miss_beside_proof(&mut paths, Way::Datagrams, now, 0.7);
+            }
+        }
+        // One a second until it is blocked, then one in ten seconds.
+        assert!((15..20).contains(&asked), "{asked}");
+        let end = begin() + 200 * SECOND;
+        paths.answered(end, member(), Way::Datagrams, end);
+        assert_eq!(paths.take_due(end + 100 * SECOND), None);
+        paths.sweep(end + 100 * SECOND, |_| true);
+        assert!(!paths.is_watched(member()));
+    }
+
+    #[test]
+    fn a_member_that_reports_this_node_is_probed_for_a_while() {
+        let mut paths = Paths::default();
+        paths.want(begin(), member(), 50 * SECOND);
+        let due = |paths: &mut Paths, seconds: u32| {
+            let asked = (0..seconds).filter_map(|n| paths.take_due(begin() + n * SECOND));
+            asked.count()
+        };
+        assert_eq!(due(&mut paths, 100), 5, "every ten seconds");
+    }
+
+    #[test]
+    fn the_largest_datagram_is_tried_every_three_minutes_at_most() {
+        let mut paths = Paths::default();
+        let tried = (0..600).filter(|n| {
+            let now = begin() + *n * SECOND;
+            paths.want_large(now, member());
+            let probe = paths.take_due(now);
+            probe
+                .inspect(|it| paths.answered(now, member(), it.way, now))
+                .is_some()
+        });
+        assert_eq!(tried.count(), 4);
+    }
+
+    #[test]
+    fn an_mtu_probe_without_an_outcome_is_repeated() {
+        for is_answered in [false, true] {
+            let (mut paths, later) = (Paths::default(), begin() + PACE_BLOCKED);
+            assert!(paths.take_large_turn(begin(), member()));
+            if is_answered {
+                paths.answered(begin(), member(), Way::LargeDatagrams, begin());
+            }
+            paths.sweep(later, |_| true);
+            assert_eq!(paths.take_due(later).is_none(), is_answered);
+        }
+    }
+
+    #[test]
+    fn tracked_paths_are_bounded_and_active() {
+        let mut paths = Paths::default();
+        let who = |n: u64| NameHash::from_wire(n.to_be_bytes());
+        for n in 0..1000 {
+            paths.missed(begin(), who(n), Way::Datagrams, begin(), 2.0);
+        }
+        assert_eq!(paths.watched.len(), WATCHED_MAX);
+        paths.sweep(begin(), |member| member == who(3));
+        assert_eq!(paths.watched.keys().collect::<Vec<_>>(), [&who(3)]);
+    }
+
+    #[test]
+    fn misses_count_as_loss_after_an_ack() {
+        let mut paths = Paths::default();
+        let mut now = begin();
+        for _ in 0..60 {
+            miss_beside_proof(&mut paths, Way::Datagrams, now, 0.7);
+            now = now + SECOND;
+        }
+        assert!(paths.loss() < 0.05, "a blocked path teaches nothing");
+        paths.answered(now, member(), Way::Datagrams, now);
+        assert!(paths.loss() < 0.05);
+        for _ in 0..300 {
+            miss_beside_proof(&mut paths, Way::Datagrams, now, 0.7);
+            paths.answered(now, member(), Way::Datagrams, now + SECOND);
+            now = now + 2 * SECOND;
+        }
+        assert!((0.5..0.65).contains(&paths.loss()), "{}", paths.loss());
+    }
+}

@@ -1,0 +1,5 @@
+//! Probes over TCP.
+
+pub(super) mod check;
+pub(super) mod fallback;
+mod relay;

@@ -1,0 +1,113 @@
+//! Repeats pings over TCP where a firewall blocks UDP.
+//!
+//! A suspicion sends its own TCP pings. This fallback serves the pings whose loss starts nothing, such as
+//! those that announce a leave or look for a dead member.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use crate::member::NameHash;
+use crate::protocol::context::{Context, Exchange, Timer};
+use crate::protocol::probe::Prober;
+use crate::protocol::probe::pending::Purpose;
+use crate::protocol::probe::ping::{STREAM_PING_TIMEOUT, STREAMS_MAX};
+use crate::time::Instant;
+use crate::util::situation;
+use crate::util::sorted::SortedMap;
+use crate::wire::{Message, Ping};
+
+/// The pause after an unanswered repeat, during which its member gets no other.
+const PAUSE: Duration = STREAM_PING_TIMEOUT.saturating_mul(2);
+/// The number of unanswered repeats at which dead and former members are skipped. A connection to a
+/// failed host holds one of the driver's stream slots until it times out.
+const ABSENT_MAX: usize = 8;
+/// One in this many pings of an absent member uses TCP instead, if no transport is known for it. A node
+/// that has restarted may know only paths with UDP. The number is prime, so that all members get a turn.
+const TRIAL_PINGS: u32 = 31;
+
+#[derive(Clone, Debug, Default)]
+pub struct TcpFallback {
+    /// The send times of recent repeats that have not been answered.
+    unanswered: SortedMap<NameHash, Instant>,
+    pings_since_trial: u32,
+}
+
+impl TcpFallback {
+    /// Whether `member` may get a repeat now. If so, the repeat is counted.
+    fn admit(&mut self, cx: &Context, member: NameHash) -> bool {
+        self.unanswered.retain(|_, at| cx.now.since(*at) < PAUSE);
+
+        let has_room = cx.table.is_active(member) || self.unanswered.len() < ABSENT_MAX;
+        let is_admitted = has_room && !self.unanswered.contains_key(&member);
+        if is_admitted {
+            self.unanswered.insert(member, cx.now);
+        }
+        is_admitted
+    }
+
+    /// Counts a ping of `member`, and returns whether it should try TCP.
+    fn is_trial_due(&mut self, cx: &Context, member: NameHash) -> bool {
+        let is_known = cx
+            .contact(member)
+            .is_some_and(|contact| contact.transport.is_some());
+        if is_known || cx.table.is_active(member) {
+            return false;
+        }
+        self.pings_since_trial = (self.pings_since_trial + 1) % TRIAL_PINGS;
+        self.pings_since_trial == 0
+    }
+
+    pub fn on_ack(&mut self, member: NameHash) {
+        self.unanswered.remove(&member);
+    }
+}
+
+impl Prober {
+    /// Sends `ping` over the transports that its purpose and its target need.
+    pub(crate) fn send_ping(
+        &mut self,
+        cx: &mut Context,
+        to: SocketAddr,
+        ping: Ping,
+        purpose: Purpose,
+    ) {
+        let member = ping.target.member;
+        if purpose.falls_back_to_tcp() && cx.exchange_count() < STREAMS_MAX {
+            if cx.needs_tcp(member) {
+                self.repeat_over_tcp(cx, to, &ping, purpose);
+            } else if self.tcp_fallback.is_trial_due(cx, member) {
+                return send_over_tcp(cx, to, ping);
+            }
+        }
+        cx.send(to, &Message::Ping(ping));
+    }
+
+    fn repeat_over_tcp(&mut self, cx: &mut Context, to: SocketAddr, ping: &Ping, purpose: Purpose) {
+        if self.tcp_fallback.admit(cx, ping.target.member)
+            && let Some(seq) = self.open_probe(cx, ping.target, purpose, purpose.priority())
+        {
+            situation::note("ping-is-repeated-over-tcp");
+            send_over_tcp(
+                cx,
+                to,
+                Ping {
+                    seq,
+                    ..ping.clone()
+                },
+            );
+        }
+    }
+}
+
+fn send_over_tcp(cx: &mut Context, to: SocketAddr, ping: Ping) {
+    cx.timers
+        .set(Timer::Probe(ping.seq), cx.now, STREAM_PING_TIMEOUT);
+    let exchange = cx.new_exchange_id();
+    cx.open_exchange(
+        exchange,
+        Exchange::Ping,
+        to,
+        &[Message::Ping(ping)],
+        STREAM_PING_TIMEOUT,
+    );
+}

@@ -1,0 +1,231 @@
+//! Opens the database of a data directory, and records the generation of a new run.
+//!
+//! On a full disk, the run begins with a [mark](generation) instead of a commit. The writer makes that
+//! commit once there is room.
+//!
+//! The agent exits with status 1 if the mark fails too.
+
+pub(super) mod generation;
+mod inspect;
+mod renumbering;
+
+use std::fs::File;
+use std::io::Write;
+use std::path::Path;
+use std::{fs, io};
+
+use rusqlite::{Connection, ErrorCode};
+
+use self::generation::next_generation;
+use super::database;
+use super::database::Found;
+use super::error::WriteError;
+use super::tables::generation_row::Bounds;
+
+use super::tables::rows::Identity;
+use super::tables::{clock, rows};
+use super::{NO_EVENT_ID, StoreError, check_cluster};
+use crate::member::{Generation, NodeName};
+use crate::node::Restored;
+
+/// The free space without which a failed start is attributed to a full disk.
+const ROOM_BYTES: usize = 1 << 20;
+
+/// The way in which a run makes its generation durable.
+enum Record {
+    Commit,
+    Mark,
+}
+
+/// A run whose generation is durable.
+pub(super) struct Opened {
+    pub(super) connection: Connection,
+    pub(super) identity: Identity,
+    pub(super) restored: Restored,
+    /// The time at which each restored user event was stored.
+    pub(super) stored_at: Vec<clock::Reading>,
+    pub(super) previous_generation: Option<Generation>,
+    /// Whether the last run that could write ended without a shutdown.
+    pub(super) has_crashed: bool,
+    /// The mark of a clean shutdown, to be put back if no node runs on the store.
+    pub(super) shutdown_mark: Option<u64>,
+    /// The error of a full disk. The connection can then only read.
+    pub(super) disk_full: Option<io::Error>,
+}
+
+/// `dir` must be locked. `random` supplies the node id for a new database.
+pub(super) fn open(
+    local: Option<&NodeName>,
+    dir: &Path,
+    cluster: &str,
+    now: u64,
+    random: impl FnOnce() -> u64,
+) -> Result<Opened, StoreError> {
+    let path = dir.join(database::FILE);
+    let mut disk_full = None;
+    let outcome = open_for_writing(local, dir, cluster, now, random).and_then(|mut opened| {
+        rows::begin_run(&mut opened.connection, &opened.identity).map_err(|error| {
+            // The indexes that an upgrade adds can need more room than `lack_of_room` asks for.
+            if error.sqlite_error_code() == Some(ErrorCode::DiskFull) {
+                disk_full = Some(io::ErrorKind::StorageFull.into());
+            }
+            WriteError::from(error).at(&path)
+        })?;
+        generation::remove_marks(dir, u64::MAX);
+        Ok(opened)
+    });
+    let error = match outcome {
+        Err(error @ StoreError::File { .. }) => error,
+        outcome => return outcome,
+    };
+
+    let Some(disk_full) = lack_of_room(dir).or(disk_full) else {
+        return Err(error);
+    };
+    let Some(found) = database::find_without_writing(&path) else {
+        return Err(error);
+    };
+    let mut opened = resume(found, dir, cluster, now, Record::Mark)?;
+    generation::mark(dir, opened.identity.generation).map_err(|_| error)?;
+
+    opened.shutdown_mark = None;
+    opened.disk_full = Some(disk_full);
+    Ok(opened)
+}
+
+fn open_for_writing(
+    local: Option<&NodeName>,
+    dir: &Path,
+    cluster: &str,
+    now: u64,
+    random: impl FnOnce() -> u64,
+) -> Result<Opened, StoreError> {
+    let path = dir.join(database::FILE);
+    let failed = |error: WriteError| error.at(&path);
+
+    let opened = match database::find(&path)? {
+        Some(mut found) => {
+            if let Some(local) = local {
+                let marked = generation::highest_mark(dir).map_err(|error| failed(error.into()))?;
+                found = renumbering::lower_own_events(found, local, marked, now)
+                    .map_err(|error| failed(error.into()))?;
+            }
+            resume(found, dir, cluster, now, Record::Commit)?
+        }
+        None => {
+            let identity = Identity {
+                cluster: cluster.into(),
+                node_id: random(),
+                generation: now,
+                bounds: Bounds {
+                    accepted: Some(0),
+                    ..Bounds::default()
+                },
+            };
+            Opened {
+                connection: database::create(&path, &identity).map_err(failed)?,
+                identity,
+                restored: Restored::default(),
+                stored_at: Vec::new(),
+                previous_generation: None,
+                has_crashed: false,
+                shutdown_mark: Some(NO_EVENT_ID),
+                disk_full: None,
+            }
+        }
+    };
+    Ok(opened)
+}
+
+/// Plans the run that follows the one in the database, and any that have only left a mark.
+fn resume(
+    found: Found,
+    dir: &Path,
+    cluster: &str,
+    now: u64,
+    record: Record,
+) -> Result<Opened, StoreError> {
+    let path = dir.join(database::FILE);
+    let stored = found.identity;
+    let marked =
+        generation::highest_mark(dir).map_err(|error| WriteError::from(error).at(&path))?;
+    let previous = stored.generation.max(marked);
+    let mut restored = found.restored;
+
+    let accepted = stored.highest_accepted(marked);
+    let last = match record {
+        Record::Commit => {
+            let of_events = restored.marks.iter().map(|mark| mark.upto.generation.0);
+            generation::to_exceed(previous, of_events.fold(accepted, u64::max), now)
+        }
+        // A mark below the stored generation would be taken for an earlier run's.
+        Record::Mark => previous,
+    };
+    let generation = next_generation(last, now, &path)?;
+    let generation = renumbering::first_unused(&found.connection, generation)
+        .map_err(|error| WriteError::from(error).at(&path))?;
+    if generation <= previous {
+        tracing::warn!(
+            previous,
+            generation,
+            "the previous generation is over a day ahead of the clock, and no member has accepted \
+             it; taking a lower one"
+        );
+    }
+
+    // Each marked run has taken at least one generation, and at most one range of log ids.
+    let last_log = stored.bounds.log.unwrap_or(stored.generation);
+    let log = last_log.saturating_add(previous - stored.generation + 1);
+    let bounds = Bounds {
+        accepted: Some(accepted),
+        log: (log > generation).then_some(log),
+        older_run: stored.bounds.older_run,
+    };
+
+    let shutdown_mark = restored.next_event_id;
+    check_cluster(&stored.cluster, cluster, &path, || {
+        !restored.members.is_empty() || !restored.user_events.is_empty()
+    })?;
+    if stored.cluster != cluster {
+        restored = Restored::default();
+    }
+
+    // A marked run has issued higher ids than the stored one.
+    let is_latest = marked <= stored.generation;
+    let next_event_id = shutdown_mark.map(|id| if is_latest { id } else { NO_EVENT_ID });
+    restored.next_event_id = next_event_id.filter(|&id| id != NO_EVENT_ID);
+    restored.log_generation = bounds.log.map(Generation);
+
+    Ok(Opened {
+        connection: found.connection,
+        identity: Identity {
+            cluster: cluster.into(),
+            node_id: stored.node_id,
+            generation,
+            bounds,
+        },
+        restored,
+        stored_at: found.stored_at,
+        previous_generation: Some(Generation(previous)),
+        has_crashed: shutdown_mark.is_none(),
+        shutdown_mark: next_event_id,
+        disk_full: None,
+    })
+}
+
+/// Tries a write, because SQLite's errors do not always name a full disk, and the free space does not show a quota.
+fn lack_of_room(dir: &Path) -> Option<io::Error> {
+    use io::ErrorKind::{QuotaExceeded, StorageFull};
+
+    let path = dir.join("room.new");
+    let outcome = File::create(&path).and_then(|mut file| {
+        file.write_all(&vec![1; ROOM_BYTES])?;
+        file.sync_all()
+    });
+    // The file may not have been created.
+    let _ = fs::remove_file(path);
+
+    outcome
+        .err()
+        .filter(|error| matches!(error.kind(), StorageFull | QuotaExceeded))
+}

@@ -1,0 +1,123 @@
+//! Chooses the generation for a new run: the Unix time in seconds, or the previous one plus one.
+//!
+//! One start with a clock that is days ahead would then keep the host out of its cluster. A run therefore *goes back*
+//! below the previous generation if members would refuse that, and none has accepted it. It stays above every
+//! accepted generation, and above every one that numbers a stored event, so it first [renumbers](super::renumbering)
+//! its own events. A run on a full disk never goes back, and its mark counts as accepted.
+//!
+//! A crash can come between an acceptance and its record. If the next run then goes back, the members make it raise
+//! its generation, as they do for a host that has lost its data.
+//!
+//! A generation that the database cannot take is recorded in a *mark*, the name `generation-NUMBER` in the data
+//! directory. A mark is a hard link to the lock file, so it needs no free block, and on most filesystems no inode.
+//! The directory may have no room for another name, which on XFS happens with about eight files. The mark then
+//! overwrites the lock file's contents, whose block an earlier run has allocated.
+
+use std::fs::{File, OpenOptions};
+use std::os::unix::fs::FileExt;
+use std::path::{Path, PathBuf};
+use std::{fs, io};
+
+use crate::protocol::{GENERATION_AHEAD_MAX, RELEASE_UNIX_SECONDS};
+use crate::store::database::lock::LOCK_FILE;
+use crate::store::error::StoreError;
+
+const MARK_PREFIX: &str = "generation-";
+
+/// A stored generation up to this far ahead is attributed to a slow clock, which the protocol
+/// tolerates. A larger lead suggests that the clock was wrong when it was stored.
+const GENERATION_LEAD_SECONDS_MAX: u64 = 365 * 24 * 3600;
+
+/// Whether members would refuse the generation after `last` at Unix time `now`.
+pub(super) fn is_refused(last: u64, now: u64) -> bool {
+    last >= now.saturating_add(GENERATION_AHEAD_MAX)
+}
+
+/// Returns the generation that a run at Unix time `now` must exceed: `previous`, or else `floor` if the run goes back.
+pub(super) fn to_exceed(previous: u64, floor: u64, now: u64) -> u64 {
+    // If even the floor is ahead, the clock is behind.
+    let is_clock_plausible = now >= RELEASE_UNIX_SECONDS && !is_refused(floor, now);
+    if is_clock_plausible && is_refused(previous, now) {
+        floor
+    } else {
+        previous
+    }
+}
+
+/// Returns the generation that follows `last` at Unix time `now`.
+///
+/// # Errors
+/// Fails if `last` is implausibly far ahead of the clock.
+pub(crate) fn next_generation(last: u64, now: u64, path: &Path) -> Result<u64, StoreError> {
+    let latest = if now < RELEASE_UNIX_SECONDS {
+        // The clock has not been set, so only absurd values can be recognised.
+        u32::MAX.into()
+    } else {
+        now.saturating_add(GENERATION_LEAD_SECONDS_MAX)
+    };
+    if last > latest {
+        return Err(StoreError::Poisoned {
+            path: path.into(),
+            generation: last,
+            ahead_days: (last - now) / (24 * 3600),
+        });
+    }
+    Ok(now.max(last.saturating_add(1)))
+}
+
+/// Records `generation` durably, in place of any lower one.
+pub(crate) fn mark(dir: &Path, generation: u64) -> io::Result<()> {
+    let name = format!("{MARK_PREFIX}{generation}");
+    match fs::hard_link(dir.join(LOCK_FILE), dir.join(name)) {
+        Ok(()) => File::open(dir)?.sync_all()?,
+        Err(_) => write_lock_file(dir, generation)?,
+    }
+    remove_marks(dir, generation.saturating_sub(1));
+    Ok(())
+}
+
+/// The highest marked generation, or 0.
+pub(super) fn highest_mark(dir: &Path) -> io::Result<u64> {
+    let generations = marks(dir)?.into_iter().map(|(generation, _)| generation);
+    Ok(generations.chain(read_lock_file(dir)).max().unwrap_or(0))
+}
+
+/// Removes the marks up to `last`. One that remains does no harm.
+pub(crate) fn remove_marks(dir: &Path, last: u64) {
+    for (generation, path) in marks(dir).unwrap_or_default() {
+        if generation <= last {
+            let _ = fs::remove_file(path);
+        }
+    }
+
+    // This also allocates the block of a new lock file.
+    if read_lock_file(dir).is_none_or(|marked| (1..=last).contains(&marked)) {
+        let _ = write_lock_file(dir, 0);
+    }
+}
+
+fn read_lock_file(dir: &Path) -> Option<u64> {
+    let bytes = fs::read(dir.join(LOCK_FILE)).ok()?;
+    Some(u64::from_be_bytes(bytes.try_into().ok()?))
+}
+
+fn write_lock_file(dir: &Path, generation: u64) -> io::Result<()> {
+    let file = OpenOptions::new().write(true).open(dir.join(LOCK_FILE))?;
+    file.write_all_at(&generation.to_be_bytes(), 0)?;
+    file.sync_data()
+}
+
+fn marks(dir: &Path) -> io::Result<Vec<(u64, PathBuf)>> {
+    let mut marks = Vec::new();
+    for entry in fs::read_dir(dir)? {
+        let entry = entry?;
+        let name = entry.file_name();
+        let number = name
+            .to_str()
+            .and_then(|name| name.strip_prefix(MARK_PREFIX));
+        if let Some(Ok(generation)) = number.map(str::parse) {
+            marks.push((generation, entry.path()));
+        }
+    }
+    Ok(marks)
+}

@@ -1,0 +1,66 @@
+//! Operations that only the standalone agent needs.
+
+use std::sync::Arc;
+use std::time::SystemTime;
+
+use tokio::sync::oneshot;
+
+use super::SqliteStore;
+use super::outbox::{MemberCalls, NextCall, Outbox};
+use super::tables::{call_rows, ordered_rows};
+use super::writer::inbox::Shared;
+
+/// Routine entries that stay in memory for readers that are nearly up to date.
+const RECENT_ROUTINE_ENTRIES: usize = 512;
+
+/// Makes the failed writes of the services' files part of the store's condition.
+#[derive(Default)]
+pub(crate) struct FailureReport(Arc<Shared>);
+
+impl FailureReport {
+    /// Records the error of the latest write, or its success.
+    pub(crate) fn set(&self, failure: Option<String>) {
+        let mut progress = self.0.progress();
+        progress.failures += u64::from(failure.is_some());
+        progress.services_failure = failure;
+    }
+}
+
+impl SqliteStore {
+    pub(crate) fn failure_report(&self) -> FailureReport {
+        FailureReport(Arc::clone(&self.shared))
+    }
+
+    /// Evicts older routine entries from memory once they are stored. This suits only a node without
+    /// subscriptions, because those do not read the database.
+    pub(crate) fn evict_stored_entries(&self) {
+        self.shared.retention().routine_in_memory = RECENT_ROUTINE_ENTRIES;
+    }
+}
+
+impl Outbox for SqliteStore {
+    fn next_in_order(
+        &self,
+        targets: Vec<String>,
+        now: SystemTime,
+    ) -> oneshot::Receiver<(usize, NextCall)> {
+        self.job(move |transaction, _| ordered_rows::next(transaction, &targets, now))
+    }
+
+    fn next_due(&self, target: &str, now: SystemTime) -> oneshot::Receiver<NextCall> {
+        let target = target.to_owned();
+        self.job(move |transaction, _| call_rows::next(transaction, &target, now))
+    }
+
+    fn enqueue(&self, calls: MemberCalls) -> oneshot::Receiver<()> {
+        let shared = Arc::clone(&self.shared);
+        self.job(move |transaction, _| {
+            shared.wake_callers();
+            ordered_rows::enqueue(transaction, &calls, SystemTime::now())
+        })
+    }
+
+    fn running_members(&self) -> oneshot::Receiver<Vec<String>> {
+        self.job(|transaction, _| ordered_rows::running_members(transaction))
+    }
+}

@@ -1,0 +1,108 @@
+//! The clock by which stored events and keys expire.
+//!
+//! It advances with the host's uptime while the store is open, and the next run continues from its saved
+//! reading. Rows keep their wall-clock times, which readers need. Their `lag_ms` says how far this clock
+//! was behind that time. In a database that has no saved reading it is 0, so the clock starts at the time
+//! of the last write.
+
+use std::time::{Duration, SystemTime};
+
+use rusqlite::{Connection, Transaction};
+
+use super::columns::{has_column, millis};
+use crate::protocol::RELEASE_UNIX_SECONDS;
+use crate::system::clock::uptime;
+
+/// The tables whose rows expire.
+const TABLES: [&str; 4] = ["event", "user_event", "event_key", "idempotency"];
+
+/// A reading of the [`Clock`] in milliseconds.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(crate) struct Reading(pub(crate) i64);
+
+impl Reading {
+    /// The reading `age` earlier.
+    pub(crate) fn before(self, age: Duration) -> Reading {
+        Reading(
+            self.0
+                .saturating_sub(i64::try_from(age.as_millis()).unwrap_or(i64::MAX)),
+        )
+    }
+
+    /// The `lag_ms` of a row that is written now and shows the time `wall`.
+    pub(crate) fn lag_behind(self, wall: SystemTime) -> i64 {
+        millis(wall).saturating_sub(self.0)
+    }
+}
+
+/// The store's clock.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Clock {
+    /// The reading at the host's boot.
+    boot_ms: i64,
+}
+
+impl Clock {
+    /// Continues from the reading in the database.
+    pub(crate) fn resume(connection: &Connection) -> rusqlite::Result<Self> {
+        // Before the first write, the generation gives the time of the start.
+        let query = "select clock_ms, iif(seen_ms > 0, seen_ms, (generation & 0xffffffff) * 1000) from node";
+        let (saved, seen): (Option<i64>, i64) =
+            connection.query_row(query, [], |row| row.try_into())?;
+        // An earlier time comes from a wall clock that was not set.
+        let earliest = RELEASE_UNIX_SECONDS.cast_signed() * 1000;
+        let wall = [seen, millis(SystemTime::now())]
+            .into_iter()
+            .filter(|&time| time >= earliest)
+            .min();
+        let reading = saved.or(wall).unwrap_or(seen);
+        Ok(Clock {
+            boot_ms: reading.saturating_sub(Clock::default().now().0),
+        })
+    }
+
+    pub(crate) fn now(self) -> Reading {
+        Reading(self.boot_ms.saturating_add(uptime().as_millis() as i64))
+    }
+
+    /// Saves the reading. After a crash, the time since then counts as downtime.
+    pub(crate) fn save(self, connection: &Connection) -> rusqlite::Result<()> {
+        connection
+            .execute("update node set clock_ms = ?1", [self.now().0])
+            .map(drop)
+    }
+}
+
+/// Adds the columns and their indexes, unless they exist.
+pub(crate) fn add_columns(transaction: &Transaction) -> rusqlite::Result<()> {
+    if has_column(transaction, "node", "clock_ms")? {
+        return Ok(());
+    }
+    for table in TABLES {
+        let sql = format!("alter table {table} add column lag_ms integer not null default 0");
+        transaction.execute_batch(&sql)?;
+    }
+    transaction.execute_batch(
+        "alter table node add column clock_ms integer;
+         alter table node add column clock_generation integer;
+         drop index event_key_age;
+         drop index idempotency_expiry;
+         create index event_key_age on event_key (kept_ms - lag_ms);
+         create index idempotency_expiry on idempotency (expires_ms - lag_ms);",
+    )
+}
+
+/// Returns to the rows' wall-clock times if the saved clock is not that of the last run. Such a run
+/// was one of a release that did not have this clock.
+pub(crate) fn reset_if_stale(transaction: &Transaction) -> rusqlite::Result<()> {
+    let reset = "update node set clock_ms = null where clock_generation != generation";
+    if transaction.execute(reset, [])? > 0 {
+        for table in TABLES {
+            transaction.execute(
+                &format!("update {table} set lag_ms = 0 where lag_ms != 0"),
+                [],
+            )?;
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,186 @@
+//! Measures ages across restarts without the wall clock.
+//!
+//! A stamp is the host's uptime plus an offset derived from its boot id. It therefore yields an age
+//! only within the same boot. Rows written before 0.4.0 have no stamp,
+//! and thus only the local wall-clock time.
+
+use std::sync::LazyLock;
+use std::time::{Duration, SystemTime};
+
+use rusqlite::{Connection, Transaction};
+
+use crate::member::{Delivery, EventRef, Generation, keyed_hash};
+use crate::node::{EVENTS_MAX, IDS_PER_GENERATION, LogEntry};
+use crate::protocol::StoredAges;
+use crate::system::clock::uptime;
+use crate::system::host::boot_id;
+
+const BOOT_DOMAIN: u64 = 0x626f_6f74;
+/// A stamp that belongs to no boot.
+pub(crate) const UNKNOWN: i64 = 0;
+/// Log entries come from several threads, so their times may be out of order by this much.
+const DISORDER_MAX: Duration = Duration::from_secs(1);
+
+/// `None` on systems without a boot id.
+static OFFSET: LazyLock<Option<u64>> = LazyLock::new(|| {
+    let boot = boot_id()?;
+    Some(keyed_hash(BOOT_DOMAIN, &boot))
+});
+
+/// The stamp for the current time.
+pub(crate) fn now() -> i64 {
+    let stamp = OFFSET.map(|offset| offset.wrapping_add(uptime().as_millis() as u64));
+    stamp.map_or(UNKNOWN, u64::cast_signed)
+}
+
+/// The time since `stamp`, if it is from this boot.
+fn age(stamp: i64) -> Option<Duration> {
+    let at = stamp.cast_unsigned().wrapping_sub((*OFFSET)?);
+    uptime().checked_sub(Duration::from_millis(at))
+}
+
+/// Adds the columns and the table, unless they exist.
+pub(crate) fn add_columns(transaction: &Transaction) -> rusqlite::Result<()> {
+    if super::columns::has_column(transaction, "node", "first_start")? {
+        return Ok(());
+    }
+    transaction.execute_batch(
+        "alter table node add column first_start integer;
+         alter table user_event add column stamp integer;
+         create table if not exists member_stamp (
+             name text primary key,
+             node_id integer not null,
+             stamp integer not null
+         ) strict;",
+    )
+}
+
+pub(crate) fn write_first_start(transaction: &Transaction, at: i64) -> rusqlite::Result<()> {
+    transaction.execute("update node set first_start = ?1", [at])?;
+    Ok(())
+}
+
+/// Stamps the stored members that have no stamp from this boot under their node id.
+pub(crate) fn stamp_members(transaction: &Transaction) -> rusqlite::Result<()> {
+    transaction.execute(
+        "delete from member_stamp where stamp not between ?1 and ?2 or node_id is not
+         (select node_id from member where member.name = member_stamp.name)",
+        [OFFSET.map_or(UNKNOWN, u64::cast_signed), now()],
+    )?;
+    let sql = "insert or ignore into member_stamp select name, node_id, ?1 from member";
+    transaction.execute(sql, [now()]).map(drop)
+}
+
+/// A time in an earlier run.
+#[derive(Clone, Copy)]
+enum Recorded {
+    Stamp(i64),
+    WallClock(SystemTime),
+}
+
+impl Recorded {
+    fn age(self) -> Option<Duration> {
+        match self {
+            Recorded::Stamp(stamp) => age(stamp),
+            Recorded::WallClock(time) => time.elapsed().ok(),
+        }
+    }
+}
+
+/// The time of the first entry, unless `log` has lost it or shows that the clock was set back.
+fn start_of(log: &[LogEntry]) -> Option<SystemTime> {
+    let first = log
+        .first()
+        .filter(|entry| entry.id % IDS_PER_GENERATION == 1)?;
+    let is_steady = log.is_sorted_by(|entry, next| entry.time <= next.time + DISORDER_MAX);
+    is_steady.then_some(first.time)
+}
+
+/// The times that earlier runs left.
+#[derive(Default)]
+pub(crate) struct Stamps {
+    first_start: Option<Recorded>,
+    events: Vec<(EventRef, Recorded)>,
+    peers: Vec<(String, i64)>,
+}
+
+impl Stamps {
+    /// Reads the first start, and the times of the members and the newest logged events.
+    pub(crate) fn read(connection: &Connection, log: &[LogEntry]) -> rusqlite::Result<Self> {
+        let mut statement = connection.prepare(
+            "select origin, generation, sequence, stamp, kept_ms from user_event
+             where log_id is not null and delivery = 1 order by log_id desc limit ?1",
+        )?;
+        let events = statement.query_map([EVENTS_MAX as i64], |row| {
+            let event = EventRef {
+                origin: super::columns::parsed(row, 0)?.hash(),
+                generation: Generation(super::columns::unsigned(row, 1)?),
+                delivery: Delivery::AtLeastOnce,
+                sequence: super::columns::unsigned(row, 2)?,
+            };
+            let stamp: Option<i64> = row.get(3)?;
+            let stored = super::columns::time(row.get(4)?);
+            Ok((
+                event,
+                stamp.map_or(Recorded::WallClock(stored), Recorded::Stamp),
+            ))
+        })?;
+        let stamp: Option<i64> =
+            connection.query_row("select first_start from node", [], |row| row.get(0))?;
+        let logged = || start_of(log).map(Recorded::WallClock);
+        let mut peers = connection
+            .prepare("select name, stamp from member_stamp join member using (name, node_id)")?;
+        let peers = peers.query_map([], |row| row.try_into())?;
+        Ok(Stamps {
+            peers: peers.collect::<rusqlite::Result<_>>()?,
+            events: events.collect::<rusqlite::Result<_>>()?,
+            first_start: stamp.map(Recorded::Stamp).or_else(logged),
+        })
+    }
+
+    pub(crate) fn into_ages(self) -> StoredAges {
+        let oldest_first = self.events.into_iter().rev();
+        let events = oldest_first.filter_map(|(event, stored)| Some((event, stored.age()?)));
+        let peer = |(name, stamp): (String, i64)| name.parse().ok().zip(age(stamp));
+        StoredAges {
+            peers: self.peers.into_iter().filter_map(peer).collect(),
+            events: events.collect(),
+            member: self.first_start.and_then(Recorded::age),
+        }
+    }
+}
+
+#[cfg(all(test, target_os = "linux"))]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_member_keeps_its_stamp_until_its_node_id_changes_or_the_host_reboots() {
+        let mut connection = Connection::open_in_memory().unwrap();
+        let store = connection.transaction().unwrap();
+        let tables = "create table node (id); insert into node values (1);
+            create table user_event (origin, generation, sequence, kept_ms, log_id, delivery);
+            create table member (name, node_id);
+            insert into member values ('kept', 1), ('new', 1), ('rebooted', 1), ('replaced', 2)";
+        store.execute_batch(tables).unwrap();
+        add_columns(&store).unwrap();
+        let sql = "insert into member_stamp values
+            ('gone', 1, ?1), ('kept', 1, ?1), ('rebooted', 1, ?2), ('replaced', 1, ?1)";
+        let earlier = now() - 500;
+        store.execute(sql, [earlier, UNKNOWN]).unwrap();
+        stamp_members(&store).unwrap();
+        let stamps = Stamps::read(&store, &[]).unwrap();
+        let unchanged = stamps.peers.iter().filter(|it| it.1 == earlier);
+        assert_eq!(Vec::from_iter(unchanged.map(|it| &it.0)), ["kept"]);
+        assert_eq!(stamps.into_ages().peers.len(), 4);
+    }
+
+    #[test]
+    fn only_a_stamp_from_this_boot_has_an_age() {
+        let shifted = |by: i64| now().wrapping_add(by);
+        assert!(age(shifted(-500)).is_some_and(|age| age >= Duration::from_millis(500)));
+        for other_boot in [shifted(1 << 50), shifted(-(1 << 50)), UNKNOWN] {
+            assert_eq!(age(other_boot), None);
+        }
+    }
+}

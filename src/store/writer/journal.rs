@@ -1,0 +1,112 @@
+//! Writes a log entry and its handler and webhook deliveries in one transaction.
+
+use std::sync::Arc;
+
+use rusqlite::Transaction;
+
+use super::inbox::Shared;
+use crate::member::SharedTags;
+use crate::node::{Kept, LogEntry, Logged, Snapshot};
+use crate::store::outbox::{Payload, Subject, Target};
+use crate::store::tables::clock::Reading;
+use crate::store::tables::{call_rows, event_rows, winner_rows};
+
+/// Entries read from the log per page.
+const PAGE: usize = 4096;
+
+/// Writes log entries within one transaction.
+#[derive(Clone)]
+pub(super) struct Journal<'a> {
+    pub(crate) transaction: &'a Transaction<'a>,
+    /// The configured handlers and webhooks.
+    pub(crate) targets: &'a [Target],
+    /// The store's clock at the start of the transaction.
+    pub(crate) now: Reading,
+    /// The member table, used to look up tags.
+    snapshot: Arc<Snapshot>,
+    shared: &'a Shared,
+    /// The last entry whose deliveries were queued.
+    told: u64,
+    /// Whether readers can get older entries from the database. Otherwise it needs no routine ones.
+    has_history: bool,
+}
+
+impl<'a> Journal<'a> {
+    pub(crate) fn new(
+        transaction: &'a Transaction<'a>,
+        targets: &'a [Target],
+        kept: &Kept,
+        shared: &'a Shared,
+    ) -> Self {
+        let told = shared.progress().told;
+        Journal {
+            transaction,
+            targets,
+            now: shared.clock.now(),
+            snapshot: kept.snapshot.load_full(),
+            shared,
+            told,
+            has_history: shared.retention().bytes.is_some(),
+        }
+    }
+
+    /// Writes the log entries after `written` and returns the last id.
+    pub(super) fn catch_up(&self, kept: &Kept, mut written: u64) -> rusqlite::Result<u64> {
+        loop {
+            let page = kept.events.read(written, PAGE);
+            for entry in &page.entries {
+                self.log(entry)?;
+            }
+            written = page.next;
+            if page.entries.is_empty() {
+                return Ok(written);
+            }
+        }
+    }
+
+    /// Writes one entry. Every entry passes through here, in log order.
+    pub(crate) fn log(&self, entry: &LogEntry) -> rusqlite::Result<()> {
+        if self.has_history || !entry.what.is_routine() {
+            event_rows::log(self.transaction, entry, self.now)?;
+            winner_rows::write(self.transaction, entry, self.now)?;
+        }
+        if self.targets.is_empty() || entry.id <= self.told {
+            return Ok(());
+        }
+        self.call(entry)
+    }
+
+    fn call(&self, entry: &LogEntry) -> rusqlite::Result<()> {
+        let subject = self.subject(&entry.what);
+        let matching = self.targets.iter();
+        let mut matching = matching
+            .filter(|target| target.filter.takes(&subject))
+            .peekable();
+        if matching.peek().is_none() {
+            return Ok(());
+        }
+        let tags = self.tags(entry.what.member().as_str());
+        let payload = Payload::new(entry, &self.snapshot, tags);
+        for target in matching {
+            let body = payload
+                .body_for(&target.name)
+                .map_err(|error| rusqlite::Error::ToSqlConversionFailure(error.into()))?;
+            call_rows::write(self.transaction, target, (entry.id, &body), entry.time)?;
+        }
+        // The writer answers the woken tasks only after this transaction.
+        self.shared.wake_callers();
+        Ok(())
+    }
+
+    fn subject<'b>(&'b self, what: &'b Logged) -> Subject<'b> {
+        Subject {
+            tags: self.tags(what.member().as_str()).map(|tags| tags as _),
+            ..Subject::of(what)
+        }
+    }
+
+    fn tags(&self, member: &str) -> Option<&SharedTags> {
+        let metadata = self.snapshot.member(member)?.metadata.as_ref()?;
+        Some(&metadata.tags)
+    }
+}

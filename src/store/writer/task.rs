@@ -1,0 +1,94 @@
+//! The work that callers give to the writer, and the channels on which they await its results.
+
+use std::time::Duration;
+
+use rusqlite::Transaction;
+use tokio::sync::oneshot;
+
+use crate::node::{AcceptError, Accepted, Draft, Place};
+use crate::store::idempotency::{Answer, Keyed, Outcome, Post, Reply, Token};
+use crate::store::outbox::Target;
+
+/// A unit of work in a transaction.
+pub(crate) enum Task {
+    Accept {
+        draft: Draft,
+        place: Place,
+    },
+    Post(Post),
+    Begin {
+        keyed: Keyed,
+        lease: Duration,
+    },
+    Complete {
+        keyed: Keyed,
+        token: Token,
+        answer: Answer,
+    },
+    Abandon {
+        keyed: Keyed,
+        token: Token,
+    },
+    Job(Job),
+    /// A job without a caller.
+    Record(Job),
+}
+
+impl Task {
+    /// Whether the task is skipped once its caller has been refused. The others record what has happened.
+    pub(crate) fn needs_caller(&self) -> bool {
+        self.can_be_undone() || matches!(self, Task::Job(_))
+    }
+
+    /// Whether [`Work`] lists the task's rows, so that a later transaction can delete them.
+    pub(super) fn can_be_undone(&self) -> bool {
+        matches!(
+            self,
+            Task::Accept { .. } | Task::Post(_) | Task::Begin { .. }
+        )
+    }
+}
+
+/// The channel on which a task's result is awaited.
+pub(crate) enum Waiting {
+    Accept(oneshot::Sender<Result<Accepted, AcceptError>>),
+    Outcome(Reply),
+    /// A request that may wait for another one under its key.
+    Begin(Keyed, Duration, Reply),
+    Done(oneshot::Sender<bool>),
+    /// Passes on the result of a job after the commit.
+    Job(Box<dyn FnOnce() + Send>),
+    Nobody,
+}
+
+impl Waiting {
+    /// Tells the caller that the write has failed.
+    pub(super) fn refuse(self, reason: &str) {
+        match self {
+            Waiting::Accept(reply) => {
+                // An error means that the caller has gone, here and below.
+                let _ = reply.send(Err(AcceptError::Failed(reason.into())));
+            }
+            Waiting::Outcome(reply) | Waiting::Begin(_, _, reply) => {
+                let _ = reply.send(Outcome::Failed(reason.into()));
+            }
+            Waiting::Done(reply) => {
+                let _ = reply.send(false);
+            }
+            // The caller of a job sees its reply channel close.
+            Waiting::Job(_) | Waiting::Nobody => {}
+        }
+    }
+}
+
+/// Work that needs only the database and the configured handlers.
+pub(crate) type Job = Box<dyn FnOnce(&Transaction<'_>, &[Target]) -> rusqlite::Result<()> + Send>;
+
+/// A task's result, sent after the commit.
+pub(super) enum TaskResult {
+    Accept(Result<Accepted, AcceptError>),
+    Outcome(Outcome),
+    /// The key was released or completed, so parked requests may retry.
+    Settled(Keyed, bool),
+    Job,
+}

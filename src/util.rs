@@ -1,0 +1,17 @@
+//! Small tools that know nothing about rumord.
+
+#[cfg(feature = "daemon")]
+pub(crate) mod choice;
+#[cfg(feature = "daemon")]
+pub(crate) mod moment;
+pub(crate) mod mutex;
+#[cfg(feature = "locks")]
+pub(crate) mod single_flight;
+pub(crate) mod situation;
+#[deny(clippy::disallowed_methods, clippy::disallowed_types)]
+pub(crate) mod sorted;
+#[cfg(feature = "store")]
+pub(crate) mod text;
+#[cfg(feature = "serde-config")]
+#[deny(clippy::disallowed_methods, clippy::disallowed_types)]
+pub(crate) mod value;

@@ -1,0 +1,180 @@
+//! The differences between two versions of a member's metadata, entry by entry.
+
+use bincode::{Decode, Encode};
+
+use crate::member::{Entries, Entry, Metadata, NodeName, Service};
+use crate::util::sorted::outer_join;
+use crate::wire::List;
+
+/// The maximum number of edits of one kind.
+const EDITS_MAX: usize = 128;
+
+/// The edits from one version to the next.
+#[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
+pub(super) struct Edits {
+    /// Keys with their new values.
+    tags: List<(String, Option<String>), EDITS_MAX>,
+    instances: List<InstanceEdit, EDITS_MAX>,
+    services: ServicesEdit,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
+enum InstanceEdit {
+    Put { definition: String, states: String },
+    Remove { id: String },
+    Health { id: String, states: String },
+    NodeChecks { definition: String, states: String },
+    NodeHealth { states: String },
+}
+
+/// A change of [`Metadata::services`].
+#[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
+enum ServicesEdit {
+    Keep,
+    /// The services to remove, and those to add.
+    Replace(List<NodeName, EDITS_MAX>, List<Service, EDITS_MAX>),
+    /// A change that the patch does not spell out, so the receiver fetches the metadata. The numbers are ignored.
+    Omitted(u64, u64),
+}
+
+impl Edits {
+    /// Returns `None` if there are too many, or if more than entries has changed.
+    pub(super) fn between(base: &Metadata, target: &Metadata) -> Option<Self> {
+        let [old, new] =
+            [base, target].map(|metadata| (metadata.address, metadata.wire, &metadata.maintenance));
+        if old != new {
+            return None;
+        }
+        let entries = Entries::read(&base.tags).zip(Entries::read(&target.tags));
+        let tags = base
+            .tags
+            .differences(&target.tags)
+            .filter_map(|[old, new]| {
+                let (key, _) = old.or(new)?;
+                let is_covered = entries.is_some() && Entries::KEYS.contains(&key.as_str());
+                (!is_covered).then(|| (key.clone(), new.map(|(_, value)| value.clone())))
+            });
+        let instances = limited(
+            entries
+                .iter()
+                .flat_map(|(old, new)| InstanceEdit::between(old, new)),
+        )?;
+        Some(Edits {
+            tags: limited(tags)?,
+            services: ServicesEdit::between(base, target)?,
+            instances,
+        })
+    }
+
+    /// Whether the edits describe the whole change.
+    pub(super) fn is_complete(&self) -> bool {
+        !matches!(self.services, ServicesEdit::Omitted(..))
+    }
+
+    /// After `None`, the metadata must be discarded.
+    pub(super) fn apply(&self, metadata: &mut Metadata) -> Option<()> {
+        for (key, value) in self.tags.iter() {
+            match value {
+                Some(value) => metadata.tags.insert(key.clone(), value.clone()),
+                None => metadata.tags.remove(key),
+            }
+        }
+        if !self.instances.is_empty() {
+            let mut entries = Entries::read(&metadata.tags)?;
+            self.instances
+                .iter()
+                .try_for_each(|edit| edit.apply(&mut entries))?;
+            let attributes = entries.write();
+            metadata.tags.extend(attributes);
+        }
+        match &self.services {
+            ServicesEdit::Keep => {}
+            ServicesEdit::Replace(removed, added) => {
+                metadata
+                    .services
+                    .retain(|service| !removed.contains(&service.name));
+                metadata.services.extend_from_slice(added);
+                metadata.services.sort();
+            }
+            ServicesEdit::Omitted(..) => return None,
+        }
+        Some(())
+    }
+}
+
+impl InstanceEdit {
+    fn between<'a>(old: &'a Entries<'a>, new: &'a Entries<'a>) -> impl Iterator<Item = Self> {
+        let pairs = outer_join(&old.instances, &new.instances, |a, b| a.order(**b));
+        let instances = pairs.filter(|[old, new]| old != new).filter_map(|pair| {
+            let edit = match pair {
+                [Some(old), Some(new)] if old.definition == new.definition => Self::Health {
+                    id: new.id().into(),
+                    states: new.states.into(),
+                },
+                [_, Some(new)] => Self::Put {
+                    definition: new.definition.into(),
+                    states: new.states.into(),
+                },
+                [old, None] => Self::Remove {
+                    id: old?.id().into(),
+                },
+            };
+            Some(edit)
+        });
+        let (old, new) = (old.node_checks, new.node_checks);
+        instances.chain((old != new).then(|| {
+            let definition = new.definition.into();
+            let states = new.states.into();
+            if old.definition == new.definition {
+                Self::NodeHealth { states }
+            } else {
+                Self::NodeChecks { definition, states }
+            }
+        }))
+    }
+
+    fn apply<'a>(&'a self, entries: &mut Entries<'a>) -> Option<()> {
+        match self {
+            Self::Put { definition, states } => {
+                let entry = Entry { definition, states };
+                match entries.position(entry.id()) {
+                    Ok(position) => entries.instances[position] = entry,
+                    Err(position) => entries.instances.insert(position, entry),
+                }
+            }
+            Self::Remove { id } => _ = entries.instances.remove(entries.position(id).ok()?),
+            Self::Health { id, states } => {
+                let position = entries.position(id).ok()?;
+                entries.instances[position].states = states;
+            }
+            Self::NodeChecks { definition, states } => {
+                entries.node_checks = Entry { definition, states }
+            }
+            Self::NodeHealth { states } => entries.node_checks.states = states,
+        }
+        Some(())
+    }
+}
+
+impl ServicesEdit {
+    fn between(base: &Metadata, target: &Metadata) -> Option<Self> {
+        if base.services == target.services {
+            return Some(Self::Keep);
+        }
+        let pairs = outer_join(&base.services, &target.services, |a, b| a.name.cmp(&b.name));
+        let changed: Vec<_> = pairs.filter(|[old, new]| old != new).collect();
+        Some(Self::Replace(
+            limited(
+                changed
+                    .iter()
+                    .filter_map(|&[old, _]| Some(old?.name.clone())),
+            )?,
+            limited(changed.iter().filter_map(|&[_, new]| new.cloned()))?,
+        ))
+    }
+}
+
+fn limited<T>(items: impl Iterator<Item = T>) -> Option<List<T, EDITS_MAX>> {
+    let items: Vec<T> = items.take(EDITS_MAX + 1).collect();
+    (items.len() <= EDITS_MAX).then(|| items.into())
+}

@@ -1,0 +1,7 @@
+//! Events and their delivery to clients, handlers and webhooks.
+
+mod crashes;
+mod events;
+mod handlers;
+mod query_handlers;
+mod serf_handlers;

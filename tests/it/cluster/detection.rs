@@ -1,0 +1,6 @@
+//! Failure detection under stress.
+
+mod exits;
+mod hostile;
+mod overload;
+mod stalls;

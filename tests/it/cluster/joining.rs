@@ -1,0 +1,10 @@
+//! The ways into a cluster.
+
+mod clocks;
+mod conflicts;
+mod join;
+mod join_command;
+mod returning;
+mod saved_peers;
+mod seeds;
+mod separation;

@@ -1,0 +1,6 @@
+//! Gossip keys.
+
+mod encryption;
+mod key_files;
+mod no_key;
+mod wrong_key;

@@ -1,0 +1,6 @@
+//! The ways out of a cluster.
+
+mod departure;
+mod ephemeral;
+mod forget;
+mod retention;
