@@ -11,9 +11,6 @@ target=$(realpath -m "${CARGO_TARGET_DIR:-target}")
 last_version=0.9
 last_commit=ab5f985f
 
-oldest_rust=$(sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)
-oldest_bin=$cache/rust-$oldest_rust/bin
-
 export RUMORD_CI_STARTED=${RUMORD_CI_STARTED:-$EPOCHSECONDS}
 step() { printf '\n== %s (at %d s)\n' "$*" $((EPOCHSECONDS - RUMORD_CI_STARTED)); }
 

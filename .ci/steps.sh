@@ -15,7 +15,7 @@
 #
 #   swarm                  the swarm's default seeds
 #   features               the build with other feature sets
-#   oldest-rust, platforms the build with the oldest compiler, and for macOS and Windows
+#   platforms              the build for macOS and Windows; needs rustup
 #   packages, systemd      the packages, and their installation and upgrades in a guest; the guest needs root
 #   embedding, install     the crate's use and installation outside the checkout
 #   readme                 the README's commands in a fresh clone, as an ordinary user of a minimal system; needs root
@@ -25,12 +25,12 @@
 # A run ends with each step's time, and with the command that repeats the failed ones.
 
 usual_steps=(lint docs build tools workflows licences programs tests agents network simulator contract)
-full_steps=(swarm features oldest-rust platforms packages systemd embedding install readme)
+full_steps=(swarm features platforms packages systemd embedding install readme)
 
 # Prints why a run of all steps leaves this one out, if it does.
 reason_to_omit() {
     case $1 in
-    oldest-rust | platforms) command -v micromamba >/dev/null || echo "needs micromamba" ;;
+    platforms) command -v rustup >/dev/null || echo "needs rustup" ;;
     systemd | readme) ((EUID == 0)) || echo "needs root" ;;
     esac
 }
@@ -122,14 +122,6 @@ step_swarm() {
 
 step_features() {
     .ci/check-features
-}
-
-step_oldest-rust() {
-    .ci/install-tools --full
-    export PATH=$oldest_bin:$PATH CARGO_TARGET_DIR=$target/oldest
-    clean_workspace
-    "$oldest_bin/cargo" check --locked --workspace --lib --bins --all-features \
-        --config profile.dev.package.libsqlite3-sys.opt-level=0
 }
 
 step_platforms() {

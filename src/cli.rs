@@ -204,7 +204,6 @@ fn long_version() -> String {
 
 /// Parses the process arguments, runs the command and returns its exit code. `--version` and the agent report
 /// `commit` as that of the build.
-#[must_use]
 pub fn run(commit: &'static str) -> ExitCode {
     build::set_commit(commit);
     let matches = command().try_get_matches();

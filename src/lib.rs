@@ -85,11 +85,7 @@
 //! upgrade step. What this documentation does not show may change in any release. Nodes of this release and the
 //! last one work in one cluster, and stored data opens in every later release.
 //!
-//! The default feature `locks` depends on `byte-unit` through openraft. That crate adds comparisons to `u64`
-//! and `u128`, so `n < x.into()` becomes ambiguous. Write `u64::from(x)`, or select the feature `daemon` in
-//! place of the defaults.
-//!
-//! The minimum supported Rust version is 1.89. It is raised only in minor versions.
+//! The minimum supported Rust version is 1.100. It is raised only in minor versions.
 
 #![deny(missing_docs)]
 #![cfg_attr(docsrs, feature(doc_cfg))]
@@ -106,6 +102,10 @@ compile_error!(
     "rumord's agent, and its features `store`, `status`, `daemon` and `locks`, need Linux or macOS; to \
      embed a node here, set `default-features = false, features = [\"runtime\"]`"
 );
+
+// The dependency only selects features of other crates; see Cargo.toml.
+#[cfg(feature = "_dev")]
+use proptest as _;
 
 #[cfg(any(feature = "follower", feature = "serde"))]
 mod api;

@@ -21,7 +21,7 @@ jobs:
   check:
     runs-on: ubuntu-24.04
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       # The tests create namespaces and mounts, and expect orphans to be reaped.
       options: --privileged --init
     env:
@@ -57,7 +57,7 @@ jobs:
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
-      - run: rustup default 1.95
+      - run: rustup default 1.100
       # This is the README's command.
       - run: cargo test --all-features --no-fail-fast
 
@@ -68,5 +68,5 @@ jobs:
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
-      - run: rustup default 1.95
+      - run: rustup default 1.100
       - run: cargo test --locked --package rumord-portable

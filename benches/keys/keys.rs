@@ -135,7 +135,7 @@ impl Library for ChitchatHandle {
             listen_addr: address(index),
             seed_nodes: vec![address(0).to_string()],
             failure_detector_config: Default::default(),
-            marked_for_deletion_grace_period: Duration::from_secs(3600),
+            marked_for_deletion_grace_period: Duration::from_hours(1),
             catchup_callback: None,
             extra_liveness_predicate: None,
             protocol_version: ProtocolVersion::V1,

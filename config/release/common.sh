@@ -8,9 +8,9 @@ builds=$target/portable
 idle_functions=config/release/idle-functions
 # The binaries are linked against this glibc. The Debian variant `portable` depends on it.
 glibc=2.17
-rust=1.94.0
+export RUSTUP_TOOLCHAIN=1.100.1
 gcc=14.3.0
-toolchain=$cache/release-rust-$rust-gcc-$gcc-glibc-$glibc
+toolchain=$cache/release-gcc-$gcc-glibc-$glibc
 # The packaging tools use this instead of the current time.
 SOURCE_DATE_EPOCH=${SOURCE_DATE_EPOCH:-$(git log -1 --format=%ct 2>/dev/null || date +%s)}
 export SOURCE_DATE_EPOCH
@@ -48,11 +48,14 @@ start_agent() {
 }
 
 install_toolchain() {
+    need rustup:rustup micromamba:micromamba
+    rustup --quiet toolchain list | grep -q "^$RUSTUP_TOOLCHAIN-" ||
+        rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --no-self-update
+    rustup --quiet target add "${targets[@]}"
+
     [[ ! -e $toolchain/complete ]] || return 0
-    need micromamba:micromamba
     rm -rf "$toolchain"
     micromamba create --quiet --yes --prefix "$toolchain" --override-channels -c conda-forge \
-        "rust=$rust" "rust-std-aarch64-unknown-linux-gnu=$rust" \
         gcc_impl_linux-{64,aarch64}"=$gcc" sysroot_linux-{64,aarch64}"=$glibc"
     # These compilers would make programs search the toolchain's directory for libraries.
     sed -i 's/%{!static:-rpath [^}]*}//' "$toolchain"/lib/gcc/*/"$gcc"/specs

@@ -164,7 +164,7 @@ fn report(arguments: &ReportArguments) -> Result<(), Failure> {
         check = format!("{CHECK_PREFIX}{given}");
         let second = put(&check)?;
         if second.status == NOT_FOUND {
-            let found = Namesakes::find(&client, given.strip_prefix(CHECK_PREFIX).unwrap_or(given));
+            let found = Namesakes::find(&client, given.trim_prefix(CHECK_PREFIX));
             check = found.ttl_check()?.ok_or_else(|| found.failure(&answer))?;
             put(&check)?.done()?;
         } else {

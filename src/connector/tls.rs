@@ -10,8 +10,9 @@ use std::sync::Arc;
 
 use rustls::client::WantsClientCert;
 use rustls::client::danger::ServerCertVerifier;
+use rustls::crypto::{CryptoProvider, ring};
 use rustls::pki_types::ServerName;
-use rustls::{AlertDescription, ClientConfig, ConfigBuilder, Error, PeerIncompatible, crypto};
+use rustls::{AlertDescription, ClientConfig, ConfigBuilder, Error, PeerIncompatible};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
@@ -19,11 +20,20 @@ use tokio_rustls::TlsConnector;
 pub(crate) use self::system::Tls;
 use super::{Encryption, Handshake, Stream};
 
+/// The cryptography of all TLS connections.
+#[expect(
+    deprecated,
+    reason = "ring has no post-quantum key exchange, but the other provider brings 69 MB of C"
+)]
+pub(crate) fn provider() -> Arc<CryptoProvider> {
+    Arc::new(ring::default_provider())
+}
+
 /// Starts the configuration of a client that accepts the servers that `verifier` does.
 pub(crate) fn client(
     verifier: Arc<dyn ServerCertVerifier>,
 ) -> io::Result<ConfigBuilder<ClientConfig, WantsClientCert>> {
-    let builder = ClientConfig::builder_with_provider(Arc::new(crypto::ring::default_provider()))
+    let builder = ClientConfig::builder_with_provider(provider())
         .with_safe_default_protocol_versions()
         .map_err(io::Error::other)?;
     Ok(builder

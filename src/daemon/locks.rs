@@ -33,4 +33,6 @@ pub(crate) use self::service::Service;
 pub(crate) use self::table::{Claim, Command, LOCKS_MAX, Lock, Outcome};
 
 #[cfg(test)]
+mod test_runtime;
+#[cfg(test)]
 mod tests;

@@ -53,7 +53,7 @@ impl Agent {
         let (is_https, rest) = match text.strip_prefix("https://") {
             Some(rest) if cfg!(feature = "follower-tls") => (true, rest),
             Some(_) => return refuse("uses TLS, which needs the feature follower-tls"),
-            None => (false, text.strip_prefix("http://").unwrap_or(text)),
+            None => (false, text.trim_prefix("http://")),
         };
         let address = rest.trim_end_matches('/');
         let Ok(authority) = address.parse::<Authority>() else {

@@ -4,7 +4,6 @@
 //! `passing`, an isolated agent would refuse the query, and its own instances' drains would go unseen.
 
 use std::collections::BTreeSet;
-use std::convert::Infallible;
 use std::net::IpAddr;
 use std::time::Duration;
 
@@ -100,7 +99,7 @@ impl Poller {
     }
 
     /// Updates the feed over one connection, until that fails.
-    async fn follow(&mut self) -> Result<Infallible, AgentError> {
+    async fn follow(&mut self) -> Result<!, AgentError> {
         let mut connection = self.client.connect().await?;
         let first = self.client.poll(&mut connection, &self.path, STALE_WAIT);
         let mut listing: api::ServiceInstances<'_> = first.await?;

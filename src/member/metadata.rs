@@ -34,7 +34,7 @@ pub const METADATA_ENTRIES_TOTAL_MAX: usize = 4096;
 /// Longest tag key on the wire, in bytes. Longer keys are escaped.
 pub const TAG_KEY_BYTES_MAX: usize = 64;
 /// Maximum duration of a maintenance window.
-pub const MAINTENANCE_MAX: Duration = Duration::from_secs(24 * 3600);
+pub const MAINTENANCE_MAX: Duration = Duration::from_hours(24);
 /// Maximum length of a maintenance reason, in bytes.
 pub const MAINTENANCE_REASON_BYTES_MAX: usize = 256;
 
@@ -296,15 +296,11 @@ impl MaintenanceWindow {
 }
 
 fn check_count(count: usize, limit: usize) -> Result<(), MetadataError> {
-    (count <= limit)
-        .then_some(())
-        .ok_or(MetadataError::TooMany(count))
+    (count <= limit).ok_or(MetadataError::TooMany(count))
 }
 
 pub(super) fn check_size(bytes: usize, limit: usize) -> Result<(), MetadataError> {
-    (bytes <= limit)
-        .then_some(())
-        .ok_or(MetadataError::TooLarge(bytes))
+    (bytes <= limit).ok_or(MetadataError::TooLarge(bytes))
 }
 
 fn check_keys<'a>(
@@ -483,14 +479,14 @@ mod tests {
             .check()
         };
         assert_eq!(with(vec![service("a", 1), service("b", 1)]), Ok(()));
-        assert!(matches!(
+        std::assert_matches!(
             with(vec![service("a", 1), service("A", 2)]),
             Err(MetadataError::DuplicateService(_))
-        ));
-        assert!(matches!(
+        );
+        std::assert_matches!(
             with(vec![service("a", 0)]),
             Err(MetadataError::ServicePort(_))
-        ));
+        );
     }
 
     #[test]
@@ -504,7 +500,7 @@ mod tests {
     fn tag_keys_and_wire_ranges_are_checked() {
         let mut bad_key = metadata();
         bad_key.tags.insert("a b".into(), String::new());
-        assert!(matches!(bad_key.check(), Err(MetadataError::TagKey(_))));
+        std::assert_matches!(bad_key.check(), Err(MetadataError::TagKey(_)));
         for (min, max) in [(0, 1), (3, 1)] {
             let range = Metadata {
                 wire: WireRange { min, max },

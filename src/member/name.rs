@@ -200,7 +200,7 @@ mod tests {
         assert_eq!(shorten("").expect("valid").as_str(), "a".repeat(63));
         assert_ne!(hash(".one"), hash(".two"));
         assert_eq!(hash(".one"), hash(".ONE"));
-        assert!(matches!(shorten("é"), Err(NameError::Forbidden { .. })));
+        std::assert_matches!(shorten("é"), Err(NameError::Forbidden { .. }));
         assert_eq!(shorten(&"b".repeat(191)), Err(NameError::TooLong(254)));
     }
 

@@ -8,7 +8,7 @@ use crate::system::clock::uptime;
 use crate::time::Instant;
 
 /// The first reading of a virtual clock. It leaves room for earlier instants.
-const UPTIME: Duration = Duration::from_secs(24 * 3600);
+const UPTIME: Duration = Duration::from_hours(24);
 /// The Unix time at which virtual time begins: 2040-01-01.
 const VIRTUAL_EPOCH: Duration = Duration::from_secs(2_208_988_800);
 

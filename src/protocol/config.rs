@@ -10,7 +10,7 @@ use std::time::Duration;
 use thiserror::Error;
 
 /// The upper bound of [`Config::dead_retention`].
-pub(super) const DEAD_RETENTION_MAX: Duration = Duration::from_secs(10_000 * 3600);
+pub(super) const DEAD_RETENTION_MAX: Duration = Duration::from_hours(10000);
 
 /// The parameters of the protocol core. Start from a preset, adjust it and [`check`](Config::check)
 /// it.
@@ -198,7 +198,7 @@ impl Config {
             push_burst: 256 * 1024,
             event_rate: 2 << 20,
             event_burst: 4 << 20,
-            event_retention: Duration::from_secs(24 * 3600),
+            event_retention: Duration::from_hours(24),
             event_link: Duration::from_millis(2),
             event_patience: Duration::from_millis(100),
             quiet: Duration::from_millis(100),
@@ -207,7 +207,7 @@ impl Config {
             heartbeats_per_message: 4,
             heal_hold: Duration::from_secs(1),
             join_retry: Duration::from_millis(300),
-            dead_retention: Duration::from_secs(24 * 3600),
+            dead_retention: Duration::from_hours(24),
         }
     }
 

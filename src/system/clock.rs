@@ -37,5 +37,5 @@ pub(crate) fn uptime() -> Duration {
 
     static FIRST_CALL: LazyLock<Instant> = LazyLock::new(Instant::now);
 
-    Duration::from_secs(24 * 3600) + FIRST_CALL.elapsed()
+    Duration::from_hours(24) + FIRST_CALL.elapsed()
 }

@@ -8,13 +8,13 @@ use crate::node::SendFailures;
 use crate::protocol::{Event, EventKind, MemberEvent};
 
 /// The time for which an incident counts.
-pub(crate) const WINDOW: Duration = Duration::from_secs(30 * 60);
+pub(crate) const WINDOW: Duration = Duration::from_mins(30);
 /// The time for which failed sends count.
 const SENDS_WINDOW: Duration = Duration::from_secs(30);
 /// The time after a leave or an announcement for which a member counts as restarting.
 pub(crate) const RESTART_TIME: Duration = Duration::from_secs(60);
 /// The time over which the agent's own stalls are added up.
-pub(crate) const STALLS_WINDOW: Duration = Duration::from_secs(2 * 60);
+pub(crate) const STALLS_WINDOW: Duration = Duration::from_mins(2);
 /// A running member refutes a suspicion sooner than this.
 const PAUSE_MIN: Duration = Duration::from_millis(250);
 /// The lateness of timers from which the agent counts as stalled.

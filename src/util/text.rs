@@ -43,13 +43,8 @@ pub(crate) fn shorten(message: &str) -> String {
     if message.len() <= MESSAGE_BYTES_MAX {
         return message.to_owned();
     }
-    let boundary = |offset: usize| {
-        (0..=offset)
-            .rfind(|&at| message.is_char_boundary(at))
-            .unwrap_or(0)
-    };
-    let head = &message[..boundary(HEAD_BYTES)];
-    let tail = &message[boundary(message.len() - TAIL_BYTES)..];
+    let head = &message[..message.floor_char_boundary(HEAD_BYTES)];
+    let tail = &message[message.floor_char_boundary(message.len() - TAIL_BYTES)..];
     let omitted = message.len() - head.len() - tail.len();
     format!("{head}{ELLIPSIS}({omitted} bytes omitted){ELLIPSIS}{tail}")
 }
@@ -66,7 +61,7 @@ impl<'a> Lines<'a> {
         let text = text.as_bytes();
         let mut blocks = vec![1];
         let mut line = 1;
-        for block in text.chunks_exact(BLOCK_BYTES) {
+        for block in text.as_chunks::<BLOCK_BYTES>().0 {
             line += line_breaks(block);
             blocks.push(line);
         }

@@ -66,7 +66,7 @@ pub enum QueryState {
 impl QueryState {
     /// A failure whose `reason` is cut to [`FAILURE_BYTES_MAX`].
     pub fn failed(reason: &str) -> Self {
-        let end = (0..=FAILURE_BYTES_MAX).rfind(|&end| reason.is_char_boundary(end));
-        QueryState::Failed(reason.as_bytes()[..end.unwrap_or(0)].to_vec().into())
+        let end = reason.floor_char_boundary(FAILURE_BYTES_MAX);
+        QueryState::Failed(reason.as_bytes()[..end].to_vec().into())
     }
 }

@@ -24,3 +24,8 @@ mod routines;
 mod tidy;
 
 use support::tools;
+
+#[expect(deprecated, reason = "the agent is built only with ring")]
+fn tls_provider() -> std::sync::Arc<rustls::crypto::CryptoProvider> {
+    rustls::crypto::ring::default_provider().into()
+}

@@ -11,7 +11,7 @@ use toml::{Spanned, Table, Value};
 use crate::input::Input;
 
 /// The latest time in a scenario.
-pub const TIME_MAX: Duration = Duration::from_secs(7 * 24 * 3600);
+pub const TIME_MAX: Duration = Duration::from_hours(7 * 24);
 
 /// The environment that runs a scenario: the simulator, or real agents in network namespaces.
 #[derive(Clone, Copy)]

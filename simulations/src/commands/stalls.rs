@@ -14,7 +14,7 @@ use crate::experiments::stalls::{Portion, Stalls};
 const DEFAULT_GAP: Duration = Duration::from_secs(5);
 const DEFAULT_MEMBERS: Portion = Portion::Percent(50.0);
 const DURATION_MIN: Duration = Duration::from_millis(1);
-const DURATION_MAX: Duration = Duration::from_secs(24 * 3600);
+const DURATION_MAX: Duration = Duration::from_hours(24);
 
 #[derive(Debug, Args, Serialize, Deserialize)]
 pub struct StallArguments {

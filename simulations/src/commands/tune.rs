@@ -32,7 +32,7 @@ use crate::experiments::detect::{
 use crate::report::number::significant;
 use crate::report::svg::short;
 
-const HOUR: Duration = Duration::from_secs(3600);
+const HOUR: Duration = Duration::from_hours(1);
 /// The shortest observation of a healthy cluster.
 const HEALTHY_MIN: Duration = Duration::from_secs(30);
 /// The approximate length of a run with a failure, for showing progress.

@@ -436,17 +436,14 @@ mod tests {
     fn oversized_packets_are_dropped_and_held_ones_arrive_later() {
         let mut network = Network::new(1, Link::LAN);
         let long = network.send(Instant::ORIGIN, packet(1473));
-        assert!(matches!(long, Sending::Dropped(Dropped::TooLong)));
+        std::assert_matches!(long, Sending::Dropped(Dropped::TooLong));
         let rule = network.add_rule(Rule {
             from: Hosts::All,
             to: Hosts::All,
             carried: TransportFilter::Datagrams,
             effect: Effect::Hold,
         });
-        assert!(matches!(
-            network.send(Instant::ORIGIN, packet(9)),
-            Sending::Held
-        ));
+        std::assert_matches!(network.send(Instant::ORIGIN, packet(9)), Sending::Held);
         assert_eq!(network.held(), 1);
         assert_eq!(network.remove_rule(rule), vec![packet(9)]);
         assert_eq!(network.held(), 0);

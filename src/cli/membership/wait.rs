@@ -21,7 +21,7 @@ const RETRY_PAUSE: Duration = Duration::from_millis(200);
 /// Wait time of each blocking query.
 const READ_WAIT: Duration = Duration::from_secs(60);
 /// Longest timeout; longer ones are cut to this.
-const TIMEOUT_MAX: Duration = Duration::from_secs(365 * 24 * 3600);
+const TIMEOUT_MAX: Duration = Duration::from_hours(365 * 24);
 /// Maximum number of lagging members listed in a message.
 const LAGGARDS_NAMED: usize = 20;
 /// Healthy members may not have confirmed a table that is younger than this.

@@ -14,9 +14,7 @@ use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_na
 use rustls::crypto::WebPkiSupportedAlgorithms;
 use rustls::pki_types::{CertificateDer, ServerName, SubjectPublicKeyInfoDer, UnixTime};
 use rustls::server::ParsedCertificate;
-use rustls::{
-    CertificateError, DigitallySignedStruct, Error, RootCertStore, SignatureScheme, crypto,
-};
+use rustls::{CertificateError, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
 use sha2::{Digest, Sha256};
 use webpki::RawPublicKeyEntity;
 use x509_cert::der::oid::ObjectIdentifier;
@@ -131,7 +129,7 @@ impl ServerCertVerifier for TrustStore {
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
         let key = public_key(der)?;
-        crypto::verify_tls13_signature_with_raw_key(message, &key, signed, &self.algorithms)
+        rustls::crypto::verify_tls13_signature_with_raw_key(message, &key, signed, &self.algorithms)
             .map_err(|_| explain_signature(der, signed))
     }
 
@@ -141,7 +139,7 @@ impl ServerCertVerifier for TrustStore {
 }
 
 pub(super) fn algorithms() -> WebPkiSupportedAlgorithms {
-    crypto::ring::default_provider().signature_verification_algorithms
+    super::provider().signature_verification_algorithms
 }
 
 fn fingerprint(der: &CertificateDer<'_>) -> [u8; 32] {

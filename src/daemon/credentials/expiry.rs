@@ -13,7 +13,7 @@ use crate::system::files::is_special;
 
 /// The warning covers the last fifth of the validity, by when automatic renewal is overdue.
 const NOTICE_SHARE: u32 = 5;
-const NOTICE_MAX: Duration = Duration::from_secs(14 * 24 * 3600);
+const NOTICE_MAX: Duration = Duration::from_hours(14 * 24);
 
 /// The certificates that clients depend on: the server's chain, and the client CA that lasts longest.
 #[derive(Default, Debug)]

@@ -47,7 +47,7 @@ pub(super) struct Pattern(String);
 
 impl Pattern {
     pub(super) fn parse(text: &str) -> Result<Self, &'static str> {
-        let stem = text.strip_suffix(WILDCARD).unwrap_or(text);
+        let stem = text.trim_suffix(WILDCARD);
         if text.is_empty() || stem.contains(WILDCARD) {
             return Err("invalid name pattern; expected NAME or PREFIX*");
         }

@@ -3,7 +3,6 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use rustls::crypto::{CryptoProvider, ring};
 use rustls::pki_types::CertificateDer;
 use rustls::{ClientConfig, ServerConfig};
 
@@ -11,8 +10,8 @@ use super::client_verifier::ClientVerifier;
 use super::login::Login;
 use super::pem::{certificates, private_key, unusable};
 use super::server_files::{HttpSecurity, TlsClientAuth};
-use crate::connector::tls;
 use crate::connector::tls::verifier::TrustStore;
+use crate::connector::tls::{self, provider};
 use crate::system::secret_file::CredentialError;
 
 /// The usual location of the system's CA certificates.
@@ -27,10 +26,6 @@ pub(crate) struct ClientFiles<'a> {
     pub(crate) server: Option<&'a Login>,
     /// The client certificate and its private key.
     pub(crate) own: Option<(&'a Path, &'a Path)>,
-}
-
-fn provider() -> Arc<CryptoProvider> {
-    Arc::new(ring::default_provider())
 }
 
 /// Builds the server's TLS configuration, or `None` if TLS is off.

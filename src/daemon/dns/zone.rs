@@ -58,7 +58,7 @@ impl FromStr for Zone {
     type Err = ZoneError;
 
     fn from_str(text: &str) -> Result<Self, ZoneError> {
-        let bare = text.strip_suffix('.').unwrap_or(text).to_ascii_lowercase();
+        let bare = text.trim_suffix('.').to_ascii_lowercase();
         if !bare.split('.').all(is_label) {
             return Err(ZoneError::Label);
         }

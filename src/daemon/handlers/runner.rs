@@ -265,8 +265,8 @@ mod tests {
         settled.sort_by_key(|&(id, _)| id);
         assert_eq!(settled[0], (2, Settled::Done));
         assert_eq!(settled[1], (3, Settled::Done));
-        assert!(matches!(&settled[2], (4, Settled::Retry { error, .. }) if error.contains('1')));
-        assert!(matches!(settled[3], (5, Settled::Parked { .. })));
+        std::assert_matches!(&settled[2], (4, Settled::Retry { error, .. }) if error.contains('1'));
+        std::assert_matches!(settled[3], (5, Settled::Parked { .. }));
     }
 
     #[tokio::test]

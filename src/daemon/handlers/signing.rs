@@ -36,7 +36,7 @@ impl FromStr for SigningKey {
 
     fn from_str(text: &str) -> Result<Self, String> {
         let text = text.trim().trim_end_matches('=');
-        let decoded = BASE64_STANDARD_NO_PAD.decode(text.strip_prefix("whsec_").unwrap_or(text));
+        let decoded = BASE64_STANDARD_NO_PAD.decode(text.trim_prefix("whsec_"));
         match decoded.map(Zeroizing::new) {
             Ok(bytes) if bytes.len() >= KEY_BYTES_MIN => Ok(SigningKey(bytes)),
             _ => Err(format!(

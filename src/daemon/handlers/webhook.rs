@@ -18,7 +18,7 @@ use crate::store::outbox::target::origin_of;
 
 const USER_AGENT: &str = concat!("rumord/", env!("CARGO_PKG_VERSION"));
 /// Upper bound for `Retry-After`, so that one wrong response cannot stop a webhook for days.
-const RETRY_AFTER_MAX: Duration = Duration::from_secs(3600);
+const RETRY_AFTER_MAX: Duration = Duration::from_hours(1);
 
 /// One delivery attempt.
 pub(super) struct Request {

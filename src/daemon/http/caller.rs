@@ -3,7 +3,6 @@
 
 pub(crate) mod blocking;
 
-use std::convert::Infallible;
 use std::pin::Pin;
 use std::sync::Arc;
 
@@ -35,9 +34,9 @@ impl<S: Sync> FromRequestParts<S> for Caller
 where
     App: FromRef<S>,
 {
-    type Rejection = Infallible;
+    type Rejection = !;
 
-    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, Infallible> {
+    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, !> {
         Ok(Caller {
             app: App::from_ref(state),
             hangup: parts.extensions.remove(),

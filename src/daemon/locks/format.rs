@@ -2,25 +2,44 @@
 //! version of openraft.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::Cursor;
+use std::fmt;
 
-use openraft::{CommittedLeaderId, EntryPayload};
+use openraft::impls::leader_id_adv::LeaderId;
+use openraft::{EntryPayload, LogIdOptionExt};
+#[cfg(not(test))]
+use openraft_rt_tokio::TokioRuntime as Runtime;
 use serde::{Deserialize, Serialize};
 
 use super::group::VoterId;
 use super::table::{Command, Outcome};
+#[cfg(test)]
+use super::test_runtime::Runtime;
 
 openraft::declare_raft_types!(
-    pub(super) Types: D = Vec<Command>, R = Vec<Outcome>, NodeId = VoterId, Node = String
+    pub(super) Types: D = Commands, R = Vec<Outcome>, NodeId = VoterId, Node = String, AsyncRuntime = Runtime
 );
 
-pub(super) type Raft = openraft::Raft<Types>;
-pub(super) type Entry = openraft::Entry<Types>;
-pub(super) type LogId = openraft::LogId<VoterId>;
-pub(super) type Vote = openraft::Vote<VoterId>;
+// These avoid openraft's aliases. An impl for such a projection would conflict with the `From` impls of
+// programs that use this crate.
+type Leader = LeaderId<u64, VoterId>;
+pub(super) type Entry = openraft::Entry<Leader, EntryPayload<Commands, RaftMembership>>;
+pub(super) type LogId = openraft::LogId<Leader>;
+pub(super) type Vote = openraft::Vote<Leader>;
 pub(super) type RaftMembership = openraft::Membership<VoterId, String>;
-pub(super) type StoredMembership = openraft::StoredMembership<VoterId, String>;
-pub(super) type SnapshotMeta = openraft::SnapshotMeta<VoterId, String>;
+pub(super) type StoredMembership = openraft::StoredMembership<Leader, RaftMembership>;
+pub(super) type SnapshotMeta = openraft::SnapshotMeta<Leader, RaftMembership>;
+/// Its data is the lock table as JSON.
+pub(super) type Snapshot = openraft::Snapshot<Leader, RaftMembership, Vec<u8>>;
+
+/// The commands of one log entry.
+#[derive(Clone, Debug)]
+pub(super) struct Commands(pub(super) Vec<Command>);
+
+impl fmt::Display for Commands {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} commands", self.0.len())
+    }
+}
 
 /// Term, leader and index.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
@@ -33,8 +52,8 @@ impl From<LogId> for LogIdData {
 }
 
 impl From<LogIdData> for LogId {
-    fn from(LogIdData(term, leader, index): LogIdData) -> Self {
-        LogId::new(CommittedLeaderId::new(term, leader), index)
+    fn from(LogIdData(term, node_id, index): LogIdData) -> Self {
+        LogId::new(LeaderId { term, node_id }, index)
     }
 }
 
@@ -98,8 +117,11 @@ impl From<&RaftMembership> for MembershipData {
 }
 
 impl From<MembershipData> for RaftMembership {
-    fn from(data: MembershipData) -> Self {
-        RaftMembership::new(data.voters, data.names)
+    fn from(mut data: MembershipData) -> Self {
+        for voter in data.voter_ids() {
+            data.names.entry(voter).or_default();
+        }
+        RaftMembership::new(data.voters, data.names).expect("every voter was given a name")
     }
 }
 
@@ -120,7 +142,7 @@ impl From<Entry> for EntryData {
     fn from(entry: Entry) -> Self {
         let payload = match entry.payload {
             EntryPayload::Blank => Payload::Blank,
-            EntryPayload::Normal(commands) => Payload::Commands(commands),
+            EntryPayload::Normal(Commands(commands)) => Payload::Commands(commands),
             EntryPayload::Membership(membership) => Payload::Membership((&membership).into()),
         };
         EntryData {
@@ -134,7 +156,7 @@ impl From<EntryData> for Entry {
     fn from(data: EntryData) -> Self {
         let payload = match data.payload {
             Payload::Blank => EntryPayload::Blank,
-            Payload::Commands(commands) => EntryPayload::Normal(commands),
+            Payload::Commands(commands) => EntryPayload::Normal(Commands(commands)),
             Payload::Membership(membership) => EntryPayload::Membership(membership.into()),
         };
         Entry {
@@ -146,16 +168,17 @@ impl From<EntryData> for Entry {
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct SnapshotHeader {
-    id: String,
+    /// Tells the chunks of one snapshot from those of another.
+    pub(super) id: String,
     last: Option<LogIdData>,
     membership_id: Option<LogIdData>,
     membership: MembershipData,
 }
 
-impl From<&SnapshotMeta> for SnapshotHeader {
-    fn from(meta: &SnapshotMeta) -> Self {
+impl SnapshotHeader {
+    pub(super) fn new(author: VoterId, meta: &SnapshotMeta) -> Self {
         SnapshotHeader {
-            id: meta.snapshot_id.clone(),
+            id: format!("{author:x}-{}", meta.last_log_id.next_index()),
             last: meta.last_log_id.map(Into::into),
             membership_id: meta.last_membership.log_id().map(Into::into),
             membership: meta.last_membership.membership().into(),
@@ -167,7 +190,6 @@ impl From<SnapshotHeader> for SnapshotMeta {
     fn from(header: SnapshotHeader) -> Self {
         let membership_id = header.membership_id.map(Into::into);
         SnapshotMeta {
-            snapshot_id: header.id,
             last_log_id: header.last.map(Into::into),
             last_membership: StoredMembership::new(membership_id, header.membership.into()),
         }

@@ -53,7 +53,10 @@ impl Model {
             Request::Raft(RaftRequest::Append { entries, .. }) => {
                 for entry in entries {
                     if let EntryPayload::Normal(commands) = Entry::from(entry).payload {
-                        commands.into_iter().for_each(|command| self.apply(command));
+                        commands
+                            .0
+                            .into_iter()
+                            .for_each(|command| self.apply(command));
                     }
                 }
             }

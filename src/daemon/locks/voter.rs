@@ -8,6 +8,7 @@ mod queues;
 mod replace;
 mod replica;
 mod rpc;
+mod snapshots;
 
 use std::sync::{Arc, OnceLock};
 

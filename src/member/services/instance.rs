@@ -302,7 +302,7 @@ fn is_host(text: &str) -> bool {
     match text.parse::<IpAddr>() {
         Ok(ip) => !ip.is_unspecified(),
         Err(_) => {
-            let name = text.strip_suffix('.').unwrap_or(text);
+            let name = text.trim_suffix('.');
             name.len() <= 253 && name.split('.').all(is_label)
         }
     }
@@ -314,13 +314,9 @@ fn validate_label(field: &'static str, text: &str) -> Result<(), ServiceError> {
 }
 
 fn require(valid: bool, field: &'static str, expected: &'static str) -> Result<(), ServiceError> {
-    valid
-        .then_some(())
-        .ok_or(ServiceError::Invalid { field, expected })
+    valid.ok_or(ServiceError::Invalid { field, expected })
 }
 
 pub(crate) fn within(what: &'static str, count: usize, limit: usize) -> Result<(), ServiceError> {
-    (count <= limit)
-        .then_some(())
-        .ok_or(ServiceError::Limit { what, count, limit })
+    (count <= limit).ok_or(ServiceError::Limit { what, count, limit })
 }

@@ -7,7 +7,7 @@ use super::log::EVENT_AGE_MAX;
 use crate::time::Instant;
 
 /// The interval between checkpoints, by which an entry can outlive its limit.
-const INTERVAL: Duration = Duration::from_secs(3600);
+const INTERVAL: Duration = Duration::from_hours(1);
 
 /// The log's head at earlier times, oldest first.
 #[derive(Default)]

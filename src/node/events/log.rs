@@ -21,7 +21,7 @@ pub const EVENTS_MAX: usize = 16_384;
 /// Maximum payload bytes held in memory; the oldest entries are evicted.
 pub const EVENT_BYTES_MAX: usize = 32 * 1024 * 1024;
 /// How long an entry is kept.
-pub const EVENT_AGE_MAX: Duration = Duration::from_secs(7 * 24 * 3600);
+pub const EVENT_AGE_MAX: Duration = Duration::from_hours(7 * 24);
 /// Log ids reserved for each generation. Generations follow the clock in seconds, so a node that
 /// logs fewer than a million entries per second never reuses an id after a crash.
 pub const IDS_PER_GENERATION: u64 = 1 << 20;

@@ -388,7 +388,7 @@ mod tests {
                 .any(|interface| (&interface.name, interface.ip) == (name, ip))
         );
         let scoped = spec(&format!("fe80::1%{name}")).listen_address(1);
-        assert!(matches!(scoped, Ok(SocketAddr::V6(v6)) if v6.scope_id() != 0));
+        std::assert_matches!(scoped, Ok(SocketAddr::V6(v6)) if v6.scope_id() != 0);
     }
 
     #[test]

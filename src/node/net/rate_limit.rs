@@ -141,7 +141,7 @@ mod tests {
             admitted(&mut rate_limiter, at("192.0.2.2:9"), later, 3000),
             2000
         );
-        let much_later = NOW + Duration::from_secs(3600);
+        let much_later = NOW + Duration::from_hours(1);
         assert_eq!(
             admitted(&mut rate_limiter, at("192.0.2.1:9"), much_later, 3000),
             2000

@@ -20,7 +20,7 @@ const NAMES_MAX: usize = 4096;
 /// Time after which a lookup is overdue.
 const PATIENCE: Duration = Duration::from_millis(200);
 /// Maximum age of the addresses that replace an overdue lookup.
-const STALE_AGE_MAX: Duration = Duration::from_secs(3600);
+const STALE_AGE_MAX: Duration = Duration::from_hours(1);
 
 /// Addresses with port 0, or the resolver's error.
 type Answer = Result<Vec<SocketAddr>, String>;

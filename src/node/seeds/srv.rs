@@ -80,8 +80,7 @@ fn question(name: &str) -> Result<Answer, String> {
     let name = Name::vec_from_str(name).map_err(|error| unfit(&error))?;
     let mut id = [0; 2];
     getrandom::fill(&mut id).map_err(|error| error.to_string())?;
-    let builder = MessageBuilder::from_target(Vec::new()).map_err(|error| error.to_string())?;
-    let mut builder = builder.question();
+    let mut builder = MessageBuilder::new_vec().question();
     builder.header_mut().set_id(u16::from_be_bytes(id));
     builder.header_mut().set_rd(true);
     builder

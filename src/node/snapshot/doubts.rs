@@ -9,7 +9,7 @@ use crate::discovery::Doubt;
 use crate::member::NodeName;
 
 /// The default limit on a member's time in doubt.
-pub(crate) const DOUBT_TIMEOUT: Duration = Duration::from_secs(3600);
+pub(crate) const DOUBT_TIMEOUT: Duration = Duration::from_hours(1);
 
 /// The members that are in doubt in one snapshot.
 pub(crate) type Doubts = Arc<BTreeMap<NodeName, Doubt>>;

@@ -13,15 +13,15 @@ use super::MemberView;
 use crate::member::{ChangedKey, Health, IndexedInstance, NodeName, ServiceIndex, Status};
 
 /// The time for which a service without instances stays down.
-const LOSS_RETENTION: Duration = Duration::from_secs(24 * 3600);
+const LOSS_RETENTION: Duration = Duration::from_hours(24);
 /// The time for which checks must have failed. It is just under a minute, so that every member counts a
 /// deregistration after exactly one minute.
 const OUTAGE_MIN: Duration = Duration::from_secs(58);
 /// An instance flaps from this many failures within the window.
 const FAILURES_MIN: usize = 3;
-const FAILURE_WINDOW: Duration = Duration::from_secs(30 * 60);
+const FAILURE_WINDOW: Duration = Duration::from_mins(30);
 /// The time after its last failure for which it counts as flapping.
-const FLAP_RETENTION: Duration = Duration::from_secs(10 * 60);
+const FLAP_RETENTION: Duration = Duration::from_mins(10);
 /// Maximum entries in each of the maps of services and instances. The oldest are dropped.
 const ENTRIES_MAX: usize = 4096;
 

@@ -10,7 +10,7 @@ use crate::util::sorted::SortedMap;
 const BUCKET_RATIO: f64 = 1.02;
 /// Durations are clamped between this and one hour, which gives at most 765 buckets.
 const SHORTEST: Duration = Duration::from_millis(1);
-const LONGEST: Duration = Duration::from_secs(3600);
+const LONGEST: Duration = Duration::from_hours(1);
 
 /// A false suspicion or death.
 #[derive(Clone, Debug, PartialEq)]

@@ -84,7 +84,7 @@ fn the_heads_of_a_forgotten_origin_outlast_every_retention() {
     state.forget_events_of(member(1));
     assert_eq!(state.held_count(), 1, "its last event is still owed");
     let mut cx = context(0, 1);
-    cx.now = cx.now + Duration::from_secs(365 * 24 * 3600);
+    cx.now = cx.now + Duration::from_hours(365 * 24);
     state.tidy_events(&mut cx);
     assert!(state.has(&series(9).event(2)));
 }

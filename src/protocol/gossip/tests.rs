@@ -58,6 +58,6 @@ fn a_suspicion_of_the_receiver_precedes_all_other_updates() {
         Flags { quiet: false },
         Fill::Updates,
     );
-    assert!(matches!(&built.updates[0], Update::Status(it) if it.member == member(1)));
+    std::assert_matches!(&built.updates[0], Update::Status(it) if it.member == member(1));
     assert!((2..20).contains(&built.updates.len()));
 }

@@ -30,10 +30,7 @@ fn contested(cx: &mut Context) -> (Lifecycle, Piggyback, Prober) {
 
     let admitted = lifecycle.on_join_request(cx, &mut piggyback, &mut prober, STREAM, request);
     assert!(admitted.is_none());
-    assert!(matches!(
-        cx.take_messages()[..],
-        [Message::Ping(_), Message::Ping(_)]
-    ));
+    std::assert_matches!(cx.take_messages()[..], [Message::Ping(_), Message::Ping(_)]);
     (lifecycle, piggyback, prober)
 }
 

@@ -25,7 +25,7 @@ fn a_late_ack_counts_and_is_not_packet_loss() {
     let (mut prober, mut piggyback, seq) = unanswered_ping(cx);
     let loss = cx.loss.share();
     let result = prober.on_timeout(cx, &mut piggyback, seq, Punctuality::OnTime);
-    assert!(matches!(result, Some((_, ProbeOutcome::Missed))));
+    std::assert_matches!(result, Some((_, ProbeOutcome::Missed)));
     let probe = prober.pending_probe(seq).unwrap();
     assert_eq!(
         prober.record_ack(cx, seq, &probe, Transport::Datagram),
@@ -40,11 +40,11 @@ fn a_timeout_on_a_stalled_node_is_void_and_the_probe_is_repeated() {
     let cx = &mut context(0, 3);
     let (mut prober, mut piggyback, seq) = unanswered_ping(cx);
     let result = prober.on_timeout(cx, &mut piggyback, seq, Punctuality::Late);
-    assert!(matches!(result, Some((_, ProbeOutcome::Void))));
+    std::assert_matches!(result, Some((_, ProbeOutcome::Void)));
     assert_eq!(cx.next_timer(), Some(Timer::Probe(seq)));
     let result = prober.on_timeout(cx, &mut piggyback, seq, Punctuality::OnTime);
     assert!(result.is_none());
-    assert!(matches!(cx.take_messages()[..], [Message::Ping(_)]));
+    std::assert_matches!(cx.take_messages()[..], [Message::Ping(_)]);
 }
 
 #[test]
@@ -54,5 +54,5 @@ fn a_reset_drops_probes_and_answers_the_diagnosis() {
     prober.start_diagnosis(cx);
     prober.reset(cx);
     assert!(prober.pending_probe(seq).is_none());
-    assert!(matches!(cx.take_events()[..], [Event::Examined(_)]));
+    std::assert_matches!(cx.take_events()[..], [Event::Examined(_)]);
 }

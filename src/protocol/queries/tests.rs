@@ -52,7 +52,7 @@ fn take_requests(cx: &mut Context) -> Vec<QueryRequest> {
 }
 
 fn outcomes(events: &[Event]) -> Vec<&QueryOutcome> {
-    assert!(matches!(events.last(), Some(Event::QueryFinished { .. })));
+    std::assert_matches!(events.last(), Some(Event::QueryFinished { .. }));
     events
         .iter()
         .filter_map(|it| match it {

@@ -9,8 +9,8 @@ use super::*;
 use crate::member::{Generation, Incarnation, NodeId, NodeName, StatusClaim};
 use crate::wire::Age;
 
-const HOUR: Duration = Duration::from_secs(3600);
-const RETENTION: Duration = Duration::from_secs(10 * 3600);
+const HOUR: Duration = Duration::from_hours(1);
+const RETENTION: Duration = Duration::from_hours(10);
 
 #[derive(Clone, Debug)]
 enum Step {

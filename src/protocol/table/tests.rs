@@ -4,7 +4,7 @@ use super::*;
 use crate::member::{Generation, Incarnation, NodeId, StatusClaim};
 use crate::wire::Age;
 
-const HOUR: Duration = Duration::from_secs(3600);
+const HOUR: Duration = Duration::from_hours(1);
 
 fn record(name: &str, generation: u64, incarnation: u32, status: Status) -> Record {
     let generation = Generation(generation);

@@ -20,7 +20,7 @@ pub const ATTEMPTS_MAX: u32 = 100;
 /// Default timeout of one attempt.
 pub const TIMEOUT_DEFAULT: Duration = Duration::from_secs(30);
 /// Maximum timeout of one attempt.
-pub const TIMEOUT_MAX: Duration = Duration::from_secs(3600);
+pub const TIMEOUT_MAX: Duration = Duration::from_hours(1);
 
 /// Pause after the first failed attempt; it doubles with each.
 const RETRY_MIN: Duration = Duration::from_secs(1);

@@ -405,7 +405,7 @@ pub(crate) mod tests {
         };
         assert_eq!(redriven(9, &["a"]), Redriven::Unknown);
         assert_eq!(redriven(1, &["b"]), Redriven::NoTarget("a".into()));
-        assert!(matches!(redriven(1, &["a"]), Redriven::Again(call) if call.attempts == 0));
+        std::assert_matches!(redriven(1, &["a"]), Redriven::Again(call) if call.attempts == 0);
         assert_eq!(due(&transaction, now()), Some(7));
     }
 

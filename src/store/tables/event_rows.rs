@@ -23,7 +23,7 @@ use crate::node::{EVENT_BYTES_MAX, EVENTS_MAX, LogEntry, Logged, MARK_GENERATION
 use crate::protocol::{EventMark, Renumbering};
 
 /// The age up to which events are loaded into the core's cache.
-const RECENT: Duration = Duration::from_secs(24 * 3600);
+const RECENT: Duration = Duration::from_hours(24);
 /// Maximum gaps loaded at start.
 const RESTORED_GAPS_MAX: i64 = 4096;
 

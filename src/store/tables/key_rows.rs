@@ -10,7 +10,7 @@ use crate::member::EventKey;
 use crate::store::idempotency::{Answer, Keyed, Token};
 
 /// How long a response is stored.
-pub(crate) const LIFETIME: Duration = Duration::from_secs(24 * 3600);
+pub(crate) const LIFETIME: Duration = Duration::from_hours(24);
 /// How long a request holds its key before a retry may take over. This is several times the
 /// duration of the slowest requests, join and leave.
 pub(crate) const LEASE: Duration = Duration::from_secs(60);

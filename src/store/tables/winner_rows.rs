@@ -15,7 +15,7 @@ use crate::node::{LogEntry, Logged};
 use crate::store::digest::{Sum, content_of};
 
 /// How long an event's idempotency key is remembered.
-const KEY_RETENTION: Duration = Duration::from_secs(24 * 3600);
+const KEY_RETENTION: Duration = Duration::from_hours(24);
 /// Maximum event keys and rejected events; the oldest are evicted.
 const KEYS_MAX: i64 = 131_072;
 const REJECTED_MAX: i64 = 1024;

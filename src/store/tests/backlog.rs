@@ -91,7 +91,7 @@ fn sweeps_and_pages_of_the_outbox_do_not_read_the_backlog() {
             assert_eq!(Vec::from_iter(calls.iter().map(|call| call.id)), ids);
         }
         let next = soon(fed.store.next_due("handler", SystemTime::now()));
-        assert!(matches!(next, Ok(NextCall::At(_))));
+        std::assert_matches!(next, Ok(NextCall::At(_)));
     });
     assert!(listed < BYTES_MAX, "{listed}");
 }

@@ -60,7 +60,7 @@ fn entries_evicted_from_memory_are_read_from_disk() {
             assert_eq!(page(&fed, after, 0).next, from - 1);
         }
         let found = block_on(fed.store.lookup(&fed.kept.events, first + 1));
-        assert!(matches!(found, Lookup::Found(entry) if entry.id == first + 1));
+        std::assert_matches!(found, Lookup::Found(entry) if entry.id == first + 1);
         assert_eq!(fetch(&fed, 3, 5), [3, 4, 5]);
         assert_eq!(fetch(&fed, 1, u64::MAX).len(), 4096, "one reply is bounded");
         fed = reopen(fed, &dir);

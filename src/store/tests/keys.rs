@@ -142,10 +142,10 @@ async fn keys_are_scoped_by_principal() {
     let again = fed.store.post(post(alice, "a")).await;
     assert_eq!(again, Outcome::Replayed(answer("1")));
     // The boundary between scope and key is unambiguous.
-    assert!(matches!(
+    std::assert_matches!(
         fed.store.begin(keyed("alicek", "", 3), PATIENT).await,
         Outcome::Begun(_)
-    ));
+    );
 }
 
 #[tokio::test]

@@ -110,10 +110,7 @@ fn evicted_routine_entries_are_read_from_disk_in_order() {
     for _ in 0..2 {
         let log = &fed.kept.events;
         assert_eq!((log.oldest(), log.get(first + 1)), (first, Lookup::Gone));
-        assert!(matches!(
-            block_on(fed.store.lookup(log, first + 1)),
-            Lookup::Found(_)
-        ));
+        std::assert_matches!(block_on(fed.store.lookup(log, first + 1)), Lookup::Found(_));
         let mut cursor = first;
         while cursor < log.head() {
             let read = page(&fed, cursor, 1000);

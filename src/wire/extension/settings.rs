@@ -84,7 +84,7 @@ mod tests {
         let claim = RetentionClaim {
             member: NameHash::from_wire([9; 8]),
             generation: Generation(0x0102),
-            retention: Duration::from_secs(86_400),
+            retention: Duration::from_hours(24),
         };
         let extension = Extension::retention(claim);
         let expected = [&[9; 8][..], &[0, 0, 0, 0, 0, 0, 1, 2], &[0, 1, 0x51, 0x80]].concat();

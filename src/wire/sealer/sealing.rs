@@ -140,9 +140,7 @@ pub(crate) fn check_head(
     }
     if version == CHECKSUM_VERSION {
         // The checksum covers the cluster tag.
-        return has_valid_checksum(cluster, frame)
-            .then_some(())
-            .ok_or(DecodeError::Malformed);
+        return has_valid_checksum(cluster, frame).ok_or(DecodeError::Malformed);
     }
     if version != VERSION {
         return Err(DecodeError::Version);

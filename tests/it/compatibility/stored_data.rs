@@ -365,7 +365,7 @@ fn the_time_limits_of_saved_peers_are_kept() {
         let dir = copy(release);
         let view = open_store(&dir, "n8").last_run().view.unwrap();
 
-        let hour = Duration::from_secs(3600);
+        let hour = Duration::from_hours(1);
         assert_eq!(view.ephemeral, [("n9".parse().unwrap(), hour)]);
         let [(member, grace)] = &view.restarting[..] else {
             panic!("{view:?}");

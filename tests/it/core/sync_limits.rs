@@ -104,10 +104,7 @@ fn rapid_joins_are_redirected() {
     }
     assert!((15..=30).contains(&served), "{served}");
     let mut alone = acquainted(0);
-    assert!(matches!(
-        request(&mut alone, 1, &join(1))[..],
-        [Message::Table(_)]
-    ));
+    std::assert_matches!(request(&mut alone, 1, &join(1))[..], [Message::Table(_)]);
 }
 
 fn digest(asker: &str, cookie: Option<Cookie>, summary: Summary) -> Message {

@@ -126,7 +126,10 @@ fn start_with_tls() -> (
     let agent = Agent::start("n1", &["--tls-cert", &certificate, "--tls-key", &key]);
     let mut roots = RootCertStore::empty();
     roots.add(own.cert.der().clone()).unwrap();
-    let config = ClientConfig::builder().with_root_certificates(roots);
+    let config = ClientConfig::builder_with_provider(crate::tls_provider())
+        .with_safe_default_protocol_versions()
+        .unwrap()
+        .with_root_certificates(roots);
     let config = Arc::new(config.with_no_client_auth());
     (agent, move |agent: &Agent| {
         let tls = ClientConnection::new(Arc::clone(&config), "localhost".try_into().unwrap());

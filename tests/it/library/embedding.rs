@@ -217,7 +217,7 @@ async fn a_subscription_yields_the_table_transitions_and_events() {
     );
     // Resuming from the cursor yields the table and then the same events.
     let mut again = first.subscribe_after(cursor);
-    assert!(matches!(again.next().await, Some(Notice::Table(_))));
+    std::assert_matches!(again.next().await, Some(Notice::Table(_)));
     assert_eq!(transition(&mut again, EventKind::MemberLeft).await, "n2");
     first.stop().await;
     let ended = async { while subscription.next().await.is_some() {} };
@@ -251,8 +251,8 @@ async fn a_stopped_node_says_so_and_shows_its_last_table() {
     let handle = only.clone();
     only.stop().await;
     only.stop().await;
-    assert!(matches!(handle.wait_for(2).await, Err(Stopped)));
-    assert!(matches!(handle.wait_converged().await, Err(Stopped)));
+    std::assert_matches!(handle.wait_for(2).await, Err(Stopped));
+    std::assert_matches!(handle.wait_converged().await, Err(Stopped));
     assert!(handle.send_event("x", "").await.is_err());
     assert!(handle.set_tags(Tags::new()).await.is_err());
     assert_eq!(handle.leave().await, Err(Stopped));

@@ -54,7 +54,7 @@ async fn setting_or_removing_a_tag_is_a_single_command() {
 #[tokio::test]
 async fn maintenance_begins_and_ends() {
     let node = builder("n1").spawn().await.unwrap();
-    let hour = Duration::from_secs(3600);
+    let hour = Duration::from_hours(1);
     assert!(node.begin_maintenance(25 * hour, "").await.is_err());
     node.begin_maintenance(hour, "upgrade").await.unwrap();
     assert!(node.members()[0].maintenance_until.is_some());

@@ -145,10 +145,7 @@ async fn a_join_says_how_each_address_answered() {
             .clone()
             .unwrap()
     };
-    assert!(matches!(
-        outcome(&address(&first)),
-        JoinOutcome::Joined { .. }
-    ));
+    std::assert_matches!(outcome(&address(&first)), JoinOutcome::Joined { .. });
     assert_eq!(outcome(&address(&second)), JoinOutcome::Itself);
     assert_eq!(outcome(NOBODY), JoinOutcome::Unreachable);
     wait_for(&first, Status::Alive, 2).await;

@@ -72,7 +72,7 @@ async fn the_log_names_changed_keys_on_request() {
     let node = node("n1", 1, &[]).await;
     let last = || node.events().read(0, 100).entries.pop().unwrap();
     node.set_tag("a:b", "1").await.unwrap();
-    assert!(matches!(last().what, Logged::Member(_)));
+    std::assert_matches!(last().what, Logged::Member(_));
     node.log_changed_keys().await;
     node.set_tag("a:b", "2").await.unwrap();
     let json = serde_json::to_value(&*last()).unwrap();
@@ -81,7 +81,7 @@ async fn the_log_names_changed_keys_on_request() {
         (&"member-updated".into(), &["tag:a:b"].into())
     );
     let read: rumord::node::LogEntry = serde_json::from_value(json).unwrap();
-    assert!(matches!(read.what, Logged::Member(_)));
+    std::assert_matches!(read.what, Logged::Member(_));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -96,7 +96,7 @@ async fn the_wait_for_convergence_ends_while_tags_keep_changing() {
         first.set_tag(format!("k{number}"), "v").await.unwrap();
     }
     let churn = async {
-        for count in 0u64.. {
+        for count in 0..u64::MAX {
             for node in [&first, &second] {
                 node.set_tag("count", count.to_string()).await.unwrap();
             }

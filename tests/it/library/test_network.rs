@@ -51,10 +51,10 @@ async fn an_exit_is_noticed_before_a_crash_and_hosts_can_restart() {
     let network = TestNetwork::new(1);
     let nodes = cluster(&network, ["n1", "n2", "n3", "n4", "n5", "n6", "n7", "n8"]).await;
     let [first, _, exits, crashes, ..] = &nodes;
-    assert!(matches!(
+    std::assert_matches!(
         network.node("n3").spawn().await,
         Err(StartError::Bind { .. })
-    ));
+    );
     sleep(PHASE).await;
     network.crash(crashes).await;
     exits.stop().await;

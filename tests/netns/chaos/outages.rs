@@ -47,7 +47,7 @@ impl Outages {
         self.all.push(Outage {
             fault: fault.clone(),
             from,
-            to: from + Duration::from_secs(365 * 86_400),
+            to: from + Duration::from_hours(365 * 24),
         });
         self.all.len() - 1
     }

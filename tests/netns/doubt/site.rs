@@ -133,7 +133,7 @@ impl Site {
         let answer = self
             .host(number)
             .inside(|| http::Client::new(HTTP).put(&path, &body));
-        assert!(matches!(answer.unwrap().status, 200 | 201));
+        std::assert_matches!(answer.unwrap().status, 200 | 201);
     }
 
     pub fn forget(&self, name: &str) {

@@ -13,7 +13,6 @@ pub const IN_MEMORY: (&str, &str) = ("RUMORD_DEFAULT_DATA_DIR", "off");
 /// `RUMORD_TEST_BIN` selects another one, such as that of a package.
 pub fn path() -> &'static str {
     static PATH: LazyLock<String> = LazyLock::new(|| {
-        // Older versions of Cargo set the variable only at compile time.
         let named = env::var("RUMORD_TEST_BIN").or_else(|_| env::var("CARGO_BIN_EXE_rumord"));
         named.unwrap_or_else(|_| built("rumord", "rumord"))
     });
@@ -24,13 +23,10 @@ pub fn path() -> &'static str {
 /// running test's profile.
 pub fn built(program: &str, package: &str) -> String {
     let test = env::current_exe().expect("find the test executable");
-    let profile = test.ancestors().nth(2).expect("tests run from `deps`");
-
-    let path = profile.join(program);
-    assert!(
-        path.is_file(),
-        "{program} is not built; run `cargo build --all-features -p {package}`"
-    );
+    let mut candidates = test.ancestors().map(|dir| dir.join(program));
+    let Some(path) = candidates.find(|path| path.is_file()) else {
+        panic!("{program} is not built; run `cargo build --all-features -p {package}`");
+    };
     path.display().to_string()
 }
 

@@ -19,7 +19,7 @@ pub const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(90);
 pub const EXPIRY_SKEW: Duration = Duration::from_secs(5);
 
 /// All nodes refuse a generation that is further ahead of the true time than this.
-const AHEAD_MAX: Duration = Duration::from_secs(24 * 3600);
+const AHEAD_MAX: Duration = Duration::from_hours(24);
 
 /// The time for which agreement must persist once it is reached.
 #[must_use]

@@ -8,7 +8,7 @@ use std::time::Duration;
 use super::fault::{Slot, name, slot_of};
 
 /// The longest duration that can be read.
-const DURATION_MAX: Duration = Duration::from_secs(7 * 24 * 3600);
+const DURATION_MAX: Duration = Duration::from_hours(7 * 24);
 
 /// A value with a text form.
 pub(crate) trait Phrase: Sized {

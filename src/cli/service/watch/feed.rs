@@ -1,7 +1,6 @@
 //! Follows a service on a thread of its own, and keeps only the latest list.
 
 use std::collections::BTreeSet;
-use std::convert::Infallible;
 use std::time::{Duration, Instant};
 use std::{io, thread};
 
@@ -62,7 +61,7 @@ fn follow(
     client: &Client,
     selection: &Selection,
     updates: &watch::Sender<Update>,
-) -> Result<Infallible, Failure> {
+) -> Result<!, Failure> {
     let mut cursor = Cursor::default();
     let mut reconnect = Reconnect::default();
     let mut sent: Option<ServiceInstances<'static>> = None;

@@ -1,6 +1,5 @@
 //! Runs the command of a watch: one run at a time, until it has succeeded with the latest list.
 
-use std::convert::Infallible;
 use std::future;
 use std::process::Stdio;
 use std::time::Duration;
@@ -60,7 +59,7 @@ impl<'a> Runner<'a> {
         Ok(())
     }
 
-    async fn repeat(&mut self, mut feed: Feed) -> Result<Infallible, Failure> {
+    async fn repeat(&mut self, mut feed: Feed) -> Result<!, Failure> {
         feed.changed().await;
         // A program that is missing now is a mistake. Later, it is probably being replaced.
         let mut outcome = self.run(&feed.latest()?).await.map_err(|error| {
@@ -130,7 +129,7 @@ enum Outcome {
 
 /// Writes `list` and closes the pipe. It never returns, because only the exit status counts: a
 /// command need not read its input.
-async fn offer(stdin: Option<ChildStdin>, list: &str) -> Infallible {
+async fn offer(stdin: Option<ChildStdin>, list: &str) -> ! {
     if let Some(mut stdin) = stdin {
         let _ = stdin.write_all(list.as_bytes()).await;
     }

@@ -172,5 +172,5 @@ fn repeating_a_sort_key_reverses_and_events_are_bounded() {
         model.update(Update::Events(events.collect()), at(61));
     }
     assert_eq!(model.events.len(), EVENTS_MAX);
-    assert!(matches!(&model.events[0], Event::Logged { head, .. } if head == "2 0"));
+    std::assert_matches!(&model.events[0], Event::Logged { head, .. } if head == "2 0");
 }

@@ -8,7 +8,7 @@ use crate::time::doubled;
 pub(super) const SOON: Duration = Duration::from_secs(5);
 /// The first pause with peers, and the longest one without.
 const LATER: Duration = Duration::from_secs(30);
-const PAUSE_MAX: Duration = Duration::from_secs(3600);
+const PAUSE_MAX: Duration = Duration::from_hours(1);
 /// The longest pause after a failure, which is listed as a problem until a run succeeds.
 const RETRY_MAX: Duration = Duration::from_secs(300);
 

@@ -10,7 +10,7 @@ use std::time::{Duration, SystemTime};
 use crate::api::{Problem, ProblemKind};
 
 /// The time for which a discarded file is a problem.
-const LISTED_FOR: Duration = Duration::from_secs(7 * 24 * 3600);
+const LISTED_FOR: Duration = Duration::from_hours(7 * 24);
 
 /// The files that can be discarded, each with what is lost then.
 const LOSSES: [(&str, &str); 4] = [

@@ -181,9 +181,7 @@ fn heredoc(input: &mut &str) -> Parsed<String> {
             let indentation = dash
                 .and(line.trim_end().strip_suffix(marker))
                 .unwrap_or_default();
-            let lines = lines
-                .iter()
-                .map(|line| line.strip_prefix(indentation).unwrap_or(line));
+            let lines = lines.iter().map(|line| line.trim_prefix(indentation));
             return Ok(lines.flat_map(|line| [line, "\n"]).collect());
         }
         cut_err('\n')

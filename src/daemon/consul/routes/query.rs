@@ -15,9 +15,9 @@ use crate::member::InstanceRef;
 use crate::node::Snapshot;
 
 /// The default `wait` of a blocking query.
-const WAIT_DEFAULT: Duration = Duration::from_secs(5 * 60);
+const WAIT_DEFAULT: Duration = Duration::from_mins(5);
 /// The upper limit for `wait`.
-const WAIT_MAX: Duration = Duration::from_secs(10 * 60);
+const WAIT_MAX: Duration = Duration::from_mins(10);
 /// Waits are extended by up to 1/16, so that clients do not all return at once.
 const JITTER_SHARE: u32 = 16;
 /// The cost of building an item, in steps of a [`Meter`].

@@ -17,7 +17,7 @@ use crate::daemon::dns::zone::DnsName;
 use crate::util::mutex::locked;
 
 /// How long a failure is listed if nobody asks for the name again.
-const MEMORY: Duration = Duration::from_secs(5 * 60);
+const MEMORY: Duration = Duration::from_mins(5);
 /// How long other instances are preferred after a failure.
 const AVOIDANCE: Duration = Duration::from_secs(10);
 const LOOKUPS_MAX: usize = 10;

@@ -174,10 +174,7 @@ mod tests {
         let (release, released) = std::sync::mpsc::channel();
         let pattern = workers.run(Lane::Pattern, Cause::Request, move |_| Ok(released.recv()));
         let plain = workers.run(Lane::Plain, Cause::Request, move |_| Ok(release.send(())));
-        assert!(matches!(
-            tokio::join!(pattern, plain),
-            (Ok(Ok(())), Ok(Ok(())))
-        ));
+        std::assert_matches!(tokio::join!(pattern, plain), (Ok(Ok(())), Ok(Ok(()))));
         let long = workers.run(Lane::Plain, Cause::Request, |meter| {
             Ok(meter.spend(usize::MAX)?)
         });

@@ -1,7 +1,6 @@
 //! Regular expressions from clients. Compiling and matching count against a [`Meter`].
 
 use std::cell::RefCell;
-use std::convert::Infallible;
 
 use regex_automata::nfa::thompson::pikevm::{Cache, PikeVM};
 use regex_automata::nfa::thompson::{self, WhichCaptures};
@@ -146,13 +145,13 @@ impl Rewriter<'_> {
 
 impl ast::Visitor for Rewriter<'_> {
     type Output = (String, usize);
-    type Err = Infallible;
+    type Err = !;
 
-    fn finish(self) -> Result<Self::Output, Infallible> {
+    fn finish(self) -> Result<Self::Output, !> {
         Ok((self.text + &self.source[self.copied..], self.steps))
     }
 
-    fn visit_pre(&mut self, node: &Ast) -> Result<(), Infallible> {
+    fn visit_pre(&mut self, node: &Ast) -> Result<(), !> {
         match node {
             Ast::Flags(set) => self.flags(&set.flags),
             Ast::Group(group) => group
@@ -171,7 +170,7 @@ impl ast::Visitor for Rewriter<'_> {
         Ok(())
     }
 
-    fn visit_class_set_item_pre(&mut self, item: &ClassSetItem) -> Result<(), Infallible> {
+    fn visit_class_set_item_pre(&mut self, item: &ClassSetItem) -> Result<(), !> {
         match item {
             ClassSetItem::Perl(class) => self.perl_class(class),
             ClassSetItem::Literal(literal) => self.range(&literal.span, literal.c, literal.c),

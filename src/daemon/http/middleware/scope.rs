@@ -3,7 +3,6 @@
 //! The name of a lock is in the path and is checked here. The name of a service depends on the
 //! registry's state, so the registry checks it; see [`Scoped`].
 
-use std::convert::Infallible;
 use std::sync::Arc;
 
 use axum::Extension;
@@ -142,9 +141,9 @@ pub(crate) async fn authorize(
 pub(crate) struct Scoped(pub(crate) Agent);
 
 impl FromRequestParts<Agent> for Scoped {
-    type Rejection = Infallible;
+    type Rejection = !;
 
-    async fn from_request_parts(parts: &mut Parts, app: &Agent) -> Result<Self, Infallible> {
+    async fn from_request_parts(parts: &mut Parts, app: &Agent) -> Result<Self, !> {
         let scopes = parts.extensions.get::<Scopes>().cloned();
         let audit = Audit::from_request_parts(parts, app).await?;
         let author = Arc::new(move |service: Option<&str>, detail: &str| {
@@ -176,9 +175,9 @@ impl FromRequestParts<Agent> for LocalChecks {
 }
 
 impl FromRequestParts<Agent> for Audit {
-    type Rejection = Infallible;
+    type Rejection = !;
 
-    async fn from_request_parts(parts: &mut Parts, app: &Agent) -> Result<Self, Infallible> {
+    async fn from_request_parts(parts: &mut Parts, app: &Agent) -> Result<Self, !> {
         let principal = parts
             .extensions
             .get::<Principal>()

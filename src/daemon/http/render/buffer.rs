@@ -1,6 +1,5 @@
 //! Encoded responses that count against the memory budget while they exist.
 
-use std::convert::Infallible;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -132,7 +131,7 @@ impl Iterator for Pieces {
 }
 
 impl Stream for Pieces {
-    type Item = Result<Bytes, Infallible>;
+    type Item = Result<Bytes, !>;
 
     fn poll_next(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         Poll::Ready(self.get_mut().next().map(Ok))

@@ -34,7 +34,7 @@ use crate::store::Unreadable;
 const LIMIT_DEFAULT: u64 = 100;
 const LIMIT_MAX: u64 = 1000;
 /// Upper limit for the `wait` parameter.
-const WAIT_MAX: Duration = Duration::from_secs(10 * 60);
+const WAIT_MAX: Duration = Duration::from_mins(10);
 
 /// The cost of preparing an entry for encoding, in steps of the meter.
 const STEPS_PER_ENTRY: usize = 64;

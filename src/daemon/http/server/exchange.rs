@@ -1,6 +1,5 @@
 //! One request and its response, charged to the memory budgets whatever their route.
 
-use std::convert::Infallible;
 use std::io;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex};
@@ -64,7 +63,7 @@ impl Exchanges {
         &self,
         request: Request<Incoming>,
         state: &Arc<ConnectionState>,
-    ) -> impl Future<Output = Result<Response<Download>, Infallible>> {
+    ) -> impl Future<Output = Result<Response<Download>, !>> {
         let _busy = state.busy();
         let head = head_cost(&request);
         // A write has taken effect, and the metrics must show the shortage.

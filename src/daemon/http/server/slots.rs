@@ -429,10 +429,10 @@ mod tests {
 
     #[tokio::test]
     async fn the_grace_period_delays_eviction() {
-        let grace = Duration::from_secs(3600);
+        let grace = Duration::from_hours(1);
         let slots = ConnectionSlots::new(1, grace, Arc::default());
         let slot = take(&slots, LOCAL).await;
-        assert!(matches!(slots.make_room(LOCAL), Room::Later(left) if left <= grace));
+        std::assert_matches!(slots.make_room(LOCAL), Room::Later(left) if left <= grace);
         assert!(!slot.state.is_gone());
         let next = slots.admit(LOCAL);
         let end = async {

@@ -2,7 +2,7 @@
 //!
 //! The checksums have their own table. Triggers remove the checksum of a row that is replaced or deleted.
 
-use rusqlite::types::{ToSqlOutput, ValueRef};
+use rusqlite::types::{Value, ValueRef};
 use rusqlite::{Connection, Row, ToSql};
 use serde::de::DeserializeOwned;
 
@@ -60,7 +60,7 @@ pub(super) fn verify_all(db: &Connection) -> Result<(), DatabaseError> {
         let mut rows = statement.query([])?;
         while let Some(row) = rows.next()? {
             if row.get_ref(1)? == ValueRef::Null {
-                record(db, ToSqlOutput::Borrowed(row.get_ref(2)?), json(row)?)?;
+                record(db, row.get::<_, Value>(2)?, json(row)?)?;
             } else {
                 verified(row)?;
             }
@@ -68,5 +68,5 @@ pub(super) fn verify_all(db: &Connection) -> Result<(), DatabaseError> {
         }
     }
     let is_complete: bool = db.query_row(IS_COMPLETE, [count], |row| row.get(0))?;
-    is_complete.then_some(()).ok_or(DatabaseError::Damaged)
+    is_complete.ok_or(DatabaseError::Damaged)
 }

@@ -2,12 +2,10 @@
 
 use std::io;
 
-use openraft::{StorageError, StorageIOError};
 use rusqlite::ErrorCode;
 
 use super::FILE_NAME;
 use crate::daemon::locks::error::LockError;
-use crate::daemon::locks::group::VoterId;
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum DatabaseError {
@@ -45,8 +43,8 @@ impl From<DatabaseError> for LockError {
     }
 }
 
-impl From<LockError> for StorageError<VoterId> {
+impl From<LockError> for io::Error {
     fn from(error: LockError) -> Self {
-        StorageIOError::write(&error).into()
+        io::Error::other(error)
     }
 }

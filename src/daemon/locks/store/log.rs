@@ -1,11 +1,12 @@
 //! The Raft log and vote.
 
 use std::collections::BTreeMap;
+use std::io;
 use std::ops::{Bound, Range, RangeBounds};
 use std::sync::{Arc, Mutex};
 
-use openraft::storage::{LogFlushed, RaftLogStorage};
-use openraft::{LogState, RaftLogReader, StorageError};
+use openraft::storage::{IOFlushed, RaftLogStorage};
+use openraft::{LogIdOptionExt, LogState, RaftLogReader};
 use rusqlite::{Connection, Params};
 
 use super::checksums;
@@ -13,22 +14,20 @@ use super::checksums::LOG_ROWS;
 use super::database::{Database, get, put};
 use super::error::DatabaseError;
 use super::machine::Machine;
-use crate::daemon::locks::error::LockError;
 use crate::daemon::locks::format::{Entry, EntryData, LogId, LogIdData, Types, Vote, VoteData};
-use crate::daemon::locks::group::VoterId;
 use crate::util::mutex::locked;
 
 const VOTE_KEY: &str = "vote";
 const PURGED_KEY: &str = "purged";
 const CACHED_ENTRIES: usize = 32;
 
-type Stored<T> = Result<T, StorageError<VoterId>>;
-
 #[derive(Clone)]
 pub(crate) struct Log {
     database: Database,
     /// The latest durable entries, which Raft reads back to replicate and apply them.
     tail: Arc<Mutex<BTreeMap<u64, Entry>>>,
+    /// The last vote that was saved in this run, which Raft reads back for every replicated entry.
+    vote: Arc<Mutex<Option<Vote>>>,
     snapshots: Option<Machine>,
 }
 
@@ -37,6 +36,7 @@ impl Log {
         Log {
             database,
             tail: Arc::default(),
+            vote: Arc::default(),
             snapshots: None,
         }
     }
@@ -48,20 +48,6 @@ impl Log {
             snapshots: Some(machine),
             ..self
         }
-    }
-
-    /// Keeps the stored vote, but forgets that this voter won the election. openraft would resume
-    /// as leader without knowing what it had committed, and could then serve stale reads.
-    pub(crate) async fn resign(&self) -> Result<(), LockError> {
-        let own = self.database.voter;
-        let resign = move |db: &Connection| match get::<VoteData>(db, VOTE_KEY)? {
-            Some(mut vote) if vote.candidate == own => {
-                vote.elected = false;
-                put(db, VOTE_KEY, &vote)
-            }
-            _ => Ok(()),
-        };
-        self.database.run(resign).await
     }
 
     fn cached(&self, range: Range<u64>) -> Option<Vec<Entry>> {
@@ -90,7 +76,7 @@ impl RaftLogReader<Types> for Log {
     async fn try_get_log_entries<R: RangeBounds<u64> + Send>(
         &mut self,
         range: R,
-    ) -> Stored<Vec<Entry>> {
+    ) -> io::Result<Vec<Entry>> {
         let start = match range.start_bound() {
             Bound::Included(&index) => index,
             Bound::Excluded(&index) => index.saturating_add(1),
@@ -108,12 +94,20 @@ impl RaftLogReader<Types> for Log {
         let read = move |db: &Connection| select(db, clauses, [start, end].map(position));
         Ok(self.database.run(read).await?)
     }
+
+    async fn read_vote(&mut self) -> io::Result<Option<Vote>> {
+        if let Some(vote) = *locked(&self.vote) {
+            return Ok(Some(vote));
+        }
+        let stored = self.database.run(|db| get::<VoteData>(db, VOTE_KEY));
+        Ok(stored.await?.map(Into::into))
+    }
 }
 
 impl RaftLogStorage<Types> for Log {
     type LogReader = Self;
 
-    async fn get_log_state(&mut self) -> Stored<LogState<Types>> {
+    async fn get_log_state(&mut self) -> io::Result<LogState<Types>> {
         let read = |db: &Connection| {
             let purged = get::<LogIdData>(db, PURGED_KEY)?.map(LogId::from);
             let last = select(db, "ORDER BY position DESC LIMIT 1", [])?;
@@ -129,23 +123,16 @@ impl RaftLogStorage<Types> for Log {
         self.clone()
     }
 
-    async fn save_vote(&mut self, vote: &Vote) -> Stored<()> {
-        let vote = VoteData::from(*vote);
-        Ok(self
-            .database
-            .run(move |db| put(db, VOTE_KEY, &vote))
-            .await?)
-    }
-
-    async fn read_vote(&mut self) -> Stored<Option<Vote>> {
-        let vote = self
-            .database
-            .run(|db| get::<VoteData>(db, VOTE_KEY))
+    async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
+        let data = VoteData::from(*vote);
+        self.database
+            .run(move |db| put(db, VOTE_KEY, &data))
             .await?;
-        Ok(vote.map(Into::into))
+        *locked(&self.vote) = Some(*vote);
+        Ok(())
     }
 
-    async fn append<I>(&mut self, entries: I, flushed: LogFlushed<Types>) -> Stored<()>
+    async fn append<I>(&mut self, entries: I, flushed: IOFlushed<Types>) -> io::Result<()>
     where
         I: IntoIterator<Item = Entry> + Send,
     {
@@ -165,23 +152,23 @@ impl RaftLogStorage<Types> for Log {
         while tail.len() > CACHED_ENTRIES {
             tail.pop_first();
         }
-        flushed.log_io_completed(Ok(()));
+        flushed.io_completed(Ok(()));
         Ok(())
     }
 
-    async fn truncate(&mut self, first: LogId) -> Stored<()> {
+    async fn truncate_after(&mut self, last: Option<LogId>) -> io::Result<()> {
         locked(&self.tail).clear();
         let delete = move |db: &Connection| {
             db.execute(
                 "DELETE FROM log WHERE position >= ?1",
-                [position(first.index)],
+                [position(last.next_index())],
             )?;
             Ok(())
         };
         Ok(self.database.run(delete).await?)
     }
 
-    async fn purge(&mut self, last: LogId) -> Stored<()> {
+    async fn purge(&mut self, last: LogId) -> io::Result<()> {
         if let Some(machine) = &self.snapshots {
             machine.await_snapshot(last.index).await?;
         }

@@ -2,12 +2,15 @@
 //! the stored snapshot.
 
 use std::collections::BTreeSet;
+use std::future::poll_fn;
 use std::hash::{DefaultHasher, Hasher};
-use std::io::Cursor;
+use std::io;
+use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use openraft::storage::RaftStateMachine;
-use openraft::{EntryPayload, LogIdOptionExt, RaftSnapshotBuilder, Snapshot, StorageError};
+use futures_core::Stream;
+use openraft::storage::{EntryResponder, RaftStateMachine};
+use openraft::{EntryPayload, LogIdOptionExt, RaftSnapshotBuilder};
 use rusqlite::Connection;
 use tokio::sync::Notify;
 
@@ -15,9 +18,8 @@ use super::database::{Database, get, put};
 use super::error::DatabaseError;
 use crate::daemon::locks::error::LockError;
 use crate::daemon::locks::format::{
-    Entry, LogId, SnapshotHeader, SnapshotMeta, StoredMembership, Types,
+    Commands, Entry, LogId, Snapshot, SnapshotHeader, SnapshotMeta, StoredMembership, Types,
 };
-use crate::daemon::locks::group::VoterId;
 use crate::daemon::locks::table::{Command, Outcome, Table};
 use crate::util::mutex::locked;
 
@@ -25,9 +27,6 @@ const HEADER_KEY: &str = "snapshot";
 const TABLE_KEY: &str = "table";
 /// Locks are hashed to this many signals, so that a change rarely wakes the waiters of another lock.
 const LOCK_SIGNALS: usize = 256;
-
-type Stored<T> = Result<T, StorageError<VoterId>>;
-type SnapshotData = Box<Cursor<Vec<u8>>>;
 
 #[derive(Default)]
 pub(crate) struct State {
@@ -97,6 +96,28 @@ impl Machine {
         &self.holder_changed[hasher.finish() as usize % LOCK_SIGNALS]
     }
 
+    pub(in crate::daemon::locks) fn apply_entry(&self, entry: Entry) -> Vec<Outcome> {
+        let mut state = self.state();
+        state.applied = Some(entry.log_id);
+        let outcomes = match entry.payload {
+            EntryPayload::Blank => Vec::new(),
+            EntryPayload::Normal(Commands(commands)) => commands
+                .into_iter()
+                .map(|command| self.apply_command(&mut state, command))
+                .collect(),
+            EntryPayload::Membership(membership) => {
+                let names = membership
+                    .voter_ids()
+                    .filter_map(|id| membership.get_node(&id));
+                state.past_voters.extend(names.cloned());
+                state.membership = StoredMembership::new(Some(entry.log_id), membership);
+                Vec::new()
+            }
+        };
+        self.changed.notify_waiters();
+        outcomes
+    }
+
     /// The waiters that this wakes see the result, because they need the lock on the state.
     fn apply_command(&self, state: &mut State, command: Command) -> Outcome {
         match &command {
@@ -128,7 +149,7 @@ impl Machine {
 
     /// Stores a snapshot, unless a later one was installed while this one was being built.
     async fn store(&self, meta: &SnapshotMeta, json: Vec<u8>) -> Result<Table, LockError> {
-        let header = SnapshotHeader::from(meta);
+        let header = SnapshotHeader::new(self.database.voter, meta);
         let last = meta.last_log_id;
         let write = move |db: &Connection| {
             let table: Table = serde_json::from_slice(&json)?;
@@ -156,85 +177,63 @@ fn read_snapshot(db: &Connection) -> Result<Option<(SnapshotMeta, Table)>, Datab
     Ok(read_meta(db)?.zip(get(db, TABLE_KEY)?))
 }
 
-fn encode(meta: SnapshotMeta, table: &Table) -> Result<Snapshot<Types>, LockError> {
-    let json = serde_json::to_vec(table).map_err(DatabaseError::from)?;
-    Ok(Snapshot {
-        meta,
-        snapshot: Box::new(Cursor::new(json)),
-    })
+fn encode(meta: SnapshotMeta, table: &Table) -> io::Result<Snapshot> {
+    let snapshot = serde_json::to_vec(table)?;
+    Ok(Snapshot { meta, snapshot })
 }
 
 impl RaftSnapshotBuilder<Types> for Machine {
-    async fn build_snapshot(&mut self) -> Stored<Snapshot<Types>> {
+    type SnapshotData = Vec<u8>;
+
+    async fn build_snapshot(&mut self) -> io::Result<Snapshot> {
         let built = {
             let state = self.state();
             let meta = SnapshotMeta {
                 last_log_id: state.applied,
                 last_membership: state.membership.clone(),
-                snapshot_id: format!("{:x}-{}", self.database.voter, state.applied.next_index()),
             };
             encode(meta, &state.table)?
         };
-        self.store(&built.meta, built.snapshot.get_ref().clone())
-            .await?;
+        self.store(&built.meta, built.snapshot.clone()).await?;
         Ok(built)
     }
 }
 
 impl RaftStateMachine<Types> for Machine {
+    type SnapshotData = Vec<u8>;
     type SnapshotBuilder = Self;
 
-    async fn applied_state(&mut self) -> Stored<(Option<LogId>, StoredMembership)> {
+    async fn applied_state(&mut self) -> io::Result<(Option<LogId>, StoredMembership)> {
         let state = self.state();
         Ok((state.applied, state.membership.clone()))
     }
 
-    async fn apply<I>(&mut self, entries: I) -> Stored<Vec<Vec<Outcome>>>
+    async fn apply<S>(&mut self, mut entries: S) -> io::Result<()>
     where
-        I: IntoIterator<Item = Entry> + Send,
+        S: Stream<Item = io::Result<EntryResponder<Types>>> + Unpin + Send,
     {
-        let mut state = self.state();
-        let apply = |entry: Entry| {
-            state.applied = Some(entry.log_id);
-            match entry.payload {
-                EntryPayload::Blank => Vec::new(),
-                EntryPayload::Normal(commands) => commands
-                    .into_iter()
-                    .map(|command| self.apply_command(&mut state, command))
-                    .collect(),
-                EntryPayload::Membership(membership) => {
-                    let names = membership
-                        .voter_ids()
-                        .filter_map(|id| membership.get_node(&id));
-                    state.past_voters.extend(names.cloned());
-                    state.membership = StoredMembership::new(Some(entry.log_id), membership);
-                    Vec::new()
-                }
+        while let Some(next) = poll_fn(|cx| Pin::new(&mut entries).poll_next(cx)).await {
+            let (entry, responder) = next?;
+            let outcomes = self.apply_entry(entry);
+            if let Some(responder) = responder {
+                responder.send(outcomes);
             }
-        };
-        let outcomes = entries.into_iter().map(apply).collect();
-        self.changed.notify_waiters();
-        Ok(outcomes)
+        }
+        Ok(())
     }
 
     async fn get_snapshot_builder(&mut self) -> Self {
         self.clone()
     }
 
-    async fn begin_receiving_snapshot(&mut self) -> Stored<SnapshotData> {
-        Ok(Box::default())
-    }
-
-    async fn install_snapshot(&mut self, meta: &SnapshotMeta, data: SnapshotData) -> Stored<()> {
-        let table = self.store(meta, data.into_inner()).await?;
+    async fn install_snapshot(&mut self, meta: &SnapshotMeta, json: Vec<u8>) -> io::Result<()> {
+        let table = self.store(meta, json).await?;
         self.restore(meta, table);
         Ok(())
     }
 
-    async fn get_current_snapshot(&mut self) -> Stored<Option<Snapshot<Types>>> {
+    async fn get_current_snapshot(&mut self) -> io::Result<Option<Snapshot>> {
         let stored = self.database.run(read_snapshot).await?;
-        Ok(stored
-            .map(|(meta, table)| encode(meta, &table))
-            .transpose()?)
+        stored.map(|(meta, table)| encode(meta, &table)).transpose()
     }
 }

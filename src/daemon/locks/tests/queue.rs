@@ -144,7 +144,7 @@ async fn a_waiter_is_not_woken_by_time_or_by_other_locks() {
         wakes += 1;
         waiting.as_mut().poll(context)
     });
-    assert!(matches!(counted.await, Ok(Outcome::Held(_))));
+    std::assert_matches!(counted.await, Ok(Outcome::Held(_)));
     assert!(wakes < 20);
 }
 
@@ -167,9 +167,9 @@ async fn a_wait_ends_with_the_current_lock_unless_the_caller_holds_it() {
     occupy(&world).await;
     let (gateway, began, wait) = (world.gateway(3), world.now(), Duration::from_secs(7));
     let outcome = gateway.acquire(request("a", 1), wait).await;
-    assert!(matches!(outcome, Ok(Outcome::Held(lock)) if lock.value == "0"));
+    std::assert_matches!(outcome, Ok(Outcome::Held(lock)) if lock.value == "0");
     let outcome = gateway.acquire(request("a", 0), wait).await;
-    assert!(matches!(outcome, Ok(Outcome::Granted(_))));
+    std::assert_matches!(outcome, Ok(Outcome::Granted(_)));
     assert_eq!((world.now() - began).as_secs(), 7);
 }
 
@@ -191,8 +191,8 @@ async fn a_vanished_waiter_gets_no_grant_and_a_newcomer_does_not_overtake() {
     client.call(release).await;
     pause(500).await;
     let newcomer = world.gateway(3).write(claim("a", 3)).await;
-    assert!(matches!(newcomer, Ok(Outcome::Held(lock)) if lock.value == "2"));
-    assert!(matches!(next.await.unwrap(), Ok(Outcome::Granted(_))));
+    std::assert_matches!(newcomer, Ok(Outcome::Held(lock)) if lock.value == "2");
+    std::assert_matches!(next.await.unwrap(), Ok(Outcome::Granted(_)));
 }
 
 #[tokio::test(start_paused = true)]

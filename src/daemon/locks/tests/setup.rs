@@ -30,10 +30,7 @@ async fn two_groups_block_requests_and_agents_stay_with_their_own() {
     world.gateway(0).init(&names(0..3), None, 0).await.unwrap();
     world.gateway(3).init(&names(3..6), None, 0).await.unwrap();
     (0..6).for_each(|host| world.set_side(host, 0));
-    assert!(matches!(
-        world.gateway(0).list().await,
-        Err(LockError::TwoGroups(..))
-    ));
+    std::assert_matches!(world.gateway(0).list().await, Err(LockError::TwoGroups(..)));
     let (own, other) = (
         world.voter(0).advertisement(),
         world.voter(3).advertisement(),
@@ -54,10 +51,7 @@ async fn two_groups_block_requests_and_agents_stay_with_their_own() {
     for host in 0..3 {
         world.kill(host).await;
     }
-    assert!(matches!(
-        world.gateway(0).list().await,
-        Err(LockError::Pinned { .. })
-    ));
+    std::assert_matches!(world.gateway(0).list().await, Err(LockError::Pinned { .. }));
     assert_eq!(world.gateway(3).list().await, Ok(Vec::new()));
 }
 
@@ -130,10 +124,7 @@ async fn invalid_replacements_change_nothing() {
         ("typo", "n1"),
         ("n3", "n1"),
     ] {
-        assert!(matches!(
-            gateway.replace(old, new).await,
-            Err(LockError::Refused(_))
-        ));
+        std::assert_matches!(gateway.replace(old, new).await, Err(LockError::Refused(_)));
     }
     assert_eq!(
         gateway

@@ -2,8 +2,9 @@
 
 use std::fs;
 
-use openraft::storage::{RaftLogStorage, RaftStateMachine};
-use openraft::testing::{StoreBuilder, Suite, blank_ent, log_id};
+use openraft::storage::RaftLogStorage;
+use openraft::testing::log::{StoreBuilder, Suite};
+use openraft::testing::{blank_ent, log_id};
 use openraft::{RaftSnapshotBuilder, StorageError};
 use tempfile::{TempDir, tempdir};
 
@@ -19,30 +20,30 @@ use crate::daemon::locks::store::machine::Machine;
 struct OnDisk;
 
 impl StoreBuilder<Types, Log, Machine, TempDir> for OnDisk {
-    async fn build(&self) -> Result<(TempDir, Log, Machine), StorageError<u64>> {
+    async fn build(&self) -> Result<(TempDir, Log, Machine), StorageError<Types>> {
         let dir = tempdir().unwrap();
         let database = Database::open(dir.path(), 0).unwrap();
         Ok((
             dir,
             Log::new(database.clone()),
-            Machine::load(database).await?,
+            Machine::load(database).await.unwrap(),
         ))
     }
 }
 
-#[test]
-fn openraft_storage_suite_passes() {
-    Suite::test_all(OnDisk).unwrap();
+#[tokio::test]
+async fn openraft_storage_suite_passes() {
+    Suite::test_all(OnDisk).await.unwrap();
 }
 
 #[tokio::test]
 async fn the_log_is_purged_only_after_the_snapshot_is_stored() {
     let (_dir, mut log, mut machine) = OnDisk.build().await.unwrap();
     let mut purging = log.clone().purging_after(machine.clone());
-    let purge = tokio::spawn(async move { purging.purge(log_id(1, 0, 5)).await.unwrap() });
+    let purge = tokio::spawn(async move { purging.purge(log_id::<Types>(1, 0, 5)).await.unwrap() });
     tokio::task::yield_now().await;
     assert_eq!(log.get_log_state().await.unwrap().last_purged_log_id, None);
-    machine.apply([blank_ent::<Types>(1, 0, 5)]).await.unwrap();
+    machine.apply_entry(blank_ent::<Types>(1, 0, 5));
     machine.build_snapshot().await.unwrap();
     purge.await.unwrap();
 }
@@ -58,7 +59,7 @@ fn the_id_lasts_exactly_as_long_as_the_data() {
         .unwrap()
         .execute_batch("PRAGMA user_version = 2")
         .unwrap();
-    assert!(matches!(open(3), Err(DatabaseError::Newer(2))));
+    std::assert_matches!(open(3), Err(DatabaseError::Newer(2)));
     let mut bytes = fs::read(&file).unwrap();
     bytes[4096..].fill(7);
     fs::write(&file, &bytes).unwrap();
@@ -71,7 +72,7 @@ async fn a_voter_that_lost_the_end_of_its_wal_gets_a_new_id() {
     let (dir, mut log, _) = OnDisk.build().await.unwrap();
     log.save_vote(&openraft::Vote::new(1, 0)).await.unwrap();
     // The watermark is written before the next job starts.
-    log.read_vote().await.unwrap();
+    log.get_log_state().await.unwrap();
     for (lost_bytes, expected_id) in [(0, 0), (1, 9)] {
         let crashed = tempdir().unwrap();
         for file in ["locks.db", "locks.commits"] {
@@ -125,7 +126,7 @@ fn the_format_of_log_entries_is_stable() {
     ] {
         let json = format!(r#"{{"id":[1,7,3],"payload":{payload}}}"#);
         let entry = Entry::from(serde_json::from_str::<EntryData>(&json).unwrap());
-        assert_eq!(entry.log_id, log_id(1, 7, 3));
+        assert_eq!(entry.log_id, log_id::<Types>(1, 7, 3));
         assert_eq!(
             serde_json::to_string(&EntryData::from(entry)).unwrap(),
             json

@@ -50,8 +50,8 @@ pub(super) struct Contacts {
     pub(super) leader: Option<(VoterId, Instant)>,
     /// When another voter last probed this one.
     probed: Instant,
-    /// When Raft last updated its metrics. It stops doing so while it waits for the disk.
-    pub(super) reported: Instant,
+    /// When Raft's task last answered, unless it has stopped.
+    pub(super) raft_answered: Option<Instant>,
     /// Whether this voter sends no Raft messages, so that the others elect one of themselves.
     pub(super) is_yielding: bool,
     /// Why this voter is yielding, while Raft still has it as the leader.
@@ -66,7 +66,7 @@ impl Contacts {
             answers: BTreeMap::new(),
             leader: None,
             probed: Instant::now(),
-            reported: Instant::now(),
+            raft_answered: Some(Instant::now()),
             is_yielding: false,
             resignation: None,
         }

@@ -1,12 +1,13 @@
 //! Probes the other voters, and decides whether this one may campaign and lead.
 //!
-//! openraft 0.9 has no pre-vote and no transfer of leadership. Its election timer is therefore
-//! enabled only while a majority lacks a leader, and a leader resigns by falling silent.
+//! The messages between voters include no pre-vote and no transfer of leadership. The election timer
+//! is therefore enabled only while a majority lacks a leader, and a leader resigns by falling silent.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use openraft::rt::WatchReceiver;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until};
 
@@ -19,27 +20,36 @@ use crate::daemon::locks::transport::{duplicates, send_probe};
 const TICK: Duration = Duration::from_millis(100);
 const PROBE_INTERVAL: Duration = Duration::from_millis(700);
 const LEADERLESS_PROBE_INTERVAL: Duration = Duration::from_millis(200);
+const PING_INTERVAL: Duration = Duration::from_millis(500);
 
 pub(super) async fn run(replica: Arc<Replica>) {
-    let mut metrics = replica.raft.metrics();
+    tokio::join!(ping_raft(&replica), watch_voters(&replica));
+}
+
+/// Notes when Raft's task last answered, which it cannot while it waits for the disk.
+async fn ping_raft(replica: &Replica) {
+    while replica.raft.with_raft_state(|_| ()).await.is_ok() {
+        replica.contacts().raft_answered = Some(Instant::now());
+        sleep(PING_INTERVAL).await;
+    }
+    replica.contacts().raft_answered = None;
+}
+
+async fn watch_voters(replica: &Arc<Replica>) {
     let mut probes = JoinSet::new();
     let mut probing = BTreeSet::new();
     loop {
-        if metrics.has_changed().unwrap_or(false) {
-            metrics.mark_unchanged();
-            replica.contacts().reported = Instant::now();
-        }
         while let Some(Ok(voter)) = probes.try_join_next() {
             probing.remove(&voter);
         }
         let mut voters = replica.membership().voter_ids();
         if voters.remove(&replica.id) {
             for voter in voters.into_iter().filter(|voter| probing.insert(*voter)) {
-                probes.spawn(probe(Arc::clone(&replica), voter));
+                probes.spawn(probe(Arc::clone(replica), voter));
             }
         }
         replica.database.retest_if_slow();
-        decide(&replica);
+        decide(replica);
         sleep(TICK).await;
     }
 }
@@ -47,7 +57,7 @@ pub(super) async fn run(replica: Arc<Replica>) {
 fn decide(replica: &Replica) {
     let membership = replica.membership();
     let is_duplicate = duplicates(&replica.transport.peers(), replica.id).is_some();
-    let is_leader = replica.raft.metrics().borrow().state.is_leader();
+    let is_leader = replica.raft.metrics().borrow_watched().state.is_leader();
     let mut contacts = replica.contacts();
     let impairment = if is_duplicate {
         Some(Impairment::Duplicate)

@@ -6,8 +6,9 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
+use super::rpc::Raft;
 use crate::daemon::locks::error::LockError;
-use crate::daemon::locks::format::Raft;
+use crate::daemon::locks::format::Commands;
 use crate::daemon::locks::table::{Command, LOCKS_MAX, Outcome};
 
 const BATCH_MAX: usize = 32;
@@ -46,7 +47,7 @@ async fn propose(raft: Raft, limit: Duration, mut queue: mpsc::Receiver<Proposal
             continue;
         }
         // No error proves that the entry is lost: a later leader may still commit a copy of it.
-        if let Ok(Ok(written)) = timeout(limit, raft.client_write(commands)).await {
+        if let Ok(Ok(written)) = timeout(limit, raft.client_write(Commands(commands))).await {
             for (reply, outcome) in replies.into_iter().zip(written.data) {
                 let _ = reply.send(outcome);
             }

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use openraft::ChangeMembers;
+use openraft::rt::WatchReceiver;
 
 use super::replica::Replica;
 use crate::daemon::locks::error::LockError;
@@ -61,7 +62,7 @@ async fn reach(
 ) -> Reply {
     let voters: BTreeSet<VoterId> = goal.keys().copied().collect();
     let abandoned: BTreeSet<VoterId> = current
-        .learner_ids()
+        .non_write_voter_ids()
         .filter(|id| !voters.contains(id))
         .collect();
     if !abandoned.is_empty() {
@@ -81,7 +82,7 @@ async fn settle(replica: &Replica) -> Result<RaftMembership, LockError> {
     loop {
         replica.confirm().await?;
         let committed = replica.machine.state().membership.clone();
-        if *replica.raft.metrics().borrow().membership_config != committed {
+        if *replica.raft.metrics().borrow_watched().membership_config != committed {
             return Err(LockError::NotExecuted);
         }
         match &committed.membership().get_joint_config()[..] {

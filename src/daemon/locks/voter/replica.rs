@@ -3,8 +3,9 @@
 use std::sync::{self, Arc, MutexGuard};
 use std::time::{Duration, SystemTime};
 
-use openraft::error::{InitializeError, RaftError};
-use openraft::{Config, LogIdOptionExt, SnapshotPolicy};
+use openraft::errors::{InitializeError, RaftError};
+use openraft::rt::WatchReceiver;
+use openraft::{Config, Instant as _, LogIdOptionExt, ReadPolicy, SnapshotPolicy};
 use tokio::sync::{Mutex, Semaphore};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
@@ -13,9 +14,10 @@ use super::contacts::Contacts;
 use super::proposals::Proposals;
 use super::queues::Queues;
 use super::rpc;
-use super::rpc::Network;
+use super::rpc::{Network, Raft};
+use super::snapshots::Download;
 use crate::daemon::locks::error::LockError;
-use crate::daemon::locks::format::{MembershipData, Raft, Vote};
+use crate::daemon::locks::format::{MembershipData, Vote};
 use crate::daemon::locks::group::{GroupSpec, VoterId};
 use crate::daemon::locks::message::{
     REQUEST_TIMEOUT, RaftRequest, RaftResponse, Reply, Response, Status, WAIT_MAX,
@@ -68,7 +70,9 @@ impl Tuning {
         Config {
             heartbeat_interval: timing.heartbeat.as_millis() as u64,
             enable_elect: false,
-            // openraft draws its timeout only once. Drawing it here makes tests reproducible.
+            enable_leader_restore: Some(false),
+            backoff: Some("200ms ...200ms".into()),
+            // Drawing the timeout here makes tests reproducible.
             election_timeout_min: election_ms,
             election_timeout_max: election_ms + 1,
             install_snapshot_timeout: (REQUEST_TIMEOUT * timing.scale).as_secs() * 1000,
@@ -95,10 +99,11 @@ pub(super) struct Replica {
     timing: Timing,
     contacts: Arc<sync::Mutex<Contacts>>,
     /// The commit index that a majority has confirmed.
-    confirmation: SingleFlight<Result<Option<u64>, LockError>>,
+    confirmation: SingleFlight<Result<u64, LockError>>,
     /// The latest time after which a confirmation has begun and succeeded.
     confirmed_after: sync::Mutex<Option<Instant>>,
     waiters: Semaphore,
+    download: Download,
 }
 
 impl Replica {
@@ -112,8 +117,6 @@ impl Replica {
         let id = database.voter;
         let machine = Machine::load(database.clone()).await?;
         let log = Log::new(database.clone()).purging_after(machine.clone());
-        // A voter that resumed as leader could serve stale reads.
-        log.resign().await?;
 
         let timing = transport.timing();
         let contacts = Arc::new(sync::Mutex::new(Contacts::new(id, timing.clone())));
@@ -137,6 +140,7 @@ impl Replica {
             contacts,
             confirmation: SingleFlight::default(),
             confirmed_after: sync::Mutex::default(),
+            download: Download::default(),
             raft,
             database,
             machine,
@@ -152,34 +156,38 @@ impl Replica {
     /// The latest membership in the log, which need not be committed.
     pub(super) fn membership(&self) -> MembershipData {
         let metrics = self.raft.metrics();
-        let metrics = metrics.borrow();
+        let metrics = metrics.borrow_watched();
         metrics.membership_config.membership().into()
     }
 
     pub(super) fn check(&self) -> Result<(), LockError> {
-        let metrics = self.raft.metrics();
-        if let Err(error) = &metrics.borrow().running_state {
+        if let Err(error) = &self.raft.metrics().borrow_watched().running_state {
             return Err(LockError::Storage(error.to_string()));
         }
-        // A panic closes the channel without reporting an error.
-        if metrics.has_changed().is_err() {
-            return Err(LockError::Storage("Raft has stopped".into()));
+        match self.contacts().raft_answered {
+            // A panic stops the task without reporting an error.
+            None => Err(LockError::Storage("Raft has stopped".into())),
+            Some(answered) if answered.elapsed() > STALL_TIMEOUT => {
+                Err(LockError::Storage("a write to the disk hangs".into()))
+            }
+            Some(_) => Ok(()),
         }
-        if self.contacts().reported.elapsed() > STALL_TIMEOUT {
-            return Err(LockError::Storage("a write to the disk hangs".into()));
-        }
-        Ok(())
     }
 
     /// The vote that made this voter the leader, if it is still in contact with a majority.
     pub(super) fn leadership(&self) -> Option<Vote> {
-        let age = {
+        let answered = {
             let contacts = self.contacts();
-            (!contacts.is_yielding).then(|| contacts.reported.elapsed())?
+            contacts.raft_answered.filter(|_| !contacts.is_yielding)?
         };
         let metrics = self.raft.metrics();
-        let metrics = metrics.borrow();
-        let silence = age + Duration::from_millis(metrics.millis_since_quorum_ack?);
+        let metrics = metrics.borrow_watched();
+        let is_alone = metrics.membership_config.voter_ids().eq([self.id]);
+        let silence = if is_alone {
+            answered.elapsed()
+        } else {
+            metrics.last_quorum_acked?.elapsed()
+        };
         let is_current = silence < QUORUM_SILENCE * self.timing.scale;
         (metrics.state.is_leader() && is_current).then_some(metrics.vote)
     }
@@ -187,7 +195,7 @@ impl Replica {
     pub(super) fn status(&self) -> Status {
         let membership = self.membership();
         let leads = self.leadership().is_some();
-        let term = self.raft.metrics().borrow().current_term;
+        let term = self.raft.metrics().borrow_watched().current_term;
         let follows = self.contacts().follows();
         let latency = self.contacts().latency(&membership);
         let state = self.machine.state();
@@ -210,7 +218,7 @@ impl Replica {
             RaftRequest::Append { vote, .. } | RaftRequest::Snapshot { vote, .. } => Some(*vote),
             RaftRequest::Vote { .. } => None,
         };
-        let response = rpc::serve(&self.raft, request).await?;
+        let response = rpc::serve(&self.raft, &self.download, request).await?;
         if let Some(vote) = sender {
             let is_accepted = match response {
                 RaftResponse::HigherVote(_) => false,
@@ -224,7 +232,7 @@ impl Replica {
         Ok(Response::Raft(response))
     }
 
-    /// Writes the first log entry. That is the same on every founder, so repeating it is safe.
+    /// Writes the first log entry. That names the same voters on every founder, so repeating it is safe.
     pub(super) async fn initialize(&self) -> Reply {
         match self.raft.initialize(self.spec.founders.clone()).await {
             Ok(()) | Err(RaftError::APIError(InitializeError::NotAllowed(_))) => Ok(Response::Done),
@@ -332,13 +340,13 @@ impl Replica {
     pub(super) async fn confirm(&self) -> Result<(), LockError> {
         let began = Instant::now();
         let round = async {
-            let confirmed = self.raft.get_read_log_id().await;
+            let confirmed = self.raft.get_read_log_id(ReadPolicy::ReadIndex).await;
             let (committed, _) = confirmed.map_err(|_| LockError::NotExecuted)?;
             Ok(committed.index())
         };
         let committed = self.confirmation.join_next(round).await?;
         self.machine
-            .wait_until(|state| state.applied.index() >= committed)
+            .wait_until(|state| state.applied.index() >= Some(committed))
             .await;
 
         let mut confirmed_after = locked(&self.confirmed_after);
@@ -356,7 +364,7 @@ impl Replica {
 
         // A closed table is not readable, because a replaced group's leases may still be running.
         let is_open = self.machine.state().table.is_open();
-        is_open.then_some(()).ok_or_else(|| self.closed())
+        is_open.ok_or_else(|| self.closed())
     }
 
     pub(super) async fn list(&self) -> Reply {

@@ -1,31 +1,33 @@
 //! Translates between openraft's calls and our messages.
 
-use std::error::Error;
+use std::pin::pin;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use openraft::error::{
-    InstallSnapshotError, NetworkError, RPCError, RaftError, RemoteError, SnapshotMismatch,
-};
+use openraft::RaftNetworkFactory;
+use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError};
 use openraft::network::RPCOption;
+use openraft::network::v2::RaftNetworkV2;
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, InstallSnapshotRequest, InstallSnapshotResponse,
-    VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, VoteRequest, VoteResponse,
 };
-use openraft::{RaftNetwork, RaftNetworkFactory};
+use openraft::rt::WatchReceiver;
+use tokio::time::{sleep, timeout};
 
 use super::contacts::Contacts;
+use super::snapshots::{Download, Progress, chunks};
 use crate::daemon::locks::error::LockError;
-use crate::daemon::locks::format::{Raft, Types};
+use crate::daemon::locks::format::{Snapshot, Types, Vote};
 use crate::daemon::locks::group::{GroupId, VoterId};
 use crate::daemon::locks::message::{RaftRequest, RaftResponse, Request, Response};
+use crate::daemon::locks::store::machine::Machine;
 use crate::daemon::locks::transport::{Transport, call};
 use crate::util::mutex::locked;
 
 /// The pause after a failed call, which openraft repeats at once.
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
-type Called<T, E = RaftError<VoterId>> = Result<T, RPCError<VoterId, String, E>>;
+pub(super) type Raft = openraft::Raft<Types, Machine>;
 
 #[derive(Clone)]
 pub(super) struct Network {
@@ -51,39 +53,45 @@ impl RaftNetworkFactory<Types> for Network {
 }
 
 impl Client {
-    async fn call(&self, request: RaftRequest) -> Option<RaftResponse> {
+    /// The voters report their latency against the hard limit, so the call may take all of that.
+    async fn call(&self, request: RaftRequest, option: &RPCOption) -> Option<RaftResponse> {
         let Network {
             group,
             transport,
             contacts,
         } = self.network.clone();
-        let is_yielding = locked(&contacts).is_yielding;
-        if !is_yielding
-            && let Ok(Response::Raft(response)) =
-                call(transport, group, self.to.into(), Request::Raft(request)).await
-        {
-            return Some(response);
-        }
-        tokio::time::sleep(RETRY_PAUSE).await;
-        None
+        let attempt = async {
+            let is_yielding = locked(&contacts).is_yielding;
+            if !is_yielding
+                && let Ok(Response::Raft(response)) =
+                    call(transport, group, self.to.into(), Request::Raft(request)).await
+            {
+                return Some(response);
+            }
+            sleep(RETRY_PAUSE).await;
+            None
+        };
+        timeout(option.hard_ttl(), attempt).await.ok()?
     }
 }
 
-fn unanswered<E: Error>() -> RPCError<VoterId, String, E> {
-    RPCError::Network(NetworkError::new(&LockError::OutcomeUnknown))
+fn unanswered() -> NetworkError<Types> {
+    NetworkError::new(&LockError::OutcomeUnknown)
 }
 
-impl RaftNetwork<Types> for Client {
+impl RaftNetworkV2<Types> for Client {
+    type SnapshotData = Vec<u8>;
+
     async fn vote(
         &mut self,
-        rpc: VoteRequest<VoterId>,
-        _: RPCOption,
-    ) -> Called<VoteResponse<VoterId>> {
+        rpc: VoteRequest<Types>,
+        option: RPCOption,
+    ) -> Result<VoteResponse<Types>, RPCError<Types>> {
         let request = RaftRequest::Vote {
             vote: rpc.vote.into(),
             last: rpc.last_log_id.map(Into::into),
         };
-        match self.call(request).await {
+        match self.call(request, &option).await {
             Some(RaftResponse::Voted {
                 vote,
                 granted,
@@ -93,64 +101,71 @@ impl RaftNetwork<Types> for Client {
                 vote_granted: granted,
                 last_log_id: last.map(Into::into),
             }),
-            _ => Err(unanswered()),
+            _ => Err(unanswered().into()),
         }
     }
 
     async fn append_entries(
         &mut self,
         rpc: AppendEntriesRequest<Types>,
-        _: RPCOption,
-    ) -> Called<AppendEntriesResponse<VoterId>> {
+        option: RPCOption,
+    ) -> Result<AppendResult<Types>, RPCError<Types>> {
+        let (previous, last) = (rpc.prev_log_id, rpc.last_log_id());
         let request = RaftRequest::Append {
             vote: rpc.vote.into(),
-            previous: rpc.prev_log_id.map(Into::into),
+            previous: previous.map(Into::into),
             entries: rpc.entries.into_iter().map(Into::into).collect(),
             committed: rpc.leader_commit.map(Into::into),
         };
-        let response = match self.call(request).await {
-            Some(RaftResponse::Appended) => AppendEntriesResponse::Success,
-            Some(RaftResponse::AppendedUpTo(last)) => {
-                AppendEntriesResponse::PartialSuccess(last.map(Into::into))
+        match self.call(request, &option).await {
+            Some(RaftResponse::Appended) => Ok(Ok(last)),
+            Some(RaftResponse::AppendedUpTo(last)) => Ok(Ok(last.map(Into::into))),
+            Some(RaftResponse::Conflict) if let Some(log_id) = previous => {
+                Ok(Err(AppendError::Conflict { log_id, hint: None }))
             }
-            Some(RaftResponse::Conflict) => AppendEntriesResponse::Conflict,
-            Some(RaftResponse::HigherVote(vote)) => AppendEntriesResponse::HigherVote(vote.into()),
-            _ => return Err(unanswered()),
-        };
-        Ok(response)
+            Some(RaftResponse::HigherVote(vote)) => Ok(Err(AppendError::HigherVote(vote.into()))),
+            _ => Err(unanswered().into()),
+        }
     }
 
-    async fn install_snapshot(
+    async fn full_snapshot(
         &mut self,
-        rpc: InstallSnapshotRequest<Types>,
-        _: RPCOption,
-    ) -> Called<InstallSnapshotResponse<VoterId>, RaftError<VoterId, InstallSnapshotError>> {
-        let request = RaftRequest::Snapshot {
-            vote: rpc.vote.into(),
-            header: (&rpc.meta).into(),
-            offset: rpc.offset,
-            chunk: rpc.data,
-            done: rpc.done,
-        };
-        match self.call(request).await {
-            Some(RaftResponse::ChunkReceived(vote)) => {
-                Ok(InstallSnapshotResponse { vote: vote.into() })
+        vote: Vote,
+        snapshot: Snapshot,
+        cancel: impl Future<Output = ReplicationClosed> + Send + 'static,
+        option: RPCOption,
+    ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
+        let chunk_bytes = option.snapshot_chunk_size();
+        let chunk_bytes = chunk_bytes.expect("openraft passes the configured chunk size");
+        let mut cancel = pin!(cancel);
+        let mut their_vote = vote;
+        for request in chunks(vote, &snapshot, chunk_bytes) {
+            let response = tokio::select! {
+                biased;
+                closed = &mut cancel => return Err(closed.into()),
+                response = self.call(request, &option) => response,
+            };
+            let Some(RaftResponse::ChunkReceived(received)) = response else {
+                return Err(unanswered().into());
+            };
+            their_vote = received.into();
+            if their_vote > vote {
+                break;
             }
-            Some(RaftResponse::ChunkUnexpected) => {
-                let mismatch = SnapshotMismatch {
-                    expect: (&rpc.meta.snapshot_id, 0).into(),
-                    got: (&rpc.meta.snapshot_id, rpc.offset).into(),
-                };
-                let error = RaftError::APIError(InstallSnapshotError::from(mismatch));
-                Err(RPCError::RemoteError(RemoteError::new(self.to, error)))
-            }
-            _ => Err(unanswered()),
         }
+        Ok(SnapshotResponse { vote: their_vote })
     }
 }
 
-pub(super) async fn serve(raft: &Raft, request: RaftRequest) -> Result<RaftResponse, LockError> {
-    let stopped = |_| LockError::OutcomeUnknown;
+pub(super) async fn serve(
+    raft: &Raft,
+    download: &Download,
+    request: RaftRequest,
+) -> Result<RaftResponse, LockError> {
+    fn stopped<E>(_: E) -> LockError {
+        LockError::OutcomeUnknown
+    }
+
     let response = match request {
         RaftRequest::Vote { vote, last } => {
             let rpc = VoteRequest::new(vote.into(), last.map(Into::into));
@@ -167,19 +182,18 @@ pub(super) async fn serve(raft: &Raft, request: RaftRequest) -> Result<RaftRespo
             entries,
             committed,
         } => {
-            let rpc = AppendEntriesRequest {
+            let rpc = AppendEntriesRequest::<Types> {
                 vote: vote.into(),
                 prev_log_id: previous.map(Into::into),
                 entries: entries.into_iter().map(Into::into).collect(),
                 leader_commit: committed.map(Into::into),
             };
+            let last = rpc.last_log_id();
             match raft.append_entries(rpc).await.map_err(stopped)? {
-                AppendEntriesResponse::Success => RaftResponse::Appended,
-                AppendEntriesResponse::PartialSuccess(last) => {
-                    RaftResponse::AppendedUpTo(last.map(Into::into))
-                }
-                AppendEntriesResponse::Conflict => RaftResponse::Conflict,
-                AppendEntriesResponse::HigherVote(vote) => RaftResponse::HigherVote(vote.into()),
+                Ok(accepted) if accepted == last => RaftResponse::Appended,
+                Ok(accepted) => RaftResponse::AppendedUpTo(accepted.map(Into::into)),
+                Err(AppendError::Conflict { .. }) => RaftResponse::Conflict,
+                Err(AppendError::HigherVote(vote)) => RaftResponse::HigherVote(vote.into()),
             }
         }
         RaftRequest::Snapshot {
@@ -189,17 +203,19 @@ pub(super) async fn serve(raft: &Raft, request: RaftRequest) -> Result<RaftRespo
             chunk,
             done,
         } => {
-            let rpc = InstallSnapshotRequest {
-                vote: vote.into(),
-                meta: header.into(),
-                offset,
-                data: chunk,
-                done,
-            };
-            match raft.install_snapshot(rpc).await {
-                Ok(response) => RaftResponse::ChunkReceived(response.vote.into()),
-                Err(RaftError::APIError(_)) => RaftResponse::ChunkUnexpected,
-                Err(RaftError::Fatal(_)) => return Err(LockError::OutcomeUnknown),
+            let own = raft.metrics().borrow_watched().vote;
+            if own > Vote::from(vote) {
+                return Ok(RaftResponse::ChunkReceived(own.into()));
+            }
+            match download.add(&header.id, offset, &chunk, done) {
+                Progress::Gap => RaftResponse::ChunkUnexpected,
+                Progress::Partial => RaftResponse::ChunkReceived(own.into()),
+                Progress::Complete(snapshot) => {
+                    let meta = header.into();
+                    let install =
+                        raft.install_full_snapshot(vote.into(), Snapshot { meta, snapshot });
+                    RaftResponse::ChunkReceived(install.await.map_err(stopped)?.vote.into())
+                }
             }
         }
     };

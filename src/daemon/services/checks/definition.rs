@@ -18,7 +18,7 @@ const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
 const INTERVAL_MIN: Duration = Duration::from_millis(100);
 const DURATION_MIN: Duration = Duration::from_millis(1);
 /// Ten years. The bound keeps deadline arithmetic from overflowing.
-const DURATION_MAX: Duration = Duration::from_secs(3650 * 86_400);
+const DURATION_MAX: Duration = Duration::from_hours(3650 * 24);
 const NAME_BYTES_MAX: usize = 512;
 const NOTES_BYTES_MAX: usize = 4096;
 

@@ -16,8 +16,7 @@ impl Outcome {
     /// Creates an outcome, truncating `output` to [`OUTPUT_BYTES_MAX`].
     pub(crate) fn new(status: Health, output: impl Into<String>) -> Self {
         let mut output: String = output.into();
-        let end = (0..=OUTPUT_BYTES_MAX).rfind(|&index| output.is_char_boundary(index));
-        output.truncate(end.unwrap_or(0));
+        output.truncate(output.floor_char_boundary(OUTPUT_BYTES_MAX));
         output.shrink_to_fit();
         Outcome { status, output }
     }

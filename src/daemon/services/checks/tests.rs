@@ -1,6 +1,5 @@
 //! Runs each kind of check against servers on loopback.
 
-use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
@@ -86,7 +85,7 @@ async fn serve_grpc(stream: TcpStream) {
         trailers.insert("grpc-status", code.into());
         let trailers = std::future::ready(Some(Ok(trailers)));
         let body = Full::new(Bytes::from(message)).with_trailers(trailers);
-        Ok::<_, Infallible>(Response::new(body))
+        Ok::<_, !>(Response::new(body))
     });
     let builder = http2::Builder::new(TokioExecutor::new());
     let _ = builder
@@ -218,7 +217,9 @@ async fn http_request_is_configurable_and_url_secrets_are_hidden() {
 async fn https_verifies_the_certificate_by_default() {
     let identity = rcgen::generate_simple_self_signed(["shop".to_owned()]).expect("a certificate");
     let key = PrivateKeyDer::Pkcs8(identity.signing_key.serialize_der().into());
-    let config = ServerConfig::builder()
+    let config = ServerConfig::builder_with_provider(crate::connector::tls::provider())
+        .with_safe_default_protocol_versions()
+        .expect("the default versions")
         .with_no_client_auth()
         .with_single_cert(vec![identity.cert.der().clone()], key);
     let acceptor = TlsAcceptor::from(Arc::new(config.expect("a matching key")));

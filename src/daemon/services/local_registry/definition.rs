@@ -113,13 +113,11 @@ impl From<ServiceInstance> for Definition {
 impl Definition {
     /// Refuses more checks than a whole member can have.
     pub(crate) fn validate_count(count: usize) -> Result<(), ServiceError> {
-        (count <= CHECKS_MAX)
-            .then_some(())
-            .ok_or(ServiceError::Limit {
-                what: "health checks",
-                count,
-                limit: CHECKS_MAX,
-            })
+        (count <= CHECKS_MAX).ok_or(ServiceError::Limit {
+            what: "health checks",
+            count,
+            limit: CHECKS_MAX,
+        })
     }
 
     /// The default ID of one of several checks of `instance`.

@@ -22,8 +22,8 @@ const METADATA: &str = "Metadata";
 const LOGGING: &str = "Logging";
 
 const LEAVE_TIMEOUT_MAX: Duration = Duration::from_secs(600);
-const DNS_TTL_MAX: Duration = Duration::from_secs(24 * 3600);
-const EPHEMERAL_MAX: Duration = Duration::from_secs(24 * 3600);
+const DNS_TTL_MAX: Duration = Duration::from_hours(24);
+const EPHEMERAL_MAX: Duration = Duration::from_hours(24);
 
 pub(super) static KEYS: &[Key] = &[
     Key {

@@ -85,7 +85,7 @@ impl Listener {
             }
             _ => text,
         };
-        let port = address.strip_prefix("localhost:").unwrap_or(address);
+        let port = address.trim_prefix("localhost:");
         match (normalize_word(address).as_str(), port.parse()) {
             ("off", _) => Ok(None),
             ("on", _) => Err(invalid("address", text, "ADDR[:PORT] or off")),

@@ -1,7 +1,6 @@
 //! Service discovery for `tower`.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -179,7 +178,7 @@ impl<M> Endpoints<M> {
 }
 
 impl<S, M: FnMut(&Endpoint) -> S + Unpin> Stream for Endpoints<M> {
-    type Item = Result<Change<NodeName, S>, Infallible>;
+    type Item = Result<Change<NodeName, S>, !>;
 
     fn poll_next(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         let this = self.get_mut();
@@ -288,7 +287,7 @@ mod tests {
             said
         }
 
-        async fn next(&mut self) -> Option<Result<Change<NodeName, SocketAddr>, Infallible>> {
+        async fn next(&mut self) -> Option<Result<Change<NodeName, SocketAddr>, !>> {
             poll_fn(|context| Poll::Ready(self.poll(context)))
                 .await
                 .flatten()
@@ -298,7 +297,7 @@ mod tests {
         fn poll(
             &mut self,
             context: &mut Context<'_>,
-        ) -> Option<Option<Result<Change<NodeName, SocketAddr>, Infallible>>> {
+        ) -> Option<Option<Result<Change<NodeName, SocketAddr>, !>>> {
             match Pin::new(&mut self.endpoints).poll_next(context) {
                 Poll::Ready(item) => Some(item),
                 Poll::Pending => None,

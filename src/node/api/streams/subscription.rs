@@ -223,7 +223,7 @@ mod tests {
     async fn a_subscription_yields_the_table_then_events_then_ends() {
         let log = EventLog::new(Generation(0), Vec::new(), Some(5));
         let (mut subscription, running) = begin(&log);
-        assert!(matches!(subscription.next().await, Some(Notice::Table(_))));
+        std::assert_matches!(subscription.next().await, Some(Notice::Table(_)));
         happen(&log, 1);
         assert_eq!(id(subscription.next().await), 5);
         let later = log.clone();
@@ -245,13 +245,13 @@ mod tests {
         let log = EventLog::new(Generation(0), Vec::new(), Some(1));
         happen(&log, 1);
         let (mut subscription, _running) = begin(&log);
-        assert!(matches!(subscription.next().await, Some(Notice::Table(_))));
+        std::assert_matches!(subscription.next().await, Some(Notice::Table(_)));
         (0..EVENTS_MAX as u64 + 3).for_each(|n| happen(&log, n + 2));
         match subscription.next().await {
             Some(Notice::Gap { after: 1, next: 4 }) => {}
             other => panic!("{other:?}"),
         }
-        assert!(matches!(subscription.next().await, Some(Notice::Table(_))));
+        std::assert_matches!(subscription.next().await, Some(Notice::Table(_)));
         assert_eq!(id(subscription.next().await), 5);
     }
 
@@ -259,7 +259,7 @@ mod tests {
     async fn next_is_cancel_safe() {
         let log = EventLog::new(Generation(0), Vec::new(), Some(1));
         let (mut subscription, _running) = begin(&log);
-        assert!(matches!(subscription.next().await, Some(Notice::Table(_))));
+        std::assert_matches!(subscription.next().await, Some(Notice::Table(_)));
         for n in 1..=3 {
             tokio::select! {
                 biased;

@@ -112,7 +112,7 @@ async fn transfer(
         log(&error);
     }
 
-    has_replied.then_some(()).ok_or(ExchangeFault::NoGossip)
+    has_replied.ok_or(ExchangeFault::NoGossip)
 }
 
 /// Counts the bytes read from a stream. One frame can take longer than the time limit.

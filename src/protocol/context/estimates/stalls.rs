@@ -18,7 +18,7 @@ use crate::time::Instant;
 use crate::wire::{Ack, Extension};
 
 /// The time after which a stall counts half.
-const HALF_LIFE: Duration = Duration::from_secs(30 * 60);
+const HALF_LIFE: Duration = Duration::from_mins(30);
 /// The longest allowance that a single stall earns, in probe periods per unit of `phi_suspect`. An operator who
 /// raises only the pause tolerance still wants a failed host to leave discovery quickly.
 const PERIODS_PER_PHI: f64 = 1.25;

@@ -265,7 +265,7 @@ fn neither_a_moved_nor_a_new_host_joins_a_peer_that_left_together() {
     for is_moved in [true, false] {
         let mut cluster = running(3, own_id);
         let saved = leave_together(&mut cluster, 3);
-        let kept = Some(saved[2].clone()).filter(|_| is_moved);
+        let kept = is_moved.then(|| saved[2].clone());
         start(&mut cluster, 1, later_run(1, 1, 2), saved[1].clone(), SEED);
 
         // A node that is still joining would follow any ping for its name.

@@ -199,7 +199,7 @@ fn an_announced_member_is_dead_once_its_metadata_proves_incompatible() {
         let cx = &mut cluster.hosts[OTHER].node.cx;
         cx.merge(&large);
         let update = cx.datagram_update(cx.local.hash, cx.table.get(cx.local.hash).unwrap());
-        assert!(matches!(update, Update::Announced(_)));
+        std::assert_matches!(update, Update::Announced(_));
         cluster.gossip(update);
         cluster.run(30);
 

@@ -241,7 +241,7 @@ mod tests {
     use super::*;
     use crate::member::Generation;
 
-    const HOUR: Duration = Duration::from_secs(3600);
+    const HOUR: Duration = Duration::from_hours(1);
 
     fn member(n: u16, silence: Duration, stored: bool) -> Remembered {
         Remembered {

@@ -10,7 +10,7 @@ use crate::time::{Instant, doubled};
 
 /// The lengths of the first and of the longest quarantine.
 const SHORTEST: Duration = Duration::from_secs(60);
-const LONGEST: Duration = Duration::from_secs(32 * 60);
+const LONGEST: Duration = Duration::from_mins(32);
 /// The probes of one recovery test: the total, the batch size and the acks required.
 const PROBES: usize = 40;
 const PROBES_AT_ONCE: usize = 4;

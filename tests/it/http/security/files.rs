@@ -69,7 +69,7 @@ impl Authority {
         let root = Certificate::from_der(self.0.der()).to_owned();
         let tls = TlsConfig::builder()
             .root_certs(RootCerts::new_with_certs(&[root]))
-            .unversioned_rustls_crypto_provider(rustls::crypto::ring::default_provider().into());
+            .unversioned_rustls_crypto_provider(crate::tls_provider());
         tls.build()
     }
 }

@@ -11,7 +11,7 @@ use support::{Agent, Dir, Run, binary};
 
 use super::files::{Authority, failed, program};
 
-const HOUR: Duration = Duration::from_secs(3600);
+const HOUR: Duration = Duration::from_hours(1);
 
 /// Writes a certificate that does not name the agent's address.
 fn issue(authority: &Authority, dir: &Dir, until: SystemTime) -> [String; 2] {

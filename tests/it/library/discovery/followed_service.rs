@@ -179,7 +179,7 @@ async fn endpoints_outlast_an_isolation_but_not_a_leave() {
         };
 
         for _ in BACKENDS {
-            assert!(matches!(next().await, Some(Change::Insert(..))));
+            std::assert_matches!(next().await, Some(Change::Insert(..)));
         }
         network.partition(&["client"], &BACKENDS);
         assert!(next().await.is_none());
@@ -187,7 +187,7 @@ async fn endpoints_outlast_an_isolation_but_not_a_leave() {
         assert!(next().await.is_none());
 
         backends[0].leave().await.unwrap();
-        assert!(matches!(next().await, Some(Change::Remove(key)) if key.as_str() == "n1"));
+        std::assert_matches!(next().await, Some(Change::Remove(key)) if key.as_str() == "n1");
     }
 }
 

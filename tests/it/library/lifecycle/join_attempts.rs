@@ -37,10 +37,7 @@ async fn a_program_reads_the_latest_outcome_of_each_address() {
     network.heal();
     sleep(Duration::from_secs(120)).await;
     let attempts = node.join_attempts().await.unwrap();
-    assert!(matches!(
-        attempts[1].outcome,
-        Some(Ok(JoinOutcome::Joined { .. }))
-    ));
+    std::assert_matches!(attempts[1].outcome, Some(Ok(JoinOutcome::Joined { .. })));
 }
 
 #[test]

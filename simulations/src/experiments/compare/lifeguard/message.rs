@@ -113,7 +113,8 @@ impl Message {
                 accuser: Member(read_u32(bytes, UPDATE_ACCUSER_AT)? as usize),
             })
         };
-        let updates: Option<Vec<Update>> = rest.chunks_exact(UPDATE_BYTES).map(update).collect();
+        let (updates, _) = rest.as_chunks::<UPDATE_BYTES>();
+        let updates: Option<Vec<Update>> = updates.iter().map(|bytes| update(bytes)).collect();
         Some(Message {
             kind,
             sequence: read_u32(header, HEADER_SEQUENCE_AT)?,

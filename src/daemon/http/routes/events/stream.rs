@@ -3,7 +3,6 @@
 //! A stream's only state is its cursor, so a slow client never holds up the node. A client that
 //! stops reading is disconnected, and gets a `reset` on resuming if entries have expired meanwhile.
 
-use std::convert::Infallible;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -38,7 +37,7 @@ const PREAMBLE: &str = ": rumord events\nretry: 2000\n\n";
 pub(crate) struct Chunks(pub(crate) mpsc::Receiver<Bytes>);
 
 impl Stream for Chunks {
-    type Item = Result<Bytes, Infallible>;
+    type Item = Result<Bytes, !>;
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         self.0.poll_recv(context).map(|chunk| chunk.map(Ok))
@@ -102,7 +101,7 @@ async fn feed(
                 .await;
             drop(render);
             let ((), Content::Buffered(buffer)) = rendered.ok()? else {
-                return None::<Infallible>;
+                return None::<!>;
             };
 
             for piece in buffer.pieces() {

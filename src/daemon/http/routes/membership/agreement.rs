@@ -14,7 +14,7 @@ use crate::daemon::http::openapi::{Operation, integer, string};
 use crate::member::NodeName;
 
 /// The upper limit for `wait`.
-const WAIT_MAX: Duration = Duration::from_secs(10 * 60);
+const WAIT_MAX: Duration = Duration::from_mins(10);
 /// The default interval between convergence messages while a client is waiting.
 const PAUSE_DEFAULT: Duration = Duration::from_millis(200);
 /// The allowed range of that interval.

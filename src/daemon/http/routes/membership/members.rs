@@ -25,9 +25,9 @@ use crate::member::NodeName;
 use crate::node::{MemberView, ServiceCache, Snapshot};
 
 /// The default `wait` of a blocking query.
-const WAIT_DEFAULT: Duration = Duration::from_secs(5 * 60);
+const WAIT_DEFAULT: Duration = Duration::from_mins(5);
 /// The upper limit for `wait`.
-const WAIT_MAX: Duration = Duration::from_secs(10 * 60);
+const WAIT_MAX: Duration = Duration::from_mins(10);
 /// The cost of preparing a member for encoding, in steps of the meter.
 const STEPS_PER_MEMBER: usize = 64;
 /// Carries the snapshot's index.

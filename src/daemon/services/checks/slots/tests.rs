@@ -11,7 +11,7 @@ use crate::member::Health;
 const DESCRIPTORS: usize = 128;
 const CROWD: usize = 300;
 const SECOND: Duration = Duration::from_secs(1);
-const HOUR: Duration = Duration::from_secs(3600);
+const HOUR: Duration = Duration::from_hours(1);
 const INSTANT: Duration = Duration::from_millis(5);
 
 #[derive(Clone)]

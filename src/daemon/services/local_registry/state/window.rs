@@ -40,7 +40,7 @@ impl Window {
 mod tests {
     use super::*;
 
-    const HOUR: Duration = Duration::from_secs(3600);
+    const HOUR: Duration = Duration::from_hours(1);
 
     fn remainder(length: Duration, until: SystemTime) -> Option<Duration> {
         let saved = Window {

@@ -111,7 +111,7 @@ impl Change {
             }
         });
         let context = &mut Context::from_waker(Waker::noop());
-        assert!(matches!(pending.as_mut().poll(context), Poll::Pending));
+        std::assert_matches!(pending.as_mut().poll(context), Poll::Pending);
         pending
     }
 }

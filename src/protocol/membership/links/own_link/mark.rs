@@ -8,12 +8,12 @@ use std::time::Duration;
 use crate::time::{Instant, doubled};
 
 /// The lengths of the first and of the longest mark.
-const SHORTEST: Duration = Duration::from_secs(2 * 60);
-const LONGEST: Duration = Duration::from_secs(32 * 60);
+const SHORTEST: Duration = Duration::from_mins(2);
+const LONGEST: Duration = Duration::from_mins(32);
 /// The time before its end from which a mark is renewed. It allows for a test that has to be repeated.
 const RENEWAL: Duration = Duration::from_secs(75);
 /// The time without a mark after which the relapses are forgotten.
-const MEMORY: Duration = Duration::from_secs(60 * 60);
+const MEMORY: Duration = Duration::from_hours(1);
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Fault {
