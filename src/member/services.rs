@@ -246,16 +246,26 @@ impl Metadata {
             .insert(definitions.into(), encoding::definitions(set));
         self.tags.insert(states.into(), encoding::states(set, 0));
 
-        let wanted = set.checks().count().max(1) * encoding::OUTPUT_BYTES_MAX;
-        let spare = self.spare_bytes(compression, wanted);
-        self.tags
-            .insert(states.into(), encoding::states(set, spare));
+        if self.has_check_outputs() {
+            let wanted = set.checks().count().max(1) * encoding::OUTPUT_BYTES_MAX;
+            let spare = self.spare_bytes(compression, wanted);
+            self.tags
+                .insert(states.into(), encoding::states(set, spare));
+        }
         Ok(())
     }
 
-    /// Encodes the services again after the tags have changed.
+    /// Whether any output is gossiped, which that of a passing check is not.
+    fn has_check_outputs(&self) -> bool {
+        let states = self.attribute(Attribute::Health).unwrap_or_default();
+        encoding::read_states(states).any(|(status, _)| status != Health::Passing)
+    }
+
+    /// Fits the check outputs into the space that is left after the tags have changed.
     pub(crate) fn refit_services(&mut self, compression: &mut Compression) {
-        if let Some(set) = ServiceSet::from_attributes(&self.tags) {
+        if self.has_check_outputs()
+            && let Some(set) = ServiceSet::from_attributes(&self.tags)
+        {
             // A decoded set is valid.
             let _ = self.set_services(&set, compression);
         }

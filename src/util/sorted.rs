@@ -5,6 +5,7 @@
 //! removal are O(n), so use `BTreeMap` for large collections that change often.
 
 use std::borrow::Borrow;
+use std::collections::BTreeMap;
 use std::ops::{Bound, RangeBounds};
 use std::{iter, slice, vec};
 
@@ -335,6 +336,16 @@ pub(crate) fn outer_join<I: IntoIterator>(
         ];
         pair.iter().any(Option::is_some).then_some(pair)
     })
+}
+
+/// The keys whose entries differ, each with its value in `new`.
+pub(crate) fn differing<'a, T: PartialEq>(
+    old: &'a BTreeMap<String, T>,
+    new: &'a BTreeMap<String, T>,
+) -> impl Iterator<Item = (&'a String, Option<&'a T>)> {
+    outer_join(old, new, |old, new| old.0.cmp(new.0))
+        .filter(|[old, new]| old != new)
+        .filter_map(|[old, new]| Some((old.or(new)?.0, new.map(|(_, value)| value))))
 }
 
 #[cfg(test)]

@@ -14,7 +14,7 @@ use super::question::{Parsed, Question, read};
 use super::resolver::{Reach, is_negative, resolve};
 use super::upstream::{Query, Response};
 use super::zone::Zone;
-use crate::daemon::services::cluster_catalog::{Catalog, Term};
+use crate::daemon::services::cluster_catalog::{Catalog, Property};
 use crate::telemetry::counters::DnsOutcome;
 
 /// Maximum UDP response size without EDNS (RFC 1035 2.3.4).
@@ -281,7 +281,7 @@ fn is_internal(client: IpAddr, catalog: Option<Catalog<'_>>) -> bool {
     };
     is_private
         || client.is_loopback()
-        || catalog.is_some_and(|catalog| catalog.contains(Term::HostAddress(client)))
+        || catalog.is_some_and(|catalog| catalog.contains(Property::HostAddress(client)))
 }
 
 /// A query that is to be forwarded gets the failure that stands unless a recursor responds.

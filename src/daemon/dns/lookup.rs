@@ -16,7 +16,7 @@ use super::zone::{
     ADDRESS, DnsName, NAME_SERVER, NEARBY, NODE, SERVICE, Zone, cluster_label, replace_label,
     reverse,
 };
-use crate::daemon::services::cluster_catalog::{Catalog, Instance, Term, address};
+use crate::daemon::services::cluster_catalog::{Catalog, Instance, Property, address};
 use crate::discovery::{Candidate, Policy};
 use crate::member::{Health, Nearby, Tags};
 
@@ -316,7 +316,7 @@ fn srv_record(zone: &Zone, instance: &Instance<'_>, location: Location) -> Optio
 /// The name of the member with the address `ip`, or else of a service with it.
 fn name_of(zone: &Zone, catalog: Catalog<'_>, ip: IpAddr) -> Option<DnsName> {
     // A dead member's address may have been given to another.
-    let hosts = || catalog.hosts_with(Term::HostAddress(ip));
+    let hosts = || catalog.hosts_with(Property::HostAddress(ip));
     let passing = hosts().find(|host| host.health() == Health::Passing);
     match passing.or_else(|| hosts().min_by_key(|host| host.health())) {
         Some(host) => zone.host(&host.member.name, ip),
@@ -393,7 +393,7 @@ fn of_short_form<'a>(catalog: Catalog<'a>, last: &str, rest: &[&str]) -> Target<
 fn of_member<'a>(catalog: Catalog<'a>, name: &str) -> Target<'a> {
     match catalog.host(name) {
         Some(host) => Target::Member(host.ip, host.tags()),
-        None if catalog.contains(Term::HostDomain(name)) => Target::Empty,
+        None if catalog.contains(Property::HostDomain(name)) => Target::Empty,
         None => Target::Unknown,
     }
 }
@@ -411,7 +411,8 @@ fn of_address<'a>(catalog: Catalog<'a>, hex: &str) -> Target<'a> {
         _ => None,
     };
     let held = |&ip: &IpAddr| {
-        catalog.contains(Term::HostAddress(ip)) || catalog.contains(Term::InstanceAddress(ip))
+        catalog.contains(Property::HostAddress(ip))
+            || catalog.contains(Property::InstanceAddress(ip))
     };
     ip.filter(held).map_or(Target::Unknown, Target::Host)
 }
@@ -474,7 +475,9 @@ fn is_ancestor(catalog: Catalog<'_>, labels: &[&str]) -> bool {
             .instances(&labels[begin..].join("."))
             .any(|instance| has_tag(&instance, |tag| is_below(tag, &end)))
     };
-    if catalog.contains(Term::ServiceDomain(&labels.join("."))) || (1..labels.len()).any(ends_tag) {
+    if catalog.contains(Property::ServiceDomain(&labels.join(".")))
+        || (1..labels.len()).any(ends_tag)
+    {
         return true;
     }
 
@@ -493,8 +496,8 @@ fn is_ancestor(catalog: Catalog<'_>, labels: &[&str]) -> bool {
     };
     match rest {
         [] if wanted == TCP => catalog.names().any(is_offered),
-        [] => tags_spelled(wanted).any(|tag| catalog.contains(Term::Label(&tag))),
-        _ if !catalog.contains(Term::ServiceDomain(&domain)) => false,
+        [] => tags_spelled(wanted).any(|tag| catalog.contains(Property::Label(&tag))),
+        _ if !catalog.contains(Property::ServiceDomain(&domain)) => false,
         _ => catalog
             .names()
             .any(|name| is_below(name, &domain) && is_offered(name)),

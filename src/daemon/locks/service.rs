@@ -1,5 +1,6 @@
 //! Connects locks to the agent: starts the voter, advertises it and reports its state.
 
+mod client_limits;
 mod monitor;
 mod tcp;
 

@@ -13,7 +13,7 @@ pub(crate) mod table;
 mod views;
 
 pub(crate) use self::directory::Topic;
-pub(crate) use self::directory::postings::Term;
+pub(crate) use self::directory::postings::Property;
 pub(crate) use self::directory::versions::Versions;
 pub(crate) use self::directory::{Directory, Providers};
 pub(crate) use self::hosts::Catalog;

@@ -213,18 +213,26 @@ impl<'a> Reader<'a> {
         })
     }
 
+    /// Passes an instance whose definition is known to have this many `bytes` and `checks`, and returns its states.
+    pub(super) fn skip_instance(&mut self, bytes: usize, checks: usize) -> Option<&'a str> {
+        self.fields.0 = self.fields.0.get(bytes..)?;
+        self.take_states(checks)
+    }
+
     pub(super) fn checks(&mut self) -> Option<Checks<'a>> {
-        let (count, fields) = self.fields.list(ALL_CHECKS_MAX - self.checks, 4)?;
+        let (count, fields) = self.fields.list(ALL_CHECKS_MAX, 4)?;
+        let states = self.take_states(count)?;
+        Some(Checks { fields, states })
+    }
+
+    fn take_states(&mut self, count: usize) -> Option<&'a str> {
+        self.checks = Some(self.checks + count).filter(|&total| total <= ALL_CHECKS_MAX)?;
         let start = self.states;
         for _ in 0..count {
             let (_, output) = read_states(self.states).next()?;
             self.states = self.states.get(output.len() + 2..).unwrap_or_default();
         }
-        self.checks += count;
-        Some(Checks {
-            fields,
-            states: consumed(start, self.states),
-        })
+        Some(consumed(start, self.states))
     }
 }
 

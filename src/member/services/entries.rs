@@ -67,16 +67,21 @@ impl<'a> Entries<'a> {
             .binary_search_by(|other| compare_folded(other.id(), id))
     }
 
-    /// The attributes that hold the entries.
-    pub(crate) fn write(&self) -> [(String, String); 2] {
-        let all = || self.instances.iter().chain([&self.node_checks]);
-        let mut definitions = format!("{MARK}{}:", self.instances.len());
-        definitions.reserve_exact(all().map(|entry| entry.definition.len()).sum());
-        definitions.extend(all().map(|entry| entry.definition));
-        let states = all().map(|entry| entry.states).collect();
-        [
-            (Self::KEYS[0].into(), definitions),
-            (Self::KEYS[1].into(), states),
-        ]
+    fn all(&self) -> impl Iterator<Item = &Entry<'a>> {
+        self.instances.iter().chain([&self.node_checks])
+    }
+
+    /// The key and value of the attribute that holds the definitions.
+    pub(crate) fn write_definitions(&self) -> (String, String) {
+        let mut text = format!("{MARK}{}:", self.instances.len());
+        text.reserve_exact(self.all().map(|entry| entry.definition.len()).sum());
+        text.extend(self.all().map(|entry| entry.definition));
+        (Attribute::Services.key().into(), text)
+    }
+
+    /// The key and value of the attribute that holds the states.
+    pub(crate) fn write_states(&self) -> (String, String) {
+        let text = self.all().map(|entry| entry.states).collect();
+        (Attribute::Health.key().into(), text)
     }
 }

@@ -1,12 +1,13 @@
 //! Locates the instances in a member's metadata, so that they can be read in place.
 //!
 //! Decoded instances take several times the memory of their encoding, so none is kept. The index of
-//! a new version lists the keys that have changed, and validates only those instances.
+//! a new version lists the keys that have changed, and reads and validates only those instances.
 
 #[cfg(test)]
 mod tests;
 
 use std::borrow::Cow;
+use std::cmp::Ordering;
 use std::net::{IpAddr, SocketAddr};
 use std::ops::Range;
 use std::sync::{Arc, OnceLock, Weak};
@@ -74,6 +75,7 @@ impl ServiceIndex {
                 metadata,
                 definitions,
                 metadata.attribute(Attribute::Health)?,
+                previous,
             )?;
             let index = index.with_changes_since(previous);
 
@@ -92,7 +94,7 @@ impl ServiceIndex {
                 .checks()
                 .flat_map(|check| [letter(check.status), &check.output, "|"]);
             let definitions = encoding::definitions(&set).into();
-            let index = Self::scan(metadata, definitions, &states.collect::<String>())?;
+            let index = Self::scan(metadata, definitions, &states.collect::<String>(), previous)?;
             Some(index.with_changes_since(previous))
         };
 
@@ -100,7 +102,12 @@ impl ServiceIndex {
     }
 
     /// Returns `None` if the data is truncated, exceeds a count limit or is not sorted by ID.
-    fn scan(source: &Arc<Metadata>, definitions: Cow<'_, str>, states: &str) -> Option<Self> {
+    fn scan(
+        source: &Arc<Metadata>,
+        definitions: Cow<'_, str>,
+        states: &str,
+        previous: Option<&Self>,
+    ) -> Option<Self> {
         let (mut reader, count) = Reader::open(&definitions, states)?;
         let slot = |reader: &Reader<'_>| Slot {
             definition: (definitions.len() - reader.fields.0.len()) as u32,
@@ -110,17 +117,33 @@ impl ServiceIndex {
         };
 
         let mut slots = Vec::with_capacity(count + 1);
-        let mut last_id = "";
+        let mut known = previous.into_iter().flat_map(Self::instances).peekable();
+        let mut last = "";
+        let mut was_known = true;
         for _ in 0..count {
             let start = slot(&reader);
-            let instance = reader.instance()?;
-            if compare_folded(last_id, instance.id).is_ge() {
+            let rest = reader.fields.0;
+            let unchanged = known.next_if(|old| old.is_defined_at_start_of(rest));
+            let states = match unchanged {
+                Some(old) => reader.skip_instance(old.definition().len(), old.checks().len())?,
+                None => {
+                    let new = reader.instance()?;
+                    let is_passed =
+                        |old: &IndexedInstance<'_>| compare_folded(old.id(), new.id).is_le();
+                    while known.next_if(is_passed).is_some() {}
+                    new.checks.states
+                }
+            };
+
+            // Two unchanged instances are still in order.
+            let id = |text| Texts(text).next().unwrap_or_default();
+            if !(was_known && unchanged.is_some()) && compare_folded(id(last), id(rest)).is_ge() {
                 return None;
             }
-            last_id = instance.id;
+            (last, was_known) = (rest, unchanged.is_some());
 
-            let health = read_states(instance.checks.states)
-                .fold(start.health, |worst, (status, _)| worst.max(status));
+            let health =
+                read_states(states).fold(start.health, |worst, (status, _)| worst.max(status));
             slots.push(Slot { health, ..start });
         }
         slots.push(slot(&reader));
@@ -152,7 +175,7 @@ impl ServiceIndex {
 
             // The compressed form is made from the attribute, which is the text only if neither was converted.
             let are_verbatim = self.converted.is_none() && previous.converted.is_none();
-            if are_verbatim && self.text() == previous.text() {
+            if are_verbatim && is_same(self.text(), previous.text()) {
                 self.derived = Arc::clone(&previous.derived);
             }
         }
@@ -220,7 +243,10 @@ impl ServiceIndex {
         old: &'a Self,
     ) -> impl Iterator<Item = [Option<IndexedInstance<'a>>; 2]> {
         outer_join(old.instances(), self.instances(), |a, b| {
-            compare_folded(a.id(), b.id())
+            match a.has_definition_of(*b) {
+                true => Ordering::Equal,
+                false => compare_folded(a.id(), b.id()),
+            }
         })
     }
 
@@ -359,6 +385,11 @@ impl ServiceIndex {
     }
 }
 
+/// Versions often share their definitions, which then need not be read.
+fn is_same(one: &str, other: &str) -> bool {
+    std::ptr::eq(one, other) || one == other
+}
+
 impl<'a> IndexedInstance<'a> {
     fn bounds(self) -> (Slot, Slot) {
         (
@@ -447,7 +478,13 @@ impl<'a> IndexedInstance<'a> {
 
     /// Whether the two differ at most in the states of their checks.
     pub(crate) fn has_definition_of(self, other: IndexedInstance<'_>) -> bool {
-        self.definition() == other.definition()
+        is_same(self.definition(), other.definition())
+    }
+
+    fn is_defined_at_start_of(self, text: &str) -> bool {
+        let definition = self.definition();
+        text.get(..definition.len())
+            .is_some_and(|start| is_same(start, definition))
     }
 
     /// Whether their own checks have the same statuses and outputs.

@@ -14,7 +14,7 @@ use crate::daemon::http::error::ApiError;
 use crate::daemon::http::extract::path::path_text;
 use crate::daemon::http::openapi::Operation;
 use crate::daemon::http::route::Route;
-use crate::daemon::services::cluster_catalog::{Instance, Term, Topic};
+use crate::daemon::services::cluster_catalog::{Instance, Property, Topic};
 use crate::discovery::{Candidate, Policy, Reason, Verdict};
 use crate::member::Health;
 
@@ -165,7 +165,7 @@ async fn state(state: Named, lookup: Lookup) -> Answer {
         reading.select(output, |reading| {
             let hosts = match state.as_str() {
                 "any" | "passing" => reading.hosts()?,
-                _ => reading.hosts_among(reading.catalog.hosts_with(Term::Unhealthy))?,
+                _ => reading.hosts_among(reading.catalog.hosts_with(Property::Unhealthy))?,
             };
             let checks = hosts
                 .into_iter()

@@ -10,6 +10,7 @@ use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
 
+use super::client_limits::ClientLimits;
 use crate::daemon::locks::error::LockError;
 use crate::daemon::locks::group::{Advertisement, GroupId, VoterId};
 use crate::daemon::locks::message::{Envelope, REQUEST_TIMEOUT, RaftRequest, Reply, Request};
@@ -86,21 +87,14 @@ pub(super) struct Tcp {
     peers: Mutex<Option<(u64, Arc<[Peer]>)>>,
     idle: Mutex<Vec<Idle>>,
     destinations: Mutex<BTreeMap<SocketAddr, Arc<Destination>>>,
-    /// Connections for clients. Requests that block must not crowd out the others.
-    blocking: Semaphore,
-    immediate: Semaphore,
-    /// Reads may take only half of `immediate`, so that they cannot crowd out renewals.
-    reads: Semaphore,
+    client_limits: ClientLimits,
     unshown_warning: Once,
 }
 
 impl Tcp {
     pub(crate) fn new(node: Node, timing: Timing) -> Self {
-        let connections = descriptors::shares().locks / 2;
         Tcp {
-            blocking: Semaphore::new(connections),
-            immediate: Semaphore::new(connections),
-            reads: Semaphore::new(connections / 2),
+            client_limits: ClientLimits::new(descriptors::shares().locks),
             node,
             timing,
             destinations: Mutex::default(),
@@ -260,20 +254,12 @@ impl Transport for Tcp {
                 return voter.handle(envelope).await;
             }
             let address = self.address(next).ok_or(LockError::NotExecuted)?;
-            let limits: &[&Semaphore] = match envelope.request {
-                Request::Read { wait, .. } if !wait.is_zero() => &[&self.blocking],
-                Request::Read { .. } | Request::List => &[&self.reads, &self.immediate],
-                Request::Write(_) => &[&self.immediate],
-                _ => &[],
-            };
-            if !limits.is_empty() {
-                let mut permits = Vec::new();
-                for limit in limits {
-                    let permit = timeout(CONNECT_TIMEOUT, limit.acquire()).await;
-                    permits.push(permit.map_err(|_| LockError::Busy)?);
-                }
+            let permits = self.client_limits.admit(&envelope.request).await?;
+            if !permits.is_empty() {
                 return self.exchange(address, envelope).await;
             }
+            drop(permits);
+
             let destination = self.destination(address);
             let permit = destination.lane(&envelope.request).acquire_owned().await;
             // Raft abandons a call after one heartbeat. The task still returns the channel to the

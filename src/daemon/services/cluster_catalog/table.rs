@@ -11,7 +11,7 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-use super::directory::postings::Term;
+use super::directory::postings::Property;
 use super::directory::{Directory, Providers, Row};
 use super::{View, address};
 use crate::discovery;
@@ -179,19 +179,22 @@ impl<'a> ServiceTable<'a> {
     }
 
     /// The hosts with an address, or the unhealthy ones, in table order.
-    pub(crate) fn hosts_with(self, term: Term<'_>) -> impl Iterator<Item = Host<'a>> + use<'a> {
-        let names = self.directory.postings.find(term);
+    pub(crate) fn hosts_with(
+        self,
+        property: Property<'_>,
+    ) -> impl Iterator<Item = Host<'a>> + use<'a> {
+        let names = self.directory.postings.find(property);
         names.filter_map(move |name| self.host_named(name?.hash()))
     }
 
-    /// Whether `term` applies to any host or instance.
-    pub(crate) fn contains(self, term: Term<'_>) -> bool {
-        self.directory.postings.contains(term)
+    /// Whether `property` applies to any host or instance.
+    pub(crate) fn contains(self, property: Property<'_>) -> bool {
+        self.directory.postings.contains(property)
     }
 
     /// The first instance with the address `ip`, unless that is its host's.
     pub(crate) fn instance_at(self, ip: IpAddr) -> Option<Instance<'a>> {
-        self.hosts_with(Term::InstanceAddress(ip))
+        self.hosts_with(Property::InstanceAddress(ip))
             .find_map(|host| Some(host.instance(host.row.instance_at(ip)?)))
     }
 

@@ -157,3 +157,24 @@ impl Confirmations {
         prober.ping_with(cx, recipient, purpose, timeout, payload);
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::protocol::context::testing::{context, member};
+
+    #[test]
+    fn a_late_ack_from_before_a_reset_confirms_no_later_removal() {
+        let mut cx = context(0, 2);
+        let mut confirmations = Confirmations::new();
+        let earlier = confirmations.add(&mut cx);
+        confirmations.reset();
+        let later = confirmations.add(&mut cx);
+        confirmations.receipts.insert(member(1), Receipt::default());
+
+        confirmations.on_ack(member(1), earlier);
+        assert_eq!(confirmations.count(&cx, later), 0);
+        confirmations.on_ack(member(1), later);
+        assert_eq!(confirmations.count(&cx, later), 1);
+    }
+}

@@ -84,8 +84,13 @@ impl Edits {
             self.instances
                 .iter()
                 .try_for_each(|edit| edit.apply(&mut entries))?;
-            let attributes = entries.write();
-            metadata.tags.extend(attributes);
+
+            let is_health_only = self.instances.iter().all(InstanceEdit::is_health);
+            let definitions = (!is_health_only).then(|| entries.write_definitions());
+            let states = entries.write_states();
+            metadata
+                .tags
+                .extend(definitions.into_iter().chain([states]));
         }
         match &self.services {
             ServicesEdit::Keep => {}
@@ -131,6 +136,10 @@ impl InstanceEdit {
                 Self::NodeChecks { definition, states }
             }
         }))
+    }
+
+    fn is_health(&self) -> bool {
+        matches!(self, Self::Health { .. } | Self::NodeHealth { .. })
     }
 
     fn apply<'a>(&'a self, entries: &mut Entries<'a>) -> Option<()> {

@@ -7,7 +7,7 @@ use crate::daemon::services::local_registry::Registry;
 use crate::daemon::settings::AgentConfig;
 use crate::member::Tags;
 use crate::node::Node;
-use crate::util::sorted::outer_join;
+use crate::util::sorted::differing;
 
 /// Applies the tag changes from `settings` to `read`.
 pub(super) async fn apply_tags(
@@ -29,11 +29,10 @@ pub(super) async fn apply_tags(
 
 /// Applies the changes from `old` to `new` to `held`.
 fn merge(held: &mut Tags, old: &Tags, new: &Tags) {
-    for pair in outer_join(old, new, |old, new| old.0.cmp(new.0)) {
-        match pair {
-            [old, new] if old == new => None,
-            [_, Some((key, value))] => held.insert(key.clone(), value.clone()),
-            [old, None] => old.and_then(|(key, _)| held.remove(key)),
+    for (key, value) in differing(old, new) {
+        match value {
+            Some(value) => held.insert(key.clone(), value.clone()),
+            None => held.remove(key),
         };
     }
 }

@@ -88,7 +88,7 @@ pub(crate) async fn put_tags(
     }
 
     app.registry.save_tags(&app.node).await;
-    if persist && let Err(error) = app.registry.persist_tags(tags.clone()).await {
+    if persist && let Err(error) = app.registry.persist_tags(tags).await {
         let detail = format!("the tags were changed but are not persistent: {error}");
         return Err(ApiError::new(StatusCode::SERVICE_UNAVAILABLE, detail));
     }

@@ -1,7 +1,7 @@
 //! An inverted index of the hosts, so that a small answer need not read them all.
 //!
 //! An update applies only a member's changed instances. The index holds 64-bit hashes instead of texts, which
-//! identify a term as well as a [`NameHash`](crate::member::NameHash) identifies a member.
+//! identify a property as well as a [`NameHash`](crate::member::NameHash) identifies a member.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -17,7 +17,7 @@ const SHARDS: usize = 32;
 
 /// A fact about a host or one of its instances. Texts are in lower case.
 #[derive(Clone, Copy, Hash)]
-pub(crate) enum Term<'a> {
+pub(crate) enum Property<'a> {
     HostAddress(IpAddr),
     /// An instance has this address, which is not that of its host.
     InstanceAddress(IpAddr),
@@ -31,7 +31,7 @@ pub(crate) enum Term<'a> {
     Label(&'a str),
 }
 
-/// The hash of a term, and its host unless the term is only counted.
+/// The hash of a property, and its host unless the property is only counted.
 type Posting = (u64, Option<NodeName>);
 
 /// The number of occurrences of each posting.
@@ -39,32 +39,34 @@ type Posting = (u64, Option<NodeName>);
 #[cfg_attr(test, derive(PartialEq, Debug))]
 pub(crate) struct Postings([Arc<BTreeMap<Posting, u32>>; SHARDS]);
 
-impl Term<'_> {
+impl Property<'_> {
     fn digest(self) -> u64 {
         BuildHasherDefault::<DefaultHasher>::new().hash_one(self)
     }
 
     fn posting(self, host: &NodeName) -> Posting {
         let host = match self {
-            Term::HostAddress(_) | Term::InstanceAddress(_) | Term::Unhealthy => Some(host.clone()),
+            Property::HostAddress(_) | Property::InstanceAddress(_) | Property::Unhealthy => {
+                Some(host.clone())
+            }
             // Many hosts share these, and lookups only ask whether they occur.
-            Term::HostDomain(_) | Term::ServiceDomain(_) | Term::Label(_) => None,
+            Property::HostDomain(_) | Property::ServiceDomain(_) | Property::Label(_) => None,
         };
         (self.digest(), host)
     }
 }
 
 impl Postings {
-    pub(crate) fn contains(&self, term: Term<'_>) -> bool {
-        self.find(term).next().is_some()
+    pub(crate) fn contains(&self, property: Property<'_>) -> bool {
+        self.find(property).next().is_some()
     }
 
-    /// The hosts of `term` in table order, or one `None` if it occurs but is only counted.
+    /// The hosts of `property` in table order, or one `None` if it occurs but is only counted.
     pub(crate) fn find<'a>(
         &'a self,
-        term: Term<'_>,
+        property: Property<'_>,
     ) -> impl Iterator<Item = Option<&'a NodeName>> + use<'a> {
-        let digest = term.digest();
+        let digest = property.digest();
         self.0[shard(digest)]
             .range((digest, None)..)
             .take_while(move |((other, _), _)| *other == digest)
@@ -72,11 +74,11 @@ impl Postings {
     }
 
     pub(super) fn insert(&mut self, row: &Row) {
-        all_terms(row, &mut |term| self.increment(term, row));
+        all_properties(row, &mut |property| self.increment(property, row));
     }
 
     pub(super) fn remove(&mut self, row: &Row) {
-        all_terms(row, &mut |term| self.decrement(term, row));
+        all_properties(row, &mut |property| self.decrement(property, row));
     }
 
     /// Replaces a member's row by one that differs in `keys`.
@@ -91,8 +93,8 @@ impl Postings {
         };
 
         match (old.is_unhealthy, new.is_unhealthy) {
-            (false, true) => self.increment(Term::Unhealthy, new),
-            (true, false) => self.decrement(Term::Unhealthy, old),
+            (false, true) => self.increment(Property::Unhealthy, new),
+            (true, false) => self.decrement(Property::Unhealthy, old),
             _ => {}
         }
 
@@ -101,25 +103,25 @@ impl Postings {
                 continue;
             };
             if let Some(instance) = new.services.instance(id) {
-                instance_terms(instance, ip, &mut |term| self.increment(term, new));
+                instance_properties(instance, ip, &mut |property| self.increment(property, new));
             }
             if let Some(instance) = old.services.instance(id) {
-                instance_terms(instance, ip, &mut |term| self.decrement(term, old));
+                instance_properties(instance, ip, &mut |property| self.decrement(property, old));
             }
         }
     }
 
-    fn entry(&mut self, term: Term<'_>, row: &Row) -> Entry<'_, Posting, u32> {
-        let posting = term.posting(&row.name);
+    fn entry(&mut self, property: Property<'_>, row: &Row) -> Entry<'_, Posting, u32> {
+        let posting = property.posting(&row.name);
         Arc::make_mut(&mut self.0[shard(posting.0)]).entry(posting)
     }
 
-    fn increment(&mut self, term: Term<'_>, row: &Row) {
-        *self.entry(term, row).or_default() += 1;
+    fn increment(&mut self, property: Property<'_>, row: &Row) {
+        *self.entry(property, row).or_default() += 1;
     }
 
-    fn decrement(&mut self, term: Term<'_>, row: &Row) {
-        if let Entry::Occupied(mut count) = self.entry(term, row) {
+    fn decrement(&mut self, property: Property<'_>, row: &Row) {
+        if let Entry::Occupied(mut count) = self.entry(property, row) {
             *count.get_mut() -= 1;
             if *count.get() == 0 {
                 count.remove();
@@ -139,38 +141,38 @@ fn shard(digest: u64) -> usize {
     digest as usize % SHARDS
 }
 
-fn all_terms(row: &Row, visit: &mut impl FnMut(Term<'_>)) {
+fn all_properties(row: &Row, visit: &mut impl FnMut(Property<'_>)) {
     let Some(ip) = row.host_ip() else {
         return;
     };
 
-    visit(Term::HostAddress(ip));
+    visit(Property::HostAddress(ip));
     if row.is_unhealthy {
-        visit(Term::Unhealthy);
+        visit(Property::Unhealthy);
     }
     for name in std::iter::once(row.name.as_str()).chain(row.full_name.as_deref()) {
         for domain in domains(name) {
-            visit(Term::HostDomain(&domain));
+            visit(Property::HostDomain(&domain));
         }
     }
     for instance in row.services.instances() {
-        instance_terms(instance, ip, visit);
+        instance_properties(instance, ip, visit);
     }
 }
 
-fn instance_terms(
+fn instance_properties(
     instance: IndexedInstance<'_>,
     host_ip: IpAddr,
-    visit: &mut impl FnMut(Term<'_>),
+    visit: &mut impl FnMut(Property<'_>),
 ) {
     if let Some(ip) = own_ip(instance).filter(|&ip| ip != host_ip) {
-        visit(Term::InstanceAddress(ip));
+        visit(Property::InstanceAddress(ip));
     }
     for domain in domains(instance.name()) {
-        visit(Term::ServiceDomain(&domain));
+        visit(Property::ServiceDomain(&domain));
     }
     for tag in instance.get().tags().filter(|tag| !tag.contains('.')) {
-        visit(Term::Label(&tag.to_ascii_lowercase()));
+        visit(Property::Label(&tag.to_ascii_lowercase()));
     }
 }
 

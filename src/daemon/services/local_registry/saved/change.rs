@@ -8,10 +8,11 @@ use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use super::{Report, Saved, SavedCheck, Shared};
-use crate::daemon::services::local_registry::state::tags::{Overrides, TagLayers, differing};
+use crate::daemon::services::local_registry::state::tags::{Overrides, TagLayers};
 use crate::daemon::services::local_registry::state::window::Window;
 use crate::daemon::services::local_registry::state::{LocalCheck, LocalInstance, Origin, State};
 use crate::member::ServiceInstance;
+use crate::util::sorted::differing;
 
 /// The origins of the instances and checks that are saved.
 const ORIGINS: [Origin; 2] = [Origin::Persistent, Origin::Transient];

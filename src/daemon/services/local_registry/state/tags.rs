@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::member::{Attribute, Tags};
-use crate::util::sorted::outer_join;
+use crate::util::sorted::differing;
 
 /// Values by key. `None` stands for the absence of the tag.
 pub(crate) type Overrides = BTreeMap<String, Option<String>>;
@@ -93,14 +93,4 @@ fn differences(old: &Tags, new: &Tags) -> Overrides {
         .filter(|(key, _)| !Attribute::is_reserved(key))
         .map(|(key, value)| (key.clone(), value.cloned()))
         .collect()
-}
-
-/// The keys whose entries differ, each with its value in `new`.
-pub(crate) fn differing<'a, T: PartialEq>(
-    old: &'a BTreeMap<String, T>,
-    new: &'a BTreeMap<String, T>,
-) -> impl Iterator<Item = (&'a String, Option<&'a T>)> {
-    outer_join(old, new, |old, new| old.0.cmp(new.0))
-        .filter(|[old, new]| old != new)
-        .filter_map(|[old, new]| Some((old.or(new)?.0, new.map(|(_, value)| value))))
 }

@@ -6,7 +6,7 @@ use crate::daemon::http::budgets::work::Meter;
 use crate::daemon::http::error::ApiError;
 use crate::daemon::http::extract::query::{Parameters, split_tag};
 use crate::daemon::services::cluster_catalog::table::{ServiceTable, providers_among};
-use crate::daemon::services::cluster_catalog::{Host, Providers, Term, View};
+use crate::daemon::services::cluster_catalog::{Host, Property, Providers, View};
 use crate::member::metadata::tags::is_tag_key;
 use crate::member::{IndexedInstance, NameHash, NodeName, Status, Tags, keyed_hash};
 use crate::node::MemberView;
@@ -80,7 +80,7 @@ impl Filter {
     ) -> Result<Option<Providers>, ApiError> {
         let mut hosts: Vec<Host<'_>> = match self.service() {
             _ if !self.names.is_empty() => table.hosts_named(self.names.iter().copied()),
-            _ if only_unhealthy => table.hosts_with(Term::Unhealthy).collect(),
+            _ if only_unhealthy => table.hosts_with(Property::Unhealthy).collect(),
             Some(name) => table.providers(name).1.collect(),
             None if !self.tags.is_empty() => table.hosts().collect(),
             None => return Ok(None),
