@@ -33,6 +33,6 @@ pub(crate) use self::service::Service;
 pub(crate) use self::table::{Claim, Command, LOCKS_MAX, Lock, Outcome};
 
 #[cfg(test)]
-mod test_runtime;
+mod testing;
 #[cfg(test)]
 mod tests;

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use super::group::VoterId;
 use super::table::{Command, Outcome};
 #[cfg(test)]
-use super::test_runtime::Runtime;
+use super::testing::Runtime;
 
 openraft::declare_raft_types!(
     pub(super) Types: D = Commands, R = Vec<Outcome>, NodeId = VoterId, Node = String, AsyncRuntime = Runtime

@@ -4,7 +4,7 @@ use std::process::Stdio;
 
 use rumord::node::Node;
 use serde_json::{Value, json};
-use support::{Agent, Lines, Process, binary, count, own_address};
+use support::{Agent, Lines, Process, binary, count, own_address, poll};
 use tokio::runtime::Runtime;
 
 use crate::library::fixtures::soon;
@@ -23,6 +23,14 @@ fn join_nodes(runtime: &Runtime, agent: &Agent) -> [Node; 2] {
     });
     agent.wait_for("three alive", |table| count(table, "alive") == 3);
     nodes
+}
+
+/// The counter comes from a snapshot, which can be published after the query has ended.
+fn await_sent_queries(agent: &Agent, expected: f64) {
+    let sent = poll("the count of sent queries", || {
+        Some(agent.metric("rumord_queries_total", &["sent"])).filter(|&sent| sent >= expected)
+    });
+    assert_eq!(sent, expected);
 }
 
 #[test]
@@ -61,7 +69,7 @@ fn responses_are_printed_as_they_arrive_and_failures_are_named() {
         "rumord: db failed: disk full\n\
          rumord: 1 of 3 members responded; failed: db; no-handler: n1\n"
     );
-    assert_eq!(agent.metric("rumord_queries_total", &["sent"]), 1.0);
+    await_sent_queries(&agent, 1.0);
     assert_eq!(agent.metric("rumord_query_replies_total", &[]), 3.0);
 }
 
@@ -106,7 +114,7 @@ fn filters_select_members_and_an_idempotent_retry_is_replayed() {
     assert_eq!(first, retry);
     let too_long = agent.post_once("/v1/queries", &request.replace("50s", "2m"), "other");
     assert_eq!(too_long.unwrap().status, 400);
-    assert_eq!(agent.metric("rumord_queries_total", &["sent"]), 8.0);
+    await_sent_queries(&agent, 8.0);
 }
 
 #[test]
