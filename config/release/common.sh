@@ -28,6 +28,12 @@ need() {
 # unstripped TARGET PROGRAM: prints the path of a binary with symbols.
 unstripped() { echo "$builds/$1/$1/release/$2"; }
 
+# Filters symbols into names that other builds share. Those differ in the hashes of crates (Cs), and therefore in
+# references to earlier positions (B). The end of a long name only lists type arguments.
+stable_names() {
+    sed -E '/^_R/ { s/Cs[0-9a-zA-Z]{8,11}_/C*/g; s/B[0-9a-zA-Z]{0,2}_/B*/g; s/\..*/*/ }; s/^(.{160}).+/\1*/'
+}
+
 # Makes the directory `work`. At exit, it is removed and all agents are stopped.
 start_work() {
     work=$(mktemp -d)
