@@ -5,8 +5,9 @@
 
 use std::time::Duration;
 
+use rumord::internals::situation;
 use rumord::member::{Generation, Status};
-use rumord::protocol::Event;
+use rumord::protocol::{Command, Event};
 use rumord::time::Instant;
 
 use super::run::{POLL_INTERVAL, Run};
@@ -24,6 +25,8 @@ const OPERATOR_TIME: Duration = Duration::from_millis(1100);
 const HEALED_LOSS_MAX: f64 = 0.05;
 /// The time after the last fault at which an operator looks for nodes that cannot find each other.
 const OPERATOR_TIMEOUT: Duration = Duration::from_secs(10);
+/// The time after which an operator gives up on the missing hosts. Any other search has ended by then.
+const MAJORITY_TIMEOUT: Duration = Duration::from_secs(60);
 
 impl Run<'_> {
     /// Ends all faults, and leaves exactly the survivors running. A running survivor is restarted
@@ -91,6 +94,29 @@ impl Run<'_> {
                 self.world.set_seeds(isolated, &seeds);
                 self.coverage.count("fleet", "operator-joins-islands");
                 frontier.push(isolated);
+            }
+        }
+    }
+
+    /// Forgets the stopped members on each survivor that still waits for them, if they outnumber the survivors. The
+    /// manual asks for that when most hosts stay off after a restart.
+    fn forget_missing_majority(&mut self, survivors: &[ProcessId]) {
+        for &id in survivors {
+            let process = self.world.process(id);
+            let now = process.clock.local(self.world.now());
+            let names = process.node.remembered(now).map(|peer| peer.name);
+            let missing = Vec::from_iter(names.filter(|name| {
+                let has_name = |&other: &ProcessId| self.world.process(other).name == *name;
+                !survivors.iter().any(has_name)
+            }));
+            if !process.node.is_returning() || missing.len() <= survivors.len() {
+                continue;
+            }
+
+            situation::note("operator-forgets-the-majority");
+            self.answers.told_to_forget.insert(id);
+            for name in &missing {
+                self.world.command(id, Command::ForceForget(name));
             }
         }
     }
@@ -168,6 +194,9 @@ impl Run<'_> {
             }
             if self.world.now().since(healed) >= OPERATOR_TIMEOUT {
                 self.join_islands();
+            }
+            if self.world.now().since(healed) >= MAJORITY_TIMEOUT {
+                self.forget_missing_majority(&convergence.survivors);
             }
             self.advance(self.world.now() + POLL_INTERVAL)?;
         }

@@ -57,6 +57,10 @@ fn a_script_that_misses_its_situation_fails() {
 #[test]
 fn the_known_faults_are_still_open() {
     for (name, invariant) in [
+        (
+            "duplicate-acknowledges-for-a-member",
+            "leaving-hands-over-events",
+        ),
         ("duplicate-crosses-a-cut", "a-lone-node-gains-no-keys"),
         ("forgotten-member-returns", "the-forgotten-stay-so"),
         ("refused-joiner-becomes-a-seed", "nobody-alive-is-buried"),
