@@ -93,7 +93,7 @@
 // feature condition on each, and the full build still finds unused code.
 #![cfg_attr(
     not(all(feature = "locks", feature = "follower", unix)),
-    allow(dead_code, unused_imports)
+    allow(dead_code, unused_imports, unused_macros)
 )]
 
 // The modules that need Unix are left out below, so that this is the only error.

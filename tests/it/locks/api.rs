@@ -178,6 +178,7 @@ fn rebuilt_voters_form_no_new_group_while_a_holders_agent_runs() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn bad_input_is_refused_and_unused_locks_leave_no_trace() {
     let dir = Dir::new();
     let agent = Agent::start("n1", &["--data-dir", &dir.path("n1")]);

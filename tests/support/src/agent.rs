@@ -1,6 +1,7 @@
 //! Agent processes for tests and benchmarks: started on free loopback ports, ended when dropped.
 
 use std::net::{SocketAddr, UdpSocket};
+use std::os::unix::net::UnixStream;
 use std::process::{self, Command, ExitStatus, Output, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
@@ -197,19 +198,12 @@ impl Agent {
     }
 
     /// The `Authorization` header with the admin token, which the agent gives to its own user.
-    #[cfg(target_os = "linux")]
     pub fn admin_authorization(&self) -> String {
-        use std::os::linux::net::SocketAddrExt;
-        use std::os::unix::net::{SocketAddr, UnixStream};
-
-        let name = SocketAddr::from_abstract_name(format!("rumord/admin/{}", self.http));
-        let socket = UnixStream::connect_addr(&name.expect("a short name"));
-        let token = std::io::read_to_string(socket.expect("connect to the admin socket"));
+        let token = std::io::read_to_string(connect_to_admin_socket(&self.http));
         format!("Bearer {}", token.expect("read the admin token"))
     }
 
     /// A new HTTP client that sends the admin token.
-    #[cfg(target_os = "linux")]
     pub fn admin_client(&self) -> Client {
         self.client().authorized(self.admin_authorization())
     }
@@ -339,4 +333,18 @@ pub fn member<'a>(table: &'a Value, name: &str) -> &'a Value {
     members
         .and_then(|members| members.iter().find(|member| member["name"] == name))
         .unwrap_or(&Value::Null)
+}
+
+#[cfg(target_os = "linux")]
+fn connect_to_admin_socket(http: &str) -> UnixStream {
+    use std::os::linux::net::SocketAddrExt;
+    use std::os::unix::net::SocketAddr;
+
+    let name = SocketAddr::from_abstract_name(format!("rumord/admin/{http}"));
+    UnixStream::connect_addr(&name.expect("a short name")).expect("connect to the admin socket")
+}
+
+#[cfg(not(target_os = "linux"))]
+fn connect_to_admin_socket(_: &str) -> UnixStream {
+    panic!("the admin socket needs Linux")
 }

@@ -1,17 +1,13 @@
 //! The admin token, which changes of keys and voters need.
 
 use std::fs::{self, Permissions};
-use std::io::Write;
-use std::os::linux::net::SocketAddrExt;
 use std::os::unix::fs::{PermissionsExt, chown};
-use std::os::unix::net::{SocketAddr, UnixListener};
 use std::process::Output;
-use std::thread;
 
 use serde_json::json;
 use support::problems::history;
 use support::tools::{self, clean, failed};
-use support::{Agent, Dir, Run, Starting, binary, key_file, keygen, own_address};
+use support::{Agent, Dir, Run, Starting, binary, key_file, keygen};
 
 const NOBODY: u32 = 65534;
 const SERVICE_USER: u32 = 64999;
@@ -59,6 +55,7 @@ fn an_address_alone_changes_neither_keys_nor_voters() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn the_admin_token_overrides_neither_a_chosen_token_nor_disabled_writes() {
     let dir = Dir::new();
     let tokens = dir.secret(
@@ -132,8 +129,14 @@ fn another_user_gets_nothing_from_the_socket_for_the_admin_token() {
 }
 
 #[test]
+#[cfg(target_os = "linux")]
 fn an_agent_whose_socket_is_taken_still_gives_its_token_to_commands_with_its_settings() {
-    let address = std::net::TcpListener::bind(own_address())
+    use std::io::Write;
+    use std::os::linux::net::SocketAddrExt;
+    use std::os::unix::net::{SocketAddr, UnixListener};
+    use std::thread;
+
+    let address = std::net::TcpListener::bind(support::own_address())
         .unwrap()
         .local_addr()
         .unwrap();
