@@ -33,6 +33,18 @@ spec:
       port: 7481
       targetPort: http
 ---
+# GKE admits the priority class below only in a namespace with a quota for it.
+apiVersion: v1
+kind: ResourceQuota
+metadata:
+  name: rumord-nodes
+  labels: {app.kubernetes.io/name: rumord-nodes}
+spec:
+  hard: {pods: "1G"}
+  scopeSelector:
+    matchExpressions:
+      - {scopeName: PriorityClass, operator: In, values: [system-node-critical]}
+---
 # There is no disruption budget: drains skip DaemonSet pods, and Kubernetes cannot compute a budget's
 # maxUnavailable for them. updateStrategy limits disruption during rollouts.
 apiVersion: apps/v1

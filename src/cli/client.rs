@@ -130,6 +130,11 @@ impl Client {
         Client { patience, ..self }
     }
 
+    /// Whether the running agent itself has named this address.
+    pub(super) fn is_confirmed(&self) -> bool {
+        self.endpoint.load().is_confirmed
+    }
+
     /// The URL of `path` at this agent.
     pub(super) fn url(&self, path: &str) -> String {
         format!("{}{path}", self.endpoint.load().base)

@@ -5,7 +5,6 @@ use hyper::body::{Bytes, Incoming};
 use hyper::header::{AUTHORIZATION, CONTENT_LENGTH, HOST};
 use hyper::{HeaderMap, Method, StatusCode};
 
-use super::tls::Tls;
 use super::url::Url;
 use super::{Connection, Encryption, Error};
 
@@ -19,8 +18,6 @@ pub(crate) struct Request {
     /// These replace the headers that are derived from the URL and the body.
     pub(crate) headers: HeaderMap,
     pub(crate) body: Bytes,
-    /// Applies if the URL's scheme is `https`.
-    pub(crate) tls: Tls,
 }
 
 /// A response whose body has not been read.
@@ -33,8 +30,12 @@ pub(crate) struct Response {
 
 impl Request {
     /// Sends the request with those of `defaults` that it does not set. A redirect is returned like
-    /// any other response.
-    pub(crate) async fn send(&self, defaults: &[(&str, &str)]) -> Result<Response, Error> {
+    /// any other response. `tls` applies if the URL's scheme is `https`.
+    pub(crate) async fn send(
+        &self,
+        defaults: &[(&str, &str)],
+        tls: &dyn Encryption,
+    ) -> Result<Response, Error> {
         let mut request = hyper::Request::builder()
             .method(&self.method)
             .uri(self.url.target())
@@ -56,7 +57,7 @@ impl Request {
         reserved.map_err(|_| Error::Protocol("the request has too many headers".into()))?;
         headers.extend(self.headers.clone());
 
-        let tls = self.url.is_https().then_some(&self.tls as &dyn Encryption);
+        let tls = self.url.is_https().then_some(tls);
         let mut connection = Connection::open(self.url.endpoint(), tls).await?;
         let (head, body) = connection.send(request).await?.into_parts();
         Ok(Response {

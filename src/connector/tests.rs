@@ -17,7 +17,6 @@ fn get(url: &str) -> Request {
         url: Url::parse(url).expect(url),
         headers: HeaderMap::new(),
         body: "".into(),
-        tls: Tls::default(),
     }
 }
 
@@ -95,7 +94,10 @@ async fn errors_name_the_stage_and_omit_url_secrets() {
     });
     let fail = async |scheme: &str, host: &dyn fmt::Display, limit| {
         let request = get(&format!("{scheme}://secret:secret@{host}/secret?secret"));
-        let error = within(limit, request.send(&[])).await.err().expect(scheme);
+        let error = within(limit, request.send(&[], &Tls::default()))
+            .await
+            .err()
+            .expect(scheme);
         assert!(!format!("{error} {error:?}").contains("secret"), "{error}");
         error
     };

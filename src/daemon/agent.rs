@@ -27,6 +27,7 @@ use super::credentials::Credentials;
 use super::diagnostics::history::History;
 use super::handlers::Callers;
 use super::os::descriptors;
+use super::services::checks::Certificates;
 use super::services::cluster_catalog::{Views, retirement};
 use super::services::local_registry::{Registry, Restored};
 use super::{dns, http, router};
@@ -59,6 +60,7 @@ pub(crate) async fn run(
 
     let writes = startup::decide_writes(&settings)?;
     let credentials = startup::load_credentials(&settings)?;
+    let certificates = Certificates::load(&settings.check_tls)?;
     let store = startup::open_store(&settings)?;
     let (restored, metadata) = startup::restore_services(&settings, &store)?;
     let keyring = startup::load_keys(&settings)?;
@@ -72,7 +74,7 @@ pub(crate) async fn run(
     let callers = start_handlers(&node, &settings, &store);
     dedicate(&node).await;
 
-    let registry = registry(restored, node.clone());
+    let registry = registry(restored, certificates, node.clone());
     let views = Arc::new(Views::new(settings.keep_suspects, &node));
     let locks = super::locks::Service::start(&node, &settings, &metrics).await;
 
@@ -345,8 +347,8 @@ async fn start_node(
     config.start().await
 }
 
-fn registry(restored: Restored, node: Node) -> Registry {
-    Registry::start(restored, move |changes, expected| {
+fn registry(restored: Restored, certificates: Certificates, node: Node) -> Registry {
+    Registry::start(restored, certificates, move |changes, expected| {
         let node = node.clone();
         Box::pin(async move { node.change_services(changes, expected).await })
     })

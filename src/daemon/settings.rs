@@ -29,6 +29,7 @@ use crate::protocol::Config;
 
 use super::dns::{Policy, Zone};
 use super::handlers::Recipient;
+use super::services::checks::TlsFiles;
 use super::services::local_registry::Definitions;
 use crate::store::outbox::Target;
 
@@ -108,6 +109,7 @@ pub struct AgentConfig {
     pub(crate) definitions: Definitions,
     /// The files of Consul from which some of those come.
     pub(crate) link: Link,
+    pub(crate) check_tls: TlsFiles,
     /// Whether discovery treats suspect members as alive.
     pub(crate) keep_suspects: bool,
     pub(crate) doubt_timeout: Duration,
@@ -199,6 +201,7 @@ impl AgentConfig {
             join_command: None,
             definitions: Definitions::default(),
             link: Link::default(),
+            check_tls: TlsFiles::default(),
             keep_suspects: false,
             doubt_timeout: crate::node::DOUBT_TIMEOUT,
             restart_on_sigterm: false,
@@ -239,6 +242,9 @@ impl AgentConfig {
             &http.certificate,
             &http.key,
             &http.client_ca,
+            &self.check_tls.ca,
+            &self.check_tls.certificate,
+            &self.check_tls.key,
         ]
         .into_iter()
         .flatten()

@@ -23,6 +23,17 @@ pub enum StoreError {
         /// The underlying error.
         source: io::Error,
     },
+    /// An existing file in the data directory cannot be opened for writing.
+    #[error(
+        "{}: cannot write to this file ({source}); the agent's user must own the data directory and all its files",
+        path.display()
+    )]
+    Access {
+        /// The file.
+        path: PathBuf,
+        /// The underlying error.
+        source: io::Error,
+    },
     /// Another process uses the directory.
     #[error(
         "{}: another rumord process is using this data directory; stop it, or use a different \
@@ -150,6 +161,7 @@ impl StoreError {
         match self {
             StoreError::File { .. } | StoreError::Memory(_) | StoreError::Poisoned { .. } => FAILED,
             StoreError::Directory { .. }
+            | StoreError::Access { .. }
             | StoreError::InUse { .. }
             | StoreError::Foreign { .. }
             | StoreError::Cluster { .. }

@@ -199,6 +199,27 @@ pub fn a_floating_address_gives_way_to_the_source_of_the_default_route() {
     }
 }
 
+/// The kernel gives an autoconfigured address a limited lifetime.
+pub fn a_listed_address_gives_way_only_to_a_static_one() {
+    let mut lab = Lab::new(1);
+    lab.add_segment("eth1");
+    let host = &mut lab.hosts[0];
+    host.ip("addr add fd78::100/128 dev eth1 nodad\n");
+
+    for (other, advertised) in [
+        (
+            "fd78::a8bb:ccff:fedd:eeff/64 valid_lft 3600 preferred_lft 3600",
+            "[fd78::100]:7480",
+        ),
+        ("fd78::1/64", "[fd78::1]:7480"),
+    ] {
+        host.ip(&format!("addr add {other} dev eth1 nodad\n"));
+        host.start("n1", &["--join", "fd78::100"]);
+        assert_eq!(own(host)["advertised"], advertised, "{other}");
+        host.kill();
+    }
+}
+
 fn with_two_networks() -> Lab {
     let lab = Lab::new(2);
     lab.add_segment("eth1");

@@ -159,3 +159,29 @@ pub fn the_recipe_in_the_manual_works() {
     let output = clean(&site.shell(site.container(), GATEWAY, &script));
     assert_eq!(Vec::from_iter(output.lines()), expected);
 }
+
+/// All four instances are in the client's subnet, where glibc prefers the longest common prefix.
+pub fn an_imported_limit_spreads_the_connections_of_the_c_library() {
+    let site = DockerHost::new();
+    let services = [2, 20, 70, 200].map(|host| {
+        format!(
+            "service {{ name = \"web\" id = \"{host}\" address = \"10.77.0.{host}\" port = 80 }}"
+        )
+    });
+    let first_addresses = |options: &str| {
+        let dir = Dir::new();
+        dir.write(
+            "consul.hcl",
+            &format!("ports {{ dns = 53 }} {options} {}", services.join(" ")),
+        );
+        let _agent = site.start(&site.import(&dir).0).expect("the import starts");
+        let script =
+            "for _ in $(seq 80); do getent ahostsv4 web.service.consul | head -n 1; done | sort -u";
+        clean(&site.shell(site.host(), "127.0.0.1", script))
+            .lines()
+            .count()
+    };
+
+    assert_eq!(first_addresses(""), 1);
+    assert_eq!(first_addresses("dns_config { a_record_limit = 1 }"), 4);
+}

@@ -7,6 +7,7 @@ use std::time::Duration;
 use rustix::process::Signal;
 use support::event_log::user_events;
 use support::netns::{Host, Lab, status, v4};
+use support::recipes::{blocks, relocate};
 use support::{count, member, poll, tools};
 
 use crate::cluster::all_alive;
@@ -104,7 +105,9 @@ pub fn life_cycle_behind_tcp_proxies() {
 pub fn life_cycle_over_wireguard() {
     let mut lab = Lab::new(HOSTS);
     let _tunnels = Vec::from_iter((1..=HOSTS).map(|number| Tunnel::up(&lab, number)));
-    life_cycle(&mut lab, "--join 100.64.0.1 --advertise wg0");
+    let recipe = &blocks("tunnels", "sh")[0];
+    let flags = relocate(recipe, "rumord agent --key-file rumord.key ", "");
+    life_cycle(&mut lab, flags.trim());
 }
 
 fn await_address(lab: &Lab, number: usize, network: &str) {

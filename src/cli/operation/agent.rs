@@ -30,6 +30,23 @@ Examples:
   rumord agent --key-file rumord.key --join 10.0.0.1,10.0.0.2 --tag zone=a
   rumord agent --config /etc/rumord/rumord.toml --config /etc/rumord/conf.d";
 
+/// The summary of `-h`. The flags' own descriptions appear only in `--help`.
+const SHORT_HELP: &str = "\
+Common settings:
+      --config <PATH>            Configuration file or directory
+      --name <NAME>              Member name [default: the host name]
+      --join <ADDR[:PORT]>       Members to join, separated by commas
+      --key-file <FILE>          Gossip keys, which are needed beyond loopback
+      --data-dir <DIR>           Directory for the state that survives a restart
+      --bind <ADDR[:PORT]>       Gossip address [default: port 7480 on all addresses]
+      --advertise <ADDR[:PORT]>  Address that other members use [default: detected]
+      --http <ADDR[:PORT]>       HTTP API and web page [default: 127.0.0.1:7481]
+      --dns <ADDR[:PORT]>        DNS server [default: off]
+      --tag <KEY[=VALUE]>        Tag of this member
+      --service <NAME=PORT>      Service to register
+
+`rumord agent --help` lists all settings.";
+
 /// The long form of [`RunError::NoKey`], because it is the first message that a new user sees. A refused
 /// `rumord restart` quotes only the last line.
 const NO_KEY: &str = "\
@@ -43,7 +60,7 @@ To gossip without a key, inside a tunnel or a lab: rumord agent --insecure";
 
 /// Arguments of `rumord agent`.
 #[derive(Args, Debug)]
-#[command(after_help = AFTER_HELP)]
+#[command(after_help = SHORT_HELP, after_long_help = AFTER_HELP)]
 pub(crate) struct Arguments {
     #[command(flatten)]
     flags: Flags,

@@ -76,15 +76,16 @@ fn await_return(
             Ok(info) if info.generation <= previous => "it has not stopped".to_owned(),
             Ok(info) if info.readiness == "ready" => return Ok(()),
             Ok(info) => format!("its state is {}", escape(&info.readiness)),
-            Err(failure) if target.can_reread() => {
-                client = target.client().map_err(|cause| {
-                    Failure::new(
-                        cause.code,
-                        format!("the agent is restarting, but {}", cause.message),
-                    )
-                })?;
-                failure.message
-            }
+            // While the agent is down, only its files can be read. They may be invalid or name another
+            // agent without its flags.
+            Err(failure) if target.can_reread() => match target.client() {
+                Ok(next) if next.is_confirmed() || !client.is_confirmed() => {
+                    client = next;
+                    failure.message
+                }
+                Err(cause) if !client.is_confirmed() => cause.message,
+                _ => failure.message,
+            },
             Err(failure) => failure.message,
         };
         if start.elapsed() >= timeout {

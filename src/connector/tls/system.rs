@@ -4,6 +4,7 @@ use std::io;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
+use rustls::client::Resumption;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::{ClientConfig, DigitallySignedStruct, Error, SignatureScheme};
@@ -11,7 +12,7 @@ use tokio::net::TcpStream;
 
 use super::verifier::{TrustStore, algorithms};
 use super::{client, connect, server_name};
-use crate::connector::{Encryption, Handshake};
+use crate::connector::{Encryption, Handshake, Stream};
 
 /// How long the system's CA certificates are cached. They can change while the agent runs.
 const ROOTS_LIFETIME: Duration = Duration::from_secs(60);
@@ -32,25 +33,39 @@ impl Encryption for Tls {
         protocol: &'a str,
     ) -> Handshake<'a> {
         Box::pin(async move {
-            let name = match &self.server_name {
-                Some(name) => name.clone(),
-                None => server_name(host)?,
+            let verifier: Arc<dyn ServerCertVerifier> = if self.skip_verify {
+                Arc::new(AnyServer)
+            } else {
+                tokio::task::spawn_blocking(system_roots).await??
             };
-            let mut config = self.config().await?;
-            config.alpn_protocols = vec![protocol.into()];
-            connect(Arc::new(config), name, stream).await
+            let config = client(verifier)?.with_no_client_auth();
+            self.connect(config, stream, host, protocol).await
         })
     }
 }
 
 impl Tls {
-    async fn config(&self) -> io::Result<ClientConfig> {
-        let verifier: Arc<dyn ServerCertVerifier> = if self.skip_verify {
-            Arc::new(AnyServer)
-        } else {
-            tokio::task::spawn_blocking(system_roots).await??
+    /// Performs a handshake with these options, and otherwise with `config`.
+    pub(crate) async fn connect(
+        &self,
+        mut config: ClientConfig,
+        stream: TcpStream,
+        host: &str,
+        protocol: &str,
+    ) -> io::Result<Box<dyn Stream>> {
+        let name = match &self.server_name {
+            Some(name) => name.clone(),
+            None => server_name(host)?,
         };
-        Ok(client(verifier)?.with_no_client_auth())
+        if self.skip_verify {
+            config
+                .dangerous()
+                .set_certificate_verifier(Arc::new(AnyServer));
+        }
+        // A resumed session would hide an expired certificate.
+        config.resumption = Resumption::disabled();
+        config.alpn_protocols = vec![protocol.into()];
+        connect(Arc::new(config), name, stream).await
     }
 }
 

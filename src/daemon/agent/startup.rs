@@ -162,7 +162,9 @@ pub(crate) fn open_store(settings: &AgentConfig) -> Result<Arc<SqliteStore>, Run
 /// Names the alternatives to a directory that the user has not chosen.
 fn unusable_store(settings: &AgentConfig, error: StoreError) -> RunError {
     match error {
-        StoreError::Directory { .. } | StoreError::File { .. } if settings.is_data_dir_in_home => {
+        StoreError::Directory { .. } | StoreError::Access { .. } | StoreError::File { .. }
+            if settings.is_data_dir_in_home =>
+        {
             RunError::Home(SettingsError::no_home(&error.to_string()))
         }
         _ => error.into(),

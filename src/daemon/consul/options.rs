@@ -9,8 +9,9 @@
 //!   a server of the primary datacenter.
 //! - For HTTPS: `ca_path`, a minimum of TLS 1.3, cipher suites, and client certificates together with ACLs.
 //! - `allow_write_http_from` together with tokens or client certificates.
-//! - Other templates, such as `GetPrivateIP`, and a Unix socket as the only address.
+//! - Other templates, such as `GetPrivateIP`.
 //! - `serf_lan_allowed_cidrs`, `discard_check_output`, `segment`, `partition` and unknown options.
+//! - A listener that would be lost, and the other options that clients may depend on (see [`known`]).
 //! - `block_endpoints`, unless rumord has nothing like those routes.
 //! - Command checks, if script checks are turned off.
 //! - The lack of a join address that can be converted, except on a server with `bootstrap` or
@@ -30,6 +31,8 @@ use crate::daemon::settings::conversion::{DATA_DIR, Options, reason_to_skip_serf
 use crate::daemon::settings::values::on_or_off;
 
 const DEFAULT_TTL: &str = "dns_config.service_ttl.*";
+/// The default of Consul's `udp_answer_limit`.
+const UDP_ANSWERS: u64 = 3;
 /// The options of which either allows commands as checks.
 pub(crate) const SCRIPT_SWITCHES: [&str; 2] =
     ["enable_script_checks", "enable_local_script_checks"];
@@ -118,8 +121,10 @@ impl Import {
             }
         }
 
+        let check_files = self.convert_check_tls(&mut options);
         let access = self.convert_credentials(&mut options);
         self.convert_listeners(&mut options, &access);
+        options.retain(|option, _| !check_files.contains(option));
         let port = self.convert_gossip(&mut options);
         self.set_ttl(&options);
         for (option, value) in options.iter().filter(|entry| entry.0 != DEFAULT_TTL) {
@@ -156,6 +161,14 @@ impl Import {
             ("dns_config.enable_truncate", &Value::Bool(on)) => {
                 self.set(option, "dns_trim", &on_or_off(!on))
             }
+            ("dns_config.a_record_limit", Value::Number(count)) => {
+                self.set(option, "dns_max_addresses", &count.to_string())
+            }
+            // An answer without this limit has as many records as fit.
+            ("dns_config.udp_answer_limit", _) if value.as_u64() >= Some(UDP_ANSWERS) => {}
+            ("advertise_reconnect_timeout", Value::String(text)) => {
+                self.set(option, "ephemeral", text)
+            }
             ("leave_on_terminate", &Value::Bool(on)) => {
                 self.set(option, "leave_on_sigterm", &on_or_off(on))
             }
@@ -185,6 +198,8 @@ impl Import {
                  in the firewall",
             ),
             ("partition", _) if value == "default" => {}
+            _ if known::is_default(option, value) => {}
+            _ if let Some(decision) = known::decision(option) => self.refuse(option, decision),
             _ => match known::reason_to_skip(option).or(reason_to_skip_serf_option(option)) {
                 Some(reason) => self.skip(option, reason),
                 None => self.refuse(

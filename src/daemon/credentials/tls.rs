@@ -70,7 +70,22 @@ pub(crate) fn client_ca_problem(files: &HttpSecurity) -> Option<CredentialError>
 /// # Errors
 /// Fails if a file is unusable or no CA certificates are available.
 pub(crate) fn client(files: ClientFiles<'_>) -> Result<ClientConfig, CredentialError> {
-    let builder = tls::client(Arc::new(trust_store(files)?))
+    trusting(trust_store(files)?, files)
+}
+
+/// Like [`client`], but trusts the system's CAs as well as `ca`.
+pub(crate) fn private_client(
+    ca: Option<&Path>,
+    own: Option<(&Path, &Path)>,
+) -> Result<ClientConfig, CredentialError> {
+    let mut roots = ca.map(certificates).transpose()?.unwrap_or_default();
+    roots.extend(of_system().unwrap_or_default());
+    let server = None;
+    trusting(TrustStore::new(roots), ClientFiles { ca, server, own })
+}
+
+fn trusting(roots: TrustStore, files: ClientFiles<'_>) -> Result<ClientConfig, CredentialError> {
+    let builder = tls::client(Arc::new(roots))
         .map_err(|error| unusable(files.ca.unwrap_or(Path::new(SYSTEM)), &error.to_string()))?;
     let Some((certificate, key)) = files.own else {
         return Ok(builder.with_no_client_auth());

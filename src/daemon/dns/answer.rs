@@ -13,7 +13,7 @@ use super::message::{Reply, refusal, set_truncated, write};
 use super::question::{Parsed, Question, read};
 use super::resolver::{Reach, is_negative, resolve};
 use super::upstream::{Query, Response};
-use super::zone::Zone;
+use super::zone::{DnsName, Zone};
 use crate::daemon::services::cluster_catalog::{Catalog, Property};
 use crate::telemetry::counters::DnsOutcome;
 
@@ -139,22 +139,32 @@ fn fallback(
     catalog: Catalog<'_>,
     seed: u64,
 ) -> (Reply, DnsOutcome) {
-    let records = |kind| match resolve(cx, catalog, (&question.name, kind), Reach::Zone, seed) {
-        Found::Data(data) if !is_negative(cx.zone, &data, kind) => Some(data),
-        _ => None,
-    };
+    let records = |kind| zone_records(cx, catalog, (&question.name, kind), seed);
 
     if let Some(data) = records(question.kind) {
         (Reply { data, ..*reply }, DnsOutcome::Answered)
     } else if question.kind == Rtype::AAAA && records(Rtype::A).is_some() {
         let empty = Reply {
             data: Vec::new(),
-            negative: true,
+            negative: Some(Ttl::ZERO),
             ..*reply
         };
         (empty, DnsOutcome::NoData)
     } else {
         (failure(OptRcode::SERVFAIL, cx), DnsOutcome::ForwardFailed)
+    }
+}
+
+/// The records that the zone itself has for a query, if any.
+fn zone_records(
+    cx: Context<'_>,
+    catalog: Catalog<'_>,
+    (name, kind): (&DnsName, Rtype),
+    seed: u64,
+) -> Option<Vec<Data>> {
+    match resolve(cx, catalog, (name, kind), Reach::Zone, seed) {
+        Found::Data(data) if !is_negative(cx.zone, &data, kind) => Some(data),
+        _ => None,
     }
 }
 
@@ -164,7 +174,7 @@ fn failure(code: OptRcode, cx: Context<'_>) -> Reply {
         authoritative: false,
         recursive: cx.recursion == Recursion::Full,
         data: Vec::new(),
-        negative: false,
+        negative: None,
         ttl: Ttl::ZERO,
     }
 }
@@ -320,13 +330,23 @@ fn decide(
         };
     };
 
+    // A name without addresses is never cached, so that a service's return is seen at once.
+    let ttl = Ttl::from_duration_lossy(cx.policy.ttl);
+    let has = |kind| zone_records(cx, catalog, (&question.name, kind), seed).is_some();
+    let negative_ttl = || {
+        if ttl == Ttl::ZERO || has(Rtype::A) || has(Rtype::AAAA) {
+            ttl
+        } else {
+            Ttl::ZERO
+        }
+    };
     let known = |code, data: Vec<_>| Reply {
         code,
         authoritative: true,
         recursive: forwards,
-        negative: is_negative(cx.zone, &data, question.kind),
+        negative: is_negative(cx.zone, &data, question.kind).then(negative_ttl),
         data,
-        ttl: Ttl::from_duration_lossy(cx.policy.ttl),
+        ttl,
     };
     match resolve(
         cx,

@@ -143,6 +143,13 @@ pub(super) fn look_up(cx: Context<'_>, catalog: Catalog<'_>, name: &DnsName, kin
         target => target,
     };
 
+    // Without SRV records, a name in the form of RFC 2782 has nothing at or below it. HAProxy needs that
+    // NXDOMAIN, because it treats NODATA like SERVFAIL, for which it must keep its servers.
+    let without_instances = match target {
+        Target::Port(_) => Found::NoName,
+        _ => Found::NoData,
+    };
+
     let data = match target {
         Target::Unknown if !catalog.may_deny() => return Entry::Found(Found::Isolated),
         Target::Unknown => return Entry::Found(Found::NoName),
@@ -188,7 +195,7 @@ pub(super) fn look_up(cx: Context<'_>, catalog: Catalog<'_>, name: &DnsName, kin
             // and some fail if either query does.
             return match decision.tier {
                 Some(_) => service_entry(zone, names, &decision.into_offered(), kind),
-                None if decision.may_be_empty => Entry::Found(Found::NoData),
+                None if decision.may_be_empty => Entry::Found(without_instances),
                 None => Entry::Found(Found::Isolated),
             };
         }

@@ -18,8 +18,8 @@ use super::zone::{DnsName, Zone};
 pub(super) const OPT_BYTES: usize = 11;
 /// The advertised EDNS payload size, which avoids IP fragmentation.
 pub(super) const PAYLOAD: u16 = 1232;
-/// SOA timers: refresh, retry, expire and negative TTL.
-const SOA_SECONDS: [u32; 4] = [3600, 600, 86_400, 0];
+/// SOA timers: refresh, retry and expire.
+const SOA_SECONDS: [u32; 3] = [3600, 600, 86_400];
 /// The minimal response to an ANY query (RFC 8482).
 const MINIMAL_ANY: &[u8] = b"RFC8482";
 
@@ -34,8 +34,8 @@ pub(super) struct Reply {
     /// Whether to set the RA bit.
     pub(super) recursive: bool,
     pub(super) data: Vec<Data>,
-    /// Whether to add the zone's SOA, as negative responses require.
-    pub(super) negative: bool,
+    /// The time for which a negative response may be cached, which the zone's SOA states.
+    pub(super) negative: Option<Ttl>,
     /// The TTL of `data` and of its additional records.
     pub(super) ttl: Ttl,
 }
@@ -91,9 +91,9 @@ pub(super) fn write(
     let written = push_answers(&mut builder, question, reply, (zone, serial));
 
     let mut builder = builder.authority();
-    if reply.negative {
+    if let Some(ttl) = reply.negative {
         // Omit the SOA if a long name leaves no room for it.
-        let _ = builder.push(record(zone.apex(), Ttl::ZERO, authority(zone, serial)?));
+        let _ = builder.push(record(zone.apex(), ttl, authority(zone, serial, ttl)?));
     }
 
     let mut builder = builder.additional();
@@ -187,7 +187,7 @@ fn rdata((zone, serial): (&Zone, u32), data: &Data) -> Option<Rdata> {
         Data::Text(text) => Txt::<Vec<u8>>::build_from_slice(text.as_bytes())
             .ok()?
             .into(),
-        Data::Authority => authority(zone, serial)?,
+        Data::Authority => authority(zone, serial, Ttl::ZERO)?,
         Data::NameServer(_) => Ns::new(zone.name_server()?).into(),
         Data::MinimalAny => {
             let text = |bytes: &[u8]| CharStr::from_octets(bytes.to_vec()).ok();
@@ -204,8 +204,8 @@ fn address(ip: IpAddr) -> Rdata {
     }
 }
 
-fn authority(zone: &Zone, serial: u32) -> Option<Rdata> {
-    let [refresh, retry, expire, minimum] = SOA_SECONDS.map(Ttl::from_secs);
+fn authority(zone: &Zone, serial: u32, minimum: Ttl) -> Option<Rdata> {
+    let [refresh, retry, expire] = SOA_SECONDS.map(Ttl::from_secs);
     let server = zone.name_server()?;
     let responsible = zone.responsible()?;
     let serial = Serial::from(serial);

@@ -52,6 +52,12 @@ pub(super) fn resolve(
             qualify_targets(cx.zone, catalog.cluster, name, &mut data);
             Found::Data(data)
         }
+        Found::Data(mut data) if let Some(limit) = cx.policy.addresses_max => {
+            if let Some(first) = data.iter().position(|it| matches!(it, Data::Address(_))) {
+                data.truncate(first + usize::from(limit.get()));
+            }
+            Found::Data(data)
+        }
         found => found,
     }
 }

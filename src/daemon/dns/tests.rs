@@ -4,6 +4,7 @@ mod aliases;
 mod consul_service;
 mod cost;
 mod mock;
+mod policy;
 mod recursors;
 mod serving;
 mod sites;
@@ -273,7 +274,6 @@ fn nodata_is_distinguished_from_nxdomain() {
         // The service exists but has no healthy instance.
         (gone, Rtype::A),
         (gone, Rtype::SRV),
-        ("_web._tcp.service.rumord.", Rtype::SRV),
         ("green.web.service.rumord.", Rtype::A),
     ] {
         let (response, outcome) = ask(&snapshot, name, kind);
@@ -282,6 +282,8 @@ fn nodata_is_distinguished_from_nxdomain() {
         assert_eq!(response.counts(), [0, 1, 1], "{name} {kind}");
         has_authority(&response);
     }
+    let (response, _) = ask(&snapshot, "_web._tcp.service.rumord.", Rtype::SRV);
+    assert_eq!(response.code(), OptRcode::NXDOMAIN);
     for name in [
         "n6.node.rumord.",
         "nobody.node.rumord.",

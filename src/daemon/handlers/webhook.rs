@@ -38,7 +38,6 @@ impl Request {
             url,
             headers: self.header_map(&id).await?,
             body: self.call.body.into(),
-            tls: Tls::default(),
         };
         let defaults = [
             ("accept", "*/*"),
@@ -47,7 +46,7 @@ impl Request {
             ("user-agent", USER_AGENT),
         ];
         let started = Instant::now();
-        let response = within(self.timeout, request.send(&defaults)).await;
+        let response = within(self.timeout, request.send(&defaults, &Tls::default())).await;
         let response = response.map_err(Failure::retryable)?;
         if response.status.is_success() {
             return Ok(());

@@ -8,7 +8,7 @@ use std::ffi::OsString;
 use std::path::PathBuf;
 
 use crate::daemon::settings::{AgentConfig, Phase, SettingsError};
-use crate::store::SqliteStore;
+use crate::store::{SqliteStore, StoreError};
 
 /// The variable with the data directory to use if no source sets one.
 pub(crate) const DEFAULT_DATA_DIR: &str = "RUMORD_DEFAULT_DATA_DIR";
@@ -50,8 +50,14 @@ impl AgentConfig {
         dir.extend(["rumord", component(&self.cluster), component(&name)]);
 
         // A disk that fails later must not fail a reload.
-        if phase == Phase::Startup && SqliteStore::check_access(&dir, true).is_err() {
-            let problem = format!("cannot write to {}", dir.display());
+        if phase == Phase::Startup
+            && let Err(error) = SqliteStore::check_access(&dir, true)
+        {
+            let path = match &error {
+                StoreError::Access { path, .. } => path,
+                _ => &dir,
+            };
+            let problem = format!("cannot write to {}", path.display());
             return Err(SettingsError::no_home(&problem));
         }
         self.data_dir = Some(dir);

@@ -90,6 +90,7 @@ fn arg(key: &'static Key) -> Arg {
         .long(key.long())
         .value_name(key.value_name)
         .help(help(key))
+        .hide_short_help(true)
         .help_heading(key.heading)
         .action(action)
         .value_parser(KeyParser(key))

@@ -14,12 +14,14 @@ mod slots;
 mod spec;
 #[cfg(test)]
 mod tests;
+mod tls;
 
 pub(crate) use self::definition::{Check, Kind, Target};
 pub(crate) use self::outcome::Outcome;
 pub(crate) use self::page::Page;
 pub(crate) use self::slots::{CheckSlots, Demand, History};
 pub(crate) use self::spec::{CheckSpec, InvalidField};
+pub(crate) use self::tls::{Certificates, TlsFiles};
 use crate::member::Health;
 
 use std::net::SocketAddr;
@@ -66,11 +68,15 @@ impl Target {
 
     /// Runs the check once. An error or a timeout gives a critical outcome. The outcome does not wait
     /// for the end of a slow HTTP response, which is returned with it.
-    pub(crate) async fn run(&self, timeout: Duration) -> (Outcome, Option<Page>) {
+    pub(crate) async fn run(
+        &self,
+        timeout: Duration,
+        certificates: &Certificates,
+    ) -> (Outcome, Option<Page>) {
         let mut page = None;
         let result = match self {
-            Target::Http(check) => check.run(timeout, &mut page).await,
-            Target::Grpc(check) => within(timeout, check.run()).await,
+            Target::Http(check) => check.run(timeout, certificates, &mut page).await,
+            Target::Grpc(check) => within(timeout, check.run(certificates)).await,
             Target::Command(words) => {
                 let result = within(timeout, async { Ok(command::run(words).await) }).await;
                 result.map(|result| result.unwrap_or_else(|error| (Health::Critical, error)))

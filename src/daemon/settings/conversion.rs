@@ -1,7 +1,7 @@
 //! The settings that an import builds from the options of Serf or Consul.
 //!
-//! The result never allows more than the original. A restriction is converted, or else
-//! [`Import::refuse`] keeps the result from starting.
+//! The result never allows more than the original, and drops nothing that clients depend on. Such an option is
+//! converted, or else [`Import::refuse`] keeps the result from starting.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,12 +19,16 @@ const KEY_FILE: &str = "/etc/rumord/gossip.key";
 const TOKEN_FILE: &str = "/etc/rumord/tokens";
 pub(crate) const WRONG_TYPE: &str = "the value has the wrong type; correct it and import again";
 
-/// The settings whose defaults may allow more than a value that they reject.
-const RESTRICTING: [&str; 7] = [
+/// The settings whose defaults may allow more than a value that they reject, or fail its clients.
+const ESSENTIAL: [&str; 11] = [
     "bind",
+    "cluster",
     "dns",
+    "dns_max_addresses",
+    "dns_zone",
     "http",
     "http_write_from",
+    "recursor",
     "tls_cert",
     "tls_client_ca",
     "tls_key",
@@ -153,7 +157,7 @@ impl Import {
             .find(|key| key.name == name)
             .expect("the name of a setting");
         match key.check(text) {
-            Err(problem) if RESTRICTING.contains(&name) => {
+            Err(problem) if ESSENTIAL.contains(&name) => {
                 return self.refuse(
                     option,
                     &format!("set {name} yourself: {}", redact(&problem)),

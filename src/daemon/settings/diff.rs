@@ -39,6 +39,9 @@ fn is_same(key: &Key, one: &AgentConfig, other: &AgentConfig) -> bool {
         "tls_cert" => security.certificate == others.certificate,
         "tls_key" => security.key == others.key,
         "tls_client_ca" => security.client_ca == others.client_ca,
+        "check_tls_ca" => one.check_tls.ca == other.check_tls.ca,
+        "check_tls_cert" => one.check_tls.certificate == other.check_tls.certificate,
+        "check_tls_key" => one.check_tls.key == other.check_tls.key,
         _ => (key.default)(one) == (key.default)(other),
     }
 }

@@ -47,7 +47,7 @@ impl Link {
         (!effects.is_empty()).then(|| {
             Problem::new(
                 ProblemKind::ImportOutdated,
-                "Consul's options have changed since the import",
+                "Consul's options differ from the imported settings",
                 format!("only services and checks are linked, and a new import would {}", effects.escape_debug()),
                 "run `rumord config import --link` again, merge the result with your own edits, and restart \
                  the agent",

@@ -139,7 +139,12 @@ fn writes(settings: &AgentConfig, raw: &RawSettings) -> Result<(), SettingsError
 
 /// Some TLS settings require others.
 fn security(settings: &AgentConfig, raw: &RawSettings) -> Result<(), SettingsError> {
-    let Some((name, required)) = settings.http_security.missing_dependency() else {
+    let of_checks = match (&settings.check_tls.certificate, &settings.check_tls.key) {
+        (Some(_), None) => Some(("check_tls_cert", "check_tls_key")),
+        (None, Some(_)) => Some(("check_tls_key", "check_tls_cert")),
+        _ => None,
+    };
+    let Some((name, required)) = settings.http_security.missing_dependency().or(of_checks) else {
         return Ok(());
     };
     let problem = format!("{name} requires {required}; set both or neither");

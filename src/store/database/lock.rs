@@ -25,13 +25,18 @@ pub(crate) fn lock(dir: &Path) -> Result<File, StoreError> {
         .mode(0o700)
         .create(dir)
         .map_err(failed)?;
-    let file = OpenOptions::new()
+    let path = dir.join(LOCK_FILE);
+    let opened = OpenOptions::new()
         .create(true)
         .write(true)
         .truncate(false)
         .mode(0o600)
-        .open(dir.join(LOCK_FILE))
-        .map_err(failed)?;
+        .open(&path);
+    let file = match opened {
+        Err(source) if path.exists() => return Err(StoreError::Access { path, source }),
+        opened => opened.map_err(failed)?,
+    };
+
     let begun = Instant::now();
     loop {
         match file.try_lock() {

@@ -24,11 +24,13 @@ impl SqliteStore {
             .ancestors()
             .find(|ancestor| ancestor.symlink_metadata().is_ok());
         let nearest = nearest.unwrap_or(Path::new(".")).join(".");
-        let files = [&lock, &database].into_iter().filter(|path| path.exists());
-        if let Err(error) = files
-            .chain([&nearest])
-            .try_for_each(|path| access(path, Access::WRITE_OK))
-        {
+        for path in [&lock, &database].into_iter().filter(|path| path.exists()) {
+            access(path, Access::WRITE_OK).map_err(|error| StoreError::Access {
+                path: path.clone(),
+                source: error.into(),
+            })?;
+        }
+        if let Err(error) = access(&nearest, Access::WRITE_OK) {
             return Err(StoreError::Directory {
                 dir,
                 source: error.into(),

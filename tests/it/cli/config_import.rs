@@ -221,7 +221,7 @@ fn invalid_handlers_are_rejected_with_a_remedy() {
 #[test]
 fn a_dropped_wan_join_points_to_the_recipe_for_separate_clusters() {
     let (output, notes) = import(&[r#"{"datacenter": "dc1", "retry_join_wan": ["192.0.2.1"]}"#]);
-    assert!(check_text(&clean(&output)).unwrap().join.is_empty());
+    assert!(!clean(&output).contains("192.0.2.1"));
     let note = notes.lines().find(|it| it.contains("retry_join_wan"));
     assert!(note.unwrap().contains("docs/recipes/sites.md"), "{notes}");
 }

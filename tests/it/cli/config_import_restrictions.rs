@@ -222,13 +222,7 @@ fn credentials_are_required_only_where_the_original_required_them() {
 
 #[test]
 fn listeners_keep_their_addresses_and_rules() {
-    let writers = "http_write_from";
     let cases: &[(&str, &[&str], &[&str])] = &[
-        (
-            r#"ports { https = 8501 } addresses { https = "0.0.0.0" }"#,
-            &["http = \"127.0.0.1:8500\""],
-            &["0.0.0.0"],
-        ),
         ("Ports { HTTP = -1 }", &["http = \"off\""], &["http_hosts"]),
         (
             r#"check_deregister_interval_min = "1s" datacenter = "a""#,
@@ -262,13 +256,8 @@ fn listeners_keep_their_addresses_and_rules() {
             &[],
         ),
         (
-            r#"addresses { http = "unix:///run/c 127.0.0.1" }"#,
-            &[],
-            &[writers],
-        ),
-        (
             r#"serf_lan_allowed_cidrs = [] segment = "" ui_config { enabled = true } retry_max = 3
-               limits { rpc_rate = 9 } advertise_addr = "{{ GetPublicIP }}" ports { serf_wan = -1 }"#,
+               limits { rpc_rate = 9 } ports { serf_wan = -1 }"#,
             &[],
             &[KEY],
         ),
@@ -360,7 +349,6 @@ fn an_agent_that_has_lost_its_only_way_to_join_does_not_start() {
         ("consul.hcl", server(1).as_str()),
         ("consul.hcl", "server = true retry_join = []"),
         ("consul.hcl", r#"retry_join = ["provider=aws", "seed"]"#),
-        ("consul.hcl", r#"retry_join_wan = ["provider=aws"]"#),
         (
             "serf.json",
             r#"{"discover": "web", "start_join": ["seed"]}"#,
@@ -391,4 +379,113 @@ fn the_locality_and_an_explicit_refusal_to_leave_are_converted() {
         r#"{"role": "web", "leave_on_terminate": false}"#,
     )]);
     assert!(serf.contains(stays), "{serf}");
+}
+
+#[test]
+fn an_option_that_clients_depend_on_needs_a_decision() {
+    for (option, original) in [
+        (
+            "watches",
+            r#"watches = [{ type = "event" args = ["SECRET"] }]"#,
+        ),
+        ("auto_reload_config", "auto_reload_config = true"),
+        ("retry_join_wan", r#"retry_join_wan = ["provider=aws"]"#),
+        ("translate_wan_addrs", "translate_wan_addrs = true"),
+        ("advertise_addr", r#"advertise_addr = "{{ GetPublicIP }}""#),
+        ("advertise_addr_wan", r#"advertise_addr_wan = "192.0.2.1""#),
+        (
+            "advertise_addr_ipv6",
+            r#"advertise_addr_ipv6 = "2001:db8::1""#,
+        ),
+        ("alt_domain", r#"alt_domain = "example""#),
+        ("domain", r#"domain = "a..b""#),
+        ("recursors", r#"recursors = ["{{ GetPrivateIP }}"]"#),
+        ("max_query_time", r#"max_query_time = "50s""#),
+        (
+            "dns_config.udp_answer_limit",
+            "dns_config { udp_answer_limit = 1 }",
+        ),
+        (
+            "dns_config.a_record_limit",
+            "dns_config { a_record_limit = -1 }",
+        ),
+        (
+            "dns_config.allow_stale",
+            "dns_config { allow_stale = false }",
+        ),
+        (
+            "dns_config.recursor_timeout",
+            r#"dns_config { recursor_timeout = "9s" }"#,
+        ),
+        (
+            "http_config.response_headers",
+            r#"http_config { response_headers { A = "*" } }"#,
+        ),
+        (
+            "addresses.http",
+            r#"addresses { http = "unix:///run/c 127.0.0.1" }"#,
+        ),
+        (
+            "ports.https",
+            r#"ports { https = 8501 } addresses { https = "0.0.0.0" }"#,
+        ),
+        (
+            "ca_path",
+            r#"enable_agent_tls_for_checks = true ca_path = "cas""#,
+        ),
+        (
+            "enable_agent_tls_for_checks",
+            "enable_agent_tls_for_checks = true auto_encrypt { tls = true }",
+        ),
+    ] {
+        assert_undecided(option, "consul.hcl", original);
+    }
+
+    // The address of the lost HTTPS port does not open HTTP.
+    let text = convert(r#"ports { https = 8501 } addresses { https = "0.0.0.0" }"#);
+    assert!(text.contains("http = \"127.0.0.1:8500\"") && !text.contains("0.0.0.0"));
+}
+
+#[test]
+fn options_for_clients_and_checks_are_converted_or_have_their_defaults() {
+    let files = r#"ca_file = "a" tls { defaults { cert_file = "c" key_file = "k" } }"#;
+    let for_checks = [
+        r#"check_tls_ca = "a""#,
+        r#"check_tls_cert = "c""#,
+        r#"check_tls_key = "k""#,
+    ];
+    assert_converted(&[
+        (
+            &format!("enable_agent_tls_for_checks = true {files}"),
+            &for_checks,
+            &[],
+        ),
+        (
+            &format!("enable_agent_tls_for_checks = false {files}"),
+            &[],
+            &["check_tls"],
+        ),
+        (
+            &format!("enable_agent_tls_for_checks = true {HTTPS}"),
+            &["\ntls_cert = \"c\"", for_checks[1]],
+            &[],
+        ),
+        (
+            "dns_config { a_record_limit = 1 }",
+            &[r#"dns_max_addresses = "1""#],
+            &[],
+        ),
+        (
+            r#"advertise_reconnect_timeout = "5m""#,
+            &[r#"ephemeral = "5m""#],
+            &[],
+        ),
+        (
+            r#"auto_reload_config = false translate_wan_addrs = false watches = []
+               dns_config { allow_stale = true udp_answer_limit = 3 recursor_timeout = "2s"
+                            soa { min_ttl = 30 } }"#,
+            &[],
+            &[],
+        ),
+    ]);
 }

@@ -259,3 +259,21 @@ fn common_guesses_work_or_name_the_command_that_was_meant() {
     let check = binary::run(&["config", "check"], &[("RUMORD_CONFIG", &config)]);
     assert_eq!(support::tools::clean(&check), format!("{config}: ok\n"));
 }
+
+#[test]
+fn the_short_help_of_the_agent_fits_one_screen_and_names_real_flags() {
+    let [short, long] =
+        ["-h", "--help"].map(|flag| support::tools::clean(&binary::run(&["agent", flag], &[])));
+    assert!(short.lines().count() <= 24, "{short}");
+
+    let flags = Vec::from_iter(
+        short
+            .lines()
+            .filter_map(|line| line.strip_prefix("      --")),
+    );
+    assert!(flags.len() > 5, "{short}");
+    for line in flags {
+        let (usage, _) = line.split_once("  ").unwrap();
+        assert!(long.contains(&format!("--{usage}\n")), "{usage}");
+    }
+}

@@ -302,3 +302,29 @@ fn the_first_result_of_a_changed_target_applies_at_once() {
     agent.wait_for_end();
     await_state(&cluster.launch(0, &["--config", &config]), "web:critical");
 }
+
+#[test]
+fn a_restart_succeeds_if_the_files_are_incomplete_without_the_agents_flags() {
+    let cluster = Cluster::new(&[]).persistent();
+    let mut probe = Agent::start("probe", &[]);
+    probe.kill();
+    let tokens = cluster
+        .dir
+        .secret("tokens", &format!("ops:{}", support::keygen()));
+    let voter = cfg!(feature = "locks");
+    let settings = format!("voter = {voter}\nhttp_reads = 'authenticated'\n");
+    let config = cluster.dir.write("n1.toml", &settings);
+    let flags = [
+        "--config",
+        &config,
+        "--http-token-file",
+        &tokens,
+        "--http",
+        &probe.http,
+    ];
+    let _agent = cluster.launch(0, &flags);
+
+    let line = ["restart", "--config", &config, "--http", &probe.http];
+    let output = support::tools::clean(&support::binary::run(&line, &[]));
+    assert!(output.starts_with("restarted"), "{output}");
+}

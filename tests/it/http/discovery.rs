@@ -1,5 +1,6 @@
 //! Service discovery with third-party clients.
 
+mod backend;
 mod consul;
 mod dig;
 mod haproxy;

@@ -201,3 +201,27 @@ fn config_check_warns_about_a_key_file_from_before_a_rotation() {
     support::write_keys(&keys, &[&new, &old]);
     assert_result(&check(&dir, "", &own, &[]), 0, "");
 }
+
+#[test]
+#[ignore = "needs setpriv"]
+fn a_file_in_the_data_directory_that_the_agent_may_not_write_is_named() {
+    let dir = Dir::new();
+    let lock = dir.write_with_mode("lock", "", 0o400);
+    let mut command = binary::command();
+    if rustix::process::geteuid().is_root() {
+        command = binary::isolated("setpriv");
+        command.args(["--bounding-set=-dac_override", binary::path()]);
+    }
+    command.args([
+        "agent",
+        "--bind",
+        "127.0.0.1:0",
+        "--http",
+        "off",
+        "--data-dir",
+        &dir.path(""),
+    ]);
+
+    let error = support::tools::failed(&command.run(), 78);
+    assert!(error.contains(&format!("{lock}: cannot write")), "{error}");
+}

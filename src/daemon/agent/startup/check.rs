@@ -12,6 +12,7 @@ use super::{
 };
 use crate::daemon::credentials::Credentials;
 use crate::daemon::os::listen;
+use crate::daemon::services::checks::Certificates;
 use crate::daemon::services::local_registry::Restored;
 use crate::daemon::settings::{AgentConfig, Loader};
 use crate::store::SqliteStore;
@@ -25,7 +26,10 @@ type Step = fn(&AgentConfig) -> Result<(), RunError>;
 /// The steps that depend only on the settings and the files that they name.
 const FILE_STEPS: [Step; 4] = [
     |config| decide_writes(config).map(drop),
-    |config| Ok(Credentials::check(&config.http_security)?),
+    |config| {
+        Credentials::check(&config.http_security)?;
+        Ok(Certificates::load(&config.check_tls).map(drop)?)
+    },
     |config| Ok(valid_definitions(config).map(drop)?),
     |config| choose_keys(config).map(drop),
 ];

@@ -133,7 +133,9 @@ impl RunError {
             RunError::Credentials(error) | RunError::Keys(KeyringError::Unread(error)) => {
                 error.is_unavailable()
             }
-            RunError::Store(StoreError::Directory { source, .. }) => files::may_pass(source),
+            RunError::Store(
+                StoreError::Directory { source, .. } | StoreError::Access { source, .. },
+            ) => files::may_pass(source),
             RunError::Store(StoreError::InUse { .. }) | RunError::Home(_) => true,
             _ => false,
         }

@@ -110,6 +110,45 @@ impl Import {
         Some(policy)
     }
 
+    /// Gives checks the certificates that Consul has for other agents, if it did. Returns the options that
+    /// name them, which HTTPS may use too.
+    pub(super) fn convert_check_tls(&mut self, options: &mut Options) -> Vec<String> {
+        const SWITCH: &str = "enable_agent_tls_for_checks";
+        let mut used = Vec::new();
+        if self.take(options, SWITCH) != Some(true) {
+            return used;
+        }
+
+        let find = |name: &str| {
+            let places = ["tls.internal_rpc.", "tls.defaults.", ""];
+            let mut names = places.into_iter().map(|prefix| format!("{prefix}{name}"));
+            names.find_map(|option| Some((options.get(&option)?.as_str()?, option)))
+        };
+        for (name, setting) in [
+            ("ca_file", "check_tls_ca"),
+            ("cert_file", "check_tls_cert"),
+            ("key_file", "check_tls_key"),
+        ] {
+            if let Some((path, option)) = find(name) {
+                self.set(SWITCH, setting, path);
+                used.push(option);
+            }
+        }
+
+        let is_on = |option| options.get(option) == Some(&Value::Bool(true));
+        if is_on("auto_encrypt.tls") || is_on("auto_config.enabled") {
+            let decision = "Consul's servers issued the certificate of checks; if services ask for \
+                            one, set check_tls_cert and check_tls_key";
+            self.refuse(SWITCH, decision);
+        }
+        if find("ca_path").is_some() && find("ca_file").is_none() {
+            let decision =
+                "checks trusted a directory of CAs; put them in one file, and set check_tls_ca";
+            self.refuse("ca_path", decision);
+        }
+        used
+    }
+
     /// Converts the certificates of the HTTPS port. Returns whether clients need one.
     pub(super) fn convert_https(&mut self, options: &mut Options, access: &Credentials) -> bool {
         let mut find = |name: &str| {

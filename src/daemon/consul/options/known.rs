@@ -1,9 +1,74 @@
-//! The options of Consul that can be left out without giving anybody access.
+//! The options of Consul that are not converted.
 //!
-//! An option that is neither converted nor listed here stops the result from starting, so a
+//! An option is harmless only if leaving it out gives nobody access, and changes nothing that a client or a
+//! check gets. Any other stops the result from starting. That includes the options that are not listed here, so a
 //! restriction that a later Consul adds is never lost. A `*` in a name stands for any text.
 
+use serde_json::Value;
+
 use crate::daemon::settings::conversion::reason_to_skip_serf_option;
+
+/// The options that clients may depend on, and the decision for each. These take precedence over [`HARMLESS`].
+const NEEDED: &[(&str, &str)] = &[
+    (
+        "watches",
+        "their handlers would not run; start `rumord service watch` or `consul watch` for each, or \
+         for events add a handler",
+    ),
+    (
+        "auto_reload_config",
+        "edited files take effect only at a reload; run `rumord reload` after each edit",
+    ),
+    (
+        "retry_join_wan start_join_wan translate_wan_addrs",
+        "clusters are not federated, so lookups in other datacenters would fail; forward DNS \
+         queries, as in \"Separate clusters\" in docs/recipes/sites.md",
+    ),
+    (
+        "advertise_addr_* advertise_addrs tagged_addresses",
+        "a member has one address; give its services the address that their clients need, or \
+         publish it as a tag",
+    ),
+    (
+        "alt_domain",
+        "only dns_zone is served; move the clients of this domain to that zone",
+    ),
+    (
+        "dns_config.udp_answer_limit",
+        "an answer has all records that fit; set dns_max_addresses if clients need fewer",
+    ),
+    (
+        "dns_config.allow_stale",
+        "there are no consistent reads; allow answers that are a moment old",
+    ),
+    (
+        "dns_config.disable_compression",
+        "names in answers are always compressed; make sure that all clients can read them",
+    ),
+    (
+        "dns_config.recursor_timeout",
+        "each recursor has 2 s to answer; make sure that this suits yours",
+    ),
+    (
+        "default_query_time max_query_time",
+        "blocking queries wait 5 minutes by default and 10 at most; make clients pass wait, or raise \
+         the timeouts of their proxies",
+    ),
+    (
+        "http_api_response_headers http_config.response_headers",
+        "responses get no further headers; add them in a proxy if clients, such as browsers, need them",
+    ),
+];
+
+/// The values with which those options change nothing.
+const DEFAULTS: &[(&str, &str)] = &[
+    ("auto_reload_config", "false"),
+    ("translate_wan_addrs", "false"),
+    ("dns_config.allow_stale", "true"),
+    ("dns_config.disable_compression", "false"),
+    ("dns_config.recursor_timeout", "\"2s\""),
+];
+
 /// The names of options, and the reason for leaving them out.
 const HARMLESS: &[(&str, &str)] = &[
     (
@@ -34,12 +99,7 @@ const HARMLESS: &[(&str, &str)] = &[
         "with a key, plaintext is refused unless you set sealing",
     ),
     (
-        "retry_join_wan start_join_wan",
-        "clusters are not federated; forward DNS queries to the other datacenters, as in \"Separate \
-         clusters\" in docs/recipes/sites.md",
-    ),
-    (
-        "primary_* *_wan *_wan_ipv4 *_wan_ipv6 serf_wan_* translate_wan_addrs peering",
+        "primary_* *_wan *_wan_ipv4 *_wan_ipv6 serf_wan_* peering",
         "a cluster is one datacenter",
     ),
     (
@@ -66,21 +126,21 @@ const HARMLESS: &[(&str, &str)] = &[
     ("log_file log_rotate_* log_sublevels", "logs go to stderr"),
     ("audit", "`rumord history` lists the changes"),
     (
-        "watches",
-        "run `rumord service watch` or `consul watch` against the agent; for events, add a handler",
+        "dns_config.soa",
+        "with dns_ttl, the empty AAAA answer of an IPv4 service is cached as long as its A records",
     ),
     (
-        "advertise_addr_* advertise_addrs advertise_reconnect_timeout alt_domain atlas_* \
-         auto_reload_config cache check_* default_query_time \
+        "check_output_max_size check_update_interval",
+        "an agent keeps 4 KiB of each check's latest output",
+    ),
+    (
+        "atlas_* cache check_deregister_interval_min check_reap_interval \
          disable_anonymous_signature disable_host_node_id disable_http_unprintable_char_filter \
          disable_keyring_file disable_kv_key_validation disable_update_check discovery_max_stale \
-         enable_agent_tls_for_checks enable_debug experiments gossip_lan license_path locality.* \
-         max_query_time node_id pid_file reporting retry_join_* retry_max tagged_addresses \
-         use_streaming_backend http_api_response_headers http_config.response_headers \
-         http_config.use_cache dns_config.a_record_limit dns_config.allow_stale \
-         dns_config.cache_max_age dns_config.disable_compression dns_config.max_stale \
-         dns_config.enable_additional_node_meta_txt dns_config.prefer_namespace \
-         dns_config.recursor_* dns_config.soa dns_config.udp_answer_limit dns_config.use_cache",
+         enable_debug experiments gossip_lan license_path locality.* node_id pid_file reporting \
+         retry_join_* retry_max use_streaming_backend http_config.use_cache \
+         dns_config.cache_max_age dns_config.max_stale dns_config.enable_additional_node_meta_txt \
+         dns_config.prefer_namespace dns_config.recursor_strategy dns_config.use_cache",
         "this option has no equivalent",
     ),
 ];
@@ -91,17 +151,30 @@ const RESTRICTIONS: &str = "acl acl_* addresses auto_config auto_encrypt bind_ad
     serf_lan_* tls verify_*";
 
 /// The other top-level options that are converted, and that Serf lacks.
-const CONVERTED: &str = "advertise_addr data_dir datacenter dns_config domain locality log_json \
-    node_meta recursor recursors";
+const CONVERTED: &str = "advertise_addr advertise_reconnect_timeout data_dir datacenter dns_config \
+    domain enable_agent_tls_for_checks locality log_json node_meta recursor recursors";
 
 /// The options that are converted, and that Serf has too.
 const SHARED: &str = "log_level node_name reconnect_timeout retry_join start_join";
 
 pub(super) fn reason_to_skip(option: &str) -> Option<&'static str> {
-    let row = HARMLESS
+    look_up(HARMLESS, option)
+}
+
+/// The decision that the operator must make, if clients may depend on `option`.
+pub(super) fn decision(option: &str) -> Option<&'static str> {
+    look_up(NEEDED, option)
+}
+
+pub(super) fn is_default(option: &str, value: &Value) -> bool {
+    look_up(DEFAULTS, option) == Some(&value.to_string())
+}
+
+fn look_up(table: &[(&str, &'static str)], option: &str) -> Option<&'static str> {
+    let row = table
         .iter()
         .find(|(patterns, _)| includes(patterns, option));
-    row.map(|&(_, reason)| reason)
+    row.map(|&(_, text)| text)
 }
 
 pub(crate) fn is_restriction(option: &str) -> bool {
@@ -110,7 +183,9 @@ pub(crate) fn is_restriction(option: &str) -> bool {
 
 /// Whether Consul has this top-level option and Serf does not.
 pub(crate) fn is_distinctive(option: &str) -> bool {
-    is_restriction(option) || includes(CONVERTED, option) || reason_to_skip(option).is_some()
+    is_restriction(option)
+        || includes(CONVERTED, option)
+        || reason_to_skip(option).or(decision(option)).is_some()
 }
 
 /// Whether the import knows this top-level option.

@@ -11,6 +11,7 @@ use crate::daemon::settings::values::listen_addresses::OPTIONAL;
 const BRIDGE: &str = "172.17.0.0/16";
 const CHOOSE_ADDRESS: &str = "an IP address, an interface such as eth0, or a network such as \
                               10.0.0.0/8";
+const NO_SOCKET: &str = "the Unix socket is left out; move its clients to a TCP address";
 /// The routes of Consul for which rumord has nothing comparable.
 const ABSENT_ROUTES: [&str; 11] = [
     "/debug",
@@ -74,12 +75,15 @@ impl Import {
         let http = if secure.items.is_empty() {
             plain
         } else if plain.items.iter().all(|item| *item == Item::UnixSocket) {
+            if !plain.items.is_empty() {
+                self.refuse(&plain.option, NO_SOCKET);
+            }
             authenticates |= self.convert_https(options, access);
             secure
         } else {
-            let reason = "either all addresses have TLS or none, so only HTTP is served; to keep \
-                          HTTPS instead, set ports.http to -1 and import again";
-            self.skip("ports.https", reason);
+            let decision = "either all addresses have TLS or none, so only HTTP is served; move the \
+                            clients of HTTPS there, or set ports.http to -1 and import again";
+            self.refuse("ports.https", decision);
             plain
         };
 
@@ -108,7 +112,7 @@ impl Import {
                             connect over TCP; allow that, or set http_token_file and http_reads";
             self.refuse(option, decision);
         } else if items.contains(&Item::UnixSocket) {
-            self.note(option, "the Unix socket is left out");
+            self.refuse(option, NO_SOCKET);
         }
         if hosts.is_empty() {
             hosts.push(LOOPBACK);
@@ -258,7 +262,10 @@ impl Import {
             .map(only_host)
         {
             Some(Some(host)) => self.set(option, "advertise", &host),
-            Some(None) => self.skip(option, &format!("set advertise to {CHOOSE_ADDRESS}")),
+            Some(None) => self.refuse(
+                option,
+                &format!("the address depends on the host; set advertise to {CHOOSE_ADDRESS}"),
+            ),
             None => {}
         }
         port

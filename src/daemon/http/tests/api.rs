@@ -102,10 +102,14 @@ impl Source {
 /// No process manages the node, so it saves nothing, and cannot reload or restart.
 fn subsystems(node: Node, store: Arc<SqliteStore>, metrics: Arc<Metrics>) -> Subsystems {
     let owner = node.clone();
-    let registry = Registry::start(Restored::default(), move |changes, expected| {
-        let node = owner.clone();
-        Box::pin(async move { node.change_services(changes, expected).await })
-    });
+    let registry = Registry::start(
+        Restored::default(),
+        Default::default(),
+        move |changes, expected| {
+            let node = owner.clone();
+            Box::pin(async move { node.change_services(changes, expected).await })
+        },
+    );
     Subsystems {
         views: Arc::new(Views::new(false, &node)),
         node,

@@ -2,21 +2,23 @@
 
 use std::io;
 use std::process::Stdio;
-use std::time::Duration;
+use std::sync::LazyLock;
 
 use tokio::io::AsyncReadExt;
 use tokio::net::unix::pipe::Receiver;
 use tokio::process::Command;
+use tokio::sync::Semaphore;
 
 use super::outcome::OUTPUT_BYTES_MAX;
+use crate::daemon::os::descriptors;
 use crate::daemon::os::subprocess::Child;
 use crate::member::Health;
 
-/// How long to wait for the rest of the output. A process that has left the command's process
-/// group can keep the pipe open indefinitely.
-const DRAIN_TIMEOUT: Duration = Duration::from_millis(500);
+/// The pipes that are kept open for the background jobs of finished commands.
+static JOBS: LazyLock<Semaphore> = LazyLock::new(|| Semaphore::new(descriptors::shares().jobs));
 
-/// Runs a program. Exit code 0 is passing, 1 is warning and anything else is critical.
+/// Runs a program. Exit code 0 is passing, 1 is warning and anything else is critical. Its background
+/// jobs keep running, unless this is cancelled before it exits.
 pub(super) async fn run(words: &[String]) -> Result<(Health, String), String> {
     let (mut child, mut pipe) = Child::spawn(words, redirect).map_err(|error| error.to_string())?;
     let mut output = Vec::new();
@@ -24,8 +26,10 @@ pub(super) async fn run(words: &[String]) -> Result<(Health, String), String> {
         exit = child.wait() => exit,
         () = read_output(&mut pipe, &mut output) => child.wait().await,
     };
-    drop(child);
-    let _ = tokio::time::timeout(DRAIN_TIMEOUT, read_output(&mut pipe, &mut output)).await;
+    child.detach();
+    if !read_available(&pipe, &mut output) {
+        tokio::spawn(discard(pipe));
+    }
 
     let exit = exit.map_err(|error| error.to_string())?;
     let status = match exit.code() {
@@ -54,5 +58,27 @@ async fn read_output(pipe: &mut Receiver, output: &mut Vec<u8>) {
     let mut buffer = vec![0; OUTPUT_BYTES_MAX];
     while let Ok(read @ 1..) = pipe.read(&mut buffer).await {
         output.extend_from_slice(&buffer[..read.min(OUTPUT_BYTES_MAX - output.len())]);
+    }
+}
+
+/// Adds what `pipe` holds now, which includes all that the command itself has written. Returns whether
+/// it has ended.
+fn read_available(pipe: &Receiver, output: &mut Vec<u8>) -> bool {
+    let mut buffer = vec![0; OUTPUT_BYTES_MAX];
+    while output.len() < OUTPUT_BYTES_MAX {
+        // Tokio may not have noticed the data yet.
+        match rustix::io::read(pipe, &mut buffer[output.len()..]) {
+            Ok(0) => return true,
+            Ok(read) => output.extend_from_slice(&buffer[output.len()..][..read]),
+            Err(_) => break,
+        }
+    }
+    false
+}
+
+/// Reads the output of background jobs, which a closed pipe would kill at their next write.
+async fn discard(mut pipe: Receiver) {
+    if let Ok(_permit) = JOBS.try_acquire() {
+        let _ = tokio::io::copy(&mut pipe, &mut tokio::io::sink()).await;
     }
 }

@@ -16,7 +16,7 @@ use tokio::task::JoinSet;
 
 use super::outcome::OUTPUT_BYTES_MAX;
 use super::spec::endpoint;
-use super::{CheckSpec, InvalidField};
+use super::{Certificates, CheckSpec, InvalidField};
 use crate::connector::tls::Tls;
 use crate::connector::{Encryption, Endpoint, Error};
 use crate::member::Health;
@@ -48,8 +48,12 @@ impl GrpcCheck {
         })
     }
 
-    pub(super) async fn run(&self) -> Result<(Health, String), Error> {
-        let tls = self.tls.as_ref().map(|tls| tls as &dyn Encryption);
+    pub(super) async fn run(&self, certificates: &Certificates) -> Result<(Health, String), Error> {
+        let tls = self
+            .tls
+            .as_ref()
+            .map(|options| certificates.client(options));
+        let tls = tls.as_ref().map(|tls| tls as &dyn Encryption);
         let stream = TokioIo::new(self.endpoint.open(tls, "h2").await?);
         let (mut sender, connection) = http2::handshake(TokioExecutor::new(), stream).await?;
         // Dropping the set closes the connection.

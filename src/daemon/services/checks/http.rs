@@ -7,8 +7,9 @@ use hyper::header::{HeaderName, HeaderValue, LOCATION};
 use hyper::{HeaderMap, Method, StatusCode};
 use tokio::time::Instant;
 
-use super::{CheckSpec, InvalidField, MARKER_HEADER, Page};
+use super::{Certificates, CheckSpec, InvalidField, MARKER_HEADER, Page};
 use crate::connector::request::{Request, Response};
+use crate::connector::tls::Tls;
 use crate::connector::url::Url;
 use crate::connector::{Endpoint, Error, within};
 use crate::daemon::credentials::redact::{Echoes, header_name};
@@ -27,6 +28,7 @@ const DEFAULT_HEADERS: [(&str, &str); 4] = [
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct HttpCheck {
     request: Request,
+    tls: Tls,
     follow_redirects: bool,
 }
 
@@ -60,10 +62,10 @@ impl HttpCheck {
             url,
             headers,
             body: spec.body.clone().unwrap_or_default().into(),
-            tls: spec.tls()?,
         };
         Ok(HttpCheck {
             request,
+            tls: spec.tls()?,
             follow_redirects: !spec.disable_redirects,
         })
     }
@@ -76,10 +78,11 @@ impl HttpCheck {
     pub(super) async fn run(
         &self,
         limit: Duration,
+        certificates: &Certificates,
         rest: &mut Option<Page>,
     ) -> Result<(Health, String), Error> {
         let deadline = Instant::now() + limit;
-        let response = within(limit, self.final_response(deadline)).await?;
+        let response = within(limit, self.final_response(deadline, certificates)).await?;
         let code = response.status;
         let status = match code {
             _ if code.is_success() => Health::Passing,
@@ -100,11 +103,16 @@ impl HttpCheck {
         Ok((status, format!("{code} Output: {body}")))
     }
 
-    async fn final_response(&self, deadline: Instant) -> Result<Response, Error> {
+    async fn final_response(
+        &self,
+        deadline: Instant,
+        certificates: &Certificates,
+    ) -> Result<Response, Error> {
         let failure = |problem: String| Error::Protocol(problem.into());
+        let tls = certificates.client(&self.tls);
         let mut request = self.request.clone();
         for _ in 0..=REDIRECTS_MAX {
-            let response = request.send(&DEFAULT_HEADERS).await?;
+            let response = request.send(&DEFAULT_HEADERS, &tls).await?;
             let code = response.status;
             let is_followed = code.is_redirection() && self.follow_redirects;
             if !is_followed {

@@ -11,6 +11,7 @@ use hyper::{HeaderMap, Request, Response};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use rustls::ServerConfig;
 use rustls::pki_types::PrivateKeyDer;
+use rustls::server::WebPkiClientVerifier;
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
@@ -31,7 +32,7 @@ async fn run(definition: Value) -> Outcome {
     match spec.validate_allowing_commands().expect("valid").kind {
         Kind::Periodic {
             target, timeout, ..
-        } => target.run(timeout).await.0,
+        } => target.run(timeout, &Certificates::default()).await.0,
         Kind::Ttl(_) => panic!("a TTL check cannot be run"),
     }
 }
@@ -237,6 +238,76 @@ async fn https_verifies_the_certificate_by_default() {
     assert_outcome(outcome, Passing, "200 OK");
 }
 
+/// Serves HTTPS as `shop`, to clients with the returned certificate and key.
+async fn listen_for_one_client(dir: &support::Dir) -> (SocketAddr, [String; 3]) {
+    let [server, client] = ["shop", "checks"]
+        .map(|name| rcgen::generate_simple_self_signed([name.to_owned()]).expect("a certificate"));
+    let provider = crate::connector::tls::provider();
+    let mut clients = rustls::RootCertStore::empty();
+    clients.add(client.cert.der().clone()).expect("a root");
+    let verifier = WebPkiClientVerifier::builder_with_provider(clients.into(), provider.clone());
+    let config = ServerConfig::builder_with_provider(provider)
+        .with_safe_default_protocol_versions()
+        .expect("the default versions")
+        .with_client_cert_verifier(verifier.build().expect("a verifier"))
+        .with_single_cert(
+            vec![server.cert.der().clone()],
+            PrivateKeyDer::Pkcs8(server.signing_key.serialize_der().into()),
+        );
+    let acceptor = TlsAcceptor::from(Arc::new(config.expect("a matching key")));
+    let address = listen(move |stream| {
+        let handshake = acceptor.accept(stream);
+        async move {
+            if let Ok(stream) = handshake.await {
+                serve_http(stream).await;
+            }
+        }
+    });
+    let files = [
+        dir.write("ca", &server.cert.pem()),
+        dir.write("cert", &client.cert.pem()),
+        dir.secret("key", &client.signing_key.serialize_pem()),
+    ];
+    (address.await, files)
+}
+
+#[tokio::test]
+async fn renewed_certificates_are_used_and_broken_ones_are_not() {
+    let dir = support::Dir::new();
+    let (first, files) = listen_for_one_client(&dir).await;
+    let [ca, certificate, key] = files.map(|path| Some(path.into()));
+    let files = TlsFiles {
+        ca,
+        certificate,
+        key,
+    };
+    let certificates = Certificates::load(&files).expect("usable files");
+    let status_a_minute_later = async |address: SocketAddr| {
+        tokio::time::pause();
+        tokio::time::advance(Duration::from_secs(60)).await;
+        tokio::time::resume();
+        let check =
+            spec(json!({"http": format!("https://{address}/200"), "tls_server_name": "shop"}));
+        let Kind::Periodic { target, .. } = check.validate().expect("valid").kind else {
+            panic!("an HTTP check is periodic");
+        };
+        target
+            .run(Duration::from_secs(60), &certificates)
+            .await
+            .0
+            .status
+    };
+    assert_eq!(status_a_minute_later(first).await, Passing);
+
+    dir.secret("key", "half written");
+    assert!(Certificates::load(&files).is_err());
+    assert_eq!(status_a_minute_later(first).await, Passing);
+
+    let (second, _) = listen_for_one_client(&dir).await;
+    assert_eq!(status_a_minute_later(second).await, Passing);
+    assert_eq!(status_a_minute_later(first).await, Critical);
+}
+
 #[tokio::test]
 async fn tcp_passes_only_if_the_port_listens() {
     let socket = TcpSocket::new_v4().expect("a socket");
@@ -292,7 +363,7 @@ async fn a_page_without_an_end_passes_and_is_then_closed() {
         else {
             panic!("an HTTP check is periodic");
         };
-        let (outcome, page) = target.run(timeout).await;
+        let (outcome, page) = target.run(timeout, &Certificates::default()).await;
         assert_outcome(outcome, Passing, "200 OK");
         assert!(piece > 0 || page.is_some(), "the outcome does not wait");
         if let Some(page) = page {
@@ -308,7 +379,7 @@ async fn command_exit_code_decides_the_state() {
         ("echo a; echo b >&2", Passing, "a\nb\n"),
         ("seq 100000; exit 1", Warning, "1\n2\n3\n"),
         ("exit 2", Critical, "exit status: 2"),
-        ("sleep 600 & echo started", Passing, "started"),
+        ("sleep 5 & echo started", Passing, "started"),
     ] {
         let outcome = run(json!({"command": ["sh", "-c", script]})).await;
         assert_outcome(outcome, status, text);
@@ -317,6 +388,32 @@ async fn command_exit_code_decides_the_state() {
     assert_outcome(outcome, Critical, "timed out");
     let outcome = run(json!({"command": ["/no/such/program"]})).await;
     assert_outcome(outcome, Critical, "cannot run \"/no/such/program\"");
+}
+
+#[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
+async fn a_background_job_outlives_its_command_unless_that_times_out() {
+    for (end, timeout, survives) in [
+        ("exit 0", "2m", true),
+        ("exit 2", "2m", true),
+        ("sleep 60", "2s", false),
+    ] {
+        let dir = support::Dir::new();
+        let [go, done] = ["go", "done"].map(|name| dir.path(name));
+        // The job writes to the check's output long after the run. It holds a lock while it lives.
+        let job = format!("until test -e {go}; do sleep 0.05; done; seq 100000 && touch {done}");
+        let lock = std::fs::File::create(dir.path("lock")).expect("a file");
+        let script = format!(
+            "exec 9<{}; flock 9; nohup sh -c '{job}' & {end}",
+            dir.path("lock")
+        );
+
+        run(json!({"command": ["sh", "-c", script], "timeout": timeout})).await;
+        dir.write("go", "");
+        let ended = tokio::task::spawn_blocking(move || lock.lock()).await;
+        ended.expect("no panic").expect("the lock");
+        assert_eq!(std::fs::exists(&done).expect("readable"), survives, "{end}");
+    }
 }
 
 #[test]
@@ -371,6 +468,8 @@ async fn a_saved_check_with_too_many_headers_loads_and_fails() {
     let Kind::Periodic { target, .. } = check.kind else {
         panic!("an HTTP check is periodic");
     };
-    let (outcome, _) = target.run(Duration::from_secs(60)).await;
+    let (outcome, _) = target
+        .run(Duration::from_secs(60), &Certificates::default())
+        .await;
     assert_outcome(outcome, Critical, "too many headers");
 }

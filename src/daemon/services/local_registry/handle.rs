@@ -17,7 +17,7 @@ use super::state::window::Window;
 use super::state::{Departure, Origin, Output, State};
 use super::{keys, owner};
 use crate::daemon::credentials::scope::Scopes;
-use crate::daemon::services::checks::{Check, Outcome};
+use crate::daemon::services::checks::{Certificates, Check, Outcome};
 use crate::member::{ServiceChange, ServiceInstance, ServiceSet, Tags};
 use crate::node::{Expected, MemberView, Node};
 
@@ -54,11 +54,12 @@ pub(crate) struct Registration {
 impl Registry {
     pub(crate) fn start(
         restored: Restored,
+        certificates: Certificates,
         publish: impl Fn(Vec<ServiceChange>, Expected) -> Publication + Send + Sync + 'static,
     ) -> Self {
         let (inbox, [additions, updates]) = Inbox::new([ADDITIONS_BYTES_MAX, UPDATES_BYTES_MAX]);
         let is_persistent = restored.files.is_some();
-        tokio::spawn(owner::run(restored, Box::new(publish), inbox));
+        tokio::spawn(owner::run(restored, certificates, Box::new(publish), inbox));
         Registry {
             is_persistent,
             additions,

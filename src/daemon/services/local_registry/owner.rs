@@ -21,7 +21,7 @@ use super::saved::change::Change;
 use super::saved::restore::Restored;
 use super::state::{Output, State, changes};
 use crate::daemon::os::descriptors;
-use crate::daemon::services::checks::CheckSlots;
+use crate::daemon::services::checks::{Certificates, CheckSlots};
 use crate::member::{CHECKS_MAX, ServiceChange, ServiceSet};
 use crate::node::{Described, Expected, RegisterError, Stopped};
 use crate::protocol::MetadataOutcome;
@@ -42,13 +42,19 @@ struct Owner {
 }
 
 /// Serves the inbox until it closes. The node must have started with `restored`.
-pub(super) async fn run(restored: Restored, publish: Publish, mut inbox: Inbox) {
+pub(super) async fn run(
+    restored: Restored,
+    certificates: Certificates,
+    publish: Publish,
+    mut inbox: Inbox,
+) {
     let (sender, mut results) = mpsc::channel(CHECKS_MAX);
+    let slots = CheckSlots::new(descriptors::shares().checks);
     let mut owner = Owner {
         state: restored.state,
         listings: BTreeMap::new(),
         publish,
-        runners: Runners::new(CheckSlots::new(descriptors::shares().checks), sender),
+        runners: Runners::new(slots, certificates, sender),
         saver: (restored.files).map(|files| Saver::new(files, restored.failures)),
     };
     owner.state.mark_published();

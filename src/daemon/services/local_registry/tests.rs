@@ -60,7 +60,7 @@ impl Host {
 
     fn start_in(&self, boot: Option<&str>) -> Registry {
         let published = Arc::clone(&self.published);
-        Registry::start(self.load_in(boot), move |changes, _| {
+        Registry::start(self.load_in(boot), Default::default(), move |changes, _| {
             published.lock().unwrap().extend(changes);
             Box::pin(std::future::ready(Ok(Described {
                 outcome: MetadataOutcome::Unchanged,
@@ -341,7 +341,9 @@ fn changes_apply_while_an_addition_is_written_and_survive_it() {
 
 #[tokio::test(start_paused = true)]
 async fn abandoned_registrations_are_bounded_and_leave_room_for_drains() {
-    let registry = Registry::start(Restored::default(), |_, _| Box::pin(std::future::pending()));
+    let registry = Registry::start(Restored::default(), Default::default(), |_, _| {
+        Box::pin(std::future::pending())
+    });
     let patience = Duration::from_millis(100);
     let check = json!({"http": "http://localhost/", "body": "x".repeat(250_000)});
     let mut large = definition(0);

@@ -1,5 +1,6 @@
 //! Settings for the agent's identity, listeners, metadata and logging.
 
+use std::num::NonZeroU16;
 use std::time::Duration;
 
 use crate::daemon::settings::targets;
@@ -323,8 +324,8 @@ pub(super) static KEYS: &[Key] = &[
         name: "dns_ttl",
         value_name: "DURATION",
         heading: DNS,
-        help: "Time for which resolvers may cache records, in whole seconds up to 24h. Negative \
-               answers are never cached",
+        help: "Time for which resolvers may cache records, in whole seconds up to 24h. An empty \
+               answer is cached only for a name that has addresses, such as AAAA for an IPv4 service",
         kind: Kind::Text,
         example: "5s",
         default: |settings| Some(write_duration(&settings.dns_policy.ttl)),
@@ -334,6 +335,25 @@ pub(super) static KEYS: &[Key] = &[
                 return Err(invalid("TTL", text, "whole seconds up to 24h"));
             }
             settings.dns_policy.ttl = ttl;
+            Ok(())
+        },
+    },
+    Key {
+        name: "dns_max_addresses",
+        value_name: "COUNT",
+        heading: DNS,
+        help: "Maximum addresses in an A or AAAA answer, chosen at random, or 0 for all. With 1, clients \
+               that sort addresses, such as glibc, spread their connections",
+        kind: Kind::Number,
+        example: "1",
+        default: |settings| {
+            let limit = settings.dns_policy.addresses_max;
+            Some(limit.map_or(0, NonZeroU16::get).to_string())
+        },
+        set: |settings, text| {
+            let count = text.trim().parse();
+            let count = count.map_err(|_| invalid("count", text, "a number from 0 to 65535"))?;
+            settings.dns_policy.addresses_max = NonZeroU16::new(count);
             Ok(())
         },
     },
@@ -423,6 +443,36 @@ pub(super) static KEYS: &[Key] = &[
         example: "on",
         default: |settings| Some(on_or_off(settings.link.allows_commands)),
         set: |settings, text| put(&mut settings.link.allows_commands, text),
+    },
+    Key {
+        name: "check_tls_ca",
+        value_name: "FILE",
+        heading: METADATA,
+        help: "CA certificates (PEM) that HTTPS and gRPC checks trust besides the system's",
+        kind: Kind::Text,
+        example: "/etc/rumord/services-ca.crt",
+        default: |_| None,
+        set: |settings, text| put(&mut settings.check_tls.ca, text),
+    },
+    Key {
+        name: "check_tls_cert",
+        value_name: "FILE",
+        heading: METADATA,
+        help: "Client certificate chain (PEM) of HTTPS and gRPC checks, including those that clients register",
+        kind: Kind::Text,
+        example: "/etc/rumord/checks.crt",
+        default: |_| None,
+        set: |settings, text| put(&mut settings.check_tls.certificate, text),
+    },
+    Key {
+        name: "check_tls_key",
+        value_name: "FILE",
+        heading: METADATA,
+        help: "Unencrypted private key for check_tls_cert (PEM)",
+        kind: Kind::Text,
+        example: "/etc/rumord/checks.key",
+        default: |_| None,
+        set: |settings, text| put(&mut settings.check_tls.key, text),
     },
     Key {
         name: "keep_suspects",

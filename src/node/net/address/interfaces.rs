@@ -103,8 +103,25 @@ pub(crate) fn own_source(target: SocketAddr) -> Option<IpAddr> {
         .into_iter()
         .find(|ip| ip.is_ipv4() == source.is_ipv4())
         .and_then(|ip| route_source(SocketAddr::new(ip, 1)));
-    let interfaces = list().unwrap_or_default();
+    let mut interfaces = list().unwrap_or_default();
+    // These arrive by themselves and may change, so they say nothing about an address that an operator has listed.
+    let autoconfigured = autoconfigured_addresses();
+    interfaces.retain(|other| other.ip == source || !autoconfigured.contains(&other.ip));
     Some(primary_address(&interfaces, source, default_source).unwrap_or(source))
+}
+
+/// The IPv6 addresses from SLAAC or DHCPv6. Only Linux tells them from static ones.
+fn autoconfigured_addresses() -> Vec<IpAddr> {
+    const PERMANENT: u32 = 0x80;
+    let table = std::fs::read_to_string("/proc/thread-self/net/if_inet6").unwrap_or_default();
+    let parse = |line: &str| {
+        let mut columns = line.split_whitespace();
+        let bits = u128::from_str_radix(columns.next()?, 16).ok()?;
+        // The interface's number, the prefix length and the scope come between.
+        let flags = u32::from_str_radix(columns.nth(3)?, 16).ok()?;
+        (flags & PERMANENT == 0).then(|| Ipv6Addr::from_bits(bits).into())
+    };
+    table.lines().filter_map(parse).collect()
 }
 
 /// The address to which `ip` was added, if it looks like a floating one.

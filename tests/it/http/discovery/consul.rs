@@ -1,7 +1,6 @@
 //! Consul's API, exercised by real clients and compared with a real Consul agent.
 
 mod addresses;
-mod backend;
 mod checks;
 mod clients;
 mod comparison;

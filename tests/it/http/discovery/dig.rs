@@ -6,6 +6,7 @@ use std::process::Command;
 use support::tools::require;
 use support::{NOBODY, Run, poll};
 
+use super::programs::{Program, free};
 use super::{Agent, endpoints, offering};
 
 /// The output of dig.
@@ -252,4 +253,55 @@ fn an_agent_that_has_not_joined_returns_servfail() {
         "{}",
         ready.body
     );
+}
+
+#[test]
+#[ignore = "needs dnsmasq and dig"]
+fn a_resolver_caches_the_empty_answer_only_for_a_service_with_addresses() {
+    require("dig");
+    let agent = Agent::start(
+        "n1",
+        &[
+            "--dns",
+            "127.0.0.1:0",
+            "--dns-ttl",
+            "10m",
+            "--service",
+            "web=80,db=81",
+        ],
+    );
+    support::tools::clean(&agent.command_line("service disable db"));
+    agent.wait_for_status("/v1/services?passing", 200);
+
+    let (dir, address) = (support::Dir::new(), free());
+    let (host, port) = address.split_once(':').unwrap();
+    let line = format!(
+        "--no-daemon --conf-file=/dev/null --no-resolv --no-hosts --bind-interfaces --listen-address={host} \
+         --port={port} --server=/rumord/{}",
+        agent.dns.replace(':', "#")
+    );
+    let _resolver = Program::start(
+        &require("dnsmasq"),
+        &Vec::from_iter(line.split(' ').map(String::from)),
+        &dir,
+    );
+    let is_cached = |name: &str| {
+        // A cached answer is not authoritative.
+        let ask = || {
+            poll("an answer", || {
+                let output = Command::new("dig")
+                    .args(["-r", &format!("@{host}"), "-p", port, name, "AAAA"])
+                    .run();
+                output
+                    .status
+                    .success()
+                    .then(|| Shown(String::from_utf8_lossy(&output.stdout).into_owned()))
+            })
+        };
+        assert!(ask().flags().contains(&"aa"));
+        !ask().flags().contains(&"aa")
+    };
+
+    assert!(is_cached("web.service.rumord"));
+    assert!(!is_cached("db.service.rumord"));
 }

@@ -1,117 +1,198 @@
-//! HAProxy fills a list of servers from SRV records, and follows it.
+//! HAProxy with the configuration in docs/recipes/clients.md.
 
+use std::collections::BTreeMap;
 use std::io::{Read, Write};
 use std::os::unix::net::UnixStream;
-use std::path::Path;
-use std::process::Command;
+use std::thread::sleep;
+use std::time::{Duration, Instant};
 
 use support::http::Client;
-use support::tools::require;
-use support::{BOUND, Dir, Run, poll};
+use support::recipes::{blocks, relocate};
+use support::tools::{clean, require};
+use support::{BOUND, Cluster, Dir, own_address, poll};
 
+use super::backend::Backend;
 use super::programs::{Program, free};
 use super::{Agent, endpoints, offer, offering};
 
 /// State bits of a disabled server: forced, configured, or unresolved.
 const MAINTENANCE: u32 = 0x27;
 
-/// Sends a command to HAProxy's admin socket.
-fn ask(socket: &str, command: &str) -> Option<String> {
-    let mut stream = UnixStream::connect(socket).ok()?;
-    stream.set_read_timeout(Some(BOUND)).unwrap();
-    stream.write_all(format!("{command}\n").as_bytes()).ok()?;
-    let mut text = String::new();
-    stream.read_to_string(&mut text).ok()?;
-    Some(text)
+pub struct Haproxy {
+    program: Program,
+    pub front: String,
+    dir: Dir,
 }
 
-/// The addresses of the servers in use, sorted. The columns are named in the second line.
-fn servers(text: &str) -> Option<Vec<String>> {
-    let mut lines = text.lines().skip(1);
-    let names: Vec<_> = lines.next()?.trim_start_matches("# ").split(' ').collect();
-    let column = |name: &str| names.iter().position(|one| *one == name);
-    let (ip, port) = (column("srv_addr")?, column("srv_port")?);
-    let administration = column("srv_admin_state")?;
-    let mut used = Vec::new();
-    for line in lines.filter(|line| !line.is_empty()) {
-        let words: Vec<_> = line.split(' ').collect();
-        let state: u32 = words.get(administration)?.parse().ok()?;
-        if state & MAINTENANCE == 0 {
-            used.push(format!("{}:{}", words.get(ip)?, words.get(port)?));
+impl Haproxy {
+    /// Starts the recipe, with the agent that serves DNS at `dns`.
+    pub fn start(dns: &str) -> Self {
+        Self::start_with(&blocks("clients", "haproxy")[0], dns)
+    }
+
+    /// Adds only what the test needs to look inside.
+    fn start_with(recipe: &str, dns: &str) -> Self {
+        let (dir, front) = (Dir::new(), free());
+        let recipe = relocate(&relocate(recipe, "127.0.0.1:8600", dns), "*:80", &front);
+        let global = format!("global\nmaxconn 100\nstats socket {}\n", dir.path("socket"));
+        let file = dir.write("haproxy.cfg", &(global + &recipe));
+        let arguments = ["-db", "-f", &file].map(str::to_owned);
+        Haproxy {
+            program: Program::start(&require("haproxy"), &arguments, &dir),
+            front,
+            dir,
         }
     }
-    used.sort();
-    Some(used)
+
+    /// The weights of the servers in use, by address. The columns are named in the second line.
+    pub fn servers(&self) -> Option<BTreeMap<String, u32>> {
+        let mut stream = UnixStream::connect(self.dir.path("socket")).ok()?;
+        stream.set_read_timeout(Some(BOUND)).unwrap();
+        stream.write_all(b"show servers state web\n").ok()?;
+        let mut text = String::new();
+        stream.read_to_string(&mut text).ok()?;
+
+        let mut lines = text.lines().skip(1).filter(|line| !line.is_empty());
+        let names = Vec::from_iter(lines.next()?.trim_start_matches("# ").split(' '));
+        let mut used = BTreeMap::new();
+        for line in lines {
+            let row = BTreeMap::from_iter(names.iter().copied().zip(line.split(' ')));
+            if row["srv_admin_state"].parse::<u32>().ok()? & MAINTENANCE == 0 {
+                let address = format!("{}:{}", row["srv_addr"], row["srv_port"]);
+                used.insert(address, row["srv_uweight"].parse().ok()?);
+            }
+        }
+        Some(used)
+    }
+
+    #[track_caller]
+    pub fn await_servers(&mut self, mut expected: Vec<String>) {
+        expected.sort();
+        poll(&format!("the servers {expected:?}"), || {
+            self.program.must_run();
+            self.servers()?
+                .into_keys()
+                .eq(expected.clone())
+                .then_some(())
+        });
+    }
+
+    /// Makes `count` calls, which must succeed, and counts their responses.
+    #[track_caller]
+    pub fn call(&self, count: usize) -> BTreeMap<String, usize> {
+        let mut responses = BTreeMap::new();
+        for _ in 0..count {
+            let answer = Client::new(&self.front).get("/livez").expect("a response");
+            assert_eq!(answer.status, 200, "{}", answer.body);
+            *responses.entry(answer.body).or_default() += 1;
+        }
+        responses
+    }
 }
 
-fn settings(front: &str, socket: &str, agents: &[Agent]) -> String {
-    let servers: Vec<_> = agents
-        .iter()
-        .enumerate()
-        .map(|(number, agent)| format!("    nameserver n{number} {}\n", agent.dns))
-        .collect();
-    format!(
-        "global\n    stats socket {socket} mode 600 level admin\n    maxconn 100\n\
-         defaults\n    mode tcp\n    timeout connect 2s\n    timeout client 10s\n    \
-         timeout server 10s\n\
-         resolvers rumord\n{}    accepted_payload_size 8192\n    resolve_retries 3\n    \
-         timeout resolve 1s\n    timeout retry 1s\n    hold valid 1s\n    hold obsolete 1s\n\
-         listen web\n    bind {front}\n    server-template w 140 _web._tcp.service.rumord \
-         resolvers rumord resolve-prefer ipv4 resolve-opts allow-dup-ip init-addr none\n",
-        servers.concat()
-    )
+/// Starts a server on the agent's own address, and registers it with `flags`.
+fn add_backend(agent: &Agent, id: &str, flags: &str) -> Backend {
+    let (ip, _) = agent.gossip.rsplit_once(':').unwrap();
+    let backend = Backend::start(format!("{ip}:0").parse().unwrap());
+    let port = backend.address.port();
+    let line = format!("service add web --id {id} --port {port} {flags}");
+    clean(&agent.command_line(line.trim_end()));
+    backend
 }
 
-fn version(program: &Path) -> String {
-    let output = Command::new(program).arg("-v").run();
-    String::from_utf8_lossy(&output.stdout).into_owned()
+fn addresses(backends: &[Backend]) -> Vec<String> {
+    Vec::from_iter(backends.iter().map(|backend| backend.address.to_string()))
 }
 
 #[test]
 #[ignore = "needs haproxy"]
 fn servers_are_filled_from_records_and_follow_a_kill_and_a_return() {
-    let program = require("haproxy");
     let mut agents = offering(4, &[]);
-    let dir = Dir::new();
-    let (front, socket) = (free(), dir.path("socket"));
-    let file = dir.write("haproxy.cfg", &settings(&front, &socket, &agents[..3]));
-    let arguments = ["-db", "-f", &file].map(str::to_owned);
-    let mut haproxy = Program::start(&program, &arguments, &dir);
-    let mut wait = |what: &str, expected: Vec<String>| {
-        poll(what, || {
-            haproxy.must_run();
-            let state = ask(&socket, "show servers state web")?;
-            (servers(&state)? == expected).then_some(())
-        });
-    };
-    wait("every instance is a server", endpoints(&agents));
-    let through = || Some(Client::new(&front).get("/livez")?.status);
-    assert_eq!(
-        poll("a proxied response", through),
-        200,
-        "{}",
-        version(&program)
-    );
+    let mut haproxy = Haproxy::start(&agents[0].dns);
+    haproxy.await_servers(endpoints(&agents));
+    haproxy.call(4);
+
     agents.pop().unwrap().kill();
-    wait("the dead instance is removed", endpoints(&agents));
+    haproxy.await_servers(endpoints(&agents));
     agents.push(offer("n4", Some(&agents[0].gossip), &[]));
-    wait("the restarted instance is added", endpoints(&agents));
+    haproxy.await_servers(endpoints(&agents));
 }
 
 #[test]
 #[ignore = "needs haproxy"]
 fn all_of_130_instances_become_servers() {
-    let program = require("haproxy");
     let services = Vec::from_iter((1..=130).map(|port| format!("web={port}"))).join(",");
-    let agents = [Agent::start(
+    let agent = Agent::start(
         "a-long-name",
         &["--dns", "127.0.0.1:0", "--service", &services],
-    )];
-    let dir = Dir::new();
-    let socket = dir.path("socket");
-    let file = dir.write("haproxy.cfg", &settings(&free(), &socket, &agents));
-    let _haproxy = Program::start(&program, &["-db", "-f", &file].map(str::to_owned), &dir);
+    );
+    // Nothing listens on these ports, so they are not checked.
+    let recipe = relocate(&blocks("clients", "haproxy")[0], " check", "");
+    let haproxy = Haproxy::start_with(&relocate(&recipe, " 16 ", " 140 "), &agent.dns);
     poll("all servers", || {
-        servers(&ask(&socket, "show servers state web")?).filter(|it| it.len() == 130)
+        haproxy.servers().filter(|it| it.len() == 130)
     });
+}
+
+#[test]
+#[ignore = "needs haproxy"]
+fn four_instances_on_one_host_share_the_calls() {
+    let agent = Agent::start("n1", &["--dns", "127.0.0.1:0"]);
+    let backends = ["a", "b", "c", "d"].map(|id| add_backend(&agent, id, ""));
+    let mut haproxy = Haproxy::start(&agent.dns);
+    haproxy.await_servers(addresses(&backends));
+
+    assert_eq!(Vec::from_iter(haproxy.call(40).into_values()), [10; 4]);
+}
+
+#[test]
+#[ignore = "needs haproxy"]
+fn the_printed_weights_split_the_calls() {
+    let agent = Agent::start("n1", &["--dns", "127.0.0.1:0"]);
+    let page = std::fs::read_to_string(support::tools::repository("docs/recipes/clients.md"));
+    let page = page.unwrap();
+    let mut flags = page.split('`').filter(|text| text.starts_with("--weight "));
+    let backends = ["most", "rest"].map(|id| add_backend(&agent, id, flags.next().unwrap()));
+    let mut haproxy = Haproxy::start(&agent.dns);
+    haproxy.await_servers(addresses(&backends));
+
+    let to_rest = haproxy.call(200)[&backends[1].address.to_string()];
+    assert!((18..=22).contains(&to_rest), "{to_rest}");
+}
+
+/// The outage is longer than HAProxy's default for all failures, which is 30 s.
+#[test]
+#[ignore = "slow, and needs haproxy"]
+fn slow_servers_stay_while_the_agent_is_away_and_leave_when_all_are_drained() {
+    let cluster = Cluster::new(&[]).persistent();
+    let owner = cluster.launch(0, &[]);
+    let dns = std::net::TcpListener::bind(own_address())
+        .unwrap()
+        .local_addr()
+        .unwrap();
+    let flags = ["--dns", &dns.to_string(), "--join", &owner.gossip];
+    let mut agent = cluster.launch(1, &flags);
+    let backends = [add_backend(&owner, "web", "")];
+    let mut haproxy = Haproxy::start(&agent.dns);
+    haproxy.await_servers(addresses(&backends));
+    let call_for = |seconds| {
+        let start = Instant::now();
+        while start.elapsed() < Duration::from_secs(seconds) {
+            haproxy.call(1);
+            sleep(Duration::from_millis(50));
+        }
+    };
+
+    agent.kill();
+    call_for(40);
+    // Without its peer, the returning agent answers SERVFAIL.
+    owner.signal(rustix::process::Signal::STOP);
+    let _agent = cluster.launch(1, &flags);
+    call_for(5);
+    owner.signal(rustix::process::Signal::CONT);
+
+    clean(&owner.command_line("service disable web"));
+    haproxy.await_servers(Vec::new());
+    clean(&owner.command_line("service enable web"));
+    haproxy.await_servers(addresses(&backends));
 }

@@ -3,6 +3,7 @@
 use std::fs;
 
 use rustix::process::Signal;
+use support::recipes::{blocks, relocate};
 use support::tools::{clean, failed, repository, require, run};
 use support::{Agent, Cluster, Dir, all_alive, member, poll};
 
@@ -61,10 +62,11 @@ fn the_command_explains_an_empty_list_and_refuses_a_bad_count() {
 fn the_manuals_resolver_finds_the_instances_of_another_cluster() {
     let program = require("dnsmasq");
     require("dig");
+    let files = Dir::new();
     let [dc1, dc2] = ["dc1", "dc2"].map(|cluster| {
-        let flags =
-            format!("--cluster {cluster} --dns 127.0.0.1:0 --dns-zone consul --service web=80");
-        Agent::start("n1", &Vec::from_iter(flags.split(' ')))
+        let recipe = relocate(&blocks("sites", "toml")[1], "10.2.0.1:8600", "127.0.0.1:0");
+        let file = files.write(cluster, &relocate(&recipe, "dc2", cluster));
+        Agent::start("n1", &["--config", &file, "--service", "web=80"])
     });
     assert_ne!(ip(&dc1.gossip), ip(&dc2.gossip));
 

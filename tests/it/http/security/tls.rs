@@ -409,3 +409,63 @@ fn the_token_file_gives_scopes_to_certificates() {
         assert_eq!(output.status.success(), may_read, "{name}: {output:?}");
     }
 }
+
+/// The service is another agent, which admits only clients with a certificate.
+#[test]
+fn checks_use_a_private_ca_and_a_certificate_that_gives_them_no_rights() {
+    let dir = Dir::new();
+    let authority = Authority::new("private");
+    let ca = authority.file(&dir, "ca");
+    let [certificate, key] = authority.server(&dir, "server");
+    let tls =
+        format!("--tls-cert {certificate} --tls-key {key} --tls-client-ca {ca} --http 127.0.0.1:0");
+    let service = Agent::start("service", &Vec::from_iter(tls.split(' ')));
+    let url = url(&service);
+    let [certificate, key] = authority.client(&dir, "checks");
+    let own = [
+        "--check-tls-ca",
+        &ca,
+        "--check-tls-cert",
+        &certificate,
+        "--check-tls-key",
+        &key,
+    ];
+
+    let result = |agent: &Agent, id: &str, method: &str, path: &str| {
+        let check = serde_json::json!({"id": id, "http": format!("{url}{path}"), "method": method});
+        let body = serde_json::json!({"port": 1, "checks": [check]}).to_string();
+        assert_eq!(
+            agent
+                .put(&format!("/v1/self/services/{id}"), &body)
+                .unwrap()
+                .status,
+            201
+        );
+        poll("a result", || {
+            let checks = agent.json("/v1/self/checks");
+            let found = checks.as_array()?.iter().find(|it| it["id"] == id)?;
+            Some(
+                found["output"]
+                    .as_str()
+                    .filter(|text| !text.is_empty())?
+                    .to_owned(),
+            )
+        })
+    };
+    for flags in [&own[..0], &own[..2], &own[2..]] {
+        let output = result(&Agent::start("n1", flags), "read", "GET", "/livez");
+        assert!(!output.contains("200 OK"), "{flags:?}: {output}");
+    }
+    let agent = Agent::start("n1", &own);
+    assert!(result(&agent, "read", "GET", "/livez").contains("200 OK"));
+    for (id, method, path) in [
+        ("write", "PUT", "/v1/agent/leave"),
+        ("private", "GET", "/v1/events"),
+    ] {
+        let output = result(&agent, id, method, path);
+        assert!(output.contains("403 Forbidden"), "{output}");
+    }
+
+    assert!(refused(&own[..4]).contains("requires check_tls_key"));
+    assert!(refused(&["--check-tls-ca", "/nowhere/ca"]).contains("/nowhere/ca: cannot be read"));
+}

@@ -13,7 +13,9 @@ use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep_until, timeout};
 
 use crate::daemon::os::descriptors;
-use crate::daemon::services::checks::{Check, CheckSlots, Demand, History, Kind, Outcome};
+use crate::daemon::services::checks::{
+    Certificates, Check, CheckSlots, Demand, History, Kind, Outcome,
+};
 use crate::daemon::services::local_registry::state::{CheckTable, LocalCheck, State};
 use crate::member::Health;
 
@@ -53,16 +55,22 @@ struct Runner {
 
 struct Shared {
     slots: CheckSlots,
+    certificates: Certificates,
     /// A permit for each response that is being drained.
     pages: Semaphore,
     results: mpsc::Sender<Run>,
 }
 
 impl Runners {
-    pub(crate) fn new(slots: CheckSlots, results: mpsc::Sender<Run>) -> Self {
+    pub(crate) fn new(
+        slots: CheckSlots,
+        certificates: Certificates,
+        results: mpsc::Sender<Run>,
+    ) -> Self {
         let pages = Semaphore::new(descriptors::shares().pages);
         let shared = Shared {
             slots,
+            certificates,
             pages,
             results,
         };
@@ -188,7 +196,7 @@ impl Task {
             let started = *last_start.insert(Instant::now());
 
             // A run is a large future, which a waiting check should not have to store.
-            let start = || Box::pin(target.run(limit));
+            let start = || Box::pin(target.run(limit, &self.shared.certificates));
             let (outcome, page) = {
                 let mut run = std::pin::pin!(self.shared.slots.run(&mut demand, start));
                 let within_turn = timeout(TURN, &mut run).await;

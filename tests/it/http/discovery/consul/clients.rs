@@ -10,8 +10,8 @@ use serde_json::{Value, json};
 use support::tools::{clean, require};
 use support::{Agent, Dir, Run, poll};
 
-use super::backend::{Backend, assert_failover};
 use super::{dig, get, pair, put};
+use crate::http::discovery::backend::{Backend, assert_failover};
 
 /// Runs a client with an environment that names only `agent`.
 pub(super) fn run<'a>(

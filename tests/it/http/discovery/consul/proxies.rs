@@ -10,8 +10,8 @@ use support::http::Client;
 use support::tools::require;
 use support::{Agent, Dir};
 
-use super::backend::{Backend, assert_failover};
 use super::{pair, put};
+use crate::http::discovery::backend::{Backend, assert_failover};
 use crate::http::discovery::programs::{Program, free};
 
 /// Runs `program` with `flag` and a file made by `settings` from an agent and a listen address.

@@ -21,7 +21,7 @@ impl Backend {
         [own_address(), own_address()].map(Backend::start)
     }
 
-    fn start(address: SocketAddr) -> Self {
+    pub fn start(address: SocketAddr) -> Self {
         let runtime = Builder::new_multi_thread()
             .worker_threads(1)
             .enable_all()

@@ -1,0 +1,113 @@
+//! The private CAs and the client certificate of HTTPS and gRPC checks.
+//!
+//! Only the agent's settings name these files. They are read again once a minute, so a renewal needs no
+//! reload. Files that have become unusable leave the previous ones in use.
+
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use rustls::ClientConfig;
+use tokio::net::TcpStream;
+use tokio::time::Instant;
+
+use crate::connector::tls::Tls;
+use crate::connector::{Encryption, Handshake};
+use crate::daemon::credentials::tls::private_client;
+use crate::system::secret_file::CredentialError;
+use crate::util::mutex::locked;
+
+const REREAD_INTERVAL: Duration = Duration::from_secs(60);
+
+/// The settings `check_tls_*`.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct TlsFiles {
+    pub(crate) ca: Option<PathBuf>,
+    pub(crate) certificate: Option<PathBuf>,
+    pub(crate) key: Option<PathBuf>,
+}
+
+impl TlsFiles {
+    fn read(&self) -> Result<ClientConfig, CredentialError> {
+        let own = self.certificate.as_deref().zip(self.key.as_deref());
+        private_client(self.ca.as_deref(), own)
+    }
+}
+
+/// The contents of [`TlsFiles`], which all checks share. The default has no files.
+#[derive(Clone, Default)]
+pub(crate) struct Certificates(Option<Arc<Loaded>>);
+
+struct Loaded {
+    files: TlsFiles,
+    config: Mutex<ClientConfig>,
+    read_at: Mutex<Instant>,
+}
+
+impl Certificates {
+    pub(crate) fn load(files: &TlsFiles) -> Result<Self, CredentialError> {
+        if *files == TlsFiles::default() {
+            return Ok(Certificates(None));
+        }
+        Ok(Certificates(Some(Arc::new(Loaded {
+            files: files.clone(),
+            config: Mutex::new(files.read()?),
+            read_at: Mutex::new(Instant::now()),
+        }))))
+    }
+
+    /// The TLS client of a check with these `options`.
+    pub(super) fn client<'a>(&'a self, options: &'a Tls) -> impl Encryption + 'a {
+        Client {
+            loaded: self.0.as_ref(),
+            options,
+        }
+    }
+}
+
+impl Loaded {
+    /// The current configuration. One caller per interval waits for the files.
+    async fn config(self: &Arc<Self>) -> ClientConfig {
+        if self.take_turn_to_read() {
+            let loaded = Arc::clone(self);
+            let read = tokio::task::spawn_blocking(move || match loaded.files.read() {
+                Ok(config) => *locked(&loaded.config) = config,
+                Err(error) => tracing::warn!(%error, "checks keep their previous certificates"),
+            });
+            // A panic leaves the previous configuration too.
+            let _ = read.await;
+        }
+        locked(&self.config).clone()
+    }
+
+    fn take_turn_to_read(&self) -> bool {
+        let mut read_at = locked(&self.read_at);
+        let is_due = read_at.elapsed() >= REREAD_INTERVAL;
+        if is_due {
+            *read_at = Instant::now();
+        }
+        is_due
+    }
+}
+
+struct Client<'a> {
+    loaded: Option<&'a Arc<Loaded>>,
+    options: &'a Tls,
+}
+
+impl Encryption for Client<'_> {
+    fn handshake<'a>(
+        &'a self,
+        stream: TcpStream,
+        host: &'a str,
+        protocol: &'a str,
+    ) -> Handshake<'a> {
+        let Some(loaded) = self.loaded else {
+            return self.options.handshake(stream, host, protocol);
+        };
+        Box::pin(async move {
+            let config = loaded.config().await;
+            self.options.connect(config, stream, host, protocol).await
+        })
+    }
+}
