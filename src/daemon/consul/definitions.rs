@@ -29,14 +29,16 @@ const META_KEY_BYTES_MAX: usize = 128;
 const META_VALUE_BYTES_MAX: usize = 512;
 
 /// Fields of features that rumord lacks. They are accepted only if they are empty.
-const UNSUPPORTED_SERVICE_FIELDS: [&str; 4] = ["Kind", "Proxy", "Connect", "SocketPath"];
-const UNSUPPORTED_CHECK_FIELDS: [&str; 9] = [
+const UNSUPPORTED_SERVICE_FIELDS: [&str; 5] = ["Kind", "Proxy", "Connect", "Ports", "SocketPath"];
+const UNSUPPORTED_CHECK_FIELDS: [&str; 11] = [
     "AliasNode",
     "AliasService",
     "DockerContainerID",
     "H2PING",
     "H2PingUseTLS",
     "OSService",
+    "ProxyGRPC",
+    "ProxyHTTP",
     "Script",
     "TCPUseTLS",
     "UDP",

@@ -22,6 +22,23 @@ fn zero_values_count_as_absent() {
 }
 
 #[test]
+fn the_fields_of_unsupported_features_are_refused_unless_empty() {
+    let check = json!({"TTL": "1m", "ProxyHTTP": "", "ProxyGRPC": ""});
+    for ports in [json!(null), json!([])] {
+        let parsed = parse(json!({"Ports": ports, "Check": check}));
+        assert!(parsed.is_ok(), "{parsed:?}");
+    }
+
+    for definition in [
+        json!({"ports": [{"name": "http", "port": 80, "default": true}]}),
+        json!({"Check": {"TTL": "1m", "ProxyHTTP": "http://localhost"}}),
+    ] {
+        let error = parse(definition).unwrap_err();
+        assert!(error.contains("does not support this field"), "{error}");
+    }
+}
+
+#[test]
 fn field_names_are_lenient_but_map_keys_are_kept() {
     let Definition { instance, checks } = parse(json!({
         "enable_tag_override": true, "META": {"Git_Ref": ""},
