@@ -62,7 +62,7 @@ pub(crate) struct Note {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub(crate) service: Option<String>,
-    /// The services that a maintenance window affects.
+    /// The services that a maintenance window, or another change to their whole host, affects.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) services: Vec<String>,
     /// The name of the token or certificate that made a change. Absent without authentication.

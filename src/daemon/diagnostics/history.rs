@@ -2,7 +2,7 @@
 
 mod hosts;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant, SystemTime};
 
@@ -53,8 +53,24 @@ impl Audit {
         self.record_about(None, None, detail);
     }
 
+    /// Like [`record`](Self::record), for a change that affects all of this node's instances.
+    pub(crate) fn record_for_host(&self, detail: &str) {
+        let services = self.history.0.as_deref().map(Recorder::local_services);
+        self.write(None, services.unwrap_or_default(), None, detail);
+    }
+
     /// Like [`record`](Self::record), for a change to a service or to another member.
     pub(crate) fn record_about(&self, service: Option<&str>, peer: Option<NodeName>, detail: &str) {
+        self.write(service, Vec::new(), peer, detail);
+    }
+
+    fn write(
+        &self,
+        service: Option<&str>,
+        services: Vec<String>,
+        peer: Option<NodeName>,
+        detail: &str,
+    ) {
         let detail = String::from_iter(detail.chars().take(DETAIL_CHARS_MAX));
         tracing::info!(
             client = self.client,
@@ -69,6 +85,7 @@ impl Audit {
         let note = Note {
             peer: peer.map(|peer| peer.to_string()),
             service: service.map(String::from),
+            services,
             client: self.client.clone(),
             ..recorder.note(api::API_CHANGE, detail)
         };
@@ -166,6 +183,19 @@ impl Recorder {
             client: None,
             detail: detail.into(),
         }
+    }
+
+    /// The names of the services that this node has instances of.
+    fn local_services(&self) -> Vec<String> {
+        let snapshot = self.node.snapshot();
+        let own = snapshot.member(snapshot.local.as_str());
+        let Some(metadata) = own.and_then(|member| member.metadata.as_ref()) else {
+            return Vec::new();
+        };
+
+        let services = self.node.services.read(&snapshot.local, metadata, None);
+        let names = BTreeSet::from_iter(services.instances().map(|instance| instance.name()));
+        names.into_iter().map(String::from).collect()
     }
 
     fn append(&self, note: Note) {

@@ -146,8 +146,9 @@ impl FromRequestParts<Agent> for Scoped {
     async fn from_request_parts(parts: &mut Parts, app: &Agent) -> Result<Self, !> {
         let scopes = parts.extensions.get::<Scopes>().cloned();
         let audit = Audit::from_request_parts(parts, app).await?;
-        let author = Arc::new(move |service: Option<&str>, detail: &str| {
-            audit.record_about(service, None, detail)
+        let author = Arc::new(move |service: Option<&str>, detail: &str| match service {
+            Some(_) => audit.record_about(service, None, detail),
+            None => audit.record_for_host(detail),
         });
         Ok(Scoped(Agent::new(AgentParts {
             registry: app.registry.for_client(scopes.unwrap_or_default(), author),

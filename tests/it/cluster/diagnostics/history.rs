@@ -333,3 +333,42 @@ fn a_restart_repeats_no_note_and_records_what_changed_meanwhile() {
     begin(&agents[1]);
     agents.iter().for_each(|agent| expect(agent, beginnings, 2));
 }
+
+#[test]
+fn a_service_shows_only_the_api_changes_that_have_affected_it() {
+    let agent = Agent::start("n1", &[]);
+    let run = |line: &str| clean(&agent.command(&Vec::from_iter(line.split(' '))));
+    run("maintenance on --for 1m --reason early");
+    run("maintenance off");
+    run("service add web --port 1");
+    run("service add db --port 2");
+    run("tags set zone=a");
+    run("maintenance on --for 1m --reason late");
+    let drain = agent.put("/v1/agent/maintenance?enable=true&reason=disk", "");
+    assert_eq!(drain.unwrap().status, 200);
+
+    let text = history(&agent, "--service web --kind api-change");
+    let changes = text.lines().map(|line| line.split_once(" n1 ").unwrap().1);
+    let expected = [
+        "registered web",
+        "began a maintenance window of 1m: late",
+        "drained all instances for maintenance: disk",
+    ];
+    assert_eq!(Vec::from_iter(changes), expected);
+    assert!(history(&agent, "--kind api-change").contains("changed tag:zone"));
+}
+
+#[test]
+fn a_service_shows_the_removal_of_its_host() {
+    let cluster = Cluster::new(&["--profile", "local"]);
+    let [n1, n2] = cluster.start();
+    clean(&n1.command(&["service", "add", "web", "--port", "1"]));
+    clean(&n2.command(&["service", "add", "db", "--port", "1"]));
+    await_history(&n1, "--service db", "added instance:db", 1);
+    drop(n2);
+    await_history(&n1, "--service db", "n2 was the host of db", 1);
+
+    clean(&n1.command(&["forget", "n2", "--force"]));
+    assert!(history(&n1, "--service db").contains("asked to forget n2"));
+    assert!(!history(&n1, "--service web").contains("forget"));
+}

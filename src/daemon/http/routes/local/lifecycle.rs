@@ -94,7 +94,7 @@ pub(crate) async fn leave(
 }
 
 pub(crate) async fn leave_cluster(app: &Agent, audit: &Audit) -> Result<LeaveReport, ApiError> {
-    audit.record("asked the agent to leave");
+    audit.record_for_host("asked the agent to leave");
 
     // The leave has a task of its own, because it must follow the write even if the client gives up.
     let agent = app.clone();
@@ -169,7 +169,7 @@ pub(crate) async fn restart(
 ) -> Result<Response, ApiError> {
     query.allow(&[])?;
     let refuse = |detail: &str| ApiError::new(StatusCode::CONFLICT, detail);
-    audit.record("asked the agent to restart");
+    audit.record_for_host("asked the agent to restart");
     let (reply, answer) = oneshot::channel();
     agent
         .restarts

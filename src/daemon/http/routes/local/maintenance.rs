@@ -58,7 +58,7 @@ pub(crate) async fn begin(
         Expected::Any,
     )
     .await?;
-    audit.record(detail.trim_end_matches(": "));
+    audit.record_for_host(detail.trim_end_matches(": "));
     app.registry.save_window(&app.node).await?;
 
     let snapshot = app.node.snapshot();
@@ -84,7 +84,7 @@ pub(crate) async fn end(
 ) -> Result<Response, ApiError> {
     query.allow(&[])?;
     describe(&app, MetadataChange::EndMaintenance, Expected::Any).await?;
-    audit.record("ended the maintenance window");
+    audit.record_for_host("ended the maintenance window");
     // The saver reports a failure, and retries. A window that returns sends no traffic astray.
     let _ = app.registry.save_window(&app.node).await;
     Ok(StatusCode::NO_CONTENT.into_response())

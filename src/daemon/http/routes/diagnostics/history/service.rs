@@ -82,14 +82,16 @@ impl Service {
     }
 
     pub(super) fn takes_note(&self, note: &Note) -> bool {
-        match (&*note.kind, &note.service) {
-            (_, Some(name)) => self.is_named(name),
-            (api::MAINTENANCE, _) => note.services.iter().any(|service| self.is_named(service)),
-            // The instances have `service-health` entries of their own.
-            (api::NODE_CHECK, _) => false,
-            // Any other note about a whole host concerns all of its services.
-            _ => note.peer.is_none() && self.hosts.contains_key(&note.member),
-        }
+        let is_host = |member: &String| self.hosts.contains_key(member);
+        let is_about_host = match &*note.kind {
+            api::AGENT_STALLED | api::AGENT_CRASHED => is_host(&note.member),
+            // The peer is a member that a client has removed.
+            api::API_CHANGE => note.peer.as_ref().is_some_and(is_host),
+            _ => false,
+        };
+
+        let mut names = note.service.iter().chain(&note.services);
+        is_about_host || names.any(|name| self.is_named(name))
     }
 
     /// The change of one of the service's instances that `what` describes.
