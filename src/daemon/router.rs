@@ -4,6 +4,7 @@ mod fuzz;
 #[cfg(feature = "locks")]
 mod locks;
 pub(super) mod serve;
+mod slashes;
 
 /// A build without locks has no routes or parsers for them.
 #[cfg(not(feature = "locks"))]
@@ -23,7 +24,7 @@ use std::sync::OnceLock;
 
 use axum::Router;
 use axum::extract::DefaultBodyLimit;
-use axum::http::{StatusCode, Uri, header};
+use axum::http::{Method, StatusCode, Uri, header};
 use axum::middleware::from_fn_with_state;
 use axum::response::{IntoResponse, Response};
 use serde_json::json;
@@ -238,15 +239,18 @@ pub(super) fn router(app: Agent) -> Router {
         .with_state(app)
 }
 
-async fn unknown_route(uri: Uri) -> ApiError {
+async fn unknown_route(method: Method, uri: Uri) -> Response {
+    if let Some(redirect) = slashes::redirect(&method, &uri) {
+        return redirect;
+    }
     if let Some(error) = consul::unsupported(uri.path()) {
-        return error;
+        return error.into_response();
     }
     let detail = format!(
         "no route matches {:?}; see /openapi.json for the available routes",
         uri.path()
     );
-    ApiError::new(StatusCode::NOT_FOUND, detail)
+    ApiError::new(StatusCode::NOT_FOUND, detail).into_response()
 }
 
 async fn wrong_method(uri: Uri) -> ApiError {

@@ -7,7 +7,7 @@ mod report;
 use std::time::{Duration, Instant};
 use std::{mem, thread};
 
-use clap::Args;
+use clap::{ArgGroup, Args};
 
 use self::batch::Batch;
 use self::filters::Filters;
@@ -36,6 +36,7 @@ Examples:
 /// Arguments of `rumord forget`.
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
+#[command(group = ArgGroup::new("waiting").multiple(true).args(["wait", "status", "older_than", "pattern", "tag"]))]
 pub(crate) struct Arguments {
     #[command(flatten)]
     target: Target,
@@ -55,7 +56,12 @@ pub(crate) struct Arguments {
     #[arg(long)]
     wait: bool,
     /// Timeout for --wait, such as 30s or 5m. With filters, the longest time without progress
-    #[arg(long, value_name = "DURATION", default_value = "30s")]
+    #[arg(
+        long,
+        value_name = "DURATION",
+        default_value = "30s",
+        requires = "waiting"
+    )]
     #[arg(value_parser = crate::cli::input::duration)]
     timeout: Duration,
     /// Output format

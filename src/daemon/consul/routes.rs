@@ -14,6 +14,7 @@ mod lifecycle;
 mod local;
 mod lookup;
 mod query;
+mod refusals;
 mod registration;
 pub(crate) mod unsupported;
 

@@ -34,3 +34,22 @@ fn round_trips_are_estimated_between_any_two_members() {
     assert_eq!(unknown.status.code(), Some(1));
     assert!(String::from_utf8_lossy(&unknown.stderr).contains("nobody"));
 }
+
+#[test]
+fn consul_coordinates_are_selected_and_sorted() {
+    let [agent, _n2, _n3] = three("lan");
+    let nodes = |target: &str| {
+        let list = agent.json(&format!("/v1/coordinate/{target}"));
+        let entries = list.as_array().unwrap().iter();
+        Vec::from_iter(entries.map(|entry| entry["Node"].clone()))
+    };
+    poll("all coordinates", || {
+        (nodes("nodes").len() == 3).then_some(())
+    });
+
+    assert_eq!(nodes("nodes?near=n3")[0], "n3");
+    assert_eq!(nodes("node/n2"), ["n2"]);
+    for target in ["nodes", "node/n2"] {
+        assert!(nodes(&format!("{target}?node-meta=zone:none")).is_empty());
+    }
+}

@@ -76,6 +76,7 @@ fn invalid_usage_exits_2_and_invalid_environment_78() {
         vec!["wait", "--converged", "--id", "web"],
         vec!["wait", "--service", "web", "--healthy", "0"],
         vec!["wait", "--service", "web", "--member", ""],
+        vec!["forget", "n3", "--timeout", "1s"],
         vec!["service", "watch"],
         vec!["service", "watch", "web", "cat"],
         vec!["service", "watch", "web", "--run-timeout", "1s"],

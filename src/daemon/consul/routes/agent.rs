@@ -5,11 +5,12 @@ use serde::Serialize;
 use serde_json::{Value, json};
 use utoipa::ToSchema;
 
-use super::Answer;
-use super::doc::consul_doc;
+use super::doc::{consul_doc, filterable_doc, with_datacenter};
 use super::json::{EmptyObject, uuid};
 use super::lookup::{answer_now, answer_with};
-use crate::daemon::http::budgets::work::Lane;
+use super::query::check_datacenter;
+use super::{Answer, ConsulQuery};
+use crate::daemon::http::extract::query::Parameters;
 use crate::daemon::http::openapi::{Operation, string, strings};
 use crate::daemon::http::route::Route;
 use crate::daemon::http::state::App;
@@ -40,28 +41,32 @@ fn agent_self_doc() -> Operation {
         .json::<SelfJson<'_>>(200, "This agent.")
 }
 
-async fn agent_members(State(app): State<App>) -> Answer {
+async fn agent_members(State(app): State<App>, parameters: Parameters) -> Answer {
+    let query = ConsulQuery::local(&parameters, &["filter"])?;
+    // Like Consul's client agents, this one belongs to no WAN pool.
+    let is_lan = !parameters.flag("wan")?;
     let snapshot = app.node.snapshot();
-    let answer = answer_with(&app, Lane::Plain, move |output| {
-        let members = snapshot.members.iter();
-        output.list(members.map(|member| Ok(MemberJson::new(member, &snapshot.cluster))))
+    let answer = answer_with(&app, query.lane(), move |output| {
+        let filter = query.selector(output.meter)?;
+        let members = snapshot.members.iter().filter(|_| is_lan);
+        output.list(filter.select(members.map(|member| MemberJson::new(member, &snapshot.cluster))))
     });
     answer.await
 }
 
 fn agent_members_doc() -> Operation {
-    consul_doc("consulAgentMembers", "list members")
-        .without_input()
+    filterable_doc("consulAgentMembers", "list members")
+        .flag("wan", "Lists the WAN pool, which is always empty.")
         .json_list::<MemberJson<'_>>(200, "All members, including those that have left.")
 }
 
-async fn leader(State(app): State<App>) -> Answer {
+async fn leader(State(app): State<App>, query: Parameters) -> Answer {
+    check_datacenter(&query, &app.node.snapshot())?;
     answer_now(&app, &leader_address(&app).unwrap_or_default())
 }
 
 fn leader_doc() -> Operation {
-    consul_doc("consulLeader", "get the leader")
-        .without_input()
+    with_datacenter(consul_doc("consulLeader", "get the leader"))
         .response(
             200,
             "This node's gossip address, or an empty string if it is not ready.",
@@ -69,13 +74,13 @@ fn leader_doc() -> Operation {
         .content(200, "application/json", string())
 }
 
-async fn peers(State(app): State<App>) -> Answer {
+async fn peers(State(app): State<App>, query: Parameters) -> Answer {
+    check_datacenter(&query, &app.node.snapshot())?;
     answer_now(&app, &leader_address(&app).as_slice())
 }
 
 fn peers_doc() -> Operation {
-    consul_doc("consulPeers", "list the servers")
-        .without_input()
+    with_datacenter(consul_doc("consulPeers", "list the servers"))
         .response(200, "This node's gossip address, if it is ready.")
         .content(200, "application/json", strings())
 }

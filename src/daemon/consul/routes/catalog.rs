@@ -5,9 +5,9 @@ use std::cell::OnceCell;
 use axum::extract::State;
 use serde_json::json;
 
-use super::doc::{consul_doc, filtered_doc, instances_doc, named_node_doc, sorted_doc};
+use super::doc::{consul_doc, filtered_doc, instances_doc, named_node_doc, sorted_doc, with_tag};
 use super::json::{CatalogServiceJson, NodeEntryJson, NodeJson, NodeServicesJson, ServiceJson};
-use super::lookup::{Lookup, Reading, answer_now};
+use super::lookup::{Lookup, Reading, ServiceLookup, TaggedLookup, answer_now};
 use super::{Answer, Named};
 use crate::daemon::http::error::ApiError;
 use crate::daemon::http::extract::path::path_text;
@@ -60,13 +60,13 @@ fn nodes_doc() -> Operation {
 
 /// The filter applies to each instance, in the format of [`service`]. Clients such as APISIX watch
 /// this list to learn of any registration, so each selected instance counts towards the index.
-async fn services(lookup: Lookup) -> Answer {
+async fn services(lookup: TaggedLookup) -> Answer {
     let answer = lookup.answer(Topic::Definitions, |reading, output| {
         let error = OnceCell::new();
         let is_selected = |&instance: &Instance<'_>| {
             let keeps = || -> Result<bool, ApiError> {
                 let entry = CatalogServiceJson::new(reading.catalog, instance);
-                Ok(reading.filter.accepts(&entry)? && reading.keeps(instance.host)?)
+                Ok(reading.filter.accepts(&entry)? && reading.keeps_instance(instance)?)
             };
             error.get().is_none()
                 && keeps().unwrap_or_else(|cause| {
@@ -95,7 +95,7 @@ async fn services(lookup: Lookup) -> Answer {
 }
 
 fn services_doc() -> Operation {
-    filtered_doc("consulServices", "list services")
+    with_tag(filtered_doc("consulServices", "list services"))
         .response(200, "All services, healthy or not, with their tags.")
         .content(
             200,
@@ -104,13 +104,23 @@ fn services_doc() -> Operation {
         )
 }
 
-async fn service(name: Named, lookup: Lookup) -> Answer {
+async fn service(name: Named, lookup: ServiceLookup) -> Answer {
     let name = path_text(name)?;
     let answer = lookup.answer(Topic::service(&name), move |reading, output| {
         reading.select(output, |reading| {
             let catalog = reading.catalog;
             let mut instances = reading.candidates(&name)?;
-            drop_replaced(&mut instances);
+            if reading.query.passing {
+                // The filter decides whether a suspect member's instance is the only one.
+                let mut matching = Vec::new();
+                for instance in instances {
+                    let entry = CatalogServiceJson::new(catalog, instance);
+                    matching.extend(reading.filter.accepts(&entry)?.then_some(instance));
+                }
+                instances = reading.passing(matching);
+            } else {
+                drop_replaced(&mut instances);
+            }
             Ok(instances
                 .into_iter()
                 .map(move |instance| CatalogServiceJson::new(catalog, instance)))
@@ -121,10 +131,10 @@ async fn service(name: Named, lookup: Lookup) -> Answer {
 
 fn service_doc() -> Operation {
     instances_doc("consulService", "list a service's instances")
-        .json_list::<CatalogServiceJson<'_>>(200, "All instances, healthy or not.")
+        .json_list::<CatalogServiceJson<'_>>(200, "The instances, by default healthy or not.")
 }
 
-async fn node(name: Named, lookup: Lookup) -> Answer {
+async fn node(name: Named, lookup: TaggedLookup) -> Answer {
     let name = path_text(name)?;
     let answer = lookup.answer(Topic::host(&name), move |reading, output| {
         output.json(&NodeEntryJson::new(find_node(reading, &name)?))
@@ -133,11 +143,11 @@ async fn node(name: Named, lookup: Lookup) -> Answer {
 }
 
 fn node_doc() -> Operation {
-    named_node_doc("consulNode", "get a node and its services")
+    with_tag(named_node_doc("consulNode", "get a node and its services"))
         .json_or_null::<NodeEntryJson<'_>>(200, "The node, or null if it is unknown.")
 }
 
-async fn node_services(name: Named, lookup: Lookup) -> Answer {
+async fn node_services(name: Named, lookup: TaggedLookup) -> Answer {
     let name = path_text(name)?;
     let answer = lookup.answer(Topic::host(&name), move |reading, output| {
         output.json(&find_node(reading, &name)?)
@@ -146,8 +156,11 @@ async fn node_services(name: Named, lookup: Lookup) -> Answer {
 }
 
 fn node_services_doc() -> Operation {
-    named_node_doc("consulNodeServices", "list a node's services")
-        .json::<NodeServicesJson<'_>>(200, "The node and its services.")
+    with_tag(named_node_doc(
+        "consulNodeServices",
+        "list a node's services",
+    ))
+    .json::<NodeServicesJson<'_>>(200, "The node and its services.")
 }
 
 fn find_node<'a>(reading: &Reading<'a>, name: &str) -> Result<NodeServicesJson<'a>, ApiError> {
@@ -155,8 +168,15 @@ fn find_node<'a>(reading: &Reading<'a>, name: &str) -> Result<NodeServicesJson<'
 
     let host = reading.catalog.host(name);
     reading.vouch(host.is_none_or(|host| host.member.metadata.is_none()))?;
-    let instances = host.into_iter().flat_map(Host::instances);
-    let services = reading.filter.select(instances.map(ServiceJson::new));
+    let host = reading.hosts_among(host.into_iter())?.pop();
+
+    let mut services = Vec::new();
+    for instance in host.into_iter().flat_map(Host::instances) {
+        if reading.keeps_instance(instance)? {
+            services.push(ServiceJson::new(instance));
+        }
+    }
+    let services = reading.filter.select(services);
     Ok(NodeServicesJson {
         node: host.map(|host| NodeJson::new(reading.catalog, host)),
         services: services.collect::<Result<_, _>>()?,

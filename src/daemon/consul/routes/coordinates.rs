@@ -4,7 +4,7 @@ use axum::http::StatusCode;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use super::doc::{blocking_doc, named_node_doc};
+use super::doc::{named_node_doc, sorted_doc};
 use super::lookup::{Lookup, Reading};
 use super::{Answer, Named};
 use crate::daemon::http::error::ApiError;
@@ -49,12 +49,12 @@ pub(super) fn routes() -> Vec<Route> {
 
 async fn nodes(lookup: Lookup) -> Answer {
     let render = |reading: &Reading<'_>, output: &mut Output<'_>| {
-        let hosts = reading.catalog.hosts();
+        let hosts = reading.hosts()?.into_iter();
         let entries = hosts.filter_map(|host| entry(reading, host));
         output.list(reading.filter.select(entries))
     };
     let names = |reading: &Reading<'_>, output: &mut Output<'_>| {
-        let hosts = reading.catalog.hosts();
+        let hosts = reading.hosts()?.into_iter();
         output.list(hosts.map(|host| Ok(host.member.name.as_str())))
     };
     lookup
@@ -63,7 +63,7 @@ async fn nodes(lookup: Lookup) -> Answer {
 }
 
 fn nodes_doc() -> Operation {
-    blocking_doc("consulCoordinates", "list network coordinates")
+    sorted_doc("consulCoordinates", "list network coordinates")
         .json_list::<EntryJson<'_>>(200, "The members whose coordinates are known.")
 }
 
@@ -75,7 +75,12 @@ async fn node(name: Named, lookup: Lookup) -> Answer {
             let detail = format!("unknown node {name:?}; GET /v1/catalog/nodes lists the nodes");
             ApiError::new(StatusCode::NOT_FOUND, detail)
         })?;
-        output.list(reading.filter.select(entry(reading, host)))
+        let host = reading.hosts_among([host].into_iter())?.pop();
+        output.list(
+            reading
+                .filter
+                .select(host.and_then(|host| entry(reading, host))),
+        )
     };
     lookup
         .answer_with_coordinates(Topic::Hosts, render.clone(), render)

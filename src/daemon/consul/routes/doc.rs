@@ -20,11 +20,11 @@ pub(super) fn filterable_doc(id: &'static str, summary: &str) -> Operation {
     )
 }
 
-pub(super) fn blocking_doc(id: &'static str, summary: &str) -> Operation {
-    filterable_doc(id, summary)
+fn blocking_doc(id: &'static str, summary: &str) -> Operation {
+    with_datacenter(filterable_doc(id, summary))
         .description(
             "Ignores stale, consistent, cached, token and unknown parameters. Rejects \
-             non-default values of ns, partition and peer.",
+             non-default values of ns, partition, peer and segment.",
         )
         .query(
             "index",
@@ -37,8 +37,6 @@ pub(super) fn blocking_doc(id: &'static str, summary: &str) -> Operation {
             "The longest time to block, capped at 10m, plus up to 1/16 of jitter. The current \
              state is then returned.",
         )
-        .query("dc", string(), "The cluster name, ignoring case.")
-        .error(500, "The datacenter is unknown.")
         .error(
             503,
             "This node is not ready, or there are too many blocking queries.",
@@ -46,7 +44,7 @@ pub(super) fn blocking_doc(id: &'static str, summary: &str) -> Operation {
 }
 
 pub(super) fn named_node_doc(id: &'static str, summary: &str) -> Operation {
-    blocking_doc(id, summary).path(
+    filtered_doc(id, summary).path(
         "name",
         string(),
         "The member's name or full name, ignoring case.",
@@ -70,12 +68,26 @@ pub(super) fn sorted_doc(id: &'static str, summary: &str) -> Operation {
 }
 
 pub(super) fn instances_doc(id: &'static str, summary: &str) -> Operation {
-    sorted_doc(id, summary)
+    with_tag(sorted_doc(id, summary))
         .path("name", string(), "The service name, ignoring case.")
-        .query(
-            "tag",
-            strings(),
-            "Only instances with this tag, ignoring case: KEY=VALUE, KEY:VALUE, or KEY for an \
-             empty value. Repeat to require several.",
+        .flag(
+            "passing",
+            "Only instances whose checks all pass. Those that are suspect, or in doubt but reachable, \
+             are included if there are no others.",
         )
+}
+
+pub(super) fn with_tag(operation: Operation) -> Operation {
+    operation.query(
+        "tag",
+        strings(),
+        "Only instances with this tag, ignoring case: KEY=VALUE, KEY:VALUE, or KEY for an \
+         empty value. Repeat to require several.",
+    )
+}
+
+pub(super) fn with_datacenter(operation: Operation) -> Operation {
+    operation
+        .query("dc", string(), "The cluster name, ignoring case.")
+        .error(500, "The datacenter is unknown.")
 }

@@ -8,7 +8,7 @@ use serde_json::json;
 
 use super::doc::{instances_doc, named_node_doc, sorted_doc};
 use super::json::{CheckJson, HealthEntry};
-use super::lookup::{Lookup, Reading};
+use super::lookup::{Lookup, Reading, ServiceLookup};
 use super::{Answer, Named};
 use crate::daemon::http::error::ApiError;
 use crate::daemon::http::extract::path::path_text;
@@ -31,7 +31,7 @@ pub(super) fn routes() -> Vec<Route> {
     ]
 }
 
-async fn service(name: Named, lookup: Lookup) -> Answer {
+async fn service(name: Named, lookup: ServiceLookup) -> Answer {
     let name = path_text(name)?;
     let answer = lookup.answer(Topic::service(&name), move |reading, output| {
         let entries = entries(reading, &name)?.into_iter();
@@ -60,24 +60,21 @@ fn entries<'a>(reading: &Reading<'a>, name: &str) -> Result<Vec<(Instance<'a>, b
     let matching = candidates
         .iter()
         .filter_map(|&(instance, matches)| matches.then_some(instance));
+    if reading.query.passing {
+        let chosen = reading.passing(matching).into_iter();
+        return Ok(chosen.map(|instance| (instance, false)).collect());
+    }
+
     let decide = |only_passing| {
         // Without `passing`, an error would freeze all of Traefik's routes, and critical entries would remove this
         // one for longer than a network outage lasts.
         let policy = Policy {
             only_passing,
-            accepts_hidden: !reading.query.passing,
+            accepts_hidden: true,
             ..Policy::default()
         };
         reading.catalog.decide(matching.clone(), policy)
     };
-    if reading.query.passing {
-        let chosen = decide(true).into_offered();
-        return Ok(chosen
-            .into_iter()
-            .map(|instance| (instance, false))
-            .collect());
-    }
-
     let decision = decide(false);
     let verdicts = decision.verdicts.iter();
     let avoided = verdicts.filter(|(_, verdict)| *verdict == Verdict::Withheld(Reason::FaultyLink));
@@ -108,11 +105,6 @@ fn entries<'a>(reading: &Reading<'a>, name: &str) -> Result<Vec<(Instance<'a>, b
 
 fn service_doc() -> Operation {
     instances_doc("consulHealthService", "list instances with their health")
-        .flag(
-            "passing",
-            "Only instances whose checks all pass. Those that are suspect, or in doubt but reachable, \
-             are included if there are no others.",
-        )
         .json_list::<HealthEntry<'_>>(200, "The instances.")
         .error(503, ISOLATED)
 }
@@ -122,7 +114,9 @@ async fn node(name: Named, lookup: Lookup) -> Answer {
     let answer = lookup.answer(Topic::host(&name), move |reading, output| {
         reading.refuse_if_host_withdrawn(&name)?;
         reading.select(output, |reading| {
-            let host = reading.catalog.host(&name).into_iter();
+            let host = reading
+                .hosts_among(reading.catalog.host(&name).into_iter())?
+                .into_iter();
             Ok(host.flat_map(|host| CheckJson::all(host, Health::Passing)))
         })
     });
@@ -134,12 +128,15 @@ fn node_doc() -> Operation {
         .json_list::<CheckJson<'_>>(200, "The checks of the node and of its instances.")
 }
 
-async fn checks(name: Named, lookup: Lookup) -> Answer {
+async fn checks(name: Named, lookup: ServiceLookup) -> Answer {
     let name = path_text(name)?;
     let answer = lookup.answer(Topic::service(&name), move |reading, output| {
         reading.select(output, |reading| {
-            let instances = reading.instances(&name)?.into_iter();
-            Ok(instances.flat_map(CheckJson::own_or_inherited))
+            let mut instances = reading.instances(&name)?;
+            if reading.query.passing {
+                instances = reading.passing(instances);
+            }
+            Ok(instances.into_iter().flat_map(CheckJson::own_or_inherited))
         })
     });
     answer.await

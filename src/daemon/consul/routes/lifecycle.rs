@@ -3,6 +3,7 @@
 use axum::extract::State;
 
 use super::doc::write_doc;
+use super::refusals::DefaultNamespace;
 use super::{Named, Written};
 use crate::daemon::credentials::scope::Scope::Admin;
 use crate::daemon::diagnostics::history::Audit;
@@ -33,6 +34,7 @@ pub(super) fn routes() -> Vec<Route> {
 }
 
 async fn join(
+    _: DefaultNamespace,
     State(app): State<Agent>,
     audit: Audit,
     address: Named,
@@ -79,6 +81,7 @@ fn leave_doc() -> Operation {
 }
 
 async fn force_leave(
+    _: DefaultNamespace,
     State(app): State<Agent>,
     audit: Audit,
     name: Named,

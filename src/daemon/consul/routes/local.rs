@@ -84,7 +84,7 @@ pub(super) fn routes() -> Vec<Route> {
 }
 
 async fn services(State(app): State<Agent>, query: Parameters) -> Answer {
-    let query = ConsulQuery::read(&query)?;
+    let query = ConsulQuery::local(&query, &["filter"])?;
     let local = app.registry.local().await?;
     let answer = answer_with(&app, query.lane(), move |output| {
         let filter = query.selector(output.meter)?;
@@ -107,7 +107,7 @@ async fn checks(
     LocalChecks(local): LocalChecks,
     query: Parameters,
 ) -> Answer {
-    let query = ConsulQuery::read(&query)?;
+    let query = ConsulQuery::local(&query, &["filter"])?;
     let snapshot = app.node.snapshot();
     let answer = answer_with(&app, query.lane(), move |output| {
         let filter = query.selector(output.meter)?;
@@ -125,7 +125,8 @@ fn checks_doc() -> Operation {
         .json::<ChecksJson<'_>>(200, "The checks, with the output of their latest run.")
 }
 
-async fn service(State(app): State<Agent>, id: Named) -> Answer {
+async fn service(State(app): State<Agent>, id: Named, query: Parameters) -> Answer {
+    ConsulQuery::local(&query, &[])?;
     let set = app.registry.local().await?;
     let service = LocalServiceJson::new(find(&set, &path_text(id)?)?);
     let hash = keyed_hash(CONTENT_HASH_DOMAIN, &serde_json::to_vec(&service)?);
@@ -153,6 +154,7 @@ async fn health_by_id(
     query: Parameters,
     headers: HeaderMap,
 ) -> Answer {
+    ConsulQuery::local(&query, &[])?;
     let id = path_text(id)?;
     let snapshot = app.node.snapshot();
     let (code, word) = aggregate(&health(&snapshot, &local, find(&local, &id)?).checks);
@@ -177,6 +179,7 @@ async fn health_by_name(
     query: Parameters,
     headers: HeaderMap,
 ) -> Answer {
+    ConsulQuery::local(&query, &[])?;
     let name = path_text(name)?;
     let snapshot = app.node.snapshot();
     let instances = local.instances().iter();

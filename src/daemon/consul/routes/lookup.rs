@@ -9,6 +9,7 @@ use axum::response::{IntoResponse, Response};
 use serde::Serialize;
 
 use super::query::Selector;
+use super::refusals::refuse_unapplied;
 use super::{Answer, ConsulQuery};
 use crate::daemon::http::agent::Agent;
 use crate::daemon::http::budgets::work::{Lane, Meter};
@@ -21,7 +22,7 @@ use crate::daemon::http::render::{Content, Output};
 use crate::daemon::http::routes::diagnostics::health::not_ready;
 use crate::daemon::http::state::App;
 use crate::daemon::services::cluster_catalog::{Catalog, Held, Host, Instance, Topic, View};
-use crate::discovery::Candidate;
+use crate::discovery::{Candidate, Policy};
 use crate::node::Coordinates;
 
 /// Means this node in `near`.
@@ -29,8 +30,13 @@ const NEAR_AGENT: &str = "_agent";
 
 pub(super) type Written = Result<(), ApiError>;
 
-/// One read of the catalog.
-pub(super) struct Lookup(Arc<Request>);
+/// One read of the catalog. Every route applies `node-meta` and `filter`. The constants say whether it
+/// also applies `tag` and `passing`, which are refused otherwise.
+pub(super) struct Lookup<const TAG: bool = false, const PASSING: bool = false>(Arc<Request>);
+/// A read of several services.
+pub(super) type TaggedLookup = Lookup<true, false>;
+/// A read of one service.
+pub(super) type ServiceLookup = Lookup<true, true>;
 
 struct Request {
     caller: Caller,
@@ -51,12 +57,18 @@ pub(super) struct Reading<'a> {
     steps_per_tag: usize,
 }
 
-impl FromRequestParts<Agent> for Lookup {
+impl<const TAG: bool, const PASSING: bool> FromRequestParts<Agent> for Lookup<TAG, PASSING> {
     type Rejection = ApiError;
 
     async fn from_request_parts(parts: &mut Parts, app: &Agent) -> Result<Self, ApiError> {
         let snapshot = app.node.snapshot();
-        let query = ConsulQuery::of(&Parameters::of(&parts.uri)?, &snapshot)?;
+        let parameters = Parameters::of(&parts.uri)?;
+        let mut applied = vec!["node-meta", "filter"];
+        applied.extend(TAG.then_some("tag"));
+        applied.extend(PASSING.then_some("passing"));
+        refuse_unapplied(&parameters, &applied)?;
+        let query = ConsulQuery::of(&parameters, &snapshot)?;
+
         // Watchers share a response, whatever their index.
         let parameters = parts.uri.query().unwrap_or_default().split('&');
         let key = parameters
@@ -158,10 +170,7 @@ impl<'a> Reading<'a> {
         };
         let mut instances = Vec::new();
         for instance in self.catalog.candidates(name) {
-            let service = instance.service();
-            self.meter
-                .spend(self.steps_per_tag * service.tags().count())?;
-            if self.keeps(instance.host)? && self.query.keeps_service(service) {
+            if self.keeps_instance(instance)? {
                 instances.push(instance);
             }
         }
@@ -179,8 +188,29 @@ impl<'a> Reading<'a> {
         Ok(instances)
     }
 
+    /// Those of one service's `instances` that `passing` selects.
+    pub(super) fn passing(
+        &self,
+        instances: impl IntoIterator<Item = Instance<'a>>,
+    ) -> Vec<Instance<'a>> {
+        let policy = Policy {
+            only_passing: true,
+            accepts_hidden: false,
+            ..Policy::default()
+        };
+        self.catalog.decide(instances, policy).into_offered()
+    }
+
+    /// Whether `instance` matches `node-meta` and `tag`.
+    pub(super) fn keeps_instance(&self, instance: Instance<'_>) -> Result<bool, ApiError> {
+        let service = instance.service();
+        self.meter
+            .spend(self.steps_per_tag * service.tags().count())?;
+        Ok(self.keeps(instance.host)? && self.query.keeps_service(service))
+    }
+
     /// Whether `host` matches `node-meta`.
-    pub(super) fn keeps(&self, host: Host<'_>) -> Result<bool, ApiError> {
+    fn keeps(&self, host: Host<'_>) -> Result<bool, ApiError> {
         self.meter.spend(4 * (1 + self.steps_per_tag))?;
         Ok(self.query.keeps(host))
     }
@@ -202,7 +232,7 @@ impl<'a> Reading<'a> {
     }
 }
 
-impl Lookup {
+impl<const TAG: bool, const PASSING: bool> Lookup<TAG, PASSING> {
     /// Responds with the output of `write`, which must read nothing outside `topic`. If the client
     /// already has that output, first blocks until it changes or the wait elapses.
     pub(super) async fn answer(

@@ -6,6 +6,7 @@ use axum::http::StatusCode;
 use serde::Serialize;
 
 use super::filter::Filter;
+use super::refusals::{refuse_unapplied, refuse_unsupported};
 use crate::daemon::http::budgets::work::{Lane, Meter};
 use crate::daemon::http::error::ApiError;
 use crate::daemon::http::extract::pattern::Pattern;
@@ -22,14 +23,6 @@ const WAIT_MAX: Duration = Duration::from_mins(10);
 const JITTER_SHARE: u32 = 16;
 /// The cost of building an item, in steps of a [`Meter`].
 const STEPS_PER_ITEM: usize = 16;
-/// Unsupported parameters that would change the result, each with its accepted default.
-const UNSUPPORTED: [(&str, &str); 5] = [
-    ("ns", "default"),
-    ("partition", "default"),
-    ("peer", ""),
-    ("sg", ""),
-    ("sameness-group", ""),
-];
 
 #[derive(Debug, Default)]
 pub(crate) struct ConsulQuery {
@@ -57,25 +50,19 @@ impl ConsulQuery {
     /// Parses a query and checks its datacenter. Like Consul, ignores unknown parameters.
     /// Consistency options such as `stale` are ignored too.
     pub(super) fn of(query: &Parameters, snapshot: &Snapshot) -> Result<Self, ApiError> {
-        let cluster = &snapshot.cluster;
-        match first(query, "dc") {
-            Some(dc) if !dc.eq_ignore_ascii_case(cluster) => {
-                let detail =
-                    format!("No path to datacenter {dc:?}; the only datacenter is {cluster:?}");
-                Err(ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, detail))
-            }
-            _ => Self::read(query),
-        }
+        check_datacenter(query, snapshot)?;
+        Self::read(query)
+    }
+
+    /// Parses a query for `/v1/agent`, where a route has only the `applied` selectors.
+    pub(super) fn local(query: &Parameters, applied: &[&str]) -> Result<Self, ApiError> {
+        refuse_unapplied(query, applied)?;
+        Self::read(query)
     }
 
     /// Parses a query without checking its datacenter.
     pub(crate) fn read(query: &Parameters) -> Result<Self, ApiError> {
-        for (name, harmless) in UNSUPPORTED {
-            if first(query, name).is_some_and(|given| given != harmless) {
-                let remedy = "not supported; omit it and filter the response in the client";
-                return Err(ApiError::parameter(name, remedy));
-            }
-        }
+        refuse_unsupported(|name| first(query, name))?;
         let duration = "expected a duration with a unit, such as 500ms, 30s or 5m";
         let wait = parse(query, "wait", |text| {
             crate::util::value::duration(text).map_err(|_| duration)
@@ -170,6 +157,19 @@ impl Selector<'_> {
                 .transpose()
         };
         items.into_iter().filter_map(select)
+    }
+}
+
+/// Fails if `dc` names another cluster. The error omits this one's name, because `/v1/status` is public.
+pub(super) fn check_datacenter(query: &Parameters, snapshot: &Snapshot) -> Result<(), ApiError> {
+    match first(query, "dc") {
+        Some(dc) if !dc.eq_ignore_ascii_case(&snapshot.cluster) => {
+            let detail = format!(
+                "No path to datacenter {dc:?}; GET /v1/catalog/datacenters names the only one"
+            );
+            Err(ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, detail))
+        }
+        _ => Ok(()),
     }
 }
 

@@ -6,6 +6,7 @@ use axum::http::{StatusCode, Uri};
 use utoipa::ToSchema;
 
 use super::doc::write_doc;
+use super::refusals::DefaultNamespace;
 use super::{Named, Written};
 use crate::daemon::consul::definitions::{self, Fields, Source};
 use crate::daemon::credentials::redact::redact;
@@ -29,8 +30,9 @@ use crate::util::text;
 struct ConsulBody {}
 
 pub(super) fn routes() -> Vec<Route> {
-    let reporting =
-        |status: Health| move |app: Scoped, id: Named, uri: Uri| report(app, id, uri, status);
+    let reporting = |status: Health| {
+        move |_: DefaultNamespace, app: Scoped, id: Named, uri: Uri| report(app, id, uri, status)
+    };
     let routes = [
         Route::put(
             Services,
@@ -93,7 +95,12 @@ pub(super) fn routes() -> Vec<Route> {
         .into()
 }
 
-async fn register(Scoped(app): Scoped, query: Parameters, body: Body) -> Written {
+async fn register(
+    _: DefaultNamespace,
+    Scoped(app): Scoped,
+    query: Parameters,
+    body: Body,
+) -> Written {
     let definition = read(body, |fields| definitions::service(fields, Source::Api)).await?;
     let options = Registration {
         origin: Some(Origin::Persistent),
@@ -117,7 +124,7 @@ fn register_doc() -> Operation {
         .optional_body::<ConsulBody>()
 }
 
-async fn deregister(Scoped(app): Scoped, id: Named) -> Written {
+async fn deregister(_: DefaultNamespace, Scoped(app): Scoped, id: Named) -> Written {
     app.registry
         .deregister(&path_text(id)?, Precondition::NONE)
         .await?;
@@ -132,7 +139,7 @@ fn deregister_doc() -> Operation {
     )
 }
 
-async fn add_check(Scoped(app): Scoped, body: Body) -> Written {
+async fn add_check(_: DefaultNamespace, Scoped(app): Scoped, body: Body) -> Written {
     let definition = read(body, |fields| {
         definitions::separate_check(fields, Source::Api)
     });
@@ -153,7 +160,7 @@ fn add_check_doc() -> Operation {
         .error(404, "ServiceID is unknown.")
 }
 
-async fn remove_check(Scoped(app): Scoped, id: Named) -> Written {
+async fn remove_check(_: DefaultNamespace, Scoped(app): Scoped, id: Named) -> Written {
     Ok(app.registry.remove_check(&path_text(id)?).await?)
 }
 
@@ -177,7 +184,7 @@ fn report_doc(id: &'static str, status: Health) -> Operation {
     ttl_doc(id, &format!("set a TTL check to {status}")).query("note", string(), "The output.")
 }
 
-async fn update(Scoped(app): Scoped, id: Named, body: Body) -> Written {
+async fn update(_: DefaultNamespace, Scoped(app): Scoped, id: Named, body: Body) -> Written {
     let outcome = read(body, |mut fields| {
         let output: Option<String> = fields.take("Output")?;
         Ok(Outcome::new(
@@ -194,7 +201,12 @@ fn update_doc() -> Operation {
         .optional_body::<ConsulBody>()
 }
 
-async fn service_maintenance(Scoped(app): Scoped, id: Named, query: Parameters) -> Written {
+async fn service_maintenance(
+    _: DefaultNamespace,
+    Scoped(app): Scoped,
+    id: Named,
+    query: Parameters,
+) -> Written {
     let id = path_text(id)?;
     let reason = maintenance_reason(&query)?;
     Ok(app.registry.set_maintenance(Some(id), reason).await?)
@@ -209,7 +221,7 @@ fn service_maintenance_doc() -> Operation {
     .error(404, "There is no such instance.")
 }
 
-async fn node_maintenance(Scoped(app): Scoped, query: Parameters) -> Written {
+async fn node_maintenance(_: DefaultNamespace, Scoped(app): Scoped, query: Parameters) -> Written {
     Ok(app
         .registry
         .set_maintenance(None, maintenance_reason(&query)?)

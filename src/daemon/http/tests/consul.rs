@@ -344,6 +344,118 @@ async fn filters_narrow_and_near_sorts() {
 }
 
 #[tokio::test]
+async fn every_read_applies_or_refuses_each_selector() {
+    let api = serve().await;
+    for (path, applied) in [
+        ("catalog/nodes", "node-meta"),
+        ("catalog/services", "node-meta tag"),
+        ("catalog/service/web", "node-meta tag passing"),
+        ("catalog/node/n1", "node-meta tag"),
+        ("catalog/node-services/n1", "node-meta tag"),
+        ("health/service/web", "node-meta tag passing"),
+        ("health/checks/web", "node-meta tag passing"),
+        ("health/node/n1", "node-meta"),
+        ("health/state/any", "node-meta"),
+        ("agent/members", ""),
+        ("agent/services", ""),
+        ("agent/checks", ""),
+    ] {
+        let all = api.get(&format!("/v1/{path}")).await.json();
+        for (name, value) in [
+            ("node-meta", "zone:none"),
+            ("tag", "none"),
+            ("passing", "1"),
+        ] {
+            let answer = api.get(&format!("/v1/{path}?{name}={value}")).await;
+            if applied.contains(name) {
+                assert_eq!(answer.status, 200, "{path} {name}");
+                assert_ne!(answer.json(), all, "{path} {name}");
+            } else {
+                assert!(answer.problem(400).contains(name), "{path}");
+            }
+        }
+
+        let harmless = "passing=false&filter=&stale&ns=default&segment=_all&pretty";
+        let answer = api.get(&format!("/v1/{path}?{harmless}")).await;
+        assert_eq!(answer.json(), all, "{path}");
+    }
+    api.get("/v1/agent/health/service/name/web?filter=Service.Port==1")
+        .await
+        .problem(400);
+}
+
+#[tokio::test]
+async fn selectors_mean_the_same_on_every_route() {
+    let api = serve().await;
+    for (target, pointer, expected) in [
+        (
+            "catalog/service/web?passing",
+            "/Node",
+            vec!["n1", "n2", "n3"],
+        ),
+        (
+            "catalog/service/web?passing&filter=Node==n4",
+            "/Node",
+            vec!["n4"],
+        ),
+        (
+            "health/checks/web?passing&tag=v=2",
+            "/Node",
+            vec!["n1", "n3"],
+        ),
+        ("health/node/n2?node-meta=zone:b", "/Node", vec!["n2"]),
+        ("agent/members?filter=Status==4", "/Name", vec!["n5"]),
+        ("agent/members?wan=1", "/Name", vec![]),
+    ] {
+        let answer = api.get(&format!("/v1/{target}")).await;
+        assert_eq!(each(&answer.json(), pointer), expected, "{target}");
+    }
+
+    let services = api.get("/v1/catalog/services?tag=green").await.json();
+    assert_eq!(services, json!({"web": ["green", "v=2"]}));
+    let node = api.get("/v1/catalog/node-services/n1?tag=green").await;
+    assert_eq!(each(&node.json()["Services"], "/Service"), ["web"]);
+}
+
+#[tokio::test]
+async fn a_request_for_another_namespace_or_datacenter_is_refused() {
+    let api = Api::serve(super::nodes::lone()).await;
+    let put = async |target: &str, body: &str| {
+        let target = format!("/v1/agent/{target}");
+        api.send("PUT", &target, &[], body).await
+    };
+    let web = r#"{"Name": "web", "Check": {"TTL": "1h"}}"#;
+    assert_eq!(
+        put("service/register?ns=default&dc=any", web).await.status,
+        200
+    );
+
+    for target in [
+        "service/register?ns=team",
+        "service/deregister/web?ns=team",
+        "check/pass/service:web?partition=team",
+        "service/maintenance/web?enable=true&ns=team",
+        "force-leave/n2?partition=team",
+    ] {
+        assert!(
+            put(target, web)
+                .await
+                .problem(400)
+                .contains("not supported")
+        );
+    }
+    for target in ["agent/service/web?ns=team", "agent/members?segment=a"] {
+        api.get(&format!("/v1/{target}")).await.problem(400);
+    }
+    assert_eq!(api.get("/v1/agent/service/web?dc=any").await.status, 200);
+
+    for path in ["/v1/status/leader", "/v1/status/peers"] {
+        api.get(&format!("{path}?dc=dc9")).await.problem(500);
+        assert_eq!(api.get(&format!("{path}?dc=default")).await.status, 200);
+    }
+}
+
+#[tokio::test]
 async fn an_unready_node_serves_no_catalog() {
     let api = serve().await;
     assert_eq!(api.get("/v1/status/leader").await.json(), "10.0.0.1:7480");

@@ -163,9 +163,69 @@ async fn a_trailing_slash_reaches_the_same_route_and_the_same_checks() {
 }
 
 #[tokio::test]
+async fn repeated_slashes_are_redirected_only_within_the_api() {
+    let api = Api::serve(snapshot()).await;
+    for (method, target, status, location) in [
+        ("GET", "//v1/catalog/services", 301, "/v1/catalog/services"),
+        (
+            "GET",
+            "/v1//catalog/services?a=//",
+            301,
+            "/v1/catalog/services?a=//",
+        ),
+        (
+            "HEAD",
+            "/v1/catalog///services",
+            301,
+            "/v1/catalog/services",
+        ),
+        ("GET", "//v1/ring/a//b", 301, "/v1/ring/a//b"),
+        (
+            "PUT",
+            "//v1/agent/check/pass/a//b",
+            307,
+            "/v1/agent/check/pass/a//b",
+        ),
+    ] {
+        let answer = api.send(method, target, &[], "").await;
+        assert_eq!(answer.status, status, "{target}");
+        assert_eq!(answer.header("location"), Some(location));
+    }
+    for target in [
+        "//other.example/v1/",
+        "///other.example",
+        "//\\other.example",
+        "//",
+    ] {
+        api.get(target).await.problem(404);
+    }
+    let foreign = ["Host: other.example"];
+    api.send("GET", "//v1/members", &foreign, "")
+        .await
+        .problem(403);
+}
+
+#[tokio::test]
+async fn a_false_flag_is_applied_or_refused() {
+    let api = Api::serve(snapshot()).await;
+    for path in ["/livez", "/readyz"] {
+        assert_eq!(api.get(&format!("{path}?verbose=false")).await.body, "ok\n");
+        for flag in ["verbose", "verbose=1", "verbose=yes"] {
+            let answer = api.get(&format!("{path}?{flag}")).await;
+            assert!(answer.body.contains("check passed"), "{answer:?}");
+        }
+    }
+
+    let refusal = api.get("/v1/sd/prometheus?all=false").await.problem(400);
+    assert!(refusal.contains("use passing"), "{refusal}");
+    let healthy = api.get("/v1/sd/prometheus?all=false&passing").await;
+    assert_eq!(healthy.status, 200);
+}
+
+#[tokio::test]
 async fn a_ring_key_may_contain_slashes() {
     let api = Api::serve(snapshot()).await;
-    for key in ["user/4711", "photos/"] {
+    for key in ["user/4711", "photos/", "a//b", "/root"] {
         let plain = api.get(&format!("/v1/ring/{key}")).await.json();
         assert_eq!(plain["key"], key);
         let encoded = format!("/v1/ring/{}", key.replace('/', "%2F"));

@@ -65,6 +65,11 @@ async fn every_route_requires_its_scope() {
         anonymous.problem(401);
         let slashed = api.send(&method, &format!("{target}/"), &[], "").await;
         slashed.problem(401);
+        if target.starts_with("/v1/") {
+            let doubled = api.send(&method, &format!("/{target}"), &[], "").await;
+            assert_eq!(doubled.header("location"), Some(&*target));
+            assert_eq!(doubled.body, "", "{path}");
+        }
         let security = &document["paths"][path.replace('*', "")][route.method]["security"];
         let documented = json!({"token": [required.as_str()]});
         assert!(security.as_array().unwrap().contains(&documented), "{path}");

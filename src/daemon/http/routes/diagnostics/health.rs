@@ -9,7 +9,7 @@ use axum::response::{IntoResponse, Response};
 
 use crate::daemon::diagnostics::problems::conditions::Condition;
 use crate::daemon::http::error::ApiError;
-use crate::daemon::http::extract::query::Parameters;
+use crate::daemon::http::extract::query::{Parameters, parse_flag};
 use crate::daemon::http::openapi::{Operation, string};
 use crate::daemon::http::state::App;
 use crate::node::Snapshot;
@@ -26,9 +26,10 @@ const TEXT: [(HeaderName, HeaderValue); 2] = [
 /// The process runs and serves HTTP.
 pub(crate) async fn live(query: Parameters) -> Result<Response, ApiError> {
     query.allow(&["verbose"])?;
-    let body = match query.one("verbose")? {
-        Some(_) => "[+]process ok\nlivez check passed\n",
-        None => "ok\n",
+    let body = if is_verbose(&query)? {
+        "[+]process ok\nlivez check passed\n"
+    } else {
+        "ok\n"
     };
     Ok((TEXT, body).into_response())
 }
@@ -50,10 +51,10 @@ pub(crate) async fn ready(State(app): State<App>, query: Parameters) -> Result<R
         None => StatusCode::OK,
     };
 
-    match (query.one("verbose")?, cause) {
-        (Some(_), _) => Ok((status, TEXT, explain(&snapshot, app.process.dns)).into_response()),
-        (None, Some(detail)) => Err(ApiError::new(status, detail)),
-        (None, None) => Ok((TEXT, "ok\n").into_response()),
+    match (is_verbose(&query)?, cause) {
+        (true, _) => Ok((status, TEXT, explain(&snapshot, app.process.dns)).into_response()),
+        (false, Some(detail)) => Err(ApiError::new(status, detail)),
+        (false, None) => Ok((TEXT, "ok\n").into_response()),
     }
 }
 
@@ -64,6 +65,11 @@ pub(crate) fn ready_doc() -> Operation {
         .content(200, "text/plain", string())
         .error(503, "This node is not ready.")
         .content(503, "text/plain", string())
+}
+
+/// Any value but a false one counts, because a refused probe could get the agent restarted.
+fn is_verbose(query: &Parameters) -> Result<bool, ApiError> {
+    Ok(parse_flag("verbose", query.one("verbose")?).unwrap_or(true))
 }
 
 /// The error for a node whose view of the cluster is incomplete.

@@ -59,6 +59,10 @@ pub(crate) async fn targets(
             ));
         }
         (true, false) => Selection::Routable,
+        (false, false) if query.one("all")?.is_some() => {
+            let remedy = "to list only the healthy instances, use passing";
+            return Err(ApiError::parameter("all", remedy));
+        }
         (false, _) => Selection::All,
     };
     let filter = Filter::from_query(&query)?;

@@ -1,0 +1,29 @@
+//! Redirects an API path that has no route because of repeated slashes, as Consul does.
+//!
+//! Serving such a path directly could bypass the path rules of a proxy in front of the agent. A
+//! redirect removes only the first repetition, because a later one may belong to a key or an ID,
+//! and the route matches as soon as everything before those is clean.
+
+use axum::http::{Method, StatusCode, Uri, header};
+use axum::response::{IntoResponse, Response};
+
+pub(super) fn redirect(method: &Method, uri: &Uri) -> Option<Response> {
+    let (before, after) = uri.path().split_once("//")?;
+    let path = format!("{before}/{}", after.trim_start_matches('/'));
+    // Browsers would take another start, such as `/\`, for the name of a host.
+    if !path.starts_with("/v1/") {
+        return None;
+    }
+
+    let location = match uri.query() {
+        Some(query) => format!("{path}?{query}"),
+        None => path,
+    };
+    // After a 301, many clients would repeat a write as a GET.
+    let status = if method.is_safe() {
+        StatusCode::MOVED_PERMANENTLY
+    } else {
+        StatusCode::TEMPORARY_REDIRECT
+    };
+    Some((status, [(header::LOCATION, location)]).into_response())
+}
