@@ -73,6 +73,7 @@ struct CheckArguments {
     grpc: Option<String>,
     /// Maximum time between calls of `rumord service report`
     #[arg(long = "check-ttl", value_name = "DURATION", group = "check")]
+    #[arg(conflicts_with_all = ["interval", "timeout", "rise", "fall"])]
     ttl: Option<String>,
     /// Time between runs [default: 10s]
     #[arg(long = "check-interval", value_name = "DURATION", requires = "check")]

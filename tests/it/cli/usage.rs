@@ -278,3 +278,25 @@ fn the_short_help_of_the_agent_fits_one_screen_and_names_real_flags() {
         assert!(long.contains(&format!("--{usage}\n")), "{usage}");
     }
 }
+
+#[test]
+fn a_ttl_check_refuses_the_options_of_periodic_checks() {
+    for option in [
+        "--check-interval=1s",
+        "--check-timeout=1s",
+        "--check-rise=2",
+        "--check-fall=2",
+    ] {
+        let line = [
+            "service",
+            "add",
+            "web",
+            "--port=80",
+            "--check-ttl=5s",
+            option,
+            "--http",
+            NOBODY,
+        ];
+        assert_fails(&binary::run(&line, &[]), 2, &["--check-ttl"]);
+    }
+}
