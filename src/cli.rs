@@ -4,6 +4,7 @@ mod client;
 mod diagnosis;
 mod display;
 mod events;
+mod follow;
 mod help;
 mod input;
 mod interrupts;

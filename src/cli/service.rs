@@ -1,6 +1,6 @@
 //! `rumord service`: lists the cluster's service instances and manages those of this node.
 
-mod add;
+pub(super) mod add;
 pub(super) mod discovery;
 pub(super) mod groups;
 pub(super) mod list;

@@ -171,7 +171,7 @@ pub(super) fn routes() -> Vec<Route> {
         Route::post(Admin, "/v1/keys", keys::change, keys::change_doc),
         Route::get("/v1/agreement", agreement::show, agreement::show_doc),
         Route::get("/v1/coordinates", coordinates::list, coordinates::list_doc),
-        Route::get("/v1/paths", paths::show, paths::show_doc).limit(&diagnoses()),
+        Route::get("/v1/paths", paths::show, paths::show_doc).with(&diagnoses()),
         Route::post(Admin, "/v1/join", lifecycle::join, lifecycle::join_doc),
         Route::post(Admin, "/v1/leave", lifecycle::leave, lifecycle::leave_doc),
         Route::post(

@@ -8,6 +8,8 @@ mod faults;
 #[cfg(target_os = "linux")]
 mod processes;
 #[cfg(target_os = "linux")]
+mod service;
+#[cfg(target_os = "linux")]
 mod terminal;
 mod waiting;
 

@@ -14,6 +14,8 @@ mod doctor;
 #[cfg(all(feature = "follower", feature = "tower"))]
 mod doubt;
 mod exits;
+#[cfg(feature = "locks")]
+mod failover;
 mod fault_injection;
 mod greeter;
 mod imported_host;
@@ -53,7 +55,11 @@ macro_rules! cases {
 fn loaded_cases() -> Vec<Case> {
     let mut all = cases![scenario_files::a_minute_of_faults_from_a_seed];
     #[cfg(feature = "locks")]
-    all.extend(cases![locks::histories_under_faults_are_linearizable]);
+    all.extend(cases![
+        failover::no_lookup_returns_two_primaries,
+        failover::a_frozen_or_cut_off_agent_ends_with_one_primary,
+        locks::histories_under_faults_are_linearizable
+    ]);
     all.extend(cases![
         sites::a_lossy_link_leaves_a_small_site_its_own_instances,
         greeter::programs_beside_agents_fail_no_request,

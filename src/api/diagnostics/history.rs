@@ -15,7 +15,8 @@ pub(crate) const INSTANCE_LOST: &str = "instance-lost";
 pub(crate) const INSTANCE_CHANGE: &str = "instance-change";
 pub(crate) const MAINTENANCE: &str = "maintenance";
 pub(crate) const NODE_CHECK: &str = "node-check";
-pub(crate) const NOTE_KINDS: [&str; 9] = [
+pub(crate) const LOCK: &str = "lock";
+pub(crate) const NOTE_KINDS: [&str; 10] = [
     API_CHANGE,
     PATH_BROKEN,
     PATH_REPAIRED,
@@ -25,6 +26,7 @@ pub(crate) const NOTE_KINDS: [&str; 9] = [
     INSTANCE_CHANGE,
     MAINTENANCE,
     NODE_CHECK,
+    LOCK,
 ];
 
 /// One page of the history.

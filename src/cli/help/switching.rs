@@ -22,7 +22,7 @@ const COMMANDS: &[(&str, &[Advice])] = &[
         ("exec", "use `rumord query NAME`, which runs a handler that the agents define"),
         ("debug troubleshoot", "use `rumord doctor`"),
         ("operator", "there are no servers; `rumord doctor` checks the cluster"),
-        ("kv", "there is no key-value store; `rumord tags set` publishes data about a member"),
+        ("kv", "there is no key-value store; docs/recipes/settings-for-all-hosts.md distributes a value, and `rumord tags set` publishes data about a member"),
         ("snapshot", "there is no central state; each agent has its own data directory"),
         ("acl login logout", "there are no ACLs; see --http-token-file in `rumord agent --help`"),
         ("tls", "use your own CA; see --tls-cert in `rumord agent --help`"),

@@ -1,23 +1,30 @@
 //! The command line of `rumord lock`.
 
 use std::ffi::OsString;
+use std::num::NonZeroU16;
 use std::time::Duration;
 
 use clap::Args;
+use serde_json::Value;
 
 use crate::cli::client::Target;
-use crate::cli::input;
+use crate::cli::service::add::InstanceOptions;
+use crate::cli::{EXIT_USAGE, Failure, input};
 use crate::daemon::locks::lease;
+use crate::member::NodeName;
 
 /// The command was not started.
 pub(super) const EXIT_NOT_ACQUIRED: u8 = 75;
+const SERVICE: &str = "Service";
 const AFTER_HELP: &str = "\
 The command gets RUMORD_LOCK_NAME and the fencing token RUMORD_LOCK_TOKEN. If the lease cannot be \
 renewed, the command and all its descendants get SIGTERM after 80% of the TTL and SIGKILL after 90%.
 
 Exits with the command's status, with 75 if the lock was not acquired, and with 69 if it was lost.
 
-Example for cron: rumord lock backup --wait 0s --min-hold 1m -E 0 -- ./backup.sh";
+Examples:
+  rumord lock backup --wait 0s --min-hold 1m -E 0 -- ./backup.sh
+  rumord lock db-primary --service db-primary=5432 -- ./promote-and-run";
 
 /// Arguments of `rumord lock`.
 #[derive(Args, Debug)]
@@ -53,4 +60,31 @@ pub(in crate::cli) struct Arguments {
     /// The program to run, and its arguments
     #[arg(last = true, required = true)]
     pub(super) command: Vec<OsString>,
+    /// Offer an instance of this service while the lock is held
+    #[arg(long, value_name = "NAME=PORT", value_parser = service, help_heading = SERVICE)]
+    service: Option<(NodeName, NonZeroU16)>,
+    #[command(flatten, next_help_heading = SERVICE)]
+    instance: InstanceOptions,
+}
+
+impl Arguments {
+    /// The definition of the instance to offer.
+    #[cfg_attr(not(target_os = "linux"), allow(dead_code))]
+    pub(super) fn service(&self) -> Result<Option<Value>, Failure> {
+        match &self.service {
+            Some((name, port)) => self.instance.body(name.as_str(), port.get()).map(Some),
+            None if self.instance == InstanceOptions::default() => Ok(None),
+            None => Err(Failure::new(
+                EXIT_USAGE,
+                "the options of an instance need --service NAME=PORT",
+            )),
+        }
+    }
+}
+
+fn service(text: &str) -> Result<(NodeName, NonZeroU16), String> {
+    let expected = "expected NAME=PORT, such as db-primary=5432";
+    let (name, port) = text.split_once('=').ok_or(expected)?;
+    let name = name.parse().map_err(|error| format!("{error}"))?;
+    Ok((name, port.parse().map_err(|_| expected)?))
 }

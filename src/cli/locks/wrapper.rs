@@ -31,6 +31,7 @@ use self::witness::Witness;
 use super::arguments::{Arguments, EXIT_NOT_ACQUIRED};
 use crate::cli::Failure;
 use crate::cli::output::print_stderr;
+use crate::cli::service::add::with_flag_name;
 use crate::daemon::locks::lease::{self, Grant, now};
 
 const EXIT_LOST: u8 = 69;
@@ -107,7 +108,11 @@ impl Wrapper<'_> {
             Ok(Report::Exited { code }) => {
                 if !self.forwarded.iter().any(|number| has_ended(*number, code)) {
                     let hold = self.arguments.min_hold.unwrap_or_default();
-                    self.hold_until(acquired.saturating_add(hold));
+                    let end = acquired.saturating_add(hold);
+                    if now() < end {
+                        holder.withdraw_service(grant.token);
+                        self.hold_until(end);
+                    }
                 }
                 match code {
                     0 => Ok(()),
@@ -146,7 +151,11 @@ impl Wrapper<'_> {
             name: arguments.name.clone(),
             id: lease::new_holder().map_err(not_started)?,
         };
-        let holder = Box::new(Holder::new(&arguments.target, identity)?);
+        let holder = Box::new(Holder::new(
+            &arguments.target,
+            identity,
+            arguments.service()?,
+        )?);
 
         let ttl = arguments.ttl;
         let wait = arguments.wait;
@@ -170,7 +179,8 @@ impl Wrapper<'_> {
         };
 
         self.check_signal()?;
-        let message = format!("not acquired: {}", refusal.reason());
+        let reason = with_flag_name(Failure::new(EXIT_NOT_ACQUIRED, refusal.reason())).message;
+        let message = format!("not acquired: {reason}");
         let failure = match (refusal, arguments.conflict_exit_code) {
             (Refusal::Held(_), 0) => Failure::new(0, ""),
             (Refusal::Held(_), code) => Failure::new(code, message),

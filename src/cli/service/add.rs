@@ -23,6 +23,20 @@ pub(in crate::cli) struct Arguments {
     /// Port that the service listens on
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..))]
     port: u16,
+    /// Keep the instance after a leave or a reboot. Otherwise it survives only a crash or an announced
+    /// restart of the agent
+    #[arg(long)]
+    persist: bool,
+    /// Output format
+    #[arg(long, value_enum, default_value_t = Format::Text)]
+    format: Format,
+    #[command(flatten)]
+    instance: InstanceOptions,
+}
+
+// The options that `rumord lock --service` has too.
+#[derive(Args, Debug, Default, PartialEq)]
+pub(in crate::cli) struct InstanceOptions {
     /// Instance ID, for several instances on one member [default: the name]
     #[arg(long)]
     id: Option<String>,
@@ -38,13 +52,6 @@ pub(in crate::cli) struct Arguments {
     /// Metadata entry. May be repeated
     #[arg(long, value_name = "KEY=VALUE")]
     meta: Vec<String>,
-    /// Keep the instance after a leave or a reboot. Otherwise it survives only a crash or an announced
-    /// restart of the agent
-    #[arg(long)]
-    persist: bool,
-    /// Output format
-    #[arg(long, value_enum, default_value_t = Format::Text)]
-    format: Format,
     #[command(flatten)]
     check: CheckArguments,
 }
@@ -72,7 +79,12 @@ struct CheckArguments {
     )]
     grpc: Option<String>,
     /// Maximum time between calls of `rumord service report`
-    #[arg(long = "check-ttl", value_name = "DURATION", group = "check")]
+    #[arg(
+        id = "check-ttl",
+        long = "check-ttl",
+        value_name = "DURATION",
+        group = "check"
+    )]
     #[arg(conflicts_with_all = ["interval", "timeout", "rise", "fall"])]
     ttl: Option<String>,
     /// Time between runs [default: 10s]
@@ -95,8 +107,8 @@ struct CheckArguments {
 pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let name = arguments.name.as_str();
     let port = arguments.port;
-    let id = arguments.id.as_deref().unwrap_or(name);
-    let body = arguments.body()?;
+    let id = arguments.instance.id.as_deref().unwrap_or(name);
+    let body = arguments.instance.body(name, port)?;
     let path = path(id) + if arguments.persist { "?persist" } else { "" };
     let answer = arguments
         .target
@@ -120,7 +132,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
 }
 
 /// Names the flag in an error about a field of the check, such as `checks[0].ttl: expected ...`.
-fn with_flag_name(failure: Failure) -> Failure {
+pub(in crate::cli) fn with_flag_name(failure: Failure) -> Failure {
     let message = match failure.message.strip_prefix("checks[0].") {
         Some(rest) if rest.starts_with("deregister_after") => {
             format!("--{}", rest.replacen('_', "-", 1))
@@ -131,9 +143,9 @@ fn with_flag_name(failure: Failure) -> Failure {
     Failure { message, ..failure }
 }
 
-impl Arguments {
+impl InstanceOptions {
     /// Omits unused fields. The agent then keeps the instance's checks, and derives its meta from the tags.
-    fn body(&self) -> Result<Value, Failure> {
+    pub(in crate::cli) fn body(&self, name: &str, port: u16) -> Result<Value, Failure> {
         // Simple tags are pairs, which are sorted and have unique keys. Any others stay as written.
         let mut keys = self.tag.iter().map(|tag| split_tag(tag).0);
         let tags = if keys.all(|key| key.is_empty() || is_wire_key(key)) {
@@ -142,9 +154,10 @@ impl Arguments {
             json!(self.tag)
         };
         let fields = [
-            ("port", json!(self.port)),
+            ("port", json!(port)),
             ("tags", tags),
-            ("name", json!(self.id.as_ref().map(|_| self.name.as_str()))),
+            ("name", json!(name)),
+            ("id", json!(self.id)),
             ("address", json!(self.address)),
             ("weight", json!(self.weight)),
             (

@@ -1,24 +1,28 @@
 //! `rumord service watch`: prints the instances that receive traffic, or passes them to a command.
 
-mod feed;
-mod runner;
-
-use std::os::fd::AsFd;
-use std::time::Duration;
-use std::{future, io};
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
 
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
-use tokio::io::Interest;
-use tokio::net::unix::pipe;
 
-use self::feed::Feed;
-use self::runner::Runner;
-use super::discovery;
+use super::discovery::{self, Cursor, Lookup, Selection};
 use super::list::Nearby;
-use crate::cli::client::{Patience, Target};
-use crate::cli::{EXIT_FAILED, Failure, input, print};
+use crate::api::ServiceInstances;
+use crate::cli::Failure;
+use crate::cli::client::reconnect::Reconnect;
+use crate::cli::client::requests::Instance;
+use crate::cli::client::{Client, Patience, Target};
+use crate::cli::follow::{Reaction, Updates};
+use crate::cli::output::print_stderr;
 use crate::member::NodeName;
+
+/// Wait time of each blocking query.
+const READ_WAIT: Duration = Duration::from_secs(30);
+/// The wait time while the agent's view is incomplete, because a query does not return when that ends.
+const INCOMPLETE_WAIT: Duration = Duration::from_secs(1);
+/// The time for which a list that may lack running instances is held back.
+const HOLD: Duration = Duration::from_secs(5);
 
 const AFTER_HELP: &str = "\
 The command runs once at the start and after each change, with the JSON of /v1/services on stdin. \
@@ -40,57 +44,170 @@ pub(in crate::cli) struct Arguments {
     instance_tag: Vec<String>,
     #[command(flatten)]
     nearby: Nearby,
-    /// Time limit of one run of the command; 0s means no limit
-    #[arg(
-        long,
-        value_name = "DURATION",
-        default_value = "1m",
-        requires = "command"
-    )]
-    #[arg(value_parser = input::duration)]
-    run_timeout: Duration,
-    /// Program and arguments, run without a shell [default: print one line of JSON per change]
-    #[arg(last = true)]
-    command: Vec<String>,
+    #[command(flatten)]
+    reaction: Reaction,
 }
 
 /// Follows the service until it is interrupted.
 pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
-    let client = arguments.target.rereading_client()?;
+    let client = arguments
+        .target
+        .rereading_client()?
+        .with_patience(Patience::Unlimited);
     let mut selection = discovery::select(&arguments.name, &arguments.instance_tag);
     selection.extend(arguments.nearby.parameter());
-
-    let cannot_start =
-        |error| Failure::new(EXIT_FAILED, format!("cannot start the watch ({error})"));
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()
-        .map_err(cannot_start)?;
-    let feed =
-        Feed::start(client.with_patience(Patience::Unlimited), selection).map_err(cannot_start)?;
-    if arguments.command.is_empty() {
-        return runtime.block_on(print_changes(feed));
-    }
-    runtime.block_on(Runner::new(&arguments.command, arguments.run_timeout).follow(feed))
+    arguments
+        .reaction
+        .run(move |updates| follow(&client, &selection, updates))
 }
 
-async fn print_changes(mut feed: Feed) -> Result<(), Failure> {
+fn follow(client: &Client, selection: &Selection, updates: &Updates) -> Result<!, Failure> {
+    let mut cursor = Cursor::default();
+    let mut reconnect = Reconnect::default();
+    let mut sent: Option<ServiceInstances<'static>> = None;
+    let mut refusal = None;
+    let mut has_lost_agent = false;
+    let mut hold = Hold::default();
+
     loop {
-        tokio::select! {
-            () = feed.changed() => print(&feed.latest()?)?,
-            () = stdout_closed() => return Ok(()),
+        let wait = match &sent {
+            Some(list) if !list.complete || hold.since.is_some() => INCOMPLETE_WAIT,
+            _ => READ_WAIT,
+        };
+        let lookup = reconnect.take(cursor.next(client, selection, wait))?;
+        match &lookup {
+            None => has_lost_agent = true,
+            Some(Lookup::Found(..)) => has_lost_agent = false,
+            // An agent that refuses without having restarted has lost its network. The next list counts as a
+            // change, because a proxy such as nginx avoids the servers that failed until it is reloaded.
+            Some(Lookup::Refused(_)) => {
+                if !has_lost_agent && let Some(sent) = &mut sent {
+                    sent.complete = false;
+                }
+            }
+        }
+        if hold.applies(sent.as_ref(), lookup.as_ref(), Instant::now()) {
+            continue;
+        }
+
+        match lookup {
+            Some(Lookup::Found(body, list)) => {
+                if refusal.take().is_some() {
+                    print_stderr("the agent answers lookups again");
+                }
+                if sent.as_ref().is_none_or(|sent| is_change(sent, &list)) {
+                    updates.send(format!("{body}\n"));
+                    sent = Some(list);
+                }
+            }
+            Some(Lookup::Refused(reason)) if refusal.as_ref() != Some(&reason) => {
+                print_stderr(&format!("{reason}; retrying"));
+                refusal = Some(reason);
+            }
+            Some(Lookup::Refused(_)) | None => {}
         }
     }
 }
 
-/// Returns when stdout is a pipe without a reader. The next write would show that too, but a
-/// service may not change for days.
-async fn stdout_closed() {
-    // The copy is only polled. The checked constructor would make stdout non-blocking.
-    let copy = io::stdout().as_fd().try_clone_to_owned();
-    match copy.and_then(pipe::Sender::from_owned_fd_unchecked) {
-        Ok(stdout) if stdout.ready(Interest::ERROR).await.is_ok() => {}
-        // A regular file cannot be polled.
-        _ => future::pending().await,
+/// Holds back removals by an agent that may only have lost sight of the instances. A restarted seed may
+/// not know its peers yet, and an isolated agent that holds nobody in doubt drops them one by one.
+#[derive(Default)]
+struct Hold {
+    /// Whether no list has been accepted since a lookup failed.
+    follows_failure: bool,
+    since: Option<Instant>,
+}
+
+impl Hold {
+    fn applies(
+        &mut self,
+        sent: Option<&ServiceInstances<'_>>,
+        lookup: Option<&Lookup>,
+        now: Instant,
+    ) -> bool {
+        let Some(Lookup::Found(_, list)) = lookup else {
+            self.follows_failure = true;
+            self.since = None;
+            return false;
+        };
+
+        let kept = BTreeSet::from_iter(list.instances.iter().map(|new| (&*new.member, &*new.id)));
+        let mut earlier = sent.iter().flat_map(|sent| &sent.instances);
+        let is_held = (self.follows_failure || !list.complete)
+            && earlier.any(|old| !kept.contains(&(&*old.member, &*old.id)))
+            && now < *self.since.get_or_insert(now) + HOLD;
+        if !is_held {
+            *self = Hold::default();
+        }
+        is_held
+    }
+}
+
+/// A list that becomes complete is a change too, so that a command may skip incomplete ones.
+fn is_change(old: &ServiceInstances<'static>, new: &ServiceInstances<'static>) -> bool {
+    let before = old.instances.iter().map(routing);
+    (new.complete && !old.complete) || before.ne(new.instances.iter().map(routing))
+}
+
+/// The fields by which a client may route. The others only explain the health.
+fn routing(instance: &Instance) -> impl PartialEq {
+    let identity = (&instance.service, &instance.member, &instance.id);
+    (
+        identity,
+        &instance.address,
+        instance.port,
+        instance.weight,
+        &instance.tags,
+        &instance.meta,
+        &instance.health,
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cli::service::groups::tests::instance;
+
+    fn list(ids: &str, complete: bool) -> ServiceInstances<'static> {
+        let instances = ids
+            .split_whitespace()
+            .map(|id| instance("web", id, "passing", ""));
+        ServiceInstances {
+            index: 1,
+            complete,
+            known_members: None,
+            instances: instances.collect(),
+        }
+    }
+
+    #[test]
+    fn only_doubtful_removals_are_held_and_only_briefly() {
+        let (sent, start, mut hold) = (list("a b", true), Instant::now(), Hold::default());
+        for (second, answer, expected) in [
+            (0, Some(("a", true)), false),
+            (1, Some(("a b c", false)), false),
+            (2, Some(("a", false)), true),
+            (7, Some(("a", false)), false),
+            (8, None, false),
+            (20, Some(("", true)), true),
+            (21, Some(("a b", true)), false),
+            (22, Some(("", true)), false),
+        ] {
+            let lookup =
+                answer.map(|(ids, complete)| Lookup::Found(().into(), list(ids, complete)));
+            let now = start + Duration::from_secs(second);
+            assert_eq!(
+                hold.applies(Some(&sent), lookup.as_ref(), now),
+                expected,
+                "{second}"
+            );
+        }
+    }
+
+    #[test]
+    fn the_agents_own_leave_is_no_change() {
+        let mut leaving = list("a", false);
+        leaving.instances[0].doubt = Some(Instance::LEAVING.into());
+        assert!(!is_change(&list("a", true), &leaving));
     }
 }

@@ -130,6 +130,8 @@ impl Serving {
         let limit = self.leave_timeout + LEAVE_MARGIN;
         let mut outcome = Ok(Ending::Exit);
 
+        // Members keep a departing agent's instances for a while, which may be longer than a lease.
+        self.registry.end_leases(node).await;
         match cause {
             Cause::Stopped => outcome = has_stopped_gracefully(node).map(|()| Ending::Exit),
             Cause::Signal(request) if is_restart => {

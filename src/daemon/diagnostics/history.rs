@@ -49,6 +49,18 @@ pub(crate) struct Audit {
 }
 
 impl Audit {
+    /// Records the grant, release or loss of a lock, whose holder may offer a `service`.
+    #[cfg(feature = "locks")]
+    pub(crate) fn record_lock(&self, service: Option<String>, detail: String) {
+        if let Some(recorder) = &self.history.0 {
+            recorder.append(Note {
+                service,
+                client: self.client.clone(),
+                ..recorder.note(api::LOCK, detail)
+            });
+        }
+    }
+
     pub(crate) fn record(&self, detail: &str) {
         self.record_about(None, None, detail);
     }

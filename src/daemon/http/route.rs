@@ -8,7 +8,6 @@ use axum::{Extension, routing};
 
 use super::access::anonymous::Restriction;
 use super::agent::Agent;
-use super::budgets::Limit;
 use super::extract::body::BODY_BYTES_MAX;
 use super::middleware::guard::admit_write;
 use super::middleware::idempotency::{Idempotency, KeyMode, once};
@@ -81,9 +80,9 @@ impl Route {
         Route { body_max, ..self }
     }
 
-    /// Passes `limit` to the handler as an extension.
-    pub(crate) fn limit(self, limit: &Limit) -> Self {
-        let handler = self.handler.route_layer(Extension(limit.clone()));
+    /// Passes `shared`, such as a limit, to the handler as an extension.
+    pub(crate) fn with(self, shared: &(impl Clone + Send + Sync + 'static)) -> Self {
+        let handler = self.handler.route_layer(Extension(shared.clone()));
         Route { handler, ..self }
     }
 

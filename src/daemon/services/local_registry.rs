@@ -18,6 +18,7 @@ mod edit;
 mod error;
 mod handle;
 mod keys;
+mod leased;
 mod owner;
 mod saved;
 mod state;
@@ -28,6 +29,8 @@ pub(crate) use self::definition::{Definition, Definitions, ServiceSpec, TagsSpec
 pub(crate) use self::edit::Precondition;
 pub(crate) use self::error::RegistryError;
 pub(crate) use self::handle::{Registration, Registry};
+#[cfg(feature = "locks")]
+pub(crate) use self::leased::LeaseId;
 pub(crate) use self::saved::FILE_NAME;
 pub(crate) use self::saved::restore::{DataDir, Restored};
 pub(crate) use self::state::{Departure, Origin};

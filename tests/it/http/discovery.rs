@@ -3,7 +3,7 @@
 mod backend;
 mod consul;
 mod dig;
-mod haproxy;
+pub mod haproxy;
 mod isolation;
 mod leaving;
 mod native;

@@ -1,8 +1,10 @@
 //! The scripts in the manual's recipes.
 
-use std::fs;
+use std::path::Path;
+use std::process::Command;
+use std::{env, fs};
 
-use crate::tools;
+use crate::{Dir, binary, tools};
 
 /// Each code block in `language` on a page of the manual.
 pub fn blocks(page: &str, language: &str) -> Vec<String> {
@@ -19,4 +21,43 @@ pub fn blocks(page: &str, language: &str) -> Vec<String> {
 pub fn relocate(recipe: &str, from: &str, to: &str) -> String {
     assert!(recipe.contains(from), "{from} is not in {recipe}");
     recipe.replace(from, to)
+}
+
+/// The command line of a systemd unit.
+pub fn exec_start(unit: &str) -> &str {
+    let line = unit
+        .lines()
+        .find_map(|line| line.strip_prefix("ExecStart="));
+    line.expect("a command")
+}
+
+/// Writes a script. A child does that, because a file that this process has open for writing can
+/// leak into another test's fork, and then cannot be executed.
+pub fn install(dir: &Dir, name: &str, script: &str) -> String {
+    let path = dir.path(name);
+    tools::clean(&tools::run(
+        "sh",
+        &["-c", r#"cat >"$0" && chmod +x "$0""#, &path],
+        script,
+    ));
+    path
+}
+
+/// A shell that finds the programs in `dir` first, and then the `rumord` under test.
+pub fn shell(dir: &Dir, script: &str) -> Command {
+    let programs = Path::new(binary::path()).parent().expect("a directory");
+    let path = format!(
+        "{}:{}:{}",
+        dir.path(""),
+        programs.display(),
+        env::var("PATH").expect("PATH")
+    );
+    let mut command = Command::new("sh");
+    command
+        .args(["-c", script])
+        .current_dir(dir)
+        .env_clear()
+        .envs([binary::IN_MEMORY])
+        .env("PATH", path);
+    command
 }

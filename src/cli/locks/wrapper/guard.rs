@@ -20,7 +20,7 @@ use rustix::process::{Pid, Signal, WaitOptions, WaitStatus, setsid, wait};
 use signal_hook::iterator::Signals;
 
 use super::descendants::Descendants;
-use super::holder::{Holder, Identity, Renewal};
+use super::holder::{Holder, Identity, Renewal, print_later};
 use super::link::{Instruction, Link, Report};
 use super::process::Process;
 use super::signals::{self, FORWARDED, SUSPENDING, TERMINATING};
@@ -30,6 +30,8 @@ use crate::daemon::locks::lease::{Grant, now};
 
 /// The guard polls, because ordinary timeouts do not count the time in which the host is suspended.
 const TICK: Duration = Duration::from_millis(20);
+/// How long descendants may outlive the command without a message.
+const STRAGGLER_TIME: Duration = Duration::from_secs(1);
 const EXIT_NOT_EXECUTABLE: u8 = 126;
 const EXIT_NOT_FOUND: u8 = 127;
 
@@ -82,6 +84,7 @@ pub(super) fn run(target: &Target, command: &[OsString]) -> io::Result<()> {
                 received: BTreeSet::new(),
                 grant,
                 code: None,
+                explain_at: None,
                 interrupt: None,
                 kill_at: None,
                 stand_in: StandIn {
@@ -124,6 +127,8 @@ struct Guard {
     grant: Grant,
     /// The command's exit code. Its descendants may still be running.
     code: Option<u8>,
+    /// The time at which to say why the lock outlasts the command.
+    explain_at: Option<Duration>,
     /// The latest SIGINT or SIGQUIT, which a shell's background processes ignore, and its time.
     interrupt: Option<(i32, Duration)>,
     /// Set once the command is being stopped. A late renewal does not undo that.
@@ -174,6 +179,12 @@ impl Guard {
                 });
             }
 
+            if self.explain_at.take_if(|time| now() >= *time).is_some() && self.kill_at.is_none() {
+                print_later(
+                    "the command has exited, but the lock is held until its descendants have too; start \
+                     daemons through a service manager".into(),
+                );
+            }
             self.cover_suspension();
         }
     }
@@ -236,6 +247,7 @@ impl Guard {
             match wait(WaitOptions::NOHANG) {
                 Ok(Some((pid, status))) if pid == self.command && self.code.is_none() => {
                     self.code = exit_code(status);
+                    self.explain_at = Some(now() + STRAGGLER_TIME);
                 }
                 Ok(Some(_)) => {}
                 result => return !matches!(result, Err(Errno::CHILD)),
@@ -272,7 +284,7 @@ impl Job {
     }
 }
 
-/// Renews the lease while the job, and with it the wrapper, is suspended.
+/// Renews the lease while the job, and with it the wrapper, is suspended. That withdraws its service.
 struct StandIn {
     target: Target,
     identity: Identity,
@@ -290,7 +302,9 @@ impl StandIn {
         let sender = self.sender.clone();
 
         let _ = thread::Builder::new().spawn(move || {
-            let holder = target.can_reread().then(|| Holder::new(&target, identity));
+            let holder = target
+                .can_reread()
+                .then(|| Holder::new(&target, identity, None));
             let Some(Ok(holder)) = holder else {
                 return;
             };

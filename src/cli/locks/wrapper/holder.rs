@@ -1,18 +1,21 @@
 //! The HTTP requests with which `rumord lock` acquires, renews and releases its lock.
 
-use std::iter;
+use std::cell::RefCell;
+use std::sync::{Arc, Mutex};
 use std::thread::sleep;
 use std::time::Duration;
+use std::{iter, thread};
 
 use http::StatusCode;
 use serde::{Deserialize, Serialize};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::cli::Failure;
 use crate::cli::client::{Affinity, Answer, Client, Request, Target};
 use crate::cli::output::print_stderr;
 use crate::daemon::locks::Lock;
 use crate::daemon::locks::lease::{Grant, Lease, RETRY_PAUSE, now};
+use crate::util::mutex::locked;
 
 /// Longer than the agent takes to report that there is no quorum.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(8);
@@ -37,14 +40,24 @@ pub(super) enum Renewal {
 pub(super) struct Holder {
     client: Client,
     pub(super) identity: Identity,
+    /// The instance that each request offers. A request without one withdraws it.
+    service: Arc<Mutex<Option<Value>>>,
+    /// The agent's last reason for not offering it.
+    service_error: RefCell<Option<String>>,
 }
 
 impl Holder {
-    pub(super) fn new(target: &Target, identity: Identity) -> Result<Self, Failure> {
+    pub(super) fn new(
+        target: &Target,
+        identity: Identity,
+        service: Option<Value>,
+    ) -> Result<Self, Failure> {
         Ok(Holder {
             // Every agent can renew a lease, and the command stops if none does.
             client: target.client_with(Affinity::AnyAgent)?,
             identity,
+            service: Arc::new(Mutex::new(service)),
+            service_error: RefCell::default(),
         })
     }
 
@@ -56,6 +69,20 @@ impl Holder {
         self.client.send(request).map_err(|failure| failure.message)
     }
 
+    fn with_service(&self, mut body: Value) -> Value {
+        if let Some(service) = &*locked(&self.service) {
+            body["service"] = service.clone();
+        }
+        body
+    }
+
+    /// Withdraws the instance, and keeps the lock.
+    pub(super) fn withdraw_service(&self, token: u64) {
+        if locked(&self.service).take().is_some() {
+            self.renew(token);
+        }
+    }
+
     /// Asks for the lock once. The agent queues the request for up to `wait`.
     pub(super) fn request(
         &self,
@@ -64,7 +91,8 @@ impl Holder {
         wait: Duration,
     ) -> Result<Answer, String> {
         let ttl = format!("{}ms", ttl.as_millis());
-        let body = json!({"holder": self.identity.id, "ttl": ttl, "value": value});
+        let body =
+            self.with_service(json!({"holder": self.identity.id, "ttl": ttl, "value": value}));
         let path = match wait.as_micros().div_ceil(1000) {
             0 => self.path(),
             wait => format!("{}?wait={wait}ms", self.path()),
@@ -73,10 +101,19 @@ impl Holder {
     }
 
     pub(super) fn renew(&self, token: u64) -> Renewal {
-        let body = json!({"holder": self.identity.id, "token": token});
+        let body = self.with_service(json!({"holder": self.identity.id, "token": token}));
         let path = self.path();
         let sent = now();
-        match self.send(Request::put(&path, &body, REQUEST_TIMEOUT)) {
+        let answer = self.send(Request::put(&path, &body, REQUEST_TIMEOUT));
+        if let Ok(answer) = &answer {
+            let error = answer.body["service_error"].as_str().map(String::from);
+            if self.service_error.replace(error.clone()) != error
+                && let Some(error) = error
+            {
+                print_later(format!("the service is not offered: {error}"));
+            }
+        }
+        match answer {
             Ok(answer) if answer.status == StatusCode::CONFLICT => Renewal::Lost,
             answer => match answer.and_then(|answer| parse_grant(answer, sent)) {
                 Ok(grant) => Renewal::Renewed(grant.lease),
@@ -89,7 +126,7 @@ impl Holder {
     pub(super) fn renewals(&self, grant: Grant) -> impl Iterator<Item = Renewal> {
         let mut due = Some(grant.lease.renew_at());
         iter::from_fn(move || {
-            sleep(due?.saturating_sub(now()));
+            self.await_renewal(grant.token, due?);
             let renewal = self.renew(grant.token);
             due = match &renewal {
                 Renewal::Renewed(lease) => Some(lease.renew_at()),
@@ -98,6 +135,19 @@ impl Holder {
             };
             Some(renewal)
         })
+    }
+
+    /// Returns at `due`. With a service, it also returns when the agent stops, because the next one offers the
+    /// instance only after a renewal.
+    fn await_renewal(&self, token: u64, due: Duration) {
+        let began = now();
+        let wait = due.saturating_sub(began);
+        if wait <= RETRY_PAUSE || locked(&self.service).is_none() {
+            return sleep(wait);
+        }
+        let path = format!("{}?token={token}&wait={}ms", self.path(), wait.as_millis());
+        let _ = self.send(Request::get(&path, wait + RETRY_PAUSE));
+        sleep((began + RETRY_PAUSE).saturating_sub(now()));
     }
 
     /// Prints a warning if this holder may still have the lock afterwards.
@@ -116,6 +166,11 @@ impl Holder {
             ));
         }
     }
+}
+
+/// Prints on another thread, because a stopped terminal must not delay a renewal or a deadline.
+pub(super) fn print_later(message: String) {
+    let _ = thread::Builder::new().spawn(move || print_stderr(&message));
 }
 
 /// Reads the response to a request that was `sent` at that time.

@@ -10,7 +10,8 @@ pub(crate) fn unsupported(path: &str) -> Option<ApiError> {
     let mut segments = path.strip_prefix("/v1/")?.split('/');
     let reason = match (segments.next()?, segments.next()) {
         ("kv" | "session" | "txn", _) => {
-            "there are no sessions and no key-value store; keep Consul or etcd for them"
+            "there are no sessions and no key-value store; keep Consul or etcd for them, or distribute a \
+             setting as in docs/recipes/settings-for-all-hosts.md"
         }
         ("connect" | "discovery-chain" | "config", _)
         | ("agent" | "catalog" | "health", Some("connect" | "ingress" | "gateway-services")) => {

@@ -1,28 +1,37 @@
 //! `/v1/locks`: acquires, renews, releases and reads locks.
 
+mod holdings;
+
 use std::time::Duration;
 
 use axum::Json;
-use axum::extract::rejection::PathRejection;
-use axum::extract::{Extension, Path, State};
+use axum::extract::rejection::{ExtensionRejection, PathRejection};
+use axum::extract::{Extension, FromRequestParts, Path, State};
+use axum::http::request::Parts;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use serde::{Deserialize, Serialize};
+use tokio::time::Instant;
 use utoipa::ToSchema;
 
+use self::holdings::{Holding, Holdings};
+use super::services::registration::ServiceBody;
 use crate::api::LockList;
 use crate::daemon::credentials::scope::Scope;
-use crate::daemon::http::agent::Locks;
+use crate::daemon::diagnostics::history::Audit;
+use crate::daemon::http::agent::{Agent, Locks};
 use crate::daemon::http::budgets::Limit;
 use crate::daemon::http::caller::Caller;
 use crate::daemon::http::error::ApiError;
 use crate::daemon::http::extract::body::RequiredBody;
 use crate::daemon::http::extract::path::path_text;
 use crate::daemon::http::extract::query::Parameters;
+use crate::daemon::http::middleware::scope::Scoped;
 use crate::daemon::http::openapi::{Operation, integer, string};
 use crate::daemon::http::route::Route;
 use crate::daemon::locks::{Claim, Command, Gateway, LOCKS_MAX, Lock, LockError, Outcome, lease};
+use crate::daemon::services::local_registry::{Definition, LeaseId};
 
 const WAIT_DEFAULT: Duration = Duration::from_secs(60);
 const WAIT_MAX: Duration = Duration::from_secs(600);
@@ -35,16 +44,22 @@ pub(crate) fn routes() -> Vec<Route> {
     const LOCK: &str = "/v1/locks/{name}";
     // Each puts load on the voters.
     let waits = Limit::of_route(512, "too many blocking queries wait for locks; retry later");
+    let holdings = Holdings::default();
     vec![
         Route::get("/v1/locks", list, list_doc),
         // Contenders wait for a lock by reading it.
-        Route::new(Scope::Locks, "get", LOCK, get(read), read_doc).limit(&waits),
+        Route::new(Scope::Locks, "get", LOCK, get(read), read_doc).with(&waits),
         // A replayed response would extend a lease at the client but not at the voters.
         Route::post(Scope::Locks, LOCK, acquire, acquire_doc)
             .keys(None)
-            .limit(&waits),
-        Route::put(Scope::Locks, LOCK, renew, renew_doc).keys(None),
-        Route::delete(Scope::Locks, LOCK, release, release_doc).keys(None),
+            .with(&waits)
+            .with(&holdings),
+        Route::put(Scope::Locks, LOCK, renew, renew_doc)
+            .keys(None)
+            .with(&holdings),
+        Route::delete(Scope::Locks, LOCK, release, release_doc)
+            .keys(None)
+            .with(&holdings),
     ]
 }
 
@@ -59,6 +74,8 @@ pub(crate) struct LockRequest {
     /// Up to 256 bytes for readers, such as the holder's address.
     #[serde(default)]
     value: String,
+    /// An instance to offer on this agent's member while the lease is held. It needs a `name`.
+    service: Option<ServiceBody>,
 }
 
 /// Identifies the lease to renew.
@@ -67,6 +84,67 @@ pub(crate) struct LockRequest {
 pub(crate) struct LockRenewal {
     holder: String,
     token: u64,
+    /// The same instance as before. Without it, the instance is withdrawn.
+    service: Option<ServiceBody>,
+}
+
+/// A lock that has been granted or renewed.
+#[derive(Serialize, ToSchema)]
+struct GrantedLock {
+    #[serde(flatten)]
+    lock: Lock,
+    /// The reason why the request's `service` is not offered. The next renewal tries again.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    service_error: Option<String>,
+}
+
+/// A client that acquires, renews or releases a lock.
+struct Holder {
+    /// Its registry has the client's scopes.
+    app: Agent,
+    audit: Audit,
+    holdings: Holdings,
+    arrived: Instant,
+}
+
+impl FromRequestParts<Agent> for Holder {
+    type Rejection = ExtensionRejection;
+
+    async fn from_request_parts(
+        parts: &mut Parts,
+        app: &Agent,
+    ) -> Result<Self, ExtensionRejection> {
+        let Ok(audit) = Audit::from_request_parts(parts, app).await;
+        let Ok(Scoped(app)) = Scoped::from_request_parts(parts, app).await;
+        let Extension(holdings) = Extension::from_request_parts(parts, &app).await?;
+        Ok(Holder {
+            app,
+            audit,
+            holdings,
+            arrived: Instant::now(),
+        })
+    }
+}
+
+impl Holder {
+    fn holding(&self, lock: &str, secret: &str, token: u64) -> Holding {
+        let id = LeaseId {
+            lock: lock.to_owned(),
+            token,
+        };
+        self.holdings.find(id, secret, self.audit.clone())
+    }
+
+    /// The lease stands even if its service cannot be offered.
+    async fn grant(&self, holding: &Holding, lock: Lock, service: Option<Definition>) -> Response {
+        let offered = holding.offer(&self.app, service, &lock, self.arrived).await;
+        let service_error = offered.err().map(|error| error.to_string());
+        uncached(GrantedLock {
+            lock,
+            service_error,
+        })
+    }
 }
 
 impl From<LockError> for ApiError {
@@ -166,7 +244,7 @@ fn read_doc() -> Operation {
 async fn acquire(
     caller: Caller,
     Extension(waits): Extension<Limit>,
-    State(locks): State<Locks>,
+    holder: Holder,
     path: Name,
     query: Parameters,
     RequiredBody(body): RequiredBody<LockRequest>,
@@ -185,8 +263,28 @@ async fn acquire(
         value: lease::parse_value(&body.value).map_err(invalid)?,
         member: caller.app.node.snapshot().local.to_string(),
     };
-    let acquire = gateway(&locks)?.acquire(claim, wait);
-    respond(ask(&caller, &waits, wait, acquire).await?)
+    let service = body
+        .service
+        .map(ServiceBody::into_named_definition)
+        .transpose()?;
+    if let Some(service) = &service {
+        holder
+            .app
+            .registry
+            .check_offer(&claim.name, service)
+            .await?;
+    }
+
+    let acquire = gateway(&holder.app.locks)?.acquire(claim, wait);
+    let lock = match ask(&caller, &waits, wait, acquire).await? {
+        Outcome::Granted(lock) => lock,
+        outcome => return Err(refusal(outcome)),
+    };
+    let holding = holder.holding(&lock.name, &body.holder, lock.token);
+    if holding.confirm(&lock, service.as_ref()) {
+        holding.note("acquired", "");
+    }
+    Ok(holder.grant(&holding, lock, service).await)
 }
 
 fn acquire_doc() -> Operation {
@@ -202,7 +300,7 @@ fn acquire_doc() -> Operation {
             "How long to wait for the lock, in order of arrival: 0s by default, 10m at most.",
         )
         .body::<LockRequest>()
-        .json::<Lock>(200, "The lock was granted.")
+        .json::<GrantedLock>(200, "The lock was granted.")
         .error(
             409,
             "Somebody else holds the lock, which is in the field `lock`.",
@@ -211,40 +309,73 @@ fn acquire_doc() -> Operation {
 }
 
 async fn renew(
-    State(locks): State<Locks>,
+    holder: Holder,
     path: Name,
     query: Parameters,
     RequiredBody(body): RequiredBody<LockRenewal>,
 ) -> Result<Response, ApiError> {
     query.allow(&[])?;
+    let name = lock_name(path)?;
+    let secret = lease::parse_holder(&body.holder).map_err(invalid)?;
+    let service = body
+        .service
+        .map(ServiceBody::into_named_definition)
+        .transpose()?;
+    let gateway = gateway(&holder.app.locks)?;
+
+    let holding = holder.holding(&name, &secret, body.token);
     let command = Command::Renew {
-        name: lock_name(path)?,
-        holder: lease::parse_holder(&body.holder).map_err(invalid)?,
+        name,
+        holder: secret,
         token: body.token,
     };
-    write(&locks, command).await
+    match gateway.write(command).await? {
+        Outcome::Granted(lock) => {
+            holding.confirm(&lock, service.as_ref());
+            Ok(holder.grant(&holding, lock, service).await)
+        }
+        outcome => {
+            holding.give_up(&holder.app).await;
+            holding.end_by_loss("");
+            Err(refusal(outcome))
+        }
+    }
 }
 
 fn renew_doc() -> Operation {
     operation("renewLock", "Renew a lease")
         .body::<LockRenewal>()
-        .json::<Lock>(200, "The lease was renewed.")
+        .json::<GrantedLock>(200, "The lease was renewed.")
         .error(409, LOST)
 }
 
-async fn release(
-    State(locks): State<Locks>,
-    path: Name,
-    query: Parameters,
-) -> Result<Response, ApiError> {
+async fn release(holder: Holder, path: Name, query: Parameters) -> Result<StatusCode, ApiError> {
     query.allow(&["holder", "token"])?;
     let missing = || ApiError::parameter("token", "expected the token of the grant");
-    let command = Command::Release {
-        name: lock_name(path)?,
-        holder: lease::parse_holder(query.one("holder")?.unwrap_or_default()).map_err(invalid)?,
-        token: query.integer("token")?.ok_or_else(missing)?,
-    };
-    write(&locks, command).await
+    let name = lock_name(path)?;
+    let secret = lease::parse_holder(query.one("holder")?.unwrap_or_default()).map_err(invalid)?;
+    let token = query.integer("token")?.ok_or_else(missing)?;
+    let gateway = gateway(&holder.app.locks)?;
+
+    let holding = holder.holding(&name, &secret, token);
+    holding.give_up(&holder.app).await;
+    match gateway
+        .write(Command::Release {
+            name,
+            holder: secret,
+            token,
+        })
+        .await?
+    {
+        Outcome::Done => {
+            holding.end_by_release();
+            Ok(StatusCode::NO_CONTENT)
+        }
+        outcome => {
+            holding.end_by_loss("");
+            Err(refusal(outcome))
+        }
+    }
 }
 
 fn release_doc() -> Operation {
@@ -255,14 +386,9 @@ fn release_doc() -> Operation {
         .error(409, LOST)
 }
 
-async fn write(locks: &Locks, command: Command) -> Result<Response, ApiError> {
-    respond(gateway(locks)?.write(command).await?)
-}
-
-fn respond(outcome: Outcome) -> Result<Response, ApiError> {
+/// The error for an outcome that a request has not asked for.
+fn refusal(outcome: Outcome) -> ApiError {
     match outcome {
-        Outcome::Granted(lock) => Ok(uncached(lock)),
-        Outcome::Done => Ok(StatusCode::NO_CONTENT.into_response()),
         Outcome::Held(lock) => {
             let Lock {
                 name,
@@ -271,16 +397,17 @@ fn respond(outcome: Outcome) -> Result<Response, ApiError> {
                 ..
             } = &lock;
             let detail = format!("lock {name} is held through {member} with token {token}");
-            Err(ApiError::new(StatusCode::CONFLICT, detail).with_lock(serde_json::to_value(lock)?))
+            ApiError::new(StatusCode::CONFLICT, detail).with_lock(serde_json::json!(lock))
         }
-        Outcome::Lost => Err(ApiError::new(
+        Outcome::Lost => ApiError::new(
             StatusCode::CONFLICT,
             "no lease has this holder and token; stop the protected work and acquire again",
-        )),
-        Outcome::Full => Err(ApiError::new(
+        ),
+        Outcome::Full => ApiError::new(
             StatusCode::TOO_MANY_REQUESTS,
             format!("the limit of {LOCKS_MAX} held locks is reached; release some"),
-        )),
-        Outcome::Closed => Err(LockError::Recovering.into()),
+        ),
+        Outcome::Closed => LockError::Recovering.into(),
+        Outcome::Granted(_) | Outcome::Done => LockError::OutcomeUnknown.into(),
     }
 }

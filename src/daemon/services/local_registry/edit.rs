@@ -48,6 +48,8 @@ pub(super) enum Kind {
     Update,
     /// It waits for an addition only if it cannot apply before that. Repeating it must be harmless.
     Drain,
+    /// It concerns only what is never saved.
+    Lease,
 }
 
 /// A change that takes effect only if it can be applied and published.

@@ -23,6 +23,12 @@ pub(crate) enum RegistryError {
     NotTtl(String),
     #[error("check ID {0:?} is already in use; choose another")]
     DuplicateCheck(String),
+    #[error("{0:?} belongs to the holder of a lock; end that `rumord lock`, or use another ID")]
+    Leased(String),
+    #[error(
+        "this node already has a service instance {0:?}; give the lock's instance another --id"
+    )]
+    InstanceInUse(String),
     #[error("cannot write {} ({source}); check the disk space and permissions", path.display())]
     Save { path: PathBuf, source: io::Error },
     /// The disk is full, and the reserve could not take the state either.

@@ -14,7 +14,7 @@ use super::owner::mailbox::{
 use super::saved::restore::Restored;
 use super::state::changes::Author;
 use super::state::window::Window;
-use super::state::{Departure, Origin, Output, State};
+use super::state::{Departure, LEASE_PREFIX, Origin, Output, State};
 use super::{keys, owner};
 use crate::daemon::credentials::scope::Scopes;
 use crate::daemon::services::checks::{Certificates, Check, Outcome};
@@ -38,7 +38,7 @@ pub(crate) struct Registry {
     /// Removals, maintenance, TTL reports and reads, which registrations must not crowd out.
     updates: Mailbox,
     /// Limits the instances and checks that this handle may change.
-    scopes: Scopes,
+    pub(super) scopes: Scopes,
     author: Option<Author>,
 }
 
@@ -145,6 +145,9 @@ impl Registry {
             let old = state
                 .instances
                 .get(&definition.instance.id.to_ascii_lowercase());
+            if old.is_some_and(|local| local.origin == Origin::Leased) {
+                return Err(RegistryError::Leased(definition.instance.id.clone()));
+            }
             let kept = old.filter(|local| {
                 let is_unchanged = options.keep_checks && *local.instance == definition.instance;
                 local.origin == Origin::Persistent || is_unchanged
@@ -188,6 +191,7 @@ impl Registry {
         check: Check,
         origin: Origin,
     ) -> Result<(), RegistryError> {
+        refuse_lease_check(&standalone_id(&check))?;
         let bytes = check.size + service.as_ref().map_or(0, String::len);
         let scopes = self.scopes.clone();
         let keys = keys::of_check(service.as_deref(), &check);
@@ -200,6 +204,7 @@ impl Registry {
 
     /// Removes a check, if it exists.
     pub(crate) async fn remove_check(&self, id: &str) -> Result<(), RegistryError> {
+        refuse_lease_check(id)?;
         let owned = id.to_owned();
         let scopes = self.scopes.clone();
         let edit = self.edit(Kind::Drain, [Key::check(id)], move |state| {
@@ -240,6 +245,7 @@ impl Registry {
     /// Sets the state of a TTL check and restarts its TTL. A change is published first, and saved
     /// before this returns if the disk works.
     pub(crate) async fn report(&self, id: &str, outcome: Outcome) -> Result<(), RegistryError> {
+        refuse_lease_check(id)?;
         let bytes = id.len() + outcome.output.len();
         let owned = id.to_owned();
         let scopes = self.scopes.clone();
@@ -350,7 +356,7 @@ impl Registry {
         self.submit(None, edit).await.map(drop)
     }
 
-    fn edit(
+    pub(super) fn edit(
         &self,
         kind: Kind,
         keys: impl IntoIterator<Item = Key>,
@@ -359,10 +365,14 @@ impl Registry {
         Edit::new(kind, Keys::from_iter(keys), self.author.clone(), apply)
     }
 
-    async fn submit(&self, bytes: Option<usize>, edit: Edit) -> Result<Edited, RegistryError> {
+    pub(super) async fn submit(
+        &self,
+        bytes: Option<usize>,
+        edit: Edit,
+    ) -> Result<Edited, RegistryError> {
         let mailbox = match edit.kind {
             Kind::Addition | Kind::Replacement => &self.additions,
-            Kind::Update | Kind::Drain => &self.updates,
+            Kind::Update | Kind::Drain | Kind::Lease => &self.updates,
         };
         mailbox.ask(bytes, |reply| Request::Edit(edit, reply)).await
     }
@@ -376,6 +386,11 @@ fn require_room(change: &'static str, written: Written) -> Result<(), RegistryEr
         }
         _ => Ok(()),
     }
+}
+
+/// Fails for the check of a lease, which clients must not change.
+fn refuse_lease_check(id: &str) -> Result<(), RegistryError> {
+    (!id.starts_with(LEASE_PREFIX)).ok_or_else(|| RegistryError::Leased(id.to_owned()))
 }
 
 fn definition_bytes(Definition { instance, checks }: &Definition) -> usize {

@@ -134,7 +134,9 @@ impl Owner {
 
         let mut needs_disk = false;
         let mut is_unsaved = false;
-        if let Some(saver) = &self.saver {
+        if let Some(saver) = &self.saver
+            && edit.kind != Kind::Lease
+        {
             let changes = Change::between(&self.state, &next);
             needs_disk = changes.iter().any(Change::is_persistent);
             // After a failed write, a request that changes nothing may repeat one that is not saved.
@@ -144,7 +146,7 @@ impl Owner {
         let is_addition = match edit.kind {
             Kind::Addition => true,
             Kind::Replacement => !next.adds_program_to(&self.state),
-            Kind::Update | Kind::Drain => false,
+            Kind::Update | Kind::Drain | Kind::Lease => false,
         };
         if is_addition
             && needs_disk

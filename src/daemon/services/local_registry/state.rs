@@ -34,6 +34,8 @@ use crate::store::digest::{self, Sum};
 
 pub(super) const NODE_MAINTENANCE: &str = "_node_maintenance";
 pub(super) const SERVICE_MAINTENANCE: &str = "_service_maintenance:";
+/// The start of the ID of a [lease's](super::leased) check.
+pub(super) const LEASE_PREFIX: &str = "_lock:";
 /// The budget for the definitions of all checks that are registered over the API.
 const DEFINITIONS_BYTES_MAX: usize = 4 << 20;
 
@@ -46,6 +48,8 @@ pub(crate) enum Origin {
     Transient,
     /// From the API, until it is removed.
     Persistent,
+    /// From the API, while its client holds a lock. It is never saved.
+    Leased,
 }
 
 /// The way in which the agent stops.
@@ -72,6 +76,8 @@ pub(crate) struct State {
     pub(super) boot: Option<String>,
     /// `None` until the agent stops.
     pub(super) departure: Option<Departure>,
+    /// Whether the agent is about to stop, and so offers no instance for a lock.
+    pub(super) refuses_leases: bool,
     /// The keys of saved instances that are not gossiped, because they do not fit.
     pub(super) withheld: Arc<BTreeSet<String>>,
     /// The keys of the instances that are critical while they have no check.

@@ -101,6 +101,7 @@ pub(crate) async fn leave_cluster(app: &Agent, audit: &Audit) -> Result<LeaveRep
     let leave = tokio::spawn(async move {
         // A node that has stopped for a restart refuses the leave, and keeps its state.
         if agent.node.stop_cause().is_none() {
+            agent.registry.end_leases(&agent.node).await;
             agent.registry.save_leave().await;
         }
         agent.node.leave().await

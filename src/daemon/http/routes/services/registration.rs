@@ -319,6 +319,16 @@ pub(crate) fn report_doc() -> Operation {
 }
 
 impl ServiceBody {
+    /// Reads a body that is not sent to the path of its instance.
+    #[cfg(feature = "locks")]
+    pub(crate) fn into_named_definition(self) -> Result<Definition, ApiError> {
+        let id = self.id.clone().or_else(|| self.name.clone());
+        self.into_definition(
+            id.ok_or_else(|| bad_request("service: a name is required".into()))?,
+            None,
+        )
+    }
+
     /// The name and port of the `current` instance are accepted even if only Consul's routes could
     /// have registered them.
     pub(crate) fn into_definition(
@@ -514,6 +524,8 @@ impl From<RegistryError> for ApiError {
             | RegistryError::Unsaved(_) => StatusCode::SERVICE_UNAVAILABLE,
             RegistryError::Node(_)
             | RegistryError::NotTtl(_)
+            | RegistryError::Leased(_)
+            | RegistryError::InstanceInUse(_)
             | RegistryError::DuplicateCheck(_) => StatusCode::BAD_REQUEST,
         };
         ApiError::new(status, error.to_string())

@@ -102,7 +102,10 @@ fn compare_instances(key: &str, pair: [Option<&LocalInstance>; 2], changes: &mut
         }
     }
 
-    let [old, new] = pair.map(|local| local?.maintenance.as_ref());
+    let [old, new] = pair.map(|local| {
+        let local = local.filter(|local| local.origin != Origin::Leased)?;
+        local.maintenance.as_ref()
+    });
     if old != new {
         changes.push(Change::Drain(key.to_owned(), new.cloned()));
     }
@@ -123,7 +126,7 @@ fn compare_checks(id: &str, pair: [Option<&LocalCheck>; 2], changes: &mut Vec<Ch
     }
 
     let [old, new] = pair.map(|local| {
-        let local = local.filter(|local| local.is_ttl())?;
+        let local = local.filter(|local| local.is_ttl() && local.origin != Origin::Leased)?;
         Some(Report {
             status: local.status,
             output: local.output.clone(),
@@ -153,7 +156,7 @@ fn compare_tags(old: &TagLayers, new: &TagLayers, changes: &mut Vec<Change>) {
 fn overrides(saved: &mut Saved, origin: Origin) -> &mut Overrides {
     match origin {
         Origin::Settings => &mut saved.overridden_tags,
-        Origin::Transient => &mut saved.transient.tags,
+        Origin::Transient | Origin::Leased => &mut saved.transient.tags,
         Origin::Persistent => &mut saved.tags,
     }
 }

@@ -29,7 +29,7 @@ impl Indexed {
             deadline: check.expires.into_iter().chain(check.deregisters()).min(),
             registered_bytes: match check.origin {
                 Origin::Settings => 0,
-                Origin::Transient | Origin::Persistent => check.definition.size,
+                Origin::Transient | Origin::Persistent | Origin::Leased => check.definition.size,
             },
         }
     }

@@ -8,7 +8,7 @@ use rustix::process::Signal;
 use support::http::Client;
 use support::{Dir, Process, SetOnDrop, poll, tools};
 
-use super::{blocks, install, relocate, shell};
+use super::{blocks, exec_start, install, relocate, shell};
 use crate::http::discovery::programs::free;
 
 const UPSTREAM: &str = "upstream-web.conf";
@@ -46,10 +46,7 @@ impl Nginx {
             "/usr/local/bin/update-upstream",
             &script,
         );
-        let line = unit
-            .lines()
-            .find_map(|it| it.strip_prefix("ExecStart="))
-            .expect("a command");
+        let line = exec_start(&unit);
 
         // The first reload may fail, as it does when nginx starts late.
         let mut watch = shell(&dir, &format!("exec {line}"));

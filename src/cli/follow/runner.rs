@@ -1,4 +1,4 @@
-//! Runs the command of a watch: one run at a time, until it has succeeded with the latest list.
+//! Runs the command of a watch: one run at a time, until it has succeeded with the latest value.
 
 use std::future;
 use std::process::Stdio;
@@ -44,7 +44,7 @@ impl<'a> Runner<'a> {
         }
     }
 
-    /// Passes the lists of `feed` to the command until SIGINT or SIGTERM arrives.
+    /// Passes the values of `feed` to the command until SIGINT or SIGTERM arrives.
     ///
     /// # Errors
     /// The feed has failed, or the first run cannot be started.
@@ -78,7 +78,7 @@ impl<'a> Runner<'a> {
                     ));
                 }
             }
-            // A new list ends the pause, because the old one may have caused the failure.
+            // A new value ends the pause, because the old one may have caused the failure.
             if timeout(pause, feed.changed()).await.is_ok() {
                 sleep(BURST).await;
             }
@@ -87,7 +87,7 @@ impl<'a> Runner<'a> {
         }
     }
 
-    async fn run(&mut self, list: &str) -> Result<Outcome, SpawnError> {
+    async fn run(&mut self, input: &str) -> Result<Outcome, SpawnError> {
         let (child, ()) = Child::spawn(self.command, |command| {
             command.stdin(Stdio::piped());
             Ok(())
@@ -96,7 +96,7 @@ impl<'a> Runner<'a> {
         let stdin = child.take_stdin();
         let ended = tokio::select! {
             ended = timeout(self.limit, child.wait()) => ended,
-            never = offer(stdin, list) => match never {},
+            never = offer(stdin, input) => match never {},
         };
         let reason = match ended {
             Ok(Ok(status)) if status.success() => {
@@ -127,11 +127,11 @@ enum Outcome {
     Failed(String),
 }
 
-/// Writes `list` and closes the pipe. It never returns, because only the exit status counts: a
+/// Writes `input` and closes the pipe. It never returns, because only the exit status counts: a
 /// command need not read its input.
-async fn offer(stdin: Option<ChildStdin>, list: &str) -> ! {
+async fn offer(stdin: Option<ChildStdin>, input: &str) -> ! {
     if let Some(mut stdin) = stdin {
-        let _ = stdin.write_all(list.as_bytes()).await;
+        let _ = stdin.write_all(input.as_bytes()).await;
     }
     future::pending().await
 }

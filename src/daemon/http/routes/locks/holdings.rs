@@ -1,0 +1,148 @@
+//! The leases that this agent's clients hold: their notes in the history, and the instances that they offer.
+//!
+//! An instance is offered for 80 % of the TTL from the arrival of the last request that the voters have confirmed.
+//! The voters count from a later moment, so the rest of the TTL is left for the withdrawal to spread.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep_until};
+
+use crate::daemon::diagnostics::history::Audit;
+use crate::daemon::http::agent::Agent;
+use crate::daemon::locks::{Lock, lease};
+use crate::daemon::services::local_registry::{Definition, LeaseId, RegistryError};
+use crate::util::mutex::locked;
+
+/// The leases by their ID and the secret of their holder.
+#[derive(Clone, Default)]
+pub(super) struct Holdings(Arc<Mutex<BTreeMap<(LeaseId, String), Holding>>>);
+
+#[derive(Clone)]
+pub(super) struct Holding {
+    id: LeaseId,
+    audit: Audit,
+    progress: watch::Sender<Progress>,
+}
+
+#[derive(Default)]
+struct Progress {
+    /// The latest end of the lease, once the voters have confirmed it to this agent.
+    ends: Option<Instant>,
+    service: Option<String>,
+    /// Whether the holder has begun to release the lock. A renewal may still be under way.
+    is_given_up: bool,
+    has_ended: bool,
+}
+
+impl Holdings {
+    /// The lease that a request names. It is forgotten again unless the voters confirm it.
+    pub(super) fn find(&self, id: LeaseId, holder: &str, audit: Audit) -> Holding {
+        let key = (id.clone(), holder.to_owned());
+        let mut all = locked(&self.0);
+        let holding = all.entry(key.clone()).or_insert_with(|| {
+            let progress = watch::Sender::default();
+            let holding = Holding {
+                id,
+                audit,
+                progress,
+            };
+            let (all, watched) = (self.clone(), holding.clone());
+            tokio::spawn(async move {
+                watched.await_end().await;
+                locked(&all.0).remove(&key);
+            });
+            holding
+        });
+        holding.clone()
+    }
+}
+
+impl Holding {
+    /// Records that the voters have granted or renewed the lease. Returns whether this agent had not known of the lease.
+    pub(super) fn confirm(&self, lock: &Lock, service: Option<&Definition>) -> bool {
+        let mut is_new = false;
+        self.progress.send_modify(|progress| {
+            let ends = Instant::now() + Duration::from_millis(lock.ttl_ms);
+            is_new = progress.ends.replace(ends).is_none();
+            if let Some(service) = service {
+                progress.service = Some(service.instance.name.clone());
+            }
+        });
+        is_new
+    }
+
+    /// Offers `service` for a confirmed request that `arrived` at that time, or else withdraws the instance.
+    pub(super) async fn offer(
+        &self,
+        app: &Agent,
+        service: Option<Definition>,
+        lock: &Lock,
+        arrived: Instant,
+    ) -> Result<(), RegistryError> {
+        let Some(service) = service else {
+            app.registry.withdraw(&self.id, &app.node).await;
+            return Ok(());
+        };
+        let deadline = arrived + lock.grant(Duration::ZERO).lease.terminate_at();
+        let progress = self.progress.subscribe();
+        let is_held = move || !progress.borrow().is_given_up;
+        app.registry
+            .offer(self.id.clone(), service, deadline, is_held)
+            .await
+    }
+
+    /// Withdraws the instance for good. Only the holder can, because all readers know the token.
+    pub(super) async fn give_up(&self, app: &Agent) {
+        self.progress
+            .send_modify(|progress| progress.is_given_up = true);
+        if self.progress.borrow().ends.is_some() {
+            app.registry.withdraw(&self.id, &app.node).await;
+        }
+    }
+
+    pub(super) fn end_by_release(&self) {
+        self.end();
+        self.note("released", "");
+    }
+
+    /// A lease that this agent has not known of may never have existed, so its loss is not noted.
+    pub(super) fn end_by_loss(&self, cause: &str) {
+        if self.end() && self.progress.borrow().ends.is_some() {
+            tracing::warn!(
+                lock = self.id.lock,
+                token = self.id.token,
+                "a client has lost its lock{cause}"
+            );
+            self.note("lost", cause);
+        }
+    }
+
+    /// Returns whether the lease had not ended before.
+    fn end(&self) -> bool {
+        self.progress
+            .send_if_modified(|progress| !std::mem::replace(&mut progress.has_ended, true))
+    }
+
+    pub(super) fn note(&self, verb: &str, cause: &str) {
+        let LeaseId { lock, token } = &self.id;
+        let service = self.progress.borrow().service.clone();
+        self.audit
+            .record_lock(service, format!("{verb} {lock} with token {token}{cause}"));
+    }
+
+    async fn await_end(&self) {
+        let unconfirmed_end = Instant::now() + lease::TTL_DEFAULT;
+        let mut progress = self.progress.subscribe();
+        while !progress.borrow_and_update().has_ended {
+            let ends = progress.borrow().ends.unwrap_or(unconfirmed_end);
+            tokio::select! {
+                biased;
+                _ = progress.changed() => {}
+                () = sleep_until(ends) => self.end_by_loss(": this agent saw no renewal within the TTL"),
+            }
+        }
+    }
+}

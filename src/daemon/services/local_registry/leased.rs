@@ -1,0 +1,190 @@
+//! Instances that are offered only while their client holds a lock.
+//!
+//! Such an instance has a TTL check that deregisters it. Only the agent feeds that check, when the voters have
+//! confirmed the lease, so a client's delayed request cannot extend it. Nothing about the instance is saved, and no
+//! change of it waits for the disk.
+
+#![cfg_attr(not(feature = "locks"), allow(dead_code))]
+
+use std::time::Duration;
+
+use tokio::time::{Instant, timeout};
+
+use super::definition::Definition;
+use super::edit::Kind;
+use super::error::RegistryError;
+use super::handle::Registry;
+use super::keys;
+use super::state::{LEASE_PREFIX, Origin, State};
+use crate::daemon::credentials::scope::Scopes;
+use crate::daemon::services::checks::CheckSpec;
+use crate::member::Health;
+use crate::node::{Node, RegisterError, Stopped};
+
+/// The longest wait for the members to learn of a withdrawal.
+const SPREAD_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// One grant of a lock.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct LeaseId {
+    pub(crate) lock: String,
+    pub(crate) token: u64,
+}
+
+impl LeaseId {
+    fn check_id(&self) -> String {
+        format!("{}{}", check_prefix(&self.lock), self.token)
+    }
+}
+
+/// A lock's name cannot contain `@`.
+fn check_prefix(lock: &str) -> String {
+    format!("{LEASE_PREFIX}{lock}@")
+}
+
+impl Registry {
+    /// Fails if a holder of `lock` could not offer this instance.
+    pub(crate) async fn check_offer(
+        &self,
+        lock: &str,
+        definition: &Definition,
+    ) -> Result<(), RegistryError> {
+        let (lock, definition) = (lock.to_owned(), definition.clone());
+        let scopes = self.scopes.clone();
+        self.read(None, move |state| {
+            state.may_offer(&scopes, &lock, &definition)
+        })
+        .await?
+    }
+
+    /// Offers an instance until `deadline`, if `is_held` still holds when its turn comes.
+    pub(crate) async fn offer(
+        &self,
+        lease: LeaseId,
+        definition: Definition,
+        deadline: Instant,
+        is_held: impl Fn() -> bool + Send + Sync + 'static,
+    ) -> Result<(), RegistryError> {
+        let scopes = self.scopes.clone();
+        let edit = self.edit(Kind::Lease, keys::of_instance(&definition), move |state| {
+            state.may_offer(&scopes, &lease.lock, &definition)?;
+            if is_held() && Instant::now() < deadline {
+                state.offer(&lease, &definition, deadline)?;
+            }
+            Ok(())
+        });
+        self.submit(None, edit).await.map(drop)
+    }
+
+    /// Withdraws the instance of `lease`, if it has one.
+    pub(crate) async fn withdraw(&self, lease: &LeaseId, node: &Node) {
+        let id = lease.check_id();
+        self.withdraw_all(node, move |state| {
+            Vec::from_iter(
+                state
+                    .checks
+                    .get(&id)
+                    .and_then(|check| check.service.clone()),
+            )
+        })
+        .await;
+    }
+
+    /// Withdraws the instances of all leases, and refuses further ones. The agent calls this before it departs.
+    pub(crate) async fn end_leases(&self, node: &Node) {
+        let refuse = self.edit(Kind::Lease, [], |state| {
+            state.refuses_leases = true;
+            Ok(())
+        });
+        // An error means that the node has stopped.
+        let _ = self.submit(None, refuse).await;
+        self.withdraw_all(node, |state| {
+            let leased = state
+                .instances
+                .iter()
+                .filter(|(_, local)| local.origin == Origin::Leased);
+            leased.map(|(key, _)| key.clone()).collect()
+        })
+        .await;
+    }
+
+    /// Waits a moment for the members too, so that they do not learn of the next holder first.
+    async fn withdraw_all(
+        &self,
+        node: &Node,
+        keys: impl Fn(&State) -> Vec<String> + Clone + Send + Sync + 'static,
+    ) {
+        let found = self.read(None, keys.clone()).await;
+        if found.is_ok_and(|keys| keys.is_empty()) {
+            return;
+        }
+        let edit = self.edit(Kind::Lease, [], move |state| {
+            keys(state).iter().for_each(|key| state.deregister(key));
+            Ok(())
+        });
+        if self.submit(None, edit).await.is_ok() {
+            let _ = timeout(SPREAD_TIMEOUT, node.wait_converged()).await;
+        }
+    }
+}
+
+impl State {
+    /// A holder replaces only the instance of an earlier holder of its lock.
+    fn may_offer(
+        &self,
+        scopes: &Scopes,
+        lock: &str,
+        definition: &Definition,
+    ) -> Result<(), RegistryError> {
+        self.may_register(scopes, definition)?;
+        if self.refuses_leases {
+            return Err(RegisterError::from(Stopped).into());
+        }
+
+        let key = definition.instance.id.to_ascii_lowercase();
+        let prefix = check_prefix(lock);
+        let is_own = self
+            .checks
+            .ids_of(&key)
+            .iter()
+            .any(|id| id.starts_with(&prefix));
+        (is_own || !self.instances.contains_key(&key))
+            .ok_or_else(|| RegistryError::InstanceInUse(definition.instance.id.clone()))
+    }
+
+    /// A renewal only moves the deadline, so it changes nothing that is gossiped.
+    fn offer(
+        &mut self,
+        lease: &LeaseId,
+        definition: &Definition,
+        deadline: Instant,
+    ) -> Result<(), RegistryError> {
+        let id = lease.check_id();
+        let instance = &definition.instance.id;
+        if !self
+            .checks
+            .get(&id)
+            .is_some_and(|check| check.expires.is_some())
+        {
+            // The results of an earlier holder's checks do not count.
+            self.deregister(instance);
+            self.register(definition, Origin::Leased, false)?;
+            // The deadline replaces this TTL.
+            let spec = CheckSpec {
+                name: Some(format!("Lease of the lock {}", lease.lock)),
+                status: Some(Health::Passing),
+                ttl: Some("1ms".into()),
+                deregister_after: Some("1ms".into()),
+                ..CheckSpec::default()
+            };
+            let check = spec
+                .validate()
+                .expect("a valid constant, and the name of a lock");
+            self.put_check(id.clone(), Some(instance), &check, Origin::Leased)?;
+        }
+        self.checks.update(&id, |check| {
+            check.expires = check.expires.max(Some(deadline))
+        });
+        Ok(())
+    }
+}

@@ -1,0 +1,297 @@
+//! The recipe of docs/recipes/database-failover.md, with Redis and a steady client.
+//!
+//! With `--nocapture`, each fault prints the figures of that page. `FAILOVER_TTL` replaces the lock's default TTL.
+
+use std::io::{BufRead, BufReader, Write};
+use std::net::{IpAddr, SocketAddr, TcpStream, UdpSocket};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+use std::{env, thread};
+
+use domain::base::iana::Rtype;
+use domain::base::{Message, MessageBuilder, Name};
+use domain::rdata::A;
+use rustix::process::{Pid, Signal, kill_process};
+use support::locks::{await_role, voters};
+use support::netns::{Host, Lab, v4};
+use support::process::children;
+use support::recipes::{blocks, exec_start, install, relocate, shell};
+use support::tools::require;
+use support::{BOUND, Cluster, Dir, Process, SetOnDrop, poll};
+
+use crate::cluster::all_alive;
+
+const PAGE: &str = "database-failover";
+/// The index of the client's host. The others are voters and run Redis.
+const CLIENT: usize = 3;
+const LOOKUP_INTERVAL: Duration = Duration::from_millis(5);
+const WRITE_INTERVAL: Duration = Duration::from_millis(100);
+/// The time for which a fault and its repair are observed after the failover.
+const AFTERMATH: Duration = Duration::from_secs(2);
+
+/// Redis and the two units of one host.
+struct Database {
+    redis: Option<Process>,
+    candidate: Option<Process>,
+    follower: Option<Process>,
+    dir: Dir,
+}
+
+struct Site {
+    databases: [Database; 3],
+    lab: Lab,
+    cluster: Cluster,
+}
+
+impl Site {
+    fn start() -> Self {
+        require("redis-server");
+        require("jq");
+        let databases = [(); 3].map(|()| {
+            let dir = Dir::new();
+            dir.write(
+                "redis.conf",
+                &format!("protected-mode no\n{}", blocks(PAGE, "conf")[0]),
+            );
+            for (name, script) in ["run-primary", "follow-primary"]
+                .iter()
+                .zip(blocks(PAGE, "sh"))
+            {
+                install(&dir, name, &script);
+            }
+            Database {
+                redis: None,
+                candidate: None,
+                follower: None,
+                dir,
+            }
+        });
+        let mut site = Site {
+            databases,
+            lab: Lab::new(4),
+            cluster: Cluster::new(&["--profile=lan", "--doubt-timeout=1h"])
+                .voters(3)
+                .encrypted(),
+        };
+        (0..4).rev().for_each(|index| site.start_agent(index));
+        site.lab.hosts[CLIENT].ask(|agent| voters(agent, &["init", "n1", "n2", "n3"]));
+        site.repair();
+        site
+    }
+
+    fn start_agent(&mut self, index: usize) {
+        let line = format!(
+            "--bind {} --http 127.0.0.1:7481 --dns 127.0.0.1:8600 --join {}",
+            v4(index + 1),
+            v4(CLIENT + 1)
+        );
+        self.lab.hosts[index].launch(&self.cluster, index, &Vec::from_iter(line.split(' ')));
+    }
+
+    /// Starts what is not running, as systemd would. Returns the primary once the others replicate it.
+    fn repair(&mut self) -> usize {
+        for index in 0..3 {
+            self.lab.hosts[index].ip("link set eth0 up\n");
+            if !self.lab.hosts[index].runs() {
+                self.start_agent(index);
+            }
+        }
+        all_alive(&self.lab);
+
+        poll("a primary with two replicas", || {
+            for (index, database) in self.databases.iter_mut().enumerate() {
+                database.restart(&self.lab.hosts[index], v4(index + 1));
+            }
+            let client = &self.lab.hosts[CLIENT];
+            let [primary] = client.inside(look_up)[..] else {
+                return None;
+            };
+            let info = client.inside(|| ask(primary, "INFO replication", 6))?;
+            (info.matches("state=online").count() == 2)
+                .then(|| (0..3).position(|it| v4(it + 1) == primary))?
+        })
+    }
+
+    /// Applies `fault` to the primary's host, awaits the failover, drops its result and repairs the host. Returns
+    /// the time for which the client's agent offered two primaries.
+    fn survive<T>(&mut self, name: &str, fault: impl FnOnce(&mut Self, usize) -> T) -> Duration {
+        let former = self.repair();
+        let led = self.lab.hosts[CLIENT].ask(|agent| await_role(agent, "leader")) == former;
+        // The sockets and threads of the client stay in its namespace.
+        let is_over = std::sync::Arc::new(AtomicBool::new(false));
+        let stop = SetOnDrop(&is_over);
+        let (lookups, writes) = self.lab.hosts[CLIENT].inside(|| {
+            let [first, second] = [(); 2].map(|()| is_over.clone());
+            (
+                thread::spawn(move || repeat(LOOKUP_INTERVAL, &first, || look_up().len() > 1)),
+                thread::spawn(move || repeat(WRITE_INTERVAL, &second, || write().is_none())),
+            )
+        });
+
+        let began = Instant::now();
+        let applied = fault(self, former);
+        self.lab.hosts[CLIENT].inside(|| {
+            poll("a new primary", || {
+                write().filter(|&primary| primary != v4(former + 1))
+            });
+        });
+        let moved = began.elapsed();
+        thread::sleep(AFTERMATH);
+        drop(applied);
+        assert_ne!(self.repair(), former);
+        thread::sleep(AFTERMATH);
+
+        drop(stop);
+        let twofold = LOOKUP_INTERVAL * lookups.join().unwrap();
+        let failed = writes.join().unwrap();
+        println!(
+            "{name} (led the voters: {led}): moved in {moved:.1?}, {failed} writes failed, two primaries for {twofold:?}"
+        );
+        twofold
+    }
+}
+
+impl Database {
+    fn restart(&mut self, host: &Host, address: IpAddr) {
+        let [candidate, follower] = [0, 1].map(|index| {
+            let unit = relocate(
+                &blocks(PAGE, "ini")[index],
+                "/usr/local/bin/",
+                &self.dir.path(""),
+            );
+            relocate(exec_start(&unit), "%i", &address.to_string())
+        });
+        let ttl = env::var("FAILOVER_TTL").map_or(String::new(), |ttl| format!(" --ttl {ttl}"));
+        for (process, line) in [
+            (
+                &mut self.redis,
+                format!("redis-server {} >/dev/null", self.dir.path("redis.conf")),
+            ),
+            (
+                &mut self.candidate,
+                relocate(&candidate, " -- ", &format!("{ttl} -- ")) + " >/dev/null",
+            ),
+            (&mut self.follower, follower + " >/dev/null"),
+        ] {
+            if process
+                .as_mut()
+                .is_none_or(|it| it.try_wait().unwrap().is_some())
+            {
+                let mut command = shell(&self.dir, &format!("exec {line}"));
+                *process =
+                    Some(host.inside(|| Process::spawn_logged(&address.to_string(), &mut command)));
+            }
+        }
+    }
+}
+
+/// Counts how often `call` returns true.
+fn repeat(interval: Duration, is_over: &AtomicBool, call: impl Fn() -> bool) -> u32 {
+    let mut due = Instant::now();
+    let mut count = 0;
+    while !is_over.load(Ordering::Relaxed) {
+        count += u32::from(call());
+        due += interval;
+        thread::sleep(due.saturating_duration_since(Instant::now()));
+    }
+    count
+}
+
+fn look_up() -> Vec<IpAddr> {
+    let mut query = MessageBuilder::new_vec().question();
+    query
+        .push((
+            Name::vec_from_str("db-primary.service.rumord").unwrap(),
+            Rtype::A,
+        ))
+        .unwrap();
+    let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
+    socket.set_read_timeout(Some(BOUND)).unwrap();
+    socket.send_to(query.as_slice(), "127.0.0.1:8600").unwrap();
+
+    let mut bytes = [0; 512];
+    let length = socket.recv(&mut bytes).unwrap();
+    let response = Message::from_octets(&bytes[..length]).unwrap();
+    let records = response.answer().unwrap().limit_to::<A>();
+    records
+        .map(|record| IpAddr::from(record.unwrap().data().addr().octets()))
+        .collect()
+}
+
+/// Writes to the first address, and returns it if that has succeeded.
+fn write() -> Option<IpAddr> {
+    let primary = *look_up().first()?;
+    (ask(primary, "SET key value", 1)?.trim() == "+OK").then_some(primary)
+}
+
+/// The first lines of Redis's response.
+fn ask(host: IpAddr, command: &str, lines: usize) -> Option<String> {
+    let timeout = WRITE_INTERVAL * 9 / 10;
+    let mut stream = TcpStream::connect_timeout(&SocketAddr::new(host, 6379), timeout).ok()?;
+    stream.set_read_timeout(Some(timeout)).unwrap();
+    write!(stream, "{command}\r\n").ok()?;
+    BufReader::new(stream)
+        .lines()
+        .take(lines)
+        .collect::<Result<_, _>>()
+        .ok()
+}
+
+/// Stops a process and all its descendants. They continue when this is dropped.
+struct Paused(Vec<Pid>);
+
+impl Paused {
+    fn new(root: u32) -> Self {
+        let mut all = Vec::from_iter(Pid::from_raw(root.cast_signed()));
+        let mut index = 0;
+        while let Some(&pid) = all.get(index) {
+            // A short-lived child may have exited.
+            let _ = kill_process(pid, Signal::STOP);
+            all.extend(children(pid));
+            index += 1;
+        }
+        Paused(all)
+    }
+}
+
+impl Drop for Paused {
+    fn drop(&mut self) {
+        for &pid in &self.0 {
+            let _ = kill_process(pid, Signal::CONT);
+        }
+    }
+}
+
+pub fn no_lookup_returns_two_primaries() {
+    let mut site = Site::start();
+    let twofold = [
+        site.survive("Redis is killed", |site, index| {
+            site.databases[index].redis = None
+        }),
+        site.survive("the power is cut", |site, index| {
+            site.lab.hosts[index].ip("link set eth0 down\n");
+            site.lab.hosts[index].kill();
+            let database = &mut site.databases[index];
+            (database.redis, database.candidate, database.follower) = (None, None, None);
+        }),
+        site.survive("the holder is paused", |site, index| {
+            Paused::new(site.databases[index].candidate.as_ref().unwrap().id())
+        }),
+        site.survive("the agent is killed", |site, index| {
+            site.lab.hosts[index].kill()
+        }),
+    ];
+    assert_eq!(twofold, [Duration::ZERO; 4]);
+}
+
+/// These faults may expose the former primary for a moment.
+pub fn a_frozen_or_cut_off_agent_ends_with_one_primary() {
+    let mut site = Site::start();
+    site.survive("the agent is frozen", |site, index| {
+        Paused::new(site.lab.hosts[index].ask(|agent| agent.pid()))
+    });
+    site.survive("the host is cut off", |site, index| {
+        site.lab.hosts[index].ip("link set eth0 down\n")
+    });
+    assert_eq!(site.lab.hosts[CLIENT].inside(look_up).len(), 1);
+}
