@@ -13,7 +13,7 @@ use super::Failure;
 #[derive(Subcommand, Debug)]
 pub(super) enum Command {
     /// Run a command while holding a cluster-wide lock
-    Lock(arguments::Arguments),
+    Lock(Box<arguments::Arguments>),
     /// List the held locks
     Locks(list::Arguments),
     /// Show, set up or replace the voters that grant locks

@@ -60,7 +60,7 @@ pub(crate) async fn run(
 
     let writes = startup::decide_writes(&settings)?;
     let credentials = startup::load_credentials(&settings)?;
-    let certificates = Certificates::load(&settings.check_tls)?;
+    let certificates = Certificates::load(&settings.check_tls, settings.name.as_str())?;
     let store = startup::open_store(&settings)?;
     let (restored, metadata) = startup::restore_services(&settings, &store)?;
     let keyring = startup::load_keys(&settings)?;

@@ -235,6 +235,7 @@ pub(super) fn router(app: Agent) -> Router {
         .method_not_allowed_fallback(wrong_method)
         .fallback(unknown_route)
         .layer(DefaultBodyLimit::max(BODY_BYTES_MAX))
+        .layer(axum::middleware::from_fn(slashes::redirect_lookups))
         .layer(from_fn_with_state(app.clone(), admit))
         .with_state(app)
 }
@@ -253,12 +254,15 @@ async fn unknown_route(method: Method, uri: Uri) -> Response {
     ApiError::new(StatusCode::NOT_FOUND, detail).into_response()
 }
 
-async fn wrong_method(uri: Uri) -> ApiError {
+async fn wrong_method(method: Method, uri: Uri) -> Response {
+    if let Some(redirect) = slashes::redirect(&method, &uri) {
+        return redirect;
+    }
     let detail = format!(
         "method not allowed for {:?}; the Allow header lists the supported methods",
         uri.path()
     );
-    ApiError::new(StatusCode::METHOD_NOT_ALLOWED, detail)
+    ApiError::new(StatusCode::METHOD_NOT_ALLOWED, detail).into_response()
 }
 
 async fn openapi() -> Result<Response, ApiError> {

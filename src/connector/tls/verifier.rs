@@ -34,6 +34,7 @@ pub(crate) struct TrustStore {
     fingerprints: BTreeSet<[u8; 32]>,
     algorithms: WebPkiSupportedAlgorithms,
     pinned: Option<CertificateDer<'static>>,
+    other_name: Option<ServerName<'static>>,
 }
 
 impl TrustStore {
@@ -44,6 +45,7 @@ impl TrustStore {
             fingerprints: certificates.iter().map(fingerprint).collect(),
             algorithms: algorithms(),
             pinned: None,
+            other_name: None,
         };
         store
             .roots
@@ -53,13 +55,16 @@ impl TrustStore {
 
     /// Also accepts a server that has the key of `pinned`, or a valid certificate for its name.
     pub(crate) fn pinning(self, pinned: Option<CertificateDer<'static>>) -> Self {
-        TrustStore { pinned, ..self }
+        let other_name = pinned.as_ref().and_then(first_name);
+        TrustStore {
+            pinned,
+            ..self.or_named(other_name)
+        }
     }
 
-    fn pinned_name(&self) -> Option<ServerName<'static>> {
-        let pinned = webpki::EndEntityCert::try_from(self.pinned.as_ref()?).ok()?;
-        let mut names = pinned.valid_dns_names();
-        names.find_map(|name| name.to_owned().try_into().ok())
+    /// Also accepts a server that has a valid certificate for `other_name`.
+    pub(crate) fn or_named(self, other_name: Option<ServerName<'static>>) -> Self {
+        TrustStore { other_name, ..self }
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -96,7 +101,7 @@ impl ServerCertVerifier for TrustStore {
         let leaf =
             chained.map_err(|error| explain_chain(&error, der).map_or(error, Error::General))?;
         verify_server_name(&leaf, name)
-            .or_else(|error| verify_server_name(&leaf, &self.pinned_name().ok_or(error)?))?;
+            .or_else(|error| verify_server_name(&leaf, self.other_name.as_ref().ok_or(error)?))?;
         Ok(ServerCertVerified::assertion())
     }
 
@@ -140,6 +145,12 @@ impl ServerCertVerifier for TrustStore {
 
 pub(super) fn algorithms() -> WebPkiSupportedAlgorithms {
     super::provider().signature_verification_algorithms
+}
+
+fn first_name(der: &CertificateDer<'_>) -> Option<ServerName<'static>> {
+    let certificate = webpki::EndEntityCert::try_from(der).ok()?;
+    let mut names = certificate.valid_dns_names();
+    names.find_map(|name| name.to_owned().try_into().ok())
 }
 
 fn fingerprint(der: &CertificateDer<'_>) -> [u8; 32] {

@@ -7,9 +7,12 @@ mod listeners;
 pub(super) mod next;
 
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
+
+use rustix::fs::{Access, access};
+use rustix::io::Errno;
 
 pub use self::error::RunError;
 pub(crate) use self::listeners::{Addresses, Listeners};
@@ -93,10 +96,29 @@ pub(super) fn restore_services(
 }
 
 fn unusable_services(dir: &Path, error: &io::Error) -> RunError {
-    RunError::Store(StoreError::File {
+    RunError::Store(with_culprit(StoreError::File {
         path: dir.join(local_registry::FILE_NAME),
         reason: error.to_string(),
-    })
+    }))
+}
+
+/// An error about a file may be caused by one of its companions, such as the database's log.
+fn with_culprit(error: StoreError) -> StoreError {
+    let StoreError::File { path, .. } = &error else {
+        return error;
+    };
+    let is_denied =
+        |path: &PathBuf| access(path, Access::READ_OK | Access::WRITE_OK) == Err(Errno::ACCESS);
+    let mut companions = ["db-wal", "db-shm", "reserve"]
+        .map(|extension| path.with_extension(extension))
+        .into_iter();
+    match companions.find(|path| path.exists() && is_denied(path)) {
+        Some(path) => StoreError::File {
+            path,
+            reason: io::Error::from(Errno::ACCESS).to_string(),
+        },
+        None => error,
+    }
 }
 
 /// The keys of a start, and the saved keyring if it is obsolete. A key file overrules a saved
@@ -161,6 +183,7 @@ pub(crate) fn open_store(settings: &AgentConfig) -> Result<Arc<SqliteStore>, Run
 
 /// Names the alternatives to a directory that the user has not chosen.
 fn unusable_store(settings: &AgentConfig, error: StoreError) -> RunError {
+    let error = with_culprit(error);
     match error {
         StoreError::Directory { .. } | StoreError::Access { .. } | StoreError::File { .. }
             if settings.is_data_dir_in_home =>

@@ -165,7 +165,11 @@ impl Import {
                 self.set(option, "dns_max_addresses", &count.to_string())
             }
             // An answer without this limit has as many records as fit.
-            ("dns_config.udp_answer_limit", _) if value.as_u64() >= Some(UDP_ANSWERS) => {}
+            ("dns_config.udp_answer_limit", _)
+                if value.as_u64() >= Some(UDP_ANSWERS)
+                    || self.settings.contains_key("dns_max_addresses") => {}
+            (_, Value::String(text))
+                if option.starts_with("advertise_addr_") && self.is_own_address(text) => {}
             ("advertise_reconnect_timeout", Value::String(text)) => {
                 self.set(option, "ephemeral", text)
             }
@@ -209,6 +213,11 @@ impl Import {
                 ),
             },
         }
+    }
+
+    fn is_own_address(&self, text: &str) -> bool {
+        let own = self.settings.get("advertise").or(self.settings.get("bind"));
+        own.and_then(|own| own.as_str()) == Some(&bracketed(text))
     }
 
     /// One TTL applies to all services, so it is the shortest of theirs.

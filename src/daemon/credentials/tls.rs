@@ -73,15 +73,20 @@ pub(crate) fn client(files: ClientFiles<'_>) -> Result<ClientConfig, CredentialE
     trusting(trust_store(files)?, files)
 }
 
-/// Like [`client`], but trusts the system's CAs as well as `ca`.
+/// Like [`client`], but trusts the system's CAs as well as `ca`, and accepts a certificate for `other_name`.
 pub(crate) fn private_client(
     ca: Option<&Path>,
     own: Option<(&Path, &Path)>,
+    other_name: Option<&str>,
 ) -> Result<ClientConfig, CredentialError> {
     let mut roots = ca.map(certificates).transpose()?.unwrap_or_default();
     roots.extend(of_system().unwrap_or_default());
     let server = None;
-    trusting(TrustStore::new(roots), ClientFiles { ca, server, own })
+    let other_name = other_name.and_then(|name| name.to_owned().try_into().ok());
+    trusting(
+        TrustStore::new(roots).or_named(other_name),
+        ClientFiles { ca, server, own },
+    )
 }
 
 fn trusting(roots: TrustStore, files: ClientFiles<'_>) -> Result<ClientConfig, CredentialError> {

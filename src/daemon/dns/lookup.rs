@@ -143,17 +143,11 @@ pub(super) fn look_up(cx: Context<'_>, catalog: Catalog<'_>, name: &DnsName, kin
         target => target,
     };
 
-    // Without SRV records, a name in the form of RFC 2782 has nothing at or below it. HAProxy needs that
-    // NXDOMAIN, because it treats NODATA like SERVFAIL, for which it must keep its servers.
-    let without_instances = match target {
-        Target::Port(_) => Found::NoName,
-        _ => Found::NoData,
-    };
-
+    let is_port = matches!(target, Target::Port(_));
     let data = match target {
         Target::Unknown if !catalog.may_deny() => return Entry::Found(Found::Isolated),
         Target::Unknown => return Entry::Found(Found::NoName),
-        _ if kind == Rtype::ANY => vec![Data::MinimalAny],
+        _ if kind == Rtype::ANY && !is_port => vec![Data::MinimalAny],
         Target::Empty => Vec::new(),
         Target::Apex => at_apex(catalog, kind),
         Target::Member(_, tags) if kind == Rtype::TXT => tags
@@ -173,7 +167,6 @@ pub(super) fn look_up(cx: Context<'_>, catalog: Catalog<'_>, name: &DnsName, kin
         }
         Target::Agent(_, ips) => addresses(ips.into_iter(), kind),
         Target::AgentPort(..) => Vec::new(),
-        Target::Port(_) if kind != Rtype::SRV => Vec::new(),
         Target::Service(mut found) | Target::Port(mut found) => {
             found.retain(|instance| instance.indexed.address() != Some(address::PLACEHOLDER));
             let is_nearby = relative
@@ -194,8 +187,13 @@ pub(super) fn look_up(cx: Context<'_>, catalog: Catalog<'_>, name: &DnsName, kin
             // A service with instances may lack a record type. Resolvers ask for A and AAAA together,
             // and some fail if either query does.
             return match decision.tier {
+                Some(_) if kind == Rtype::ANY => Entry::Found(Found::Data(vec![Data::MinimalAny])),
+                Some(_) if is_port && kind != Rtype::SRV => Entry::Found(Found::NoData),
                 Some(_) => service_entry(zone, names, &decision.into_offered(), kind),
-                None if decision.may_be_empty => Entry::Found(without_instances),
+                // Such a name has only SRV records. HAProxy needs the NXDOMAIN, because it treats NODATA like
+                // SERVFAIL, for which it must keep its servers.
+                None if decision.may_be_empty && is_port => Entry::Found(Found::NoName),
+                None if decision.may_be_empty => Entry::Found(Found::NoData),
                 None => Entry::Found(Found::Isolated),
             };
         }

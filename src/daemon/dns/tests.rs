@@ -270,7 +270,6 @@ fn nodata_is_distinguished_from_nxdomain() {
         ("addr.rumord.", Rtype::A),
         ("_tcp.service.rumord.", Rtype::SRV),
         ("_green.service.rumord.", Rtype::SRV),
-        ("_web._tcp.service.rumord.", Rtype::A),
         // The service exists but has no healthy instance.
         (gone, Rtype::A),
         (gone, Rtype::SRV),
@@ -282,8 +281,11 @@ fn nodata_is_distinguished_from_nxdomain() {
         assert_eq!(response.counts(), [0, 1, 1], "{name} {kind}");
         has_authority(&response);
     }
-    let (response, _) = ask(&snapshot, "_web._tcp.service.rumord.", Rtype::SRV);
-    assert_eq!(response.code(), OptRcode::NXDOMAIN);
+    for kind in [Rtype::SRV, Rtype::A, Rtype::ANY] {
+        let code = |snapshot: &Snapshot| ask(snapshot, "_web._tcp.service.rumord.", kind).0.code();
+        assert_eq!(code(&snapshot), OptRcode::NXDOMAIN, "{kind}");
+        assert_eq!(code(&offering()), OptRcode::NOERROR, "{kind}");
+    }
     for name in [
         "n6.node.rumord.",
         "nobody.node.rumord.",

@@ -18,8 +18,6 @@ pub(crate) struct Shares {
     pub(crate) checks: usize,
     /// Connections of finished HTTP checks whose response is still arriving.
     pub(crate) pages: usize,
-    /// Pipes of finished command checks that have left a background job.
-    pub(crate) jobs: usize,
     /// Connections to the DNS server.
     pub(crate) dns: usize,
     /// Sockets for queries to DNS recursors.
@@ -37,7 +35,6 @@ pub(crate) fn shares() -> Shares {
         http: limit * 9 / 16,
         checks: limit / 8,
         pages: limit / 64,
-        jobs: limit / 64,
         dns: limit / 32,
         recursors: limit / 32,
         #[cfg(feature = "locks")]

@@ -1,11 +1,27 @@
-//! Redirects an API path that has no route because of repeated slashes, as Consul does.
+//! Redirects an API path with repeated slashes, as Consul does.
 //!
 //! Serving such a path directly could bypass the path rules of a proxy in front of the agent. A
 //! redirect removes only the first repetition, because a later one may belong to a key or an ID,
 //! and the route matches as soon as everything before those is clean.
 
+use axum::extract::Request;
 use axum::http::{Method, StatusCode, Uri, header};
+use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
+
+/// A route would take the second slash in `/v1/health/service//web` for a part of the name, and find nothing. Unlike
+/// the IDs and keys of other routes, these names never start with one.
+pub(super) async fn redirect_lookups(request: Request, next: Next) -> Response {
+    let segments = Vec::from_iter(request.uri().path().splitn(6, '/'));
+    if matches!(
+        segments[..],
+        ["", "v1", "catalog" | "health" | "coordinate", _, "", _]
+    ) && let Some(redirect) = redirect(request.method(), request.uri())
+    {
+        return redirect;
+    }
+    next.run(request).await
+}
 
 pub(super) fn redirect(method: &Method, uri: &Uri) -> Option<Response> {
     let (before, after) = uri.path().split_once("//")?;

@@ -397,6 +397,10 @@ fn an_option_that_clients_depend_on_needs_a_decision() {
             "advertise_addr_ipv6",
             r#"advertise_addr_ipv6 = "2001:db8::1""#,
         ),
+        (
+            "server_name",
+            r#"enable_agent_tls_for_checks = true server_name = "a""#,
+        ),
         ("alt_domain", r#"alt_domain = "example""#),
         ("domain", r#"domain = "a..b""#),
         ("recursors", r#"recursors = ["{{ GetPrivateIP }}"]"#),
@@ -471,7 +475,7 @@ fn options_for_clients_and_checks_are_converted_or_have_their_defaults() {
             &[],
         ),
         (
-            "dns_config { a_record_limit = 1 }",
+            "dns_config { a_record_limit = 1 udp_answer_limit = 1 }",
             &[r#"dns_max_addresses = "1""#],
             &[],
         ),
@@ -481,8 +485,9 @@ fn options_for_clients_and_checks_are_converted_or_have_their_defaults() {
             &[],
         ),
         (
-            r#"auto_reload_config = false translate_wan_addrs = false watches = []
-               dns_config { allow_stale = true udp_answer_limit = 3 recursor_timeout = "2s"
+            r#"auto_reload_config = false translate_wan_addrs = false watches = [] max_query_time = "600s"
+               advertise_addr = "192.0.2.1" advertise_addr_wan = "192.0.2.1"
+               dns_config { allow_stale = true udp_answer_limit = 3 recursor_timeout = "2000ms"
                             soa { min_ttl = 30 } }"#,
             &[],
             &[],

@@ -205,23 +205,38 @@ fn config_check_warns_about_a_key_file_from_before_a_rotation() {
 #[test]
 #[ignore = "needs setpriv"]
 fn a_file_in_the_data_directory_that_the_agent_may_not_write_is_named() {
-    let dir = Dir::new();
-    let lock = dir.write_with_mode("lock", "", 0o400);
-    let mut command = binary::command();
-    if rustix::process::geteuid().is_root() {
-        command = binary::isolated("setpriv");
-        command.args(["--bounding-set=-dac_override", binary::path()]);
-    }
-    command.args([
-        "agent",
-        "--bind",
-        "127.0.0.1:0",
-        "--http",
-        "off",
-        "--data-dir",
-        &dir.path(""),
-    ]);
+    for (name, code) in [("lock", 78), ("rumord.db-wal", 1), ("services.reserve", 1)] {
+        let dir = Dir::new();
+        let data = dir.path("");
+        Agent::start("n1", &["--data-dir", &data]).kill();
+        let file = dir.path(name);
+        std::fs::File::options()
+            .append(true)
+            .create(true)
+            .open(&file)
+            .unwrap();
+        std::fs::set_permissions(&file, PermissionsExt::from_mode(0o000)).unwrap();
 
-    let error = support::tools::failed(&command.run(), 78);
-    assert!(error.contains(&format!("{lock}: cannot write")), "{error}");
+        let mut command = binary::command();
+        if rustix::process::geteuid().is_root() {
+            command = binary::isolated("setpriv");
+            command.args([
+                "--bounding-set=-dac_override,-dac_read_search",
+                binary::path(),
+            ]);
+        }
+        command.args([
+            "agent",
+            "--name",
+            "n1",
+            "--bind",
+            "127.0.0.1:0",
+            "--http",
+            "off",
+            "--data-dir",
+            &data,
+        ]);
+        let error = support::tools::failed(&command.run(), code);
+        assert!(error.contains(&format!("{file}: cannot")), "{error}");
+    }
 }

@@ -28,7 +28,7 @@ const FILE_STEPS: [Step; 4] = [
     |config| decide_writes(config).map(drop),
     |config| {
         Credentials::check(&config.http_security)?;
-        Ok(Certificates::load(&config.check_tls).map(drop)?)
+        Ok(Certificates::load(&config.check_tls, config.name.as_str()).map(drop)?)
     },
     |config| Ok(valid_definitions(config).map(drop)?),
     |config| choose_keys(config).map(drop),

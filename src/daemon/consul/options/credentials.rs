@@ -141,10 +141,14 @@ impl Import {
                             one, set check_tls_cert and check_tls_key";
             self.refuse(SWITCH, decision);
         }
-        if find("ca_path").is_some() && find("ca_file").is_none() {
+        if find("ca_path").is_some() {
             let decision =
                 "checks trusted a directory of CAs; put them in one file, and set check_tls_ca";
             self.refuse("ca_path", decision);
+        }
+        if options.contains_key("server_name") {
+            let decision = "checks may have expected this name in certificates; set TLSServerName in those that need it";
+            self.refuse("server_name", decision);
         }
         used
     }

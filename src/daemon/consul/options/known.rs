@@ -7,6 +7,7 @@
 use serde_json::Value;
 
 use crate::daemon::settings::conversion::reason_to_skip_serf_option;
+use crate::util::value::duration;
 
 /// The options that clients may depend on, and the decision for each. These take precedence over [`HARMLESS`].
 const NEEDED: &[(&str, &str)] = &[
@@ -64,9 +65,11 @@ const NEEDED: &[(&str, &str)] = &[
 const DEFAULTS: &[(&str, &str)] = &[
     ("auto_reload_config", "false"),
     ("translate_wan_addrs", "false"),
+    ("default_query_time", "5m"),
+    ("max_query_time", "10m"),
     ("dns_config.allow_stale", "true"),
     ("dns_config.disable_compression", "false"),
-    ("dns_config.recursor_timeout", "\"2s\""),
+    ("dns_config.recursor_timeout", "2s"),
 ];
 
 /// The names of options, and the reason for leaving them out.
@@ -117,7 +120,7 @@ const HARMLESS: &[(&str, &str)] = &[
     ),
     (
         "dns_config.node_ttl dns_config.service_ttl.*",
-        "dns_ttl applies to all records",
+        "there is only dns_ttl, which applies to all records and defaults to 0s",
     ),
     (
         "telemetry dogstatsd_* statsite_prefix",
@@ -127,7 +130,7 @@ const HARMLESS: &[(&str, &str)] = &[
     ("audit", "`rumord history` lists the changes"),
     (
         "dns_config.soa",
-        "with dns_ttl, the empty AAAA answer of an IPv4 service is cached as long as its A records",
+        "set dns_ttl to let resolvers cache records, and with them the empty AAAA answer of an IPv4 service",
     ),
     (
         "check_output_max_size check_update_interval",
@@ -167,7 +170,10 @@ pub(super) fn decision(option: &str) -> Option<&'static str> {
 }
 
 pub(super) fn is_default(option: &str, value: &Value) -> bool {
-    look_up(DEFAULTS, option) == Some(&value.to_string())
+    look_up(DEFAULTS, option).is_some_and(|default| match value {
+        Value::String(text) => duration(default).is_ok_and(|default| duration(text) == Ok(default)),
+        _ => default.parse().ok() == value.as_bool() && value.is_boolean(),
+    })
 }
 
 fn look_up(table: &[(&str, &'static str)], option: &str) -> Option<&'static str> {

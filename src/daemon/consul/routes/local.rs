@@ -154,7 +154,8 @@ async fn health_by_id(
     query: Parameters,
     headers: HeaderMap,
 ) -> Answer {
-    ConsulQuery::local(&query, &[])?;
+    // Only a passing instance has the status 200 anyway.
+    ConsulQuery::local(&query, &["passing"])?;
     let id = path_text(id)?;
     let snapshot = app.node.snapshot();
     let (code, word) = aggregate(&health(&snapshot, &local, find(&local, &id)?).checks);
@@ -179,7 +180,7 @@ async fn health_by_name(
     query: Parameters,
     headers: HeaderMap,
 ) -> Answer {
-    ConsulQuery::local(&query, &[])?;
+    ConsulQuery::local(&query, &["passing"])?;
     let name = path_text(name)?;
     let snapshot = app.node.snapshot();
     let instances = local.instances().iter();

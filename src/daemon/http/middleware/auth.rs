@@ -4,7 +4,6 @@
 //! network counts only for a client with neither, and never on a restricted route.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use axum::extract::{Query, Request};
 use axum::http::{StatusCode, header};
@@ -13,7 +12,6 @@ use zeroize::Zeroizing;
 use super::idempotency::Principal;
 use crate::daemon::credentials::Credentials;
 use crate::daemon::credentials::scope::Scopes;
-use crate::daemon::http::access::Peer;
 use crate::daemon::http::access::anonymous::{Restriction, Unlisted};
 use crate::daemon::http::error::ApiError;
 use crate::daemon::http::server::slots::ConnectionState;
@@ -56,13 +54,7 @@ impl Proof {
         };
         request.headers_mut().remove(header::AUTHORIZATION);
         request.headers_mut().remove(CONSUL_TOKEN);
-        // A check's certificate is the agent's own, and not that of the client that registered the check.
-        let peer = request.extensions().get::<Arc<Peer>>();
-        let is_check = peer.is_some_and(|peer| peer.is_check.load(Ordering::Relaxed));
-        let state = request
-            .extensions()
-            .get::<Arc<ConnectionState>>()
-            .filter(|_| !is_check);
+        let state = request.extensions().get::<Arc<ConnectionState>>();
         Proof {
             token: token.map(Zeroizing::new),
             certified: state.and_then(|state| state.principal().map(str::to_owned)),

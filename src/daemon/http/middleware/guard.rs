@@ -17,6 +17,7 @@ use crate::daemon::http::access::anonymous::Restriction;
 use crate::daemon::http::access::{Hosts, Peer, is_loopback, names_only};
 use crate::daemon::http::agent::Agent;
 use crate::daemon::http::error::ApiError;
+use crate::daemon::http::server::slots::ConnectionState;
 use crate::daemon::http::state::Writes;
 use crate::daemon::services::checks::MARKER_HEADER;
 use crate::daemon::settings::HttpWrites;
@@ -33,6 +34,10 @@ pub(crate) async fn admit(
     if request.headers().contains_key(MARKER_HEADER) {
         peer.is_check.store(true, Ordering::Relaxed);
     }
+    if let Err(error) = refuse_check_certificate(&peer, &request) {
+        app.metrics.counter(Refusal::NoCertificate).increment(1);
+        return error.into_response();
+    }
     if let Err(error) = check_host(peer.hosts, &request)
         && !app.access.is_for_listed_host(&request)
     {
@@ -40,6 +45,16 @@ pub(crate) async fn admit(
         return error.into_response();
     }
     next.run(request).await
+}
+
+/// A check's certificate belongs to its agent, and not to the client that has registered the check.
+fn refuse_check_certificate(peer: &Peer, request: &Request) -> Result<(), ApiError> {
+    let connection = request.extensions().get::<Arc<ConnectionState>>();
+    let is_refused = peer.is_check.load(Ordering::Relaxed)
+        && connection.is_some_and(|connection| connection.principal().is_some())
+        && !matches!(request.uri().path(), "/livez" | "/readyz");
+    let detail = "a health check with a client certificate may request only /livez and /readyz";
+    (!is_refused).ok_or_else(|| ApiError::new(StatusCode::FORBIDDEN, detail))
 }
 
 /// Refuses a write that is disabled or cross-origin.

@@ -179,6 +179,18 @@ async fn repeated_slashes_are_redirected_only_within_the_api() {
             301,
             "/v1/catalog/services",
         ),
+        (
+            "GET",
+            "/v1/health/service//web",
+            301,
+            "/v1/health/service/web",
+        ),
+        (
+            "PUT",
+            "/v1/agent/service//register",
+            307,
+            "/v1/agent/service/register",
+        ),
         ("GET", "//v1/ring/a//b", 301, "/v1/ring/a//b"),
         (
             "PUT",

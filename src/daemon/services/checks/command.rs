@@ -1,21 +1,26 @@
 //! Command checks, with the exit codes of Nagios plugins.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::process::Stdio;
-use std::sync::LazyLock;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use tokio::io::AsyncReadExt;
 use tokio::net::unix::pipe::Receiver;
 use tokio::process::Command;
 use tokio::sync::Semaphore;
+use tokio::time::timeout;
 
 use super::outcome::OUTPUT_BYTES_MAX;
-use crate::daemon::os::descriptors;
 use crate::daemon::os::subprocess::Child;
 use crate::member::Health;
+use crate::util::mutex::locked;
 
-/// The pipes that are kept open for the background jobs of finished commands.
-static JOBS: LazyLock<Semaphore> = LazyLock::new(|| Semaphore::new(descriptors::shares().jobs));
+/// How long to wait for the rest of the output, as from a `tee`. A background job can keep the pipe open indefinitely.
+const DRAIN_TIMEOUT: Duration = Duration::from_millis(200);
+/// The pipes that are kept open for one command's background jobs. It may leave a job on every run.
+const JOBS_MAX: usize = 4;
 
 /// Runs a program. Exit code 0 is passing, 1 is warning and anything else is critical. Its background
 /// jobs keep running, unless this is cancelled before it exits.
@@ -27,8 +32,11 @@ pub(super) async fn run(words: &[String]) -> Result<(Health, String), String> {
         () = read_output(&mut pipe, &mut output) => child.wait().await,
     };
     child.detach();
-    if !read_available(&pipe, &mut output) {
-        tokio::spawn(discard(pipe));
+    if timeout(DRAIN_TIMEOUT, read_output(&mut pipe, &mut output))
+        .await
+        .is_err()
+    {
+        tokio::spawn(discard(pipe, words.to_vec()));
     }
 
     let exit = exit.map_err(|error| error.to_string())?;
@@ -61,24 +69,12 @@ async fn read_output(pipe: &mut Receiver, output: &mut Vec<u8>) {
     }
 }
 
-/// Adds what `pipe` holds now, which includes all that the command itself has written. Returns whether
-/// it has ended.
-fn read_available(pipe: &Receiver, output: &mut Vec<u8>) -> bool {
-    let mut buffer = vec![0; OUTPUT_BYTES_MAX];
-    while output.len() < OUTPUT_BYTES_MAX {
-        // Tokio may not have noticed the data yet.
-        match rustix::io::read(pipe, &mut buffer[output.len()..]) {
-            Ok(0) => return true,
-            Ok(read) => output.extend_from_slice(&buffer[output.len()..][..read]),
-            Err(_) => break,
-        }
-    }
-    false
-}
-
-/// Reads the output of background jobs, which a closed pipe would kill at their next write.
-async fn discard(mut pipe: Receiver) {
-    if let Ok(_permit) = JOBS.try_acquire() {
+/// Reads the output of the background jobs of `command`, which a closed pipe would kill at their next write.
+async fn discard(mut pipe: Receiver, command: Vec<String>) {
+    static JOBS: Mutex<BTreeMap<Vec<String>, Arc<Semaphore>>> = Mutex::new(BTreeMap::new());
+    let new = || Arc::new(Semaphore::new(JOBS_MAX));
+    let jobs = Arc::clone(locked(&JOBS).entry(command).or_insert_with(new));
+    if let Ok(_permit) = jobs.try_acquire() {
         let _ = tokio::io::copy(&mut pipe, &mut tokio::io::sink()).await;
     }
 }

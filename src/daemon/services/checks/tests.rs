@@ -281,7 +281,7 @@ async fn renewed_certificates_are_used_and_broken_ones_are_not() {
         certificate,
         key,
     };
-    let certificates = Certificates::load(&files).expect("usable files");
+    let certificates = Certificates::load(&files, "n1").expect("usable files");
     let status_a_minute_later = async |address: SocketAddr| {
         tokio::time::pause();
         tokio::time::advance(Duration::from_secs(60)).await;
@@ -300,7 +300,7 @@ async fn renewed_certificates_are_used_and_broken_ones_are_not() {
     assert_eq!(status_a_minute_later(first).await, Passing);
 
     dir.secret("key", "half written");
-    assert!(Certificates::load(&files).is_err());
+    assert!(Certificates::load(&files, "n1").is_err());
     assert_eq!(status_a_minute_later(first).await, Passing);
 
     let (second, _) = listen_for_one_client(&dir).await;

@@ -2,6 +2,9 @@
 //!
 //! Only the agent's settings name these files. They are read again once a minute, so a renewal needs no
 //! reload. Files that have become unusable leave the previous ones in use.
+//!
+//! With a private CA, services often present their host's certificate on an address such as 127.0.0.1. Older versions of Consul
+//! expect the node's name for that reason. A check without a `tls_server_name` therefore accepts the member's name too.
 
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
@@ -27,10 +30,20 @@ pub(crate) struct TlsFiles {
     pub(crate) key: Option<PathBuf>,
 }
 
+/// The configurations for checks with and without a `tls_server_name`.
+struct Configs {
+    named: ClientConfig,
+    unnamed: ClientConfig,
+}
+
 impl TlsFiles {
-    fn read(&self) -> Result<ClientConfig, CredentialError> {
+    fn read(&self, member: &str) -> Result<Configs, CredentialError> {
         let own = self.certificate.as_deref().zip(self.key.as_deref());
-        private_client(self.ca.as_deref(), own)
+        let read = |other_name| private_client(self.ca.as_deref(), own, other_name);
+        Ok(Configs {
+            named: read(None)?,
+            unnamed: read(Some(member))?,
+        })
     }
 }
 
@@ -40,18 +53,20 @@ pub(crate) struct Certificates(Option<Arc<Loaded>>);
 
 struct Loaded {
     files: TlsFiles,
-    config: Mutex<ClientConfig>,
+    member: String,
+    configs: Mutex<Configs>,
     read_at: Mutex<Instant>,
 }
 
 impl Certificates {
-    pub(crate) fn load(files: &TlsFiles) -> Result<Self, CredentialError> {
+    pub(crate) fn load(files: &TlsFiles, member: &str) -> Result<Self, CredentialError> {
         if *files == TlsFiles::default() {
             return Ok(Certificates(None));
         }
         Ok(Certificates(Some(Arc::new(Loaded {
             files: files.clone(),
-            config: Mutex::new(files.read()?),
+            member: member.to_owned(),
+            configs: Mutex::new(files.read(member)?),
             read_at: Mutex::new(Instant::now()),
         }))))
     }
@@ -67,17 +82,22 @@ impl Certificates {
 
 impl Loaded {
     /// The current configuration. One caller per interval waits for the files.
-    async fn config(self: &Arc<Self>) -> ClientConfig {
+    async fn config(self: &Arc<Self>, options: &Tls) -> ClientConfig {
         if self.take_turn_to_read() {
             let loaded = Arc::clone(self);
-            let read = tokio::task::spawn_blocking(move || match loaded.files.read() {
-                Ok(config) => *locked(&loaded.config) = config,
-                Err(error) => tracing::warn!(%error, "checks keep their previous certificates"),
-            });
+            let read =
+                tokio::task::spawn_blocking(move || match loaded.files.read(&loaded.member) {
+                    Ok(configs) => *locked(&loaded.configs) = configs,
+                    Err(error) => tracing::warn!(%error, "checks keep their previous certificates"),
+                });
             // A panic leaves the previous configuration too.
             let _ = read.await;
         }
-        locked(&self.config).clone()
+        let configs = locked(&self.configs);
+        match options.server_name {
+            Some(_) => configs.named.clone(),
+            None => configs.unnamed.clone(),
+        }
     }
 
     fn take_turn_to_read(&self) -> bool {
@@ -106,7 +126,7 @@ impl Encryption for Client<'_> {
             return self.options.handshake(stream, host, protocol);
         };
         Box::pin(async move {
-            let config = loaded.config().await;
+            let config = loaded.config(self.options).await;
             self.options.connect(config, stream, host, protocol).await
         })
     }

@@ -461,6 +461,7 @@ fn checks_use_a_private_ca_and_a_certificate_that_gives_them_no_rights() {
     for (id, method, path) in [
         ("write", "PUT", "/v1/agent/leave"),
         ("private", "GET", "/v1/events"),
+        ("members", "GET", "/v1/members"),
     ] {
         let output = result(&agent, id, method, path);
         assert!(output.contains("403 Forbidden"), "{output}");
@@ -468,4 +469,42 @@ fn checks_use_a_private_ca_and_a_certificate_that_gives_them_no_rights() {
 
     assert!(refused(&own[..4]).contains("requires check_tls_key"));
     assert!(refused(&["--check-tls-ca", "/nowhere/ca"]).contains("/nowhere/ca: cannot be read"));
+}
+
+#[test]
+fn a_check_without_a_server_name_accepts_the_certificate_of_its_member() {
+    let dir = Dir::new();
+    let authority = Authority::new("private");
+    let params = rcgen::CertificateParams::new(["n1".to_owned()]).unwrap();
+    let [certificate, key] = authority.issue(
+        &dir,
+        "n1",
+        params,
+        rcgen::ExtendedKeyUsagePurpose::ServerAuth,
+    );
+    let service = serve("service", &[&certificate, &key]);
+    let ca = authority.file(&dir, "ca");
+
+    for (member, server_name, passes) in [
+        ("n1", None, true),
+        ("n2", None, false),
+        ("n1", Some("other"), false),
+    ] {
+        let agent = Agent::start(member, &["--check-tls-ca", &ca]);
+        let check = serde_json::json!({"http": format!("{}/livez", url(&service)), "tls_server_name": server_name});
+        let body = serde_json::json!({"port": 1, "checks": [check]}).to_string();
+        assert_eq!(
+            agent.put("/v1/self/services/web", &body).unwrap().status,
+            201
+        );
+        let output = poll("a result", || {
+            Some(
+                agent.json("/v1/self/checks")[0]["output"]
+                    .as_str()
+                    .filter(|text| !text.is_empty())?
+                    .to_owned(),
+            )
+        });
+        assert_eq!(output.contains("200 OK"), passes, "{member}: {output}");
+    }
 }
