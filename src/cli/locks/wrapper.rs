@@ -45,7 +45,9 @@ enum Event {
 
 pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     if arguments.guard {
-        return guard::run(&arguments.target, &arguments.command).map_err(not_started);
+        // A suspended job serves nobody, so its name must move to the next holder.
+        let target = arguments.service()?.is_none().then_some(&arguments.target);
+        return guard::run(target, &arguments.command).map_err(not_started);
     }
     if arguments.witness {
         return witness::run().map_err(not_started);

@@ -3,7 +3,7 @@
 use std::process::Stdio;
 use std::{fs, thread};
 
-use rustix::process::Signal;
+use rustix::process::{Pid, Signal, kill_process_group};
 use serde_json::{Value, json};
 use support::locks::{Api, Wrapper};
 use support::tools::{clean, failed};
@@ -209,7 +209,11 @@ fn only_the_holder_changes_the_instance_and_it_replaces_no_other() {
 
     let stranger = format!("{LOCK}?holder=somebody-else-0123456789&token={token}");
     assert_eq!(api.send("DELETE", &stranger, &Value::Null).0, 409);
-    for line in ["service add db --port 1", "service report db passing"] {
+    for line in [
+        "service add db --port 1",
+        "service remove db",
+        "service report db passing",
+    ] {
         assert!(failed(&agent.command_line(line), 1).contains("belongs to the holder"));
     }
     let version = &agent.json("/v1/services?service=db")["index"];
@@ -227,6 +231,11 @@ fn only_the_holder_changes_the_instance_and_it_replaces_no_other() {
     for (flags, code, problem) in [
         ("--service db=5432", 75, "another --id"),
         ("--service other=1 --check-ttl 5", 75, "--check-ttl"),
+        (
+            "--service other=1 --check-ttl 5s --deregister-after 1m",
+            75,
+            "--deregister-after",
+        ),
         ("--service db", 2, "NAME=PORT"),
         ("--tag a", 2, "need --service"),
     ] {
@@ -259,4 +268,68 @@ fn descendants_keep_the_instance_and_a_minimum_hold_does_not() {
         (!is_registered(&agents[3])).then_some(())
     });
     assert!(!Api::new(&agents[3].http).get(LOCK).is_null());
+}
+
+#[test]
+fn a_member_that_is_out_of_traffic_leaves_the_lock_to_others() {
+    let (_, agents) = start_group();
+    clean(&agents[3].command_line("maintenance on --for 1h"));
+    agents[2]
+        .put("/v1/agent/maintenance?enable=true", "")
+        .unwrap();
+    let mut waiters = [3, 2].map(|index| hold(&agents[index], "", RUN));
+    for waiter in &mut waiters {
+        waiter.await_message("in maintenance");
+    }
+    assert_eq!(
+        Wrapper::start(&agents[3].http, &["db"], "true").exit_code(),
+        Some(0)
+    );
+
+    clean(&agents[3].command_line("maintenance off"));
+    waiters[0].line();
+    await_offered(&agents[0], &["n4"]);
+}
+
+#[test]
+fn a_suspended_job_loses_its_lock_only_if_it_has_a_service() {
+    let (_, agents) = start_group();
+    let api = Api::new(&agents[0].http);
+    let mut jobs = [
+        &["plain", "--ttl", "10s"][..],
+        &["db", "--ttl", "10s", "--service", "db=1"],
+    ]
+    .map(|flags| {
+        let mut job = Wrapper::start_by(&["setsid"], &agents[3].http, flags, RUN);
+        job.line();
+        let group = Pid::from_raw(job.process.id().cast_signed()).unwrap();
+        kill_process_group(group, Signal::STOP).unwrap();
+        (job, group)
+    });
+
+    poll("the end of the lease", || {
+        api.get(LOCK).is_null().then_some(())
+    });
+    assert!(!api.get("/v1/locks/plain").is_null());
+    for (_, group) in &jobs {
+        kill_process_group(*group, Signal::CONT).unwrap();
+    }
+    assert_eq!(jobs[1].0.exit_code(), Some(69));
+}
+
+#[test]
+fn a_reload_neither_replaces_nor_removes_the_instance() {
+    let (cluster, agents) = start_group();
+    let configured = "services = ['db=1']";
+    let file = cluster.dir.write("n5.toml", configured);
+    let agent = cluster.launch(4, &["--config", &file, "--join", &agents[0].gossip]);
+    clean(&agent.command_line("service remove db"));
+    let mut holder = hold(&agent, "--ttl 5m", RUN);
+    holder.line();
+
+    cluster.dir.write("n5.toml", "services = ['db=2']");
+    assert!(failed(&agent.command_line("reload"), 1).contains("belongs to the holder"));
+    cluster.dir.write("n5.toml", "tags = ['a']");
+    clean(&agent.command_line("reload"));
+    assert_eq!(agent.json("/v1/self/services/db")["port"], 5432);
 }

@@ -35,7 +35,8 @@ const STRAGGLER_TIME: Duration = Duration::from_secs(1);
 const EXIT_NOT_EXECUTABLE: u8 = 126;
 const EXIT_NOT_FOUND: u8 = 127;
 
-pub(super) fn run(target: &Target, command: &[OsString]) -> io::Result<()> {
+/// Without a `target`, nobody renews the lease of a suspended job.
+pub(super) fn run(target: Option<&Target>, command: &[OsString]) -> io::Result<()> {
     // A service manager signals every process, and the guard must outlive the command.
     let mut caught = signals::catch(&FORWARDED)?;
     // Until the command has started, the guard is part of the job.
@@ -88,7 +89,7 @@ pub(super) fn run(target: &Target, command: &[OsString]) -> io::Result<()> {
                 interrupt: None,
                 kill_at: None,
                 stand_in: StandIn {
-                    target: target.clone(),
+                    target: target.cloned(),
                     identity,
                     sender,
                     running: None,
@@ -284,9 +285,9 @@ impl Job {
     }
 }
 
-/// Renews the lease while the job, and with it the wrapper, is suspended. That withdraws its service.
+/// Renews the lease while the job, and with it the wrapper, is suspended.
 struct StandIn {
-    target: Target,
+    target: Option<Target>,
     identity: Identity,
     sender: Sender<Option<Instruction>>,
     /// The renewing thread ends when this is dropped.
@@ -303,8 +304,8 @@ impl StandIn {
 
         let _ = thread::Builder::new().spawn(move || {
             let holder = target
-                .can_reread()
-                .then(|| Holder::new(&target, identity, None));
+                .filter(Target::can_reread)
+                .map(|target| Holder::new(&target, identity, None));
             let Some(Ok(holder)) = holder else {
                 return;
             };

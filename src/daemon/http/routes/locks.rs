@@ -265,7 +265,7 @@ async fn acquire(
     };
     let service = body
         .service
-        .map(ServiceBody::into_named_definition)
+        .map(ServiceBody::into_leased_definition)
         .transpose()?;
     if let Some(service) = &service {
         holder
@@ -319,7 +319,7 @@ async fn renew(
     let secret = lease::parse_holder(&body.holder).map_err(invalid)?;
     let service = body
         .service
-        .map(ServiceBody::into_named_definition)
+        .map(ServiceBody::into_leased_definition)
         .transpose()?;
     let gateway = gateway(&holder.app.locks)?;
 

@@ -29,6 +29,10 @@ pub(crate) enum RegistryError {
         "this node already has a service instance {0:?}; give the lock's instance another --id"
     )]
     InstanceInUse(String),
+    #[error(
+        "this member is in maintenance or has a critical node check, so it could not offer the service"
+    )]
+    OutOfTraffic,
     #[error("cannot write {} ({source}); check the disk space and permissions", path.display())]
     Save { path: PathBuf, source: io::Error },
     /// The disk is full, and the reserve could not take the state either.

@@ -145,9 +145,6 @@ impl Registry {
             let old = state
                 .instances
                 .get(&definition.instance.id.to_ascii_lowercase());
-            if old.is_some_and(|local| local.origin == Origin::Leased) {
-                return Err(RegistryError::Leased(definition.instance.id.clone()));
-            }
             let kept = old.filter(|local| {
                 let is_unchanged = options.keep_checks && *local.instance == definition.instance;
                 local.origin == Origin::Persistent || is_unchanged
@@ -177,6 +174,7 @@ impl Registry {
         };
         let edit = self.edit(kind, [Key::instance(id)], move |state| {
             state.may_change(&scopes, Some(&owned))?;
+            state.refuse_leased(&owned)?;
             state.deregister(&owned);
             Ok(())
         });
@@ -197,6 +195,7 @@ impl Registry {
         let keys = keys::of_check(service.as_deref(), &check);
         let edit = self.edit(Kind::Addition, keys, move |state| {
             state.may_put_check(&scopes, service.as_deref(), &check)?;
+            service.iter().try_for_each(|id| state.refuse_leased(id))?;
             state.put_check(standalone_id(&check), service.as_deref(), &check, origin)
         });
         self.submit(Some(bytes), edit).await.map(drop)

@@ -43,7 +43,7 @@ fn check_prefix(lock: &str) -> String {
 }
 
 impl Registry {
-    /// Fails if a holder of `lock` could not offer this instance.
+    /// Fails if a holder of `lock` could not offer this instance, or would keep a better one from the lock.
     pub(crate) async fn check_offer(
         &self,
         lock: &str,
@@ -51,10 +51,11 @@ impl Registry {
     ) -> Result<(), RegistryError> {
         let (lock, definition) = (lock.to_owned(), definition.clone());
         let scopes = self.scopes.clone();
-        self.read(None, move |state| {
-            state.may_offer(&scopes, &lock, &definition)
-        })
-        .await?
+        let check = move |state: &State| {
+            state.may_offer(&scopes, &lock, &definition)?;
+            (!state.is_out_of_traffic()).ok_or(RegistryError::OutOfTraffic)
+        };
+        self.read(None, check).await?
     }
 
     /// Offers an instance until `deadline`, if `is_held` still holds when its turn comes.
@@ -129,6 +130,17 @@ impl Registry {
 }
 
 impl State {
+    /// Whether lookups omit all instances of this member.
+    fn is_out_of_traffic(&self) -> bool {
+        let mut node_checks = self.checks.of(None).into_iter();
+        self.maintenance.is_some()
+            || self
+                .window
+                .as_ref()
+                .is_some_and(|window| window.remainder().is_some())
+            || node_checks.any(|(_, check)| check.status == Health::Critical)
+    }
+
     /// A holder replaces only the instance of an earlier holder of its lock.
     fn may_offer(
         &self,

@@ -147,6 +147,7 @@ impl State {
     ) -> Result<(), RegistryError> {
         definition.instance.validate()?;
         Definition::validate_count(definition.checks.len())?;
+        self.refuse_leased(&definition.instance.id)?;
 
         let key = definition.instance.id.to_ascii_lowercase();
         let instance = LocalInstance {
@@ -185,6 +186,13 @@ impl State {
             });
         }
         Ok(())
+    }
+
+    /// Fails for an instance that only the holder of a lock may change.
+    pub(super) fn refuse_leased(&self, id: &str) -> Result<(), RegistryError> {
+        let local = self.instances.get(&id.to_ascii_lowercase());
+        let is_leased = local.is_some_and(|local| local.origin == Origin::Leased);
+        (!is_leased).ok_or_else(|| RegistryError::Leased(id.to_owned()))
     }
 
     /// Adds the missing checks that the settings define for an external instance. Returns the IDs of all.
@@ -358,7 +366,7 @@ impl State {
         let old_services = old.services_by_key();
         let new_services = new.services_by_key();
         for key in old_services.keys() {
-            if !new_services.contains_key(key) {
+            if !new_services.contains_key(key) && self.refuse_leased(key).is_ok() {
                 self.deregister(key);
             }
         }

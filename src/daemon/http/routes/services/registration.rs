@@ -319,14 +319,22 @@ pub(crate) fn report_doc() -> Operation {
 }
 
 impl ServiceBody {
-    /// Reads a body that is not sent to the path of its instance.
+    /// Reads the instance that the holder of a lock offers.
     #[cfg(feature = "locks")]
-    pub(crate) fn into_named_definition(self) -> Result<Definition, ApiError> {
+    pub(crate) fn into_leased_definition(self) -> Result<Definition, ApiError> {
         let id = self.id.clone().or_else(|| self.name.clone());
-        self.into_definition(
-            id.ok_or_else(|| bad_request("service: a name is required".into()))?,
-            None,
-        )
+        let id = id.ok_or_else(|| bad_request("service: a name is required".into()))?;
+        let definition = self.into_definition(id, None)?;
+        match definition
+            .checks
+            .iter()
+            .position(|check| check.deregister_after.is_some())
+        {
+            Some(index) => Err(bad_request(format!(
+                "checks[{index}].deregister_after: the next renewal would register the instance again; omit it"
+            ))),
+            None => Ok(definition),
+        }
     }
 
     /// The name and port of the `current` instance are accepted even if only Consul's routes could
@@ -521,6 +529,7 @@ impl From<RegistryError> for ApiError {
             | RegistryError::NoRoom { .. }
             | RegistryError::UnsavedDrain(..)
             | RegistryError::DiskTimeout
+            | RegistryError::OutOfTraffic
             | RegistryError::Unsaved(_) => StatusCode::SERVICE_UNAVAILABLE,
             RegistryError::Node(_)
             | RegistryError::NotTtl(_)
