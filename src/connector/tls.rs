@@ -1,4 +1,6 @@
 //! TLS for outgoing connections.
+//!
+//! The path length constraint of a peer's intermediate CA certificate may be at most 255.
 
 pub(crate) mod issuer;
 #[cfg(feature = "daemon")]

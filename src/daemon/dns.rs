@@ -28,6 +28,25 @@
 //! amplification, only members and private addresses get more than 4096 bytes, ANY queries get a
 //! minimal response (RFC 8482), other zones are refused by default, and responses are ignored.
 //! Source addresses can still be spoofed, so expose the port only to a trusted network.
+//!
+//! # Differences from Consul 1.7.3
+//!
+//! | Case | rumord |
+//! |---|---|
+//! | All instances critical | NODATA, not NXDOMAIN, except in the form `_web._tcp` |
+//! | Unknown datacenter | NXDOMAIN, not SERVFAIL. A resolver can forward to other clusters |
+//! | Too large for UDP | Marked as truncated, or with `dns_trim` a subset that fits |
+//! | Tagged addresses such as `lan_ipv6` | Not used |
+//! | TTLs | One, `dns_ttl`. It also applies to an empty answer for a name that has addresses |
+//! | SRV and PTR targets | Omit the datacenter, unless an SRV query names it; both forms resolve |
+//! | A service with IP addresses and host names in the zone | The addresses of both |
+//! | An SRV target that is an alias | The addresses are listed under the alias itself, without CNAMEs. An alias in the zone that points outside it gets no addresses |
+//! | `HEX.addr` | Only addresses in the catalog |
+//! | Other zones, and PTR for unknown addresses | Forwarded only for loopback and `dns_forward_from`, and without EDNS options |
+//! | Zone transfers, and classes other than IN | REFUSED, never forwarded |
+//! | A or AAAA for an outside host name while all recursors fail | SERVFAIL, not a bare CNAME |
+//! | AAAA for an outside host name | Its IPv6 addresses, not its A records |
+//! | ANY in the zone | A minimal response (RFC 8482) |
 
 mod answer;
 mod completion;

@@ -4,6 +4,8 @@
 //! the first change through the API, the keyring supersedes the file and is replicated to all
 //! members. Each entry carries a logical timestamp, and the later one wins in a merge. Merging is
 //! commutative, associative and idempotent.
+//!
+//! A key's id is eight bytes of an authentication tag.
 
 use std::fmt;
 use std::sync::Arc;

@@ -9,6 +9,8 @@
 //!
 //! A coordinate has four dimensions and a height, and its relative error starts at 1.5. Coordinates beyond 10 s are
 //! ignored. Across regions, estimates tell regions apart but not racks.
+//!
+//! Round trips longer than the probe period are ignored.
 
 mod map;
 mod refresh;

@@ -6,6 +6,11 @@
 //!
 //! The core encrypts nothing. The driver does, with the keyring from
 //! [`Event::KeyringChanged`](super::Event::KeyringChanged).
+//!
+//! An absent member catches up with a rotation as long as its primary key is installed. Otherwise `rumord info` lists
+//! its address.
+//!
+//! The first change by `rumord keys` is refused if it would spread a key of that agent's file that it does not name.
 
 mod distribution;
 mod poll;

@@ -4,6 +4,10 @@
 //! on its two ring successors ([`outgoing`]) and accepts those of its predecessors ([`incoming`]).
 //! After the handshake a watch carries no data, because unread bytes would turn the kernel's FIN
 //! into a reset. This module only reports what the sockets show; `membership` verifies it.
+//!
+//! Each agent keeps about four idle TCP connections for this, with a keepalive every 30 s.
+//!
+//! Watch handshakes use fresh nonces, so a replay cannot hold a connection.
 
 mod incoming;
 mod outgoing;

@@ -4,6 +4,10 @@
 //! commit once there is room.
 //!
 //! The agent exits with status 1 if the mark fails too.
+//!
+//! An agent that starts on a full disk lists `store-failing`, and its handlers and voter wait until it can write. If
+//! the database is missing at a start, the agent gets a new id, and moves a leftover write-ahead log to
+//! `rumord.db.stale-SECONDS-wal`.
 
 pub(super) mod generation;
 mod inspect;

@@ -1,4 +1,6 @@
 //! The entry points of bincode, with the limits on a decoder's memory.
+//!
+//! Headers are checked before decoding, and list lengths before allocating. No gossiped type is recursive.
 
 use bincode::config::{Configuration, Limit, LittleEndian, Varint, standard};
 use bincode::de::read::{Reader, SliceReader};

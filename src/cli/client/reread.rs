@@ -2,6 +2,9 @@
 //!
 //! `rumord lock` also follows a new address in the settings. The other commands do so only if the agent
 //! confirms it on its socket.
+//!
+//! A command keeps trying while a file is unusable or its new token is not accepted yet. A watch prints each new reason
+//! for a failure.
 
 use arc_swap::ArcSwapOption;
 

@@ -2,6 +2,10 @@
 //!
 //! [`facts`] queries the agent. The checks in the other modules are pure functions of the result, and
 //! [`causes`] finds those that merely follow from others.
+//!
+//! A run takes four seconds if a member is silent, plus a second for every 64 members beyond the first 64. These do not
+//! count as failures: degraded services, failing handlers, an outdated import, changes of the voters, overdue restarts,
+//! dead ephemeral members, broken paths that work again, and failed join addresses once the agent has joined.
 
 mod address;
 mod causes;

@@ -1,4 +1,11 @@
 //! `rumord explain`: why a member has its status.
+//!
+//! | Term in the full output | Meaning |
+//! |---|---|
+//! | `allowance` | The member's allowance, and the reason for it |
+//! | `phi` | The level of the missed probes. It can pass the threshold during the allowance, or lag behind another node's verdict |
+//! | `decision` | This node's own latest verdict, which may be older than another node's |
+//! | `AFTER TOLERANCE` | Evidence gathered after the pause tolerance, which rules out a short pause |
 
 use clap::Args;
 use serde_json::Value;

@@ -1,4 +1,8 @@
 //! Follows a state on a thread of its own, and keeps only its latest value.
+//!
+//! After an isolation of the agent, the list is delivered again, so that a proxy forgets the servers that failed
+//! meanwhile. If instances are missing from an incomplete list, or from the first list after an error, the watch waits
+//! 5 s in case they reappear.
 
 use std::{io, thread};
 

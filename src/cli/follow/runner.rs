@@ -1,4 +1,6 @@
 //! Runs the command of a watch: one run at a time, until it has succeeded with the latest value.
+//!
+//! SIGTERM or SIGINT stops the current run and ends the watch.
 
 use std::future;
 use std::process::Stdio;

@@ -1,4 +1,7 @@
 //! The `--tag` filter of `members`, `forget`, `ring` and `query`.
+//!
+//! A key may contain a colon, so `aws:zone=a` is ambiguous. `query`, and `ring` with a regular expression, take
+//! `aws:zone` as the key if any member has it, and otherwise `aws`.
 
 use crate::cli::output::escape;
 use crate::cli::{EXIT_USAGE, Failure, input};

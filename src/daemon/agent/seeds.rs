@@ -5,6 +5,16 @@
 //!
 //! A reload that changes or removes the command kills a run in progress, and drops its addresses. The command is
 //! never logged. The cause of a failure is logged once, with the end of its error output.
+//!
+//! The agent runs the command with `/bin/sh`, and kills its process group afterwards. It skips `None` and `null` in the
+//! output, and uses the first 64 addresses in lexical order.
+//!
+//! | The command | Effect |
+//! |---|---|
+//! | Prints addresses | They replace its previous ones |
+//! | Prints only this node's address | The node starts a cluster |
+//! | Prints nothing | Its previous addresses are dropped. A node that has not joined keeps waiting |
+//! | Fails, prints anything else or over 1 MiB, or takes over 30 s | Its previous addresses stay, and the cause is logged |
 
 mod command;
 mod schedule;

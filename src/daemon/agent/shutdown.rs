@@ -1,6 +1,9 @@
 //! Graceful shutdown for a leave or a restart, and forced shutdown on a second signal.
 //!
 //! The agent answers lookups until it exits, although `/readyz` fails.
+//!
+//! Requests for the agent's own Consul node fail meanwhile. So do Prometheus lists and `health/checks` if they would
+//! lose a service.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};

@@ -1,4 +1,7 @@
 //! Consul's definitions of services and checks, as found in API requests and in files.
+//!
+//! Unlike in Consul, if a check has an initial `Status`, `SuccessBeforePassing` and `FailuresBeforeCritical` also apply
+//! to its first result.
 
 mod fields;
 pub(crate) mod file;

@@ -6,6 +6,10 @@
 //! check belongs to the instance that it names, or else to those in its file. A file that cannot be parsed is
 //! searched for `service_id`, and one that cannot be read makes no instance critical. A check of an instance
 //! that is registered over HTTP is skipped only while that instance is absent.
+//!
+//! In a `--config` directory, the agent also skips repeated IDs, and HCL files that it cannot parse. A reload fails if
+//! it would skip anything new, so an instance that a client registers over HTTP must exist before the reload that adds
+//! its check.
 
 use std::path::Path;
 

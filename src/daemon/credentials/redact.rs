@@ -1,4 +1,12 @@
 //! Removes secrets from text that is logged, stored or shown to API clients.
+//!
+//! A server may echo secrets, so the response to an HTTP check or a failed webhook is masked wherever seven or more
+//! consecutive bytes also occur in the request's headers, credentials or query, or in a webhook's path.
+//!
+//! In a check's gossiped and logged output, every URL keeps only its scheme, host and port. The same mask covers the
+//! path, credentials and query of the check's own URL, and of any `SCHEME://` URL among a command's arguments. The
+//! owner's `/v1/self/checks`, `/v1/agent/checks` and `/v1/agent/health` show the text before this step, but only to
+//! loopback clients while `http_reads` is `auto`.
 
 use std::borrow::Cow;
 use std::collections::HashSet;

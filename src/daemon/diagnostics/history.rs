@@ -1,4 +1,6 @@
 //! Records what operators need after an incident, as log lines and as notes beside the event log.
+//!
+//! At the level `debug`, the log names the client of every write.
 
 mod hosts;
 

@@ -1,4 +1,6 @@
 //! Adds the addresses of host names outside the zone to a reply, without IO.
+//!
+//! One query resolves at most 16 SRV targets outside the zone, and follows at most 16 CNAMEs in a recursor's response.
 
 use domain::base::iana::Rtype;
 

@@ -1,4 +1,7 @@
 //! Everything besides the catalog that decides the response to a query.
+//!
+//! Linux accepts an IPv6 datagram that forges one of the host's addresses unless a firewall drops it. With `self` in
+//! `dns_forward_from`, the forger can then cause a lookup, but the response stays on the host.
 
 pub(super) mod policy;
 

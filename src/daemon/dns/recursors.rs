@@ -8,6 +8,12 @@
 //! Some recursors answer A queries, but refuse or ignore AAAA. If the AAAA lookup fails and the
 //! host name has IPv4 addresses, the response is the bare CNAME instead of SERVFAIL, and no problem
 //! is listed. An ignored query still takes the whole timeout.
+//!
+//! | Query | Answered for | If no recursor answers |
+//! |---|---|---|
+//! | A or AAAA that ends in an outside CNAME | Every client, with the addresses | SERVFAIL, or the bare CNAME if the query does not ask for recursion |
+//! | SRV with outside targets | Every client, with the addresses that arrive within 500 ms | No additional addresses |
+//! | Another zone, or PTR for an unknown address | Loopback and `dns_forward_from`; others get REFUSED | SERVFAIL |
 
 mod exchange;
 mod failover;

@@ -1,4 +1,8 @@
 //! Completes a lookup by following the host names that lie in the zone (RFC 1034 4.3.2).
+//!
+//! If an instance's host name is the queried name itself, the answer has the member's address.
+//!
+//! One query follows at most 128 host names in the zone, in chains of up to 8. Further addresses are omitted.
 
 use std::collections::HashSet;
 use std::net::IpAddr;

@@ -1,4 +1,6 @@
 //! The input of a handler in rumord's own format.
+//!
+//! A field gets no variable if it exceeds 32 KiB or contains a NUL byte.
 
 use serde_json::{Map, Value};
 

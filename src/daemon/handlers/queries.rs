@@ -1,6 +1,9 @@
 //! Answers queries with handler programs.
 //!
 //! Queries bypass the outbox: their origin is waiting, and a handler runs at most once for each.
+//!
+//! The handlers of `[[handler]]` tables come first. If none succeeds and prints something, the response is the first
+//! error, or is empty. Queries beyond the limit of 32 at once fail.
 
 use std::sync::Arc;
 

@@ -1,4 +1,6 @@
 //! Posts an event to a webhook.
+//!
+//! The first 1 KiB of an error response is recorded.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant, SystemTime};

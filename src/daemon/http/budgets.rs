@@ -1,4 +1,15 @@
 //! The budgets that all requests share: request bytes, response bytes and blocked requests.
+//!
+//! | Budget of all clients | Limit |
+//! |---|---|
+//! | Blocking requests | Eight ninths of the connections, including up to 512 waits for locks and 64 event streams |
+//! | Memory for requests with headers over 3 KiB or bodies over 5 KiB | 18 MiB, of which 6 MiB are reserved for bodies. Each counts at three times its size |
+//! | Memory for responses over 16 KiB | 16 MiB. Responses over 6 MiB are streamed, four at a time |
+//! | Clients of `/metrics` | 128 at once |
+//! | List responses being computed | Two, plus one whose filter has a pattern. Others wait up to 3 s |
+//!
+//! While memory is short, the agent disconnects clients that read nothing for 2 s. A blocking query whose result
+//! exceeds 32 MiB may return without a change.
 
 pub(super) mod held;
 pub(crate) mod work;

@@ -1,4 +1,8 @@
 //! Errors of the HTTP API as problem documents (RFC 9457).
+//!
+//! Only a request that is not valid HTTP, or whose headers exceed the limits, gets a status without a body.
+//!
+//! An error message that would exceed 4 KiB, usually because it quotes long input, keeps only its start and its end.
 
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};

@@ -1,4 +1,7 @@
 //! Settings from files and directories of them.
+//!
+//! The agent warns of a directory's entries that have another extension than `.toml`, `.json` or `.hcl`, unless they
+//! are hidden.
 
 pub(super) mod services;
 

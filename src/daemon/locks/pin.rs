@@ -1,4 +1,6 @@
 //! Remembers the first group that an agent used, so that it never switches to an unrelated one.
+//!
+//! An agent that has missed an earlier recovery may ask the operator to delete its `locks.group`.
 
 use std::path::{Path, PathBuf};
 use std::{fs, io};

@@ -1,4 +1,9 @@
 //! Intervals and timeouts, which depend on the distance between the voters.
+//!
+//! | Profile | Heartbeat | Election timeout | Write timeout |
+//! |---|---|---|---|
+//! | `local`, `lan` | 250 ms | 1.5 to 3 s | 2 s |
+//! | `wan` | 500 ms | 2.5 to 4 s | 4 s |
 
 use std::ops::Range;
 use std::time::Duration;

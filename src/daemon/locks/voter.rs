@@ -1,4 +1,8 @@
 //! A voter: binds to one group for life, and then serves that group's requests.
+//!
+//! A leader resigns if it is unreachable, or much slower than the others. If a second agent runs with a copy of a
+//! voter's `locks.db`, neither votes until the copy stops. A voter whose `locks.db` is missing, is damaged or has lost
+//! writes moves what is left to `locks.db.damaged*`.
 
 mod contacts;
 mod expiry;

@@ -1,4 +1,18 @@
 //! The process's limit on open files, and its division among the agent's parts.
+//!
+//! The agent divides its limit on open files as follows:
+//!
+//! | Use | Share |
+//! |---|---|
+//! | HTTP connections | 9/16 |
+//! | Running checks | 1/8 |
+//! | Health pages that take over 200 ms | 1/64 |
+//! | Lock requests, of which half may block; further requests get 503 | 1/16 |
+//! | Requests that block at the leader of the voters, which needs no share for its own lock requests | 1/8 |
+//! | DNS over TCP, up to 128 connections; beyond that, the oldest is closed | 1/32 |
+//! | Lookups at DNS recursors | 1/32 |
+//!
+//! Up to 64 more test the instances of missing members.
 
 use rustix::process::{Resource, getrlimit, setrlimit};
 

@@ -3,6 +3,8 @@
 //! Serving such a path directly could bypass the path rules of a proxy in front of the agent. A
 //! redirect removes only the first repetition, because a later one may belong to a key or an ID,
 //! and the route matches as soon as everything before those is clean.
+//!
+//! A path such as `//v1/catalog/services` gets 301, or 307 for a write. Slashes in an ID are kept.
 
 use axum::extract::Request;
 use axum::http::{Method, StatusCode, Uri, header};

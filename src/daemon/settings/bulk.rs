@@ -1,5 +1,7 @@
 //! Refuses TOML and JSON that is too large before it is parsed. The parsers have no limits, and a
 //! table takes up to a kilobyte for two bytes of text.
+//!
+//! A configuration file may have 16 MiB, 100,000 tables and lists, and 1,500,000 tokens.
 
 use super::targets::TARGETS_MAX;
 use crate::member::{CHECKS_MAX, INSTANCES_MAX, METADATA_ENTRIES_MAX, TAGS_MAX};

@@ -1,4 +1,12 @@
 //! The setting `consul_config`, which links to Consul's files, and the edits of those files that have no effect.
+//!
+//! In linked files:
+//!
+//! - Hidden files count, and the last definition of an ID wins, as in Consul.
+//! - A file that cannot be read or parsed stops the start or the reload.
+//! - `connect` blocks and unknown keys are ignored with a warning, but a reload that adds an unknown key fails.
+//!
+//! Unlike in Consul, a reload does not undo a registration over HTTP that has replaced an unchanged definition.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;

@@ -1,6 +1,18 @@
 //! The compressed form of service definitions, in which whole records and `/v1/members` carry them.
 //!
 //! It has the fields of the [text form](super::encoding) in the same order, with big-endian numbers.
+//!
+//! Random values compress badly, so they reduce the number of instances that fit:
+//!
+//! | Each instance has | Instances that fit |
+//! |---|---|
+//! | A TTL check and a distinct name | All 1,024 |
+//! | Also a UUID in its ID, and two Traefik tags | About 990 |
+//! | Six tags instead of two | About 770 |
+//! | Also a commit hash in `Meta` | About 520 |
+//! | Further random values | About 400 |
+//!
+//! The counts of instances, checks and tags are limited as they are read.
 
 use std::fmt;
 use std::io::Write;

@@ -12,6 +12,8 @@
 //! Among interface addresses, private ones come before public ones, and container bridges and loopback come last.
 //! A configured interface or network is followed only within one address family. The node warns if the host loses a
 //! fixed address.
+//!
+//! A node may be suspected briefly while it changes its address.
 
 use std::collections::BTreeMap;
 use std::fmt;

@@ -1,4 +1,9 @@
 //! Resolves join addresses to socket addresses.
+//!
+//! Host names use the system resolver, and SRV lookups follow `/etc/resolv.conf`. A node that is bound to one address
+//! family ignores records of the other.
+//!
+//! Names are resolved every 5 s until the node has peers, and then every 30 s.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;

@@ -3,6 +3,9 @@
 //! Large metadata arrives shortly after the news of its member. Until then, a restarted member is listed with
 //! its previous tags and instances. A new member's metadata is overdue after two probe periods. The node then
 //! denies nothing until it arrives or the member is dead, and `rumord doctor` names the member.
+//!
+//! Any agent avoids empty results while it waits for a restarting peer, or for a new member's overdue tags and
+//! instances.
 
 use std::ops::Range;
 use std::sync::Arc;

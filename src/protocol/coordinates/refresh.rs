@@ -1,4 +1,7 @@
 //! Fetches missing and outdated coordinates from their members.
+//!
+//! The agent fetches coordinates on demand, which takes about 0.6 s if a member is silent. It caches them for 0.1 s
+//! times the number of members, and for at least 5 s.
 
 use std::time::Duration;
 

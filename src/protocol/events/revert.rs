@@ -21,6 +21,9 @@
 //! The origin then takes a new generation, and publishes again the events that no member has stored.
 //! They form a series of their own in the generation before the new one, so the caller numbers the
 //! new generation from 1 as usual.
+//!
+//! The events of the discarded run return to the origin's own log, but out of order. A member that has restarted may
+//! receive the origin's older events late.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,6 +1,8 @@
 //! Gossips reports of blocked paths and derives their likely causes.
 //!
 //! Only blocked paths are reported, so this costs no traffic while all paths work.
+//!
+//! A broken path is no longer listed after one successful probe, or 100 s after its last report.
 
 use super::Disseminator;
 use super::reach_reports::{Merged, ReachReports, ReportSource};

@@ -31,6 +31,17 @@
 //! # When it is decided
 //!
 //! The view is decided after every command, and the simulator's swarm checks it throughout a run.
+//!
+//! Hosts that restart without the rest of their cluster have these views, and further restarts do not end their wait:
+//!
+//! | The hosts that start | Their view |
+//! |---|---|
+//! | Two of five, while the other three are out of reach or still off | Alone, until a third is back or one of the three is forgotten |
+//! | At least two, and at least half of the cluster | Whole within seconds |
+//! | Fewer, but one of them has seen the rest leave or die | Whole within seconds |
+//!
+//! An agent without saved members ends the wait 30 s after it joins such hosts, because it does not know who is
+//! missing.
 
 use super::Lifecycle;
 use crate::protocol::context::{Context, RunState};

@@ -10,6 +10,9 @@
 //! members it looks like the original after a move, so they would give the original little time to answer. A refused
 //! copy therefore pings the original itself, and asks for admission again only after a silence that no pause or
 //! restart explains.
+//!
+//! If you stop the active agent, the inactive one takes over within a minute, or at once if you restart it or run
+//! `rumord join` on it. If you stop the inactive agent, the warning clears after three minutes.
 
 mod claims;
 

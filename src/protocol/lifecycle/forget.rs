@@ -7,6 +7,8 @@
 //! A record is *listed* until its retention ends. After that, the table keeps it only to reject older records.
 //! The tombstone is sent to every *awaited* member: each active one that is not switched off for maintenance. Their
 //! acks are its [`confirmation`].
+//!
+//! A forgotten member that returns causes `member-up`, or `member-restarted` where it was still listed.
 
 mod confirmation;
 

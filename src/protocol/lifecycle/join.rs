@@ -5,6 +5,9 @@
 //!
 //! A node *needs a table* until a join has brought it the whole member table. It has *yielded* its name, and is
 //! [`RunState::Silent`], if another process runs under that name. That process is the name's *holder*.
+//!
+//! A joining agent downloads the whole member table. The download may take up to five minutes, and fails if it advances
+//! by less than 4 KiB in 10 s.
 
 pub(super) mod admission;
 mod founding;

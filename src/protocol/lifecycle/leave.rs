@@ -3,6 +3,11 @@
 //! The node waits for all alive and suspect members, except those that are down for maintenance. Those may merely
 //! be cut off, so the node still offers them its events, and a leave waits for them if no other member stays. The
 //! node waits for a restarting or exited member only until a member that stays has answered.
+//!
+//! Once a member in maintenance has been suspect for the pause tolerance, convergence, `forget --wait`, leaves and
+//! restarts no longer wait for its ack. Changes of the keyring still need its answer.
+//!
+//! A restarting node waits up to a quarter of its grace period for peers to acknowledge the announcement.
 
 pub(super) mod handover;
 

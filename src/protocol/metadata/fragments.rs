@@ -2,6 +2,8 @@
 //!
 //! A member whose TCP is blocked stays alive, so its health must keep arriving. Patches are not
 //! enough: after one is lost or too large, none of the later ones applies.
+//!
+//! If TCP is blocked, up to 28 kB arrive this way, a few seconds later.
 
 use std::net::SocketAddr;
 

@@ -1,4 +1,6 @@
 //! Probe timeouts.
+//!
+//! The timeout is at most 25 times `ack_timeout` or half the pause tolerance, whichever is less.
 
 use super::Prober;
 use super::deadlines::ack_timeout;

@@ -12,6 +12,9 @@
 //! directory. A mark is a hard link to the lock file, so it needs no free block, and on most filesystems no inode.
 //! The directory may have no room for another name, which on XFS happens with about eight files. The mark then
 //! overwrites the lock file's contents, whose block an earlier run has allocated.
+//!
+//! A clock that is behind does not prevent a join. If a generation that must be kept is over a year ahead, the agent
+//! does not start, unless its clock has not been set yet.
 
 use std::fs::{File, OpenOptions};
 use std::os::unix::fs::FileExt;

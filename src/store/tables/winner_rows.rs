@@ -3,6 +3,9 @@
 //! Two nodes accept different events under one key if they do so concurrently, or if one of them
 //! joined after the first event. A key that is reused after it has expired creates a new event,
 //! even on nodes that still remember it because they were down.
+//!
+//! If a node has logged the winner first, its `conflict` entry has the loser's origin and sequence number, and a filter
+//! by name never matches it. The loser's origin lists that node as `missed`.
 
 use std::time::{Duration, SystemTime};
 

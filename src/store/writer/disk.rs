@@ -1,6 +1,10 @@
 //! Recovery from write errors and from damaged or deleted files, and the final flush.
 //!
 //! A deleted database file is restored before the next write, or within a second if the store is idle.
+//!
+//! If the database is deleted while in use, the agent restores it without loss. If the whole directory is deleted,
+//! writes fail until it is recreated. The agent then restores the database, but not `keyring.json`. If the database is
+//! replaced, writes fail until the agent restarts.
 
 use std::path::Path;
 use std::time::{Duration, Instant};

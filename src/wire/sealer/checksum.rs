@@ -11,6 +11,9 @@
 //! Folding it into the cluster tag keeps the frame's length, so size limits and the
 //! anti-amplification rule are unaffected. Corruption cannot switch the check off: the version bytes
 //! 1 and 2 differ in two bits, and a frame misread as having no checksum has the wrong cluster tag.
+//!
+//! Corrupt messages are dropped and counted as rejected, usually as `malformed`. Unencrypted join requests have only
+//! the TCP checksum.
 
 use crate::wire::{ClusterTag, HEADER_BYTES, MAGIC, VERSION};
 

@@ -11,6 +11,9 @@
 //! The cipher is XChaCha20-Poly1305 (RFC 8439 with the extended nonce of draft-irtf-cfrg-xchacha).
 //! Pseudorandom 192-bit nonces make it safe for all nodes to share a key. The associated data is
 //! the header, the transport and the cluster name. The key byte, never 0, only speeds up key lookup.
+//!
+//! The nonce is derived from a random secret, a counter and the message, so a reverted or cloned virtual machine does
+//! not reuse it for another message.
 
 use std::ops::Range;
 

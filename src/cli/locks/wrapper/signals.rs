@@ -10,6 +10,9 @@
 //!
 //! A signal during the wait for the lock ends it, normally within a second, and any grant is released. A second
 //! signal exits at once.
+//!
+//! SIGHUP, SIGINT, SIGQUIT and SIGTERM cut `--min-hold` short. If the command is still running, SIGINT and SIGQUIT do
+//! so only if it then fails, and SIGHUP only if it kills the command.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

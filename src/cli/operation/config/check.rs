@@ -1,4 +1,8 @@
 //! Checks configuration files in the environment in which the agent will read them.
+//!
+//! A file of the installed unit is also checked for files that the service's user cannot read. Any other file is
+//! checked on its own, but may take its secrets, its data directory and `insecure` from the caller's environment or the
+//! unit's. It needs a key like an agent, unless it only defines services, checks, tags or handlers.
 
 use std::ffi::OsString;
 use std::path::PathBuf;

@@ -1,4 +1,7 @@
 //! Shutdown, restart and reload requests: signals and, under `rumord dev`, the end of stdin.
+//!
+//! With `leave_on_sigterm = "off"`, SIGTERM stops the agent without a leave, once it has handed over its events. SIGINT
+//! and `rumord leave` still leave, and `restart_on_sigterm` takes precedence.
 
 use std::sync::Arc;
 use std::{io, thread};

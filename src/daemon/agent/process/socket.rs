@@ -2,6 +2,8 @@
 //!
 //! The client sends [`RELOAD`] or [`LOCATE`], and the agent replies with JSON. Both are allowed to the
 //! agent's own user and to root, who can also send SIGHUP and read the token file.
+//!
+//! The agent keeps the first token with full rights in memory for these commands, unless it came from a pipe.
 
 use std::collections::BTreeSet;
 use std::os::unix::fs::{DirBuilderExt, FileTypeExt, MetadataExt};

@@ -1,6 +1,9 @@
 //! Binds the addresses of the HTTP and DNS servers, including those that appear after the start.
 //!
 //! The `ready` line shows only the addresses that exist at the start, with the optional ones last.
+//!
+//! A list with both `0.0.0.0` and `[::]` also works on a host without IPv6. Once an optional address is bound, the
+//! agent ignores changes of its interface, except that it adds an IPv4 address that arrives after an IPv6 one.
 
 use std::io;
 use std::net::SocketAddr;

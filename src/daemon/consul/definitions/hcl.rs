@@ -2,6 +2,8 @@
 //!
 //! Consul reads HCL 1. The available parsers read HCL 2, in which line breaks are significant, keys
 //! cannot repeat and strings are templates.
+//!
+//! A file may have 1 MiB, 50,000 blocks and labels, and 64 levels of nesting.
 
 use std::cell::Cell;
 

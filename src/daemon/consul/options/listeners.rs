@@ -1,4 +1,6 @@
 //! Converts the addresses on which Consul listens, and the rules for their clients.
+//!
+//! If HTTP is only on loopback, an import lists `consul.service.consul` in `http_hosts`. No public DNS has that name.
 
 use super::credentials::{Credentials, Policy};
 use super::hosts;

@@ -1,4 +1,6 @@
 //! `/v1/catalog`: nodes and services, whatever their health.
+//!
+//! A filter on `catalog/services` uses the selectors of `catalog/service`.
 
 use std::cell::OnceCell;
 

@@ -1,4 +1,6 @@
 //! `/v1/coordinate`: network coordinates, from which clients estimate round-trip times.
+//!
+//! A change of coordinates never ends a blocking query.
 
 use axum::http::StatusCode;
 use serde::Serialize;

@@ -2,6 +2,10 @@
 //!
 //! A selector that passes through a list selects every element, and a comparison holds if it holds
 //! for any of them.
+//!
+//! An unknown selector causes an error only if there is a result to filter. `Connect` and `Proxy` are always false or
+//! empty. Values are case-sensitive, and `\d`, `\s`, `\w` and `\b` apply only to ASCII. An expression has at most 16
+//! levels of nesting.
 
 mod probe;
 

@@ -1,4 +1,7 @@
 //! `/v1/agent`: `join`, `leave`, `force-leave` and `reload`. Success is an empty 200.
+//!
+//! The default port of `join` is the agent's gossip port, and an unreachable address is retried. After `leave`, the
+//! agent keeps its saved peers.
 
 use axum::extract::State;
 

@@ -2,6 +2,9 @@
 //!
 //! Unknown parameters are ignored, as in Consul. So are `near` where a result has no order of nodes,
 //! and `dc` on `/v1/agent`, because clients send the same options with every request.
+//!
+//! `agent/health` accepts `passing`, because only a passing result has the status 200. A `near` that names no member is
+//! ignored. Only `tag` and `node-meta` can be repeated; otherwise the first value counts.
 
 use axum::extract::{FromRequestParts, Query};
 use axum::http::request::Parts;

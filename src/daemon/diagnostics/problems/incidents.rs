@@ -1,4 +1,8 @@
 //! Problems that come and go: pauses, crashes and failed sends.
+//!
+//! `agent-stalling` is listed if the agent has stalled for over a second three times in 30 minutes, or if repeated
+//! stalls of over 0.25 s add up to 5 s in two minutes. `udp-sends-failing` is listed if the kernel has refused five
+//! sends to members in 30 s, and at least 5 % of all sends while that lasted.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -1,4 +1,11 @@
 //! Members that have failed, and broken paths between the others.
+//!
+//! Several deaths are a partition if each comes within 10 s of the one before. If they continue for over a minute, that
+//! limit falls to 3 s, so a slow trickle is no partition. Members that failed before the agent joined or restarted
+//! count only if they make up at least half of the cluster. The title names a zone if the members make up all of it.
+//!
+//! An agent that has lost at least half of the members at once may be cut off itself, so it advises against removing
+//! members or voters.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;

@@ -1,4 +1,13 @@
-//! Decides whether a member's absence is planned. `docs/reference/problems.md` has the same table.
+//! Decides whether a member's absence is planned.
+//!
+//! Symptoms of a planned absence are ignored as follows:
+//!
+//! | The member | Is suspect or dead | Has failing checks | Does not vote | Flaps or crashes |
+//! |---|---|---|---|---|
+//! | Is in maintenance | Ignored | Ignored | Ignored | Ignored |
+//! | Is ephemeral | Ignored | Ignored while it is down, and in its first minute | Reported | Reported only by the member |
+//! | Left or announced a restart in the last minute | Reported | Ignored | Ignored | Reported |
+//! | Announced a restart in the last ten minutes, and is not back | Only `restart-overdue` | Ignored | Reported | Reported |
 
 use std::time::Duration;
 

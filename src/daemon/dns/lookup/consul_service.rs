@@ -3,6 +3,8 @@
 //!
 //! The address is the first of these that serves HTTP: the one that received the query, the member's, and any
 //! other in `http`.
+//!
+//! The agent gives a loopback address only to local clients, and only if it serves HTTP nowhere else.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 

@@ -2,6 +2,9 @@
 //!
 //! Sharing also ends forwarding loops. A query that a recursor sends back to this agent joins the
 //! lookup that caused it, and both time out.
+//!
+//! Up to 256 lookups run for forwarded queries, and 256 for instances' host names. Up to 1,024 queries wait for each
+//! kind, and 256 for any one lookup. Further ones are answered as if the recursors had failed.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};

@@ -5,6 +5,9 @@
 //! The outbox lists them with the event id 0. An agent with a data directory reports the members
 //! that disappeared while it was down about 5 s after it finds a peer, or after 35 s if it finds
 //! none.
+//!
+//! A member that restarts before it is declared dead causes no event. When a reload adds or changes a handler, that
+//! handler first gets `member-join` for all running members.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

@@ -2,6 +2,11 @@
 //!
 //! A loopback server is unreachable from other hosts, but not from a local browser. Checking `Host`
 //! prevents DNS rebinding, and checking `Origin` prevents cross-site writes.
+//!
+//! | Request | Accepted `Host` |
+//! |---|---|
+//! | Any request to a loopback address | `localhost` or a loopback address. A request without an `Origin` header may also use a name in `http_hosts` |
+//! | A write to another address that relies on `http_write_from` | An IP address, `localhost` or a name in `http_hosts`. Clients other than browsers may also use the member's name, a name without a dot, or a name under `dns_zone`, `.internal`, `.local` or `.localhost` |
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

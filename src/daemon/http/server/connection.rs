@@ -1,4 +1,8 @@
 //! The listener's limits, and connections that time out when their client pauses in a message.
+//!
+//! On Linux, a connection is also closed if its client does not acknowledge sent data for 40 s, as when its host has
+//! vanished. An idle client is probed after 20 s. If the request line and headers exceed 8 KiB, the agent closes the
+//! connection after responding.
 
 use std::future::poll_fn;
 use std::io::{self, IoSlice};

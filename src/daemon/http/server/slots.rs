@@ -7,6 +7,8 @@
 //!
 //! Most slots are meant for blocking queries, which are cheap. A partly received request or a
 //! partly sent response holds buffers, so those have a lower limit of their own.
+//!
+//! At most 576 connections in total may be paused in the middle of a request or response.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,4 +1,6 @@
 //! Reads the services and checks in `consul_config`, by the rules of an import.
+//!
+//! The import turns `consul_script_checks` on if the files already contain a script check.
 
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 

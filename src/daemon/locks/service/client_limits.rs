@@ -1,4 +1,7 @@
 //! Divides an agent's connections to the voters among the kinds of its clients' requests.
+//!
+//! The leader holds 2,048 blocking requests, if open files allow, and notifies them of a change immediately. Each is
+//! repeated every 5 s. Any others poll, and learn of a change within a second.
 
 use std::time::Duration;
 

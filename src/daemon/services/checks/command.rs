@@ -1,4 +1,7 @@
 //! Command checks, with the exit codes of Nagios plugins.
+//!
+//! The agent reads the output of background jobs only for four runs of a command at a time, and only until it restarts.
+//! systemd ends the jobs when it stops the agent's unit.
 
 use std::collections::BTreeMap;
 use std::io;

@@ -1,4 +1,9 @@
 //! HTTP and HTTPS checks.
+//!
+//! A check is critical if the response has a malformed status line or `Content-Length`, or uses chunked encoding with
+//! HTTP/1.0. It ignores a malformed header line, such as one without a colon.
+//!
+//! The output omits an HTML error page.
 
 use std::fmt;
 use std::time::Duration;

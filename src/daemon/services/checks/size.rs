@@ -1,4 +1,14 @@
 //! Limits on the size of a check that is registered over HTTP.
+//!
+//! A check gets 400 if a field exceeds its limit. Of these limits, only that on `notes` applies in configuration files.
+//!
+//! | Field | Limit |
+//! |---|---|
+//! | `http`, `tcp`, `grpc` | 16 KiB |
+//! | `headers` | 256 values, 64 KiB |
+//! | `body` | 256 KiB |
+//! | `notes` | 4 KiB |
+//! | `method`, `tls_server_name`, durations | 256 bytes |
 
 use std::collections::BTreeMap;
 

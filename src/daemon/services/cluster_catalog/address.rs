@@ -4,6 +4,9 @@
 //! The wire format does not allow such an address, and peers would reject all of the member's instances.
 //! The text therefore travels in the instance's meta, and its address is a name that never resolves
 //! (RFC 6761). Without an address, its traffic would go to the member.
+//!
+//! Imported settings and the Rust library show such an address as `address.invalid.`, with the text in the meta entry
+//! `_rumord.address`.
 
 use crate::member::{InstanceRef, ServiceInstance};
 

@@ -5,6 +5,10 @@
 //!
 //! The `rise` and `fall` counts of a resumed check apply from its first new result. A periodic check with a new
 //! target starts critical.
+//!
+//! The TTL checks of configured instances are restored like those of transient ones. Their other checks start with the
+//! configured `status`, unless a restart was announced. The agent recognizes a reboot by the host's boot id. If it
+//! cannot read one, every crash counts as a reboot.
 
 pub(super) mod change;
 pub(super) mod files;

@@ -2,6 +2,8 @@
 //!
 //! An edit is tried on a copy of the [`State`]. Copies share all that they have not changed, so copying is cheap, and
 //! the saver and the runners find their work by comparing two copies.
+//!
+//! When an instance is registered again, the TTLs in its new definition and its `deregister_after` timers start again.
 
 mod authority;
 pub(super) mod changes;

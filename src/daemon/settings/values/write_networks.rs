@@ -1,4 +1,6 @@
 //! The networks whose clients may write without credentials.
+//!
+//! The scopes of `self` take precedence over those of a network, but not over those of a single address.
 
 use std::net::IpAddr;
 

@@ -1,6 +1,8 @@
 //! Keeps a member's new process out of the event log until its metadata has arrived.
 //!
 //! The core lists a member as soon as it is announced, because probes must not wait for a fetch.
+//!
+//! A member's join is logged only once its tags and services have arrived.
 
 use std::collections::BTreeMap;
 

@@ -9,6 +9,10 @@
 //!
 //! With the default `phi_suspect`, an allowance is at most five probe periods, unless the member has stalled for
 //! longer than that twice within 30 minutes. This matters only with a longer tolerance or a shorter period.
+//!
+//! The reported length halves every 30 minutes, and a restart resets it. Network outages earn no allowance, because
+//! they interrupt the member's services too. An allowance never exceeds half the pause tolerance, and stalls longer
+//! than that are ignored.
 
 use std::time::Duration;
 

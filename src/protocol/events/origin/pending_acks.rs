@@ -4,6 +4,9 @@
 //! them. A *collection* first gathers an event's [acknowledgements](super::acks) along the paths of
 //! its broadcast. When it ends, this node still *owes* the events to every member whose
 //! acknowledgement is missing, and sends retries to those members.
+//!
+//! A slow receiver can make the origin refuse new events with 429. The origin accepts them again if that receiver
+//! acknowledges nothing for about 40 s.
 
 use std::time::Duration;
 

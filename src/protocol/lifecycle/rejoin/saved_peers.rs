@@ -11,6 +11,9 @@
 //! A peer that was down for maintenance keeps its window, so that its absence raises no alert.
 //!
 //! A saved peer is *missing* while the table has neither a current record nor a tombstone for it.
+//!
+//! During that grace period, an agent returns an error instead of an empty result, and refuses to list all services. An
+//! agent that had left gives no grace period.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -2,6 +2,9 @@
 //!
 //! Routine acks of all members share one buffer, which needs no lookup. A member that has been
 //! under suspicion gets its own ledger. Reports are computed only on request.
+//!
+//! A node keeps evidence for 256 members, its last 64 verdicts and the last 256 changes from peers. Forgetting a member
+//! drops its evidence.
 
 mod notes;
 pub mod traffic;

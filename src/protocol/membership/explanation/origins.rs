@@ -1,4 +1,6 @@
 //! Records which node reached each verdict, so that every node can explain it.
+//!
+//! A node that learned the status from a join or from anti-entropy may know only which peer sent it.
 
 use crate::member::{NameHash, NodeName, Status, StatusClaim};
 use crate::protocol::context::Context;

@@ -6,6 +6,13 @@
 //!
 //! The phi of an alive member stays below `phi_suspect` during its allowance. Missing heartbeats alone raise it to
 //! at most half of `phi_suspect`.
+//!
+//! | Status | Phi on every node |
+//! |---|---|
+//! | `alive` | Packet loss takes phi above x in at most about 10^-x of samples |
+//! | `suspect` | At least `phi_suspect`, and possibly above the threshold for `dead` |
+//! | `dead` | At least the threshold for `dead`, and rising |
+//! | `left` | 0 |
 
 use std::f64::consts::LOG10_E;
 

@@ -1,4 +1,7 @@
 //! Evicts members with heavy packet loss, and quarantines this node when it is evicted.
+//!
+//! An eviction needs three witnesses, and one peer that reaches the member reliably prevents it. Two agents on one bad
+//! host can therefore protect each other.
 
 use rand::seq::IndexedRandom;
 

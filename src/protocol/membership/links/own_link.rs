@@ -12,6 +12,14 @@
 //!
 //! Stalls, suspends and one or two cuts cause no mark. Neither does any fault of a node that has only one peer on
 //! another host, or whose peers are all in one other tagged site.
+//!
+//! A member tests its link when it loses probes to two peers. After a test that proves no fault, it waits 15 s to 4
+//! minutes, the longer the more it has sent. With 30 % loss between two sites, members therefore send under 12 packets
+//! a second, averaged over a minute.
+//!
+//! There is no mark if the loss affects only UDP, if several members share it, or if the member has only one peer on
+//! another host. An agent may list `packet-loss` without a mark, also when its own link is healthy and most of its
+//! peers are lossy. The only host of a site can mistake a lossy link between sites for its own.
 
 mod diagnosis;
 mod mark;

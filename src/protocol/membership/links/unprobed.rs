@@ -11,6 +11,9 @@
 //!
 //! A node withholds nothing if it was probed within the pause tolerance. It also keeps refuting while peers have
 //! yet to fetch one of its events, so that the event is not lost.
+//!
+//! The node returns briefly whenever it publishes an at-least-once event. Two agents behind the same NAT probe each
+//! other, so they keep refuting their verdicts, and their status flaps.
 
 use std::net::SocketAddr;
 

@@ -7,6 +7,9 @@
 //!
 //! If a proxy dies while the member is paused, the watchers wrongly report an exit. Once the member has refuted it,
 //! a closed watch on that member does not count as an exit for ten minutes.
+//!
+//! The watchers miss an exit if they both exit too, if the member is behind a TCP proxy or in maintenance, or if a
+//! forked child holds its sockets. The slower probes then detect it.
 
 use std::time::Duration;
 

@@ -1,4 +1,8 @@
 //! `/v1/self/tags`, and the preconditions for changes of this node's metadata.
+//!
+//! An instance's ETag changes with its definition, checks or persistence, and when the agent restarts, but not with its
+//! health or maintenance. The ETag of `GET /v1/self` covers everything that the agent gossips, which excludes the
+//! targets and intervals of checks.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,4 +1,6 @@
 //! The requests that wait for the registry's owner. They outlive a client that gives up.
+//!
+//! A request gets 503 if 4 MiB of registrations and saved tags, or 6 MiB of other changes, are waiting to be applied.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;

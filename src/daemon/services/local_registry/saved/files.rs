@@ -10,6 +10,12 @@
 //!
 //! Releases up to 0.9.0 ignore the transient state and the reserve, and may leave both in place. Both are out of date
 //! once such a release has run. The store detects that run, unless the disk was full for all of it.
+//!
+//! A file of up to 4 KiB is rewritten at every change.
+//!
+//! At startup, a damaged `services.json` is renamed. A damaged `services.reserve` is copied to
+//! `services.reserve.damaged-SECONDS`, and the changes before the damage are kept. A power cut during a write can look
+//! like such damage, but loses no saved change.
 
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;

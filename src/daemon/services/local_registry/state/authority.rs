@@ -2,6 +2,10 @@
 //!
 //! Scopes name services, not instances, so the answer depends on the current registrations. It is
 //! found in the same step as the change, which no other registration can then overtake.
+//!
+//! Replacing another service's instance, or moving its check, needs the scopes of both services. In DNS, a tag takes
+//! precedence over a service's name, so the scope `services:shop-*` cannot take over `shop-eu.db` from the service
+//! `db`.
 
 use super::{NODE_MAINTENANCE, SERVICE_MAINTENANCE, State};
 use crate::daemon::credentials::scope::{MissingScope, Scope, Scopes};

@@ -2,6 +2,8 @@
 //!
 //! A fault that is proved again renews its mark. One that returns after its mark has ended is a *relapse*, and
 //! doubles the length.
+//!
+//! A fault is a relapse if it returns within an hour. A mark lasts at most 32 minutes after a repair.
 
 use std::time::Duration;
 

@@ -1,4 +1,7 @@
 //! Selects the entries that concern one service: those that name it, and the statuses of its hosts.
+//!
+//! With `--service`, the API changes are those of the service's instances, and its hosts' maintenance, node checks,
+//! restarts, leaves and removals.
 
 use std::collections::{BTreeMap, BTreeSet};
 
