@@ -43,6 +43,19 @@ impl Browser {
         browser
     }
 
+    /// Opens the page in another window, which becomes the current one. Returns its handle.
+    pub fn open_window(&self, fragment: &str) -> Value {
+        let window = self.driver.post("/window/new", &json!({"type": "window"}));
+        self.switch_to(&window["handle"]);
+        let url = json!({"url": format!("{}/{fragment}", self.origin)});
+        self.driver.post("/url", &url);
+        window["handle"].clone()
+    }
+
+    pub fn switch_to(&self, handle: &Value) {
+        self.driver.post("/window", &json!({"handle": handle}));
+    }
+
     pub fn reload(&self) {
         self.driver.post("/refresh", &json!({}));
     }
@@ -144,6 +157,14 @@ impl Browser {
         let strokes: Vec<_> = strokes.collect();
         let actions = json!({"actions": [{"type": "key", "id": "keys", "actions": strokes}]});
         self.driver.post("/actions", &actions);
+    }
+
+    /// Sets the time zone, such as `Asia/Tehran`.
+    pub fn set_time_zone(&self, zone: &str) {
+        self.driver.devtools(
+            "Emulation.setTimezoneOverride",
+            &json!({"timezoneId": zone}),
+        );
     }
 
     /// Emulates the system's colour scheme and motion preferences.

@@ -53,7 +53,7 @@ fn slow_the_keyboard_reaches_everything() {
         ("status=FAILED", "n3"),
         ("status:dead,suspect", "n4 n3"),
         ("-status:alive -n2", "n4 n3"),
-        ("web:8080 name:n1", "n1 n10"),
+        ("web:8080 name:n1.*", "n1 n10"),
     ] {
         browser.keys(typed.chars());
         assert_names(&browser, names);

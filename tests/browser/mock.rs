@@ -2,9 +2,8 @@
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::{TcpListener, TcpStream};
-use std::sync::{Arc, Condvar, Mutex};
+use std::sync::{Arc, Mutex};
 use std::thread;
-use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 use support::Agent;
@@ -43,14 +42,9 @@ pub struct Answers {
 /// A server on a free port.
 pub struct MockApi {
     pub address: String,
-    shared: Arc<Shared>,
+    answers: Arc<Mutex<Answers>>,
     /// Serves the page's files. Owned here so that it stops with the mock.
     _agent: Agent,
-}
-
-struct Shared {
-    answers: Mutex<Answers>,
-    changed: Condvar,
 }
 
 impl MockApi {
@@ -58,31 +52,28 @@ impl MockApi {
     pub fn serve(members: Vec<Value>) -> Self {
         let agent = Agent::start("n1", &[]);
         let node = agent.get("/v1/self").unwrap().body;
-        let shared = Arc::new(Shared {
-            answers: Mutex::new(Answers {
-                index: 1,
-                members,
-                node: serde_json::from_str(&node).unwrap(),
-                pairs: Vec::new(),
-                explanation: explanation(),
-                events: Vec::new(),
-                instances: Vec::new(),
-                group: Value::Null,
-                locks: Vec::new(),
-                calls: Vec::new(),
-                problems: Vec::new(),
-                broken: None,
-                over: false,
-            }),
-            changed: Condvar::new(),
-        });
+        let answers = Arc::new(Mutex::new(Answers {
+            index: 1,
+            members,
+            node: serde_json::from_str(&node).unwrap(),
+            pairs: Vec::new(),
+            explanation: explanation(),
+            events: Vec::new(),
+            instances: Vec::new(),
+            group: Value::Null,
+            locks: Vec::new(),
+            calls: Vec::new(),
+            problems: Vec::new(),
+            broken: None,
+            over: false,
+        }));
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap().to_string();
-        let (inner, page) = (Arc::clone(&shared), agent.http.clone());
+        let (inner, page) = (Arc::clone(&answers), agent.http.clone());
         thread::spawn(move || {
             for stream in listener.incoming().map_while(Result::ok) {
                 let (shared, page) = (Arc::clone(&inner), page.clone());
-                if shared.answers.lock().unwrap().over {
+                if shared.lock().unwrap().over {
                     return;
                 }
                 // The browser may disconnect at any time.
@@ -91,17 +82,16 @@ impl MockApi {
         });
         MockApi {
             address,
-            shared,
+            answers,
             _agent: agent,
         }
     }
 
-    /// Updates the data and wakes blocked requests.
+    /// Updates the data.
     pub fn change(&self, change: impl FnOnce(&mut Answers)) {
-        let mut answers = self.shared.answers.lock().unwrap();
+        let mut answers = self.answers.lock().unwrap();
         change(&mut answers);
         answers.index += 1;
-        self.shared.changed.notify_all();
     }
 }
 
@@ -168,14 +158,14 @@ fn explanation() -> Value {
 }
 
 /// Answers one request.
-fn serve(shared: &Shared, page: &str, mut stream: TcpStream) -> std::io::Result<()> {
-    let (target, last) = request(&mut stream)?;
+fn serve(shared: &Mutex<Answers>, page: &str, mut stream: TcpStream) -> std::io::Result<()> {
+    let (target, held_tag) = request(&mut stream)?;
     let (path, query) = target.split_once('?').unwrap_or((&target, ""));
     let parameter = |name: &str| {
         let mut pairs = query.split('&').filter_map(|pair| pair.split_once('='));
         pairs.find(|(key, _)| *key == name).map(|(_, value)| value)
     };
-    let held = || shared.answers.lock().unwrap();
+    let held = || shared.lock().unwrap();
     if held().broken == Some(path) {
         let problem = r#"{"detail": "the store is unavailable"}"#;
         return respond(&mut stream, "503 Service Unavailable", JSON, problem);
@@ -194,21 +184,16 @@ fn serve(shared: &Shared, page: &str, mut stream: TcpStream) -> std::io::Result<
         "/v1/outbox" => send(&mut stream, &json!({"calls": held().calls})),
         "/v1/problems" => send(&mut stream, &json!({"problems": held().problems})),
         "/v1/members" => {
-            let index = parameter("index").and_then(|text| text.parse().ok());
-            let wait = parameter("wait").and_then(|text| text.strip_suffix("ms")?.parse().ok());
-            let table = table(shared, index.unwrap_or(0), wait.unwrap_or(0));
-            send(&mut stream, &table)
+            let table = table(&held());
+            send_tagged(&mut stream, &table, &held_tag)
         }
         "/v1/self" => send(&mut stream, &held().node.clone()),
         "/v1/reachability" => send(&mut stream, &json!({"pairs": held().pairs})),
-        "/v1/events" if parameter("limit").is_some() => {
-            let head = held().events.len();
-            send(
-                &mut stream,
-                &json!({"events": [], "next": head, "head": head}),
-            )
+        "/v1/events" | "/v1/history" => {
+            let after = parameter("after").and_then(|text| text.parse().ok());
+            let page = events(&held(), after, parameter("kind"));
+            send(&mut stream, &page)
         }
-        "/v1/events" => stream_events(shared, &mut stream, last),
         path if path.ends_with("/explain") => {
             let name = path.split('/').nth(3).unwrap_or_default();
             let mut explanation = held().explanation.clone();
@@ -219,36 +204,27 @@ fn serve(shared: &Shared, page: &str, mut stream: TcpStream) -> std::io::Result<
     }
 }
 
-/// The target of a request, and the last event that its sender has seen.
-fn request(stream: &mut TcpStream) -> std::io::Result<(String, usize)> {
+/// The target of a request, and the entity tag that its sender holds.
+fn request(stream: &mut TcpStream) -> std::io::Result<(String, String)> {
     let mut reader = BufReader::new(stream);
     let mut line = String::new();
     reader.read_line(&mut line)?;
     let target = line.split(' ').nth(1).unwrap_or("/").to_owned();
-    let mut last = 0;
+    let mut held_tag = String::new();
     loop {
         let mut line = String::new();
         reader.read_line(&mut line)?;
         let line = line.trim().to_ascii_lowercase();
         if line.is_empty() {
-            return Ok((target, last));
+            return Ok((target, held_tag));
         }
-        if let Some(id) = line.strip_prefix("last-event-id:") {
-            last = id.trim().parse().unwrap_or(0);
+        if let Some(tag) = line.strip_prefix("if-none-match:") {
+            held_tag = tag.trim().into();
         }
     }
 }
 
-/// The table once its index is above `index`, or when `wait` milliseconds are over.
-fn table(shared: &Shared, index: u64, wait: u64) -> Value {
-    let began = Instant::now();
-    let wait = Duration::from_millis(wait);
-    let mut answers = shared.answers.lock().unwrap();
-    while index > 0 && answers.index <= index && began.elapsed() < wait && !answers.over {
-        let left = wait.saturating_sub(began.elapsed());
-        let woken = shared.changed.wait_timeout(answers, left);
-        answers = woken.unwrap().0;
-    }
+fn table(answers: &Answers) -> Value {
     let count = |status: &str| {
         let members = answers.members.iter();
         members.filter(|member| member["status"] == status).count()
@@ -275,25 +251,22 @@ fn respond(stream: &mut TcpStream, status: &str, kind: &str, body: &str) -> std:
     )
 }
 
-/// Streams the events after the id `last`.
-fn stream_events(shared: &Shared, stream: &mut TcpStream, mut last: usize) -> std::io::Result<()> {
-    write!(
-        stream,
-        "HTTP/1.1 200 OK\r\nContent-Type: text/event-stream\r\nConnection: close\r\n\r\n"
-    )?;
-    let mut answers = shared.answers.lock().unwrap();
-    while !answers.over {
-        let mut text = Vec::new();
-        for (at, event) in answers.events.iter().enumerate().skip(last) {
-            let kind = event["kind"].as_str().unwrap_or_default();
-            write!(text, "id: {}\nevent: {kind}\ndata: {event}\n\n", at + 1)?;
-        }
-        stream.write_all(&text)?;
-        last = answers.events.len();
-        let woken = shared.changed.wait_timeout(answers, Duration::from_secs(1));
-        answers = woken.unwrap().0;
+/// Sends the table, unless `held_tag` names its index.
+fn send_tagged(stream: &mut TcpStream, table: &Value, held_tag: &str) -> std::io::Result<()> {
+    let tag = format!("\"{}\"", table["index"]);
+    if tag == held_tag {
+        return respond(stream, "304 Not Modified", JSON, "");
     }
-    Ok(())
+    let head = format!("200 OK\r\nETag: {tag}");
+    respond(stream, &head, JSON, &table.to_string())
+}
+
+/// The events of a `kind` that follow the id `after`, or none without that.
+fn events(answers: &Answers, after: Option<usize>, kind: Option<&str>) -> Value {
+    let head = answers.events.len();
+    let later = answers.events.iter().skip(after.unwrap_or(head));
+    let events = later.filter(|event| kind.is_none_or(|kind| event["kind"] == kind));
+    json!({"events": Vec::from_iter(events), "next": head, "head": head})
 }
 
 /// Proxies a page file, with its headers, from the agent at `host`.

@@ -1,7 +1,7 @@
 //! The services view, against a real agent.
 
-use support::Agent;
 use support::tools::clean;
+use support::{Agent, Cluster, member};
 
 use crate::browser::Browser;
 use crate::mock::{self, MockApi};
@@ -134,5 +134,61 @@ fn slow_an_instance_opens_to_its_checks_and_stays_open_while_they_change() {
         ],
     );
     browser.screenshot("instance-events");
+    browser.assert_clean(false);
+}
+
+#[test]
+#[ignore = "slow, and needs chromium"]
+fn slow_a_drained_instance_is_critical_only_if_a_check_fails_too() {
+    let agent = Agent::start("n1", &["--service", "api=5001"]);
+    let service = r#"{"port": 80, "checks": [{"id": "ready", "ttl": "1h", "status": "passing"}]}"#;
+    agent.put("/v1/self/services/web", service);
+    clean(&agent.command_line("service disable api --reason move"));
+    clean(&agent.command_line("service disable web --reason deploy"));
+    let browser = Browser::open_at(&agent.http, "#/services?q=health:drained");
+    browser.wait_for_texts("#instances b", &["api", "web"]);
+    browser.visit("#/services?q=health:critical");
+    browser.wait_for_text("#view-services", "No instances match");
+
+    let failure = r#"{"status": "critical", "output": "disk full"}"#;
+    agent.put("/v1/self/checks/ready", failure);
+    browser.wait_for_texts(
+        "#instances .reason",
+        &["deploy; also critical: ready: disk full (no traffic)"],
+    );
+    browser.wait_for_texts("#instances .badge", &["drained"]);
+
+    clean(&agent.command_line("service enable web"));
+    clean(&agent.command_line("maintenance on --for 1h --reason kernel"));
+    browser.wait_for_texts(
+        "#instances .reason",
+        &["the member is in maintenance; also critical: ready: disk full (no traffic)"],
+    );
+    browser.screenshot("drained-and-failing");
+    browser.assert_clean(false);
+}
+
+#[test]
+#[ignore = "slow, and needs chromium"]
+fn slow_a_service_whose_only_host_is_forgotten_is_down_until_it_is_retired() {
+    let mut agents: [_; 3] = Cluster::new(&["--profile", "local"]).start();
+    clean(&agents[0].command_line("service add web --port 80"));
+    clean(&agents[2].command_line("service add db --port 5432"));
+    let browser = Browser::open_at(&agents[0].http, "#/services/db");
+    browser.wait_for_texts("#service-list b", &["db", "web"]);
+
+    agents[2].kill();
+    agents[0].wait_for("the death", |table| member(table, "n3")["status"] == "dead");
+    clean(&agents[0].command_line("forget n3"));
+    browser.wait_for_text("#view-services .empty", "rumord service retire db");
+    browser.wait_for_texts("#service-list .badge", &["down", "passing"]);
+    browser.screenshot("lost-service");
+    browser.visit("#/services?q=health:critical");
+    browser.wait_for_texts("#service-list b", &["db"]);
+    browser.visit("#/overview");
+    browser.wait_for_text("#verdict", "1 of 2 services available");
+
+    clean(&agents[0].command_line("service retire db"));
+    browser.wait_for_texts("#summary-list b", &["web"]);
     browser.assert_clean(false);
 }

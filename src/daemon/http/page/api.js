@@ -3,10 +3,14 @@
 /** The page's base URL, which may have a path prefix behind a proxy. */
 const ROOT = new URL("../", import.meta.url);
 
-/** The timeout for a non-blocking request. */
+/** The timeout for a request. */
 const TIMEOUT_MS = 6_000;
 /** Smaller clock offsets are ignored, because the Date header has a resolution of one second. */
 const SAME_CLOCK_MS = 2_000;
+
+const NOT_MODIFIED = 304;
+const TIMED_OUT = "the request timed out. If other windows show this node, close some, because a "
+  + "browser makes only six requests to it at a time";
 
 const TOKEN_KEY = "rumord-token";
 
@@ -32,7 +36,7 @@ export function setToken(text) {
   withStorage((storage) => storage.setItem(TOKEN_KEY, text));
 }
 
-/** An HTTP error response. */
+/** An HTTP error response, or a timeout if `status` is null. */
 export class ApiError extends Error {
   constructor(status, detail, challenge) {
     super(detail);
@@ -50,17 +54,18 @@ export function now() {
   return Date.now() + offset;
 }
 
-/** Fetches `path`. `wait` extends the timeout; the abort signal `stop` replaces it. */
-export async function request(path, how = {}) {
-  const { wait = 0, stop = null } = how;
-  let { headers = {} } = how;
-  const signal = stop ?? AbortSignal.timeout(TIMEOUT_MS + wait);
-  if (token) {
-    headers = { ...headers, Authorization: `Bearer ${token}` };
-  }
-  const answer = await fetch(address(path), { headers, signal, cache: "no-store" });
+/** Fetches `path`. `wait` extends the timeout. */
+export async function request(path, { wait = 0, headers = {} } = {}) {
+  const authorization = token ? { Authorization: `Bearer ${token}` } : {};
+  const answer = await fetch(address(path), {
+    headers: { ...headers, ...authorization },
+    signal: AbortSignal.timeout(TIMEOUT_MS + wait),
+    cache: "no-store",
+  }).catch((error) => {
+    throw error.name === "TimeoutError" ? new ApiError(null, TIMED_OUT) : error;
+  });
   noteClock(answer.headers.get("Date"));
-  if (!answer.ok) {
+  if (!answer.ok && answer.status !== NOT_MODIFIED) {
     const challenge = answer.headers.get("WWW-Authenticate");
     throw new ApiError(answer.status, await detail(answer), challenge);
   }

@@ -6,6 +6,7 @@ import { Frame } from "./frame.js";
 import { followEvents, followTable, throttled } from "./live.js";
 import { Locks } from "./locks.js";
 import { LogView } from "./log.js";
+import { learnFullNames } from "./names.js";
 import { Navigation } from "./navigation.js";
 import { Overview } from "./overview.js";
 import { listedProblems } from "./problems.js";
@@ -58,6 +59,7 @@ function onMove(previous) {
 function onTable(table) {
   const resumed = !data.live;
   Object.assign(data, { table, live: true, lost: false });
+  learnFullNames(table.members);
   connection.live();
   if (resumed) {
     forgetResults(data);

@@ -6,17 +6,24 @@ const STATES = ["down", "degraded", "passing"];
 /**
  * Groups the result of /v1/services, ignoring case as lookups do. An instance is healthy if
  * discovery routes to it. Services and instances are ordered worst first, then by name.
+ *
+ * `outages` are the problems of services that are down. One whose last instance has disappeared is
+ * known only from its problem, which it keeps as `loss`.
  */
-export function catalog({ instances, complete }) {
+export function catalog({ instances, complete }, outages) {
   const ordered = instances.toSorted((a, b) => b.rank - a.rank);
   const groups = new Map(instances.map(({ service }) => [service.toLowerCase(), []]));
   ordered.forEach((instance) => groups.get(instance.service.toLowerCase()).push(instance));
-  const services = [...groups].map(([key, own]) => service(key, own));
+  const lost = outages.filter((problem) => !groups.has(problem.service.toLowerCase()));
+  const services = [
+    ...lost.map((loss) => ({ ...service(loss.service, []), loss })),
+    ...[...groups.values()].map((own) => service(own[0].service, own)),
+  ];
   services.sort((a, b) => STATES.indexOf(a.state) - STATES.indexOf(b.state));
   return { complete, instances: ordered, services };
 }
 
-function service(key, instances) {
+function service(name, instances) {
   const count = (holds) => instances.reduce((sum, instance) => sum + Number(holds(instance)), 0);
   const healthy = count((instance) => instance.routable);
   const passing = count((instance) => instance.health === "passing");
@@ -24,7 +31,7 @@ function service(key, instances) {
   const lastResort = count((instance) => instance.last_resort === true);
   const whole = passing === instances.length ? "passing" : "degraded";
   const state = healthy === 0 ? "down" : whole;
-  const name = instances[0].service;
+  const key = name.toLowerCase();
   return { key, name, instances, healthy, lastResort, passing, drained, state };
 }
 
@@ -33,14 +40,50 @@ export function stateOf({ health, drained }) {
   return drained ? "drained" : health;
 }
 
+/** The states that a filter finds. A drain alone makes an instance critical only for the API. */
+export function statesOf(instance, memberStatus) {
+  if (!instance.drained) {
+    return [instance.health];
+  }
+  const failing = instance.checks.filter((check) => !isDrain(check) && isFailing(check));
+  const isGone = ["dead", "left"].includes(memberStatus);
+  return ["drained", ...failing.map((check) => check.status), ...(isGone ? ["critical"] : [])];
+}
+
+/** The reasons for an instance's state. The API has only one, but a drain can hide a failure. */
+export function reasonsOf({ drained, reason, checks }) {
+  if (!drained) {
+    return [reason];
+  }
+  const failing = checks.filter(isFailing);
+  const ofMember = failing.map(checkReason).includes(reason) ? [] : [reason];
+  const notes = failing.filter(isDrain).map(checkDetail);
+  const failures = failing.filter((check) => !isDrain(check))
+    .map((check) => `also ${check.status}: ${checkReason(check)}`);
+  return [...ofMember, ...notes, ...failures];
+}
+
+export const isDrain = ({ kind }) => kind === "maintenance";
+const isFailing = ({ status }) => status !== "passing";
+const checkDetail = ({ output, notes }) => output || notes;
+
+/** The `reason` that the API gives for a check. */
+function checkReason(check) {
+  const detail = checkDetail(check);
+  return detail ? `${check.id}: ${detail}` : `${check.id} is ${check.status}`;
+}
+
 /**
  * Gives each member all of its instances as `services`, worst first. The member table has only a
  * summary, which omits critical ones.
  */
 export function withInstances(members, { instances }) {
   const own = new Map(members.map(({ name }) => [name, []]));
-  instances.forEach((it) =>
-    own.get(it.member)?.push({ name: it.service, port: it.port, health: stateOf(it) }));
+  for (const instance of instances) {
+    const { member, service: name, port, checks } = instance;
+    const hasCriticalCheck = checks.some(({ status }) => status === "critical");
+    own.get(member)?.push({ name, port, health: stateOf(instance), hasCriticalCheck });
+  }
   return members.map((member) =>
     (own.get(member.name).length ? { ...member, services: own.get(member.name) } : member));
 }

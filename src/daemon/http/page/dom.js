@@ -31,7 +31,7 @@ export function setText(node, text) {
 /**
  * Makes the children of `parent` equal to `children`, changing as little as possible, so that the
  * focus and a text selection survive. Elements are matched by `data-key`, or else by position.
- * Event listeners are not transferred.
+ * Event listeners are not transferred, and a `details` element stays as the user has left it.
  */
 export function patch(parent, children) {
   const focused = document.activeElement;
@@ -60,6 +60,9 @@ function reconcile(parent, children) {
 }
 
 function updated(node, model) {
+  if (node.nodeName === "DETAILS") {
+    model.open = node.open;
+  }
   if (node.isEqualNode(model)) {
     return node;
   }
@@ -76,7 +79,13 @@ function updated(node, model) {
 
 /** Sets an attribute of `node` if it has changed. */
 export function setAttribute(node, name, value) {
-  if (node.getAttribute(name) !== value) {
+  if (node.getAttribute(name) === value) {
+    return;
+  }
+  if (name === "style") {
+    // The content security policy forbids the attribute, but not the property.
+    node.style.cssText = value;
+  } else {
     node.setAttribute(name, value);
   }
 }

@@ -1,13 +1,14 @@
 // The latest events, and their descriptions.
 
 import { el } from "./dom.js";
-import { clock, counted, phi, seconds, shortened, visible } from "./format.js";
-import { memberLink } from "./list.js";
+import { clock, counted, phi, seconds, visible } from "./format.js";
+import { memberLink, passage } from "./list.js";
+import { expanded } from "./names.js";
 import { link } from "./route.js";
 
 /** Maximum events kept in memory. */
 const KEPT_MAX = 500;
-/** The kind of the entry that marks a gap in the stream. */
+/** The kind of the entry that marks a gap in the log. */
 const MISSED = "missed";
 
 /** The phrase for each kind of member event. */
@@ -23,7 +24,7 @@ const WORDS = {
 };
 
 export class EventLog {
-  /** The state of the stream; empty while it is live. */
+  /** The state of the updates; empty while they are live. */
   state = "";
   /** The agent's refusal to show its events, or null. */
   denial = null;
@@ -38,6 +39,9 @@ export class EventLog {
 
   /** Adds events, given oldest first. */
   add(events) {
+    if (events.length === 0) {
+      return;
+    }
     for (const event of events.filter((it) => !repeatsHealth(it)).slice(-KEPT_MAX)) {
       this.#added += 1;
       this.#entries.push({ key: this.#added, event });
@@ -46,14 +50,16 @@ export class EventLog {
     this.changed();
   }
 
-  /** Marks a gap in the stream. */
+  /** Marks a gap in the log. */
   gap() {
     this.add([{ kind: MISSED }]);
   }
 
   is(state, denial = null) {
-    Object.assign(this, { state, denial });
-    this.changed();
+    if (state !== this.state || denial !== this.denial) {
+      Object.assign(this, { state, denial });
+      this.changed();
+    }
   }
 
   /** The latest entries, newest first. */
@@ -61,10 +67,9 @@ export class EventLog {
     return this.#entries.toReversed();
   }
 
-  /** The latest events about the member, newest first. */
+  /** The latest entries about the member, newest first. */
   about(name, count) {
-    const events = this.latest().map(({ event }) => event);
-    return events.filter((event) => event.member === name).slice(0, count);
+    return this.latest().filter(({ event }) => event.member === name).slice(0, count);
   }
 }
 
@@ -85,7 +90,16 @@ export function eventRow({ key, event }) {
   }
   return el("li", { "data-key": key, "data-kind": event.kind },
     el("time", { datetime: event.time, title: event.time }, dated(event.time)),
-    sign(event), el("p", {}, sentence(event)));
+    sign(event), el("p", {}, described(event, sentence)));
+}
+
+/** The parts from `describe(event)`, or else its JSON, so that one odd entry hides no other. */
+export function described(event, describe) {
+  try {
+    return describe(event);
+  } catch {
+    return [visible(JSON.stringify(event))];
+  }
 }
 
 /** The time of day, after the date unless that is today. */
@@ -104,7 +118,9 @@ export function sign(event) {
 /** The texts in which a filter searches. */
 export function eventWords(event) {
   const { kind, member, service, name, payload, origin } = event;
-  return [kind, member, service, name, payload, origin, said(event), why(event)];
+  const members = [member, origin].flatMap((short) => [short, expanded(short)]);
+  const phrases = described(event, () => [said(event), why(event)]);
+  return [kind, service, name, payload, ...members, ...phrases];
 }
 
 function sentence(event) {
@@ -113,11 +129,10 @@ function sentence(event) {
   }
   if (event.rejected) {
     return ["idempotency key ", el("b", {}, "conflict"), " rejected ",
-      el("b", {}, visible(event.rejected.name)), detail(`from ${visible(event.origin)}`)];
+      el("b", {}, visible(event.rejected.name)), origin(event)];
   }
   if (event.kind === "gap") {
-    return [`lost events ${event.first_sequence} to ${event.last_sequence}`,
-      detail(`from ${visible(event.origin)}`)];
+    return [`lost events ${event.first_sequence} to ${event.last_sequence}`, origin(event)];
   }
   if (event.kind === "isolated") {
     const back = event.evidence?.rule === "contact-regained";
@@ -128,7 +143,12 @@ function sentence(event) {
     return [el("a", { class: "name", href: target }, visible(event.instance)), " on ",
       memberLink(event.member), ` is ${visible(stateAfter(event))}`, detail(why(event))];
   }
-  return [memberLink(event.member), " ", said(event), detail(why(event))];
+  return [memberLink(event.member), " ", ...predicate(event)];
+}
+
+/** The parts of a member event's sentence that follow the name. */
+export function predicate(event) {
+  return [passage(said(event)), detail(why(event))];
 }
 
 function isRefutation({ kind, from, to }) {
@@ -140,59 +160,62 @@ export function isRoutine(event) {
   return event.kind === "member-updated" && !isRefutation(event);
 }
 
-/** Describes a member event. */
-export function said(event) {
+/** Describes a member event, without escaping. */
+function said(event) {
   if (event.kind === "service-health") {
-    return `reports ${visible(event.instance)} as ${stateAfter(event)}`;
+    return `reports ${event.instance} as ${stateAfter(event)}`;
   }
   if (isRefutation(event)) {
     return "refuted the suspicion";
   }
-  return WORDS[event.kind] ?? visible(event.detail ?? event.kind);
+  return WORDS[event.kind] ?? event.detail ?? event.kind;
 }
 
-/** Summarises an event's evidence. */
-export function why(event) {
+/** Summarises an event's evidence, without escaping. */
+function why(event) {
   if (event.kind === "service-health") {
-    return visible(event.drain_note ?? event.reason ?? "");
+    return event.drain_note ?? event.reason ?? "";
   }
   if (event.keys && isRoutine(event)) {
     const change = (key) => event.instances?.find(({ id }) => key === `instance:${id}`)?.change;
-    return visible(event.keys.map((key) => `${change(key) ?? "changed"} ${key}`).join(", "));
+    return event.keys.map((key) => `${change(key) ?? "changed"} ${key}`).join(", ");
   }
   if (event.client) {
-    return `by ${visible(event.client)}`;
+    return `by ${event.client}`;
   }
   const evidence = event.evidence;
   if (!evidence) {
     const other = event.other_address ? ` and ${event.other_address}` : "";
-    return event.address ? visible(event.address + other) : "";
+    return event.address ? event.address + other : "";
   }
   if (evidence.told_by && !evidence.decided_by) {
-    return `reported by ${visible(evidence.told_by)}`;
+    return `reported by ${expanded(evidence.told_by)}`;
   }
   if (!evidence.phi) {
-    return evidence.rule === "told" ? "learned through gossip" : visible(evidence.rule);
+    return evidence.rule === "told" ? "learned through gossip" : evidence.rule;
   }
   const parts = [
     evidence.rule === "exited" ? "process exited" : null,
-    evidence.decided_by ? `decided by ${visible(evidence.decided_by)}` : null,
+    evidence.decided_by ? `decided by ${expanded(evidence.decided_by)}` : null,
     `phi ${phi(evidence.phi)}`,
     evidence.silence_ms ? `no ack for ${seconds(evidence.silence_ms)}` : null,
     evidence.witnesses ? `confirmed by ${counted(evidence.witnesses, "peer")}` : null,
-    ["own", "told", "exited"].includes(evidence.rule) ? null : `rule ${visible(evidence.rule)}`,
+    ["own", "told", "exited"].includes(evidence.rule) ? null : `rule ${evidence.rule}`,
   ];
   return parts.filter(Boolean).join(", ");
 }
 
 function userSentence(event) {
   const conflict = event.overruled ? ["idempotency key ", el("b", {}, "conflict"), " "] : [];
-  const short = shortened(event.payload ?? (event.payload_base64 ? "binary data" : ""));
+  const payload = event.payload ?? (event.payload_base64 && `base64: ${event.payload_base64}`);
   return [...conflict, el("b", {}, visible(event.name)), " ",
-    short ? el("q", {}, visible(short)) : null, detail(`from ${visible(event.origin)}`)]
-    .filter((part) => part !== null);
+    payload ? el("span", { class: "payload" }, passage(payload)) : "", origin(event)];
+}
+
+function origin(event) {
+  return detail(`from ${expanded(event.origin)}`);
 }
 
 function detail(text) {
-  return text ? el("span", { class: "quiet" }, ` ${text}`) : "";
+  return text ? el("span", { class: "quiet" }, " ", passage(text)) : "";
 }

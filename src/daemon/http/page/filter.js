@@ -1,86 +1,125 @@
-// Filter expressions, and the filtering and sorting of members.
+// Filter expressions, and the filtering and sorting of members. A term with a prefix means the same
+// as the command line's option of that name.
 
-import { fullName } from "./names.js";
+import { expanded, fullName } from "./names.js";
 
 /** Statuses, most urgent first. */
 const RANKS = ["suspect", "dead", "alive", "left"];
-const FIELDS = ["name", "status", "address", "tag", "service", "in"];
 
 const natural = new Intl.Collator("en", { numeric: true, sensitivity: "base" });
 
 /** Natural order by name: n2 before n10. */
 export const compareNames = (a, b) => natural.compare(fullName(a), fullName(b));
 
-/** Parses a filter into conditions that must all hold. */
-export function conditions(text, fields = FIELDS) {
-  const words = text.toLowerCase().matchAll(/(-?)(?:([a-z]+)[:=])?("[^"]*"?|\S*)/g);
-  const all = [...words].map(([whole, minus, field, value]) => {
-    const known = fields.includes(field);
-    return {
-      field: known ? field : null,
-      // A term with an unknown prefix, such as web:8080, is plain text.
-      value: (known || !field ? value : whole.slice(minus.length)).replaceAll('"', ""),
-      wanted: minus === "",
-    };
+/** Parses a filter into terms that must all hold. Each has its `source` text. */
+export function terms(text, fields) {
+  const all = (text.match(/(?:"[^"]*"?|\S)+/g) ?? []).map((source) => {
+    const [, minus, prefix = "", rest] = /^(-?)([a-z]+[:=])?(.*)$/is.exec(source);
+    const field = fields.find((name) => name === prefix.slice(0, -1).toLowerCase()) ?? null;
+    // A term with an unknown prefix, such as web:8080, is plain text.
+    const value = (field ? rest : prefix + rest).replaceAll('"', "");
+    return { source, field, value, wanted: minus === "" };
   });
   // Ignore incomplete terms such as "status:".
   return all.filter(({ value }) => value !== "");
 }
 
 /**
- * A predicate for the filter `text`. A term `FIELD:VALUE` must equal one of `fields[FIELD](item)`,
- * and any other term must occur in one of `texts(item)`. Both ignore case.
+ * A predicate for the filter `text`. `fields[FIELD](VALUE)` returns the predicate for a term
+ * `FIELD:VALUE`. Any other term must occur in one of `texts(item)`, ignoring case.
  */
 export function matcher(text, fields, texts) {
-  const all = conditions(text, Object.keys(fields));
-  const has = (item, field, value) => (field
-    ? fields[field](item).some((held) => held?.toLowerCase() === value)
-    : texts(item).some((held) => held?.toLowerCase().includes(value)));
-  return (item) => all.every(({ field, value, wanted }) => has(item, field, value) === wanted);
+  const tests = terms(text, Object.keys(fields)).map(({ field, value, wanted }) => {
+    const holds = (field ? fields[field] : contains(texts))(value);
+    return (item) => holds(item) === wanted;
+  });
+  return (item) => tests.every((test) => test(item));
 }
 
-/** Whether `member` meets all of `conditions`. */
-export function matchesAll(member, conditions) {
-  return conditions.every(({ field, value, wanted }) => holds(member, field, value) === wanted);
+const lower = (text) => String(text ?? "").toLowerCase();
+
+/** A field whose value must be one of `held(item)`, ignoring case. */
+export function equals(held) {
+  return (value) => (item) => held(item).some((text) => lower(text) === lower(value));
 }
 
-function holds(member, field, value) {
-  switch (field) {
-    case "name":
-      return [member.name, fullName(member)].some((name) => name.toLowerCase().includes(value));
-    case "status":
-      return value.split(",").some((status) => status && hasStatus(member, status));
-    case "address":
-      return String(member.address ?? "").includes(value);
-    case "tag":
-      return Object.entries(member.tags).some((tag) => hasTag(tag, value));
-    case "service":
-      return serviceWords(member).some((word) => word.toLowerCase().includes(value));
-    case "in":
-      return siteOf(member).toLowerCase() === value;
-    default:
-      return words(member).some((word) => word.toLowerCase().includes(value))
-        || holds(member, "tag", value);
+/** Like `equals`, for a list of alternatives with commas between them. */
+export function anyOf(held) {
+  return (list) => (item) => list.split(",").some((value) => value && equals(held)(value)(item));
+}
+
+/** A field for the member `name(item)`, which accepts the full name too. */
+export function memberField(name) {
+  return equals((item) => [name(item), expanded(name(item))]);
+}
+
+function contains(held) {
+  return (value) => (item) => held(item).some((text) => lower(text).includes(lower(value)));
+}
+
+/** A test of whether `pattern` matches a whole text. An invalid one matches nothing. */
+function wholeMatch(pattern, flags = "") {
+  try {
+    const expression = new RegExp(`^(?:${pattern})$`, `su${flags}`);
+    return (text) => expression.test(text);
+  } catch {
+    return () => false;
   }
+}
+
+const MEMBER_FIELDS = {
+  name: (pattern) => {
+    const matches = wholeMatch(pattern, "i");
+    return (member) => matches(member.name) || matches(fullName(member));
+  },
+  status: (list) => (member) => list.split(",").some((word) => word && hasStatus(member, word)),
+  address: contains((member) => [member.address]),
+  tag: (text) => {
+    // A colon may separate the value or be part of the key.
+    const readings = [tagTest(text, /[=:~]/), tagTest(text, /[=~]/)];
+    return ({ tags }) => readings.some((holds) => holds(tags));
+  },
+  service: equals(({ services }) =>
+    services.filter((service) => !service.hasCriticalCheck).map((service) => service.name)),
+  in: equals((member) => [siteOf(member)]),
+};
+
+/** A predicate for the members that the filter `text` selects. */
+export function memberMatcher(text) {
+  return matcher(text, MEMBER_FIELDS, words);
 }
 
 /** Matches a prefix of the status. Serf and Consul call a dead member "failed". */
 function hasStatus(member, prefix) {
   const names = [member.status, member.status === "dead" && "failed",
     member.maintenance && "maintenance"];
-  return names.some((name) => name && name.startsWith(prefix));
+  return names.some((name) => name && name.startsWith(lower(prefix)));
 }
 
-/** Matches `zone=a`, `zone:a`, or `zone` for any value. */
-function hasTag([key, held], wanted) {
-  const tag = `${key}=${held}`.toLowerCase();
-  return tag.includes(wanted) || tag.replace("=", ":") === wanted;
+/** The test for `KEY`, `KEY=VALUE`, `KEY:VALUE` or `KEY~REGEX`, split at the first `separator`. */
+function tagTest(text, separator) {
+  const [key] = text.split(separator, 1);
+  const value = text.slice(key.length + 1);
+  const isExact = (held) => key === text || held === value;
+  const accepts = text[key.length] === "~" ? wholeMatch(value) : isExact;
+  return (tags) => Object.hasOwn(tags, key) && accepts(tags[key]);
 }
 
 function words(member) {
-  const more = member.maintenance ? ["maintenance", member.maintenance.reason] : [];
-  const address = String(member.address ?? "");
-  return [member.name, fullName(member), member.status, address, ...serviceWords(member), ...more];
+  const tags = Object.entries(member.tags).flatMap((tag) => [tag.join("="), tag.join(":")]);
+  return [member.name, fullName(member), member.status, member.address, member.maintenance?.reason,
+    ...marks(member), ...serviceWords(member), ...tags];
+}
+
+/** The notes below a member's name. */
+export function marks(member) {
+  return [
+    member.maintenance && "maintenance",
+    member.attributes?.["_rumord.link"] && "faulty link",
+    member.local && "this node",
+    member.isolated_verdict && "unconfirmed",
+    member.rule === "stored" && "not seen since restart",
+  ].filter(Boolean);
 }
 
 /** A member's `REGION/ZONE` or `ZONE`. It has no double quotes, which a filter cannot express. */

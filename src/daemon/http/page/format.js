@@ -1,18 +1,46 @@
 // Formatting of times, numbers and untrusted text.
 
-/** Maximum characters shown of a payload or a lock's value. */
-const TEXT_CHARS_MAX = 200;
+/** Maximum characters and lines in the preview of a long text. */
+const PREVIEW_CHARS_MAX = 200;
+const PREVIEW_LINES_MAX = 3;
+
+/** Control characters, invisible characters and bidirectional overrides. */
+const UNSEEN = /[\p{Cc}[\p{DI}--\p{Variation_Selector}]\u2028\u2029\ufff9-\ufffb]/v;
+/** Scripts that have no use for joiners, so that one could only disguise a word. */
+const UNJOINED = /[\p{sc=Zyyy}\p{sc=Latn}\p{sc=Grek}\p{sc=Cyrl}\p{sc=Hani}]/v;
+/** The places in which invisible characters are part of the spelling. */
+const SPELLING = [
+  // Joiners and word breaks, as in Persian, Hindi and Thai.
+  new RegExp(`[[\\p{L}\\p{N}]--${UNJOINED.source}--\\p{DI}]\\p{M}*[\\u200b-\\u200d]`, "v"),
+  // Joined emoji, and flags such as that of Wales.
+  /\p{Extended_Pictographic}[\ufe0f\p{Emoji_Modifier}]?\u200d(?=\p{Extended_Pictographic})/v,
+  /\p{RGI_Emoji_Tag_Sequence}/v,
+];
+const SPELLING_OR_UNSEEN =
+  new RegExp(`(${SPELLING.map(({ source }) => source).join("|")})|${UNSEEN.source}`, "gv");
 
 const grouped = new Intl.NumberFormat("en");
+const graphemes = new Intl.Segmenter();
 
-/** Escapes control characters, invisible characters and bidirectional overrides. */
+/** Escapes the characters that could disguise a one-line text, such as a name or a tag. */
 export function visible(text) {
-  const escape = (unseen) => `\\u{${unseen.codePointAt(0).toString(16)}}`;
-  return String(text).replace(/[\p{Cc}\p{Cf}\u2028\u2029]/gu, escape);
+  const escape = (found, spelling) => spelling ?? `\\u{${found.codePointAt(0).toString(16)}}`;
+  return String(text).replace(SPELLING_OR_UNSEEN, escape);
 }
 
+/** Like `visible`, for free text, which keeps its line breaks and tabs. */
+export function prose(text) {
+  const lines = String(text).split(/\r?\n/);
+  return lines.map((line) => line.split("\t").map(visible).join("\t")).join("\n");
+}
+
+/** The start of a long text with an ellipsis, or all of a short one. No character is split. */
 export function shortened(text) {
-  return text.length > TEXT_CHARS_MAX ? `${text.slice(0, TEXT_CHARS_MAX)}…` : text;
+  const lines = text.split("\n", PREVIEW_LINES_MAX).join("\n");
+  const start = lines.length > PREVIEW_CHARS_MAX
+    ? lines.slice(0, graphemes.segment(lines).containing(PREVIEW_CHARS_MAX).index)
+    : lines;
+  return start.length < text.trimEnd().length ? `${start}…` : text;
 }
 
 /** Formats a count with thousands separators. */

@@ -1,7 +1,7 @@
 // The frame around the views: the title, header, tabs, banner, footer and announcements.
 
 import { byId, el, patch, setText, withCode } from "./dom.js";
-import { counted, number, visible } from "./format.js";
+import { counted, number, prose, visible } from "./format.js";
 import { command, copied } from "./panel.js";
 import { total } from "./problems.js";
 
@@ -80,5 +80,5 @@ function showTabs({ table, catalog, group }, current, problems) {
 function showBanner(problems) {
   byId("notice").hidden = problems.length === 0;
   patch(byId("notice"), problems.map(({ title, detail }) =>
-    el("p", {}, el("strong", {}, `${visible(title)}:`), " ", withCode(visible(detail)))));
+    el("p", {}, el("strong", {}, `${visible(title)}:`), " ", withCode(prose(detail)))));
 }

@@ -1,9 +1,9 @@
-// The row of a service instance, which opens to show its checks and meta.
+// The row of a service instance, which opens to show its checks, tags and meta.
 
-import { endpoint, stateOf } from "./catalog.js";
+import { endpoint, isDrain, reasonsOf, stateOf } from "./catalog.js";
 import { el } from "./dom.js";
-import { counted, linkFault, visible } from "./format.js";
-import { badge, chips, memberLink } from "./list.js";
+import { counted, linkFault, prose, visible } from "./format.js";
+import { badge, chips, memberLink, passage } from "./list.js";
 
 /** The member status whose colour and shape each state borrows. */
 export const LOOKS = {
@@ -17,15 +17,16 @@ const stateBadge = (state) => badge(LOOKS[state] ?? "suspect", state);
 
 /** Calls `toggle()` to open or close the row. */
 export function instanceRow(instance, site, isOpen, toggle) {
-  const { service, id, member, health, reason, tags, routable, checks } = instance;
+  const { service, id, member, health, tags, routable, checks } = instance;
   const traffic = routable && !instance.avoided ? "receives traffic" : "no traffic";
   const fault = instance.link_fault && `the member's link ${linkFault(instance.link_fault)}`;
-  const cause = visible(instance.drain_note ?? reason) || fault;
+  const cause = [...reasonsOf(instance), fault].filter(Boolean).join("; ");
   // The reason of a last resort says that it is offered.
   const effect = instance.last_resort ? "" : ` (${traffic})`;
   // A click on the row opens it too, unless it follows a link or selects text.
   const onclick = ({ target }) => {
-    if (target.closest("button") || (!target.closest("a, .opened") && getSelection().isCollapsed)) {
+    const isPlain = !target.closest("a, details, .opened") && getSelection().isCollapsed;
+    if (target.closest("button") || isPlain) {
       toggle();
     }
   };
@@ -39,23 +40,29 @@ export function instanceRow(instance, site, isOpen, toggle) {
     el("button", { type: "button", class: "quiet", "aria-expanded": String(isOpen) },
       checks.length ? counted(checks.length, "check") : "no checks"),
     health === "passing" && !fault ? null
-      : el("p", { class: "reason" }, cause ? cause + effect : traffic),
+      : el("p", { class: "reason" }, cause ? [passage(cause), effect] : traffic),
     isOpen ? el("div", { class: "opened", "data-key": "opened" },
-      checks.map(checkPart), metaPart(instance)) : null);
+      checks.map(checkPart), tagsPart(instance), metaPart(instance)) : null);
 }
 
-function checkPart({ id, name, instance, kind, status, notes, output }) {
+function checkPart(check) {
+  const { id, name, instance, kind, status, notes, output } = check;
   const facts = [kind, instance === null && "node check", id !== name && id].filter(Boolean);
   return el("div", { "data-key": id },
-    el("p", {}, stateBadge(kind === "maintenance" ? "drained" : status), " ",
+    el("p", {}, stateBadge(isDrain(check) ? "drained" : status), " ",
       el("b", {}, visible(name)), " ", el("span", { class: "quiet" }, visible(facts.join(", ")))),
-    notes ? el("p", {}, visible(notes)) : null,
-    output ? el("pre", {}, output.split(/\r?\n/).map((line) => visible(line)).join("\n")) : null);
+    notes ? el("p", {}, passage(notes)) : null,
+    output ? el("pre", {}, prose(output)) : null);
+}
+
+/** The row has room for only a few tags. */
+function tagsPart({ tags }) {
+  return tags.length ? el("p", {}, el("b", {}, "Tags"), " ", tags.map(visible).join(", ")) : null;
 }
 
 function metaPart({ meta }) {
   const pairs = Object.entries(meta)
-    .flatMap(([key, value]) => [el("dt", {}, visible(key)), el("dd", {}, visible(value))]);
+    .flatMap(([key, value]) => [el("dt", {}, visible(key)), el("dd", {}, passage(value))]);
   return pairs.length
     ? el("div", {}, el("b", {}, "Meta"), el("dl", { class: "facts" }, pairs))
     : el("p", { class: "quiet" }, "No meta.");

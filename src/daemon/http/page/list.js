@@ -1,7 +1,8 @@
 // A list that shows one page of its items, and the parts that rows have in common.
 
 import { el, patch, setText } from "./dom.js";
-import { number, visible } from "./format.js";
+import { number, prose, shortened, visible } from "./format.js";
+import { expanded } from "./names.js";
 import { link } from "./route.js";
 
 /** Maximum tags or services shown per row. */
@@ -63,7 +64,16 @@ export function badge(status, word) {
 }
 
 export function memberLink(name) {
-  return el("a", { class: "name", href: link("members", String(name)) }, visible(name));
+  return el("a", { class: "name", href: link("members", String(name)) }, visible(expanded(name)));
+}
+
+/** Free text in its own writing direction. Of a long one, a click shows the rest. */
+export function passage(text) {
+  const part = (shown) => el("bdi", { class: "prose" }, prose(shown));
+  const preview = shortened(text);
+  return preview === text
+    ? part(text)
+    : el("details", { class: "long" }, el("summary", {}, part(preview)), part(text));
 }
 
 /** The first few of `words`, and the number of the rest. */

@@ -1,16 +1,20 @@
 // The locks view: the voters, their quorum and the held locks.
 
 import { byId, el, patch, setText, withCode } from "./dom.js";
-import { matcher } from "./filter.js";
-import { length, number, shortened, visible } from "./format.js";
-import { PagedList, badge, memberLink } from "./list.js";
+import { equals, matcher, memberField } from "./filter.js";
+import { length, number, visible } from "./format.js";
+import { PagedList, badge, memberLink, passage } from "./list.js";
+import { expanded } from "./names.js";
 import { explanation } from "./problems.js";
 
 const LOCKS_PER_PAGE = 50;
 const VOTERS_PER_PAGE = 20;
 
-const FIELDS = { name: (lock) => [lock.name], member: (lock) => [lock.member] };
-const words = (lock) => [lock.name, lock.member, lock.value, String(lock.token)];
+const FIELDS = {
+  name: equals((lock) => [lock.name]),
+  member: memberField((lock) => lock.member),
+};
+const words = (lock) => [lock.name, lock.member, expanded(lock.member), lock.value, lock.token];
 
 const NO_VOTERS = "No member is a voter. To use locks, start three or five agents with --voter "
   + "and run: rumord voters init";
@@ -78,5 +82,5 @@ function lockRow({ name, member, token, value, ttl_ms: ttl }) {
     el("p", {}, el("b", {}, visible(name)), " on ", memberLink(member)),
     el("code", {}, `token ${token}`),
     el("span", { class: "quiet" }, `TTL ${length(ttl)}`),
-    value ? el("p", { class: "reason" }, visible(shortened(value))) : null);
+    value ? el("p", { class: "reason" }, passage(value)) : null);
 }

@@ -2,19 +2,23 @@
 
 import { byId, el, patch, setText } from "./dom.js";
 import { eventRow, eventWords } from "./events.js";
-import { matcher } from "./filter.js";
-import { clock, counted, visible } from "./format.js";
-import { History } from "./history.js";
-import { PagedList, badge } from "./list.js";
+import { anyOf, equals, matcher, memberField } from "./filter.js";
+import { clock, counted, prose, visible } from "./format.js";
+import { History, searchState } from "./history.js";
+import { PagedList, badge, passage } from "./list.js";
+import { link } from "./route.js";
 
 const EVENTS_PER_PAGE = 50;
 const DELIVERIES_PER_PAGE = 5;
 
+/** The fields for negated terms. The agent evaluates the others. */
 const FIELDS = {
-  kind: ({ event }) => [event.kind],
-  member: ({ event }) => [event.member ?? event.origin],
-  service: ({ event }) => [event.service],
+  kind: anyOf(({ event }) => [event.kind]),
+  member: memberField(({ event }) => event.member ?? event.origin),
+  service: equals(({ event }) => [event.service]),
 };
+
+const entryMatcher = (text) => matcher(text, FIELDS, ({ event }) => eventWords(event));
 
 export class LogView {
   #query = "";
@@ -26,9 +30,10 @@ export class LogView {
   /** Calls `changed()` when the view needs to be rendered again. */
   constructor(log, changed) {
     this.log = log;
-    this.history = new History(changed);
+    this.history = new History(entryMatcher, changed);
     byId("events-pause").addEventListener("click", ({ currentTarget: button }) => {
       this.#frozen = this.#frozen ? null : log.latest();
+      this.history.paused = this.#frozen !== null;
       setText(button, this.#frozen ? "Resume" : "Pause");
       changed();
     });
@@ -43,7 +48,7 @@ export class LogView {
     byId("outbox").hidden = deliveries.length + stalled.length === 0;
     patch(byId("stalls"), stalled.map(({ title, detail }) => el("li", {},
       badge("suspect", "stalled"), el("p", {}, el("b", {}, visible(title))),
-      el("p", { class: "reason" }, visible(detail)))));
+      el("p", { class: "reason" }, prose(detail)))));
     this.#deliveries.show(deliveries);
 
     if (query !== this.#query) {
@@ -51,16 +56,28 @@ export class LogView {
       this.#events.seek(0);
     }
     const search = this.history.select(query);
-    const entries = search?.entries ?? this.#frozen ?? this.log.latest();
-    const words = ({ event }) => eventWords(event);
-    const matching = entries.filter(matcher(search?.rest ?? query, FIELDS, words));
-    const none = query ? "No events match. Press Esc to clear the filter." : "None yet.";
-    byId("events-pause").hidden = byId("events-history").hidden = search !== null;
-    this.#events.show(matching, table === null || this.log.denial ? "" : none);
+    const entries = search?.entries
+      ?? (this.#frozen ?? this.log.latest()).filter(entryMatcher(query));
+    const isReadable = table !== null && !this.log.denial;
+    this.#events.show(entries, isReadable ? absence(query, search) : "");
+    byId("events-history").hidden = search !== null;
+    byId("events-partial").hidden = !isReadable || query === "" || search !== null;
+    byId("events-search").href = link("events", null, `${query} since:1970-01-01`);
     showDenial(table === null ? null : this.log.denial);
-    const state = search?.state ?? (this.#frozen ? "paused" : this.log.state);
-    setText(byId("events-state"), visible(state));
+    const states = [search ? searchState(search) : this.log.state, this.#frozen && "paused"];
+    setText(byId("events-state"), visible(states.filter(Boolean).join(", ")));
   }
+}
+
+/** The message for an empty list of events. */
+function absence(query, search) {
+  if (search?.error) {
+    return "The history cannot be searched.";
+  }
+  if (search && !search.isComplete) {
+    return "Searching…";
+  }
+  return query ? "No events match. Press Esc to clear the filter." : "None yet.";
 }
 
 function showDenial(denial) {
@@ -78,5 +95,5 @@ function deliveryRow({ id, target, state, attempts, error, due }) {
     el("p", {}, el("b", {}, visible(target)), due ? ` next attempt at ${clock(due)}` : ""),
     el("code", {}, parked ? `rumord outbox redrive ${id}` : `delivery ${id}`),
     el("span", { class: "quiet" }, counted(attempts, "attempt")),
-    error ? el("p", { class: "reason" }, visible(error)) : null);
+    error ? el("p", { class: "reason" }, passage(error)) : null);
 }

@@ -2,8 +2,8 @@
 
 import { now } from "./api.js";
 import { el, setAttribute, setText } from "./dom.js";
-import { conditions, matchesAll, serviceWords, sorted, tagWords } from "./filter.js";
-import { clock, length, number, phi, trip, visible } from "./format.js";
+import { marks, memberMatcher, serviceWords, sorted, tagWords } from "./filter.js";
+import { clock, length, number, phi, prose, trip, visible } from "./format.js";
 import { badge, chips } from "./list.js";
 import { Abbreviator, fullName } from "./names.js";
 
@@ -36,7 +36,7 @@ export class Members {
   #names = new Abbreviator([]);
   #ruler = document.createElement("canvas").getContext("2d");
   #shown = [];
-  #conditions = [];
+  #matches = memberMatcher("");
   #sort = { key: "status", descending: false };
   #active = null;
   #marked = null;
@@ -77,7 +77,7 @@ export class Members {
 
   /** Applies a filter expression. */
   filter(text) {
-    this.#conditions = conditions(text);
+    this.#matches = memberMatcher(text);
     this.scroller.scrollTop = 0;
     this.#arrange();
   }
@@ -128,10 +128,7 @@ export class Members {
 
   /** Filters and sorts; the rows follow with the next frame. */
   #arrange() {
-    const left = this.#conditions.length
-      ? this.#all.filter((member) => matchesAll(member, this.#conditions))
-      : this.#all;
-    this.#shown = sorted(left, this.#sort.key, this.#sort.descending);
+    this.#shown = sorted(this.#all.filter(this.#matches), this.#sort.key, this.#sort.descending);
     this.table.setAttribute("aria-rowcount", this.#shown.length + 1);
     this.empty.hidden = this.#shown.length > 0 || this.#all.length === 0;
     setText(this.empty, "No members match. Press Esc to clear the filter.");
@@ -304,16 +301,10 @@ function paintStatus(cell, member) {
 
 function paintName(cell, member, { label }) {
   const [name, text] = [visible(fullName(member)), label(member)];
-  const marks = [
-    member.maintenance ? "maintenance" : null,
-    member.local ? "this node" : null,
-    member.isolated_verdict ? "unconfirmed" : null,
-    member.rule === "stored" ? "not seen since restart" : null,
-  ].filter(Boolean);
-  if (differs(cell, [name, text, ...marks].join("\n"))) {
-    cell.title = name;
-    cell.ariaLabel = [name, ...marks].join(", ");
-    cell.replaceChildren(el("b", {}, text), el("span", { class: "mark" }, marks.join(" · ")));
+  const notes = marks(member);
+  if (differs(cell, [name, text, ...notes].join("\n"))) {
+    cell.title = cell.ariaLabel = [name, ...notes].join(", ");
+    cell.replaceChildren(el("b", {}, text), el("span", { class: "mark" }, notes.join(" · ")));
   }
 }
 
@@ -371,7 +362,7 @@ function paintMaintenance(cell, member) {
   const lease = member.maintenance;
   const text = lease ? `until ${clock(lease.until)}` : "";
   if (differs(cell, `${text}\n${lease?.reason ?? ""}`)) {
-    cell.textContent = [text, visible(lease?.reason ?? "")].filter(Boolean).join(" · ");
+    cell.textContent = [text, prose(lease?.reason ?? "")].filter(Boolean).join(" · ");
     cell.title = cell.textContent;
   }
 }

@@ -2,6 +2,18 @@
 
 import { visible } from "./format.js";
 
+/** The full names of the listed members, by their names on the wire. */
+let fullNames = new Map();
+
+export function learnFullNames(members) {
+  fullNames = new Map(members.map((member) => [member.name, member.full_name]));
+}
+
+/** The full name for a `name` in an event, an instance or a lock. */
+export function expanded(name) {
+  return fullNames.get(name) ?? name;
+}
+
 /** A member's name before any shortening for the wire format. */
 export function fullName(member) {
   return member.full_name ?? member.name;

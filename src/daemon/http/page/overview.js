@@ -2,7 +2,7 @@
 
 import { byId, el, patch, setText, withCode } from "./dom.js";
 import { eventRow, isRoutine } from "./events.js";
-import { counted, length, number, visible } from "./format.js";
+import { counted, length, number, prose, visible } from "./format.js";
 import { showFacts, showRemarks } from "./node.js";
 import { Picture, showAgreement } from "./picture.js";
 import { total } from "./problems.js";
@@ -95,5 +95,5 @@ function problemRow({ severity, title, detail, target }) {
     el(target ? "a" : "div", { href: target },
       el("span", { class: "unseen" }, `${severity}: `),
       el("b", {}, visible(title)), " ",
-      el("span", { class: "quiet" }, withCode(visible(detail)))));
+      el("span", { class: "quiet" }, withCode(prose(detail)))));
 }

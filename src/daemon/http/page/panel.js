@@ -1,13 +1,15 @@
 // The details panel: the evidence for one member's status.
 
 import { read } from "./api.js";
-import { byId, copy, el, setText, svg } from "./dom.js";
-import { said, sign, why } from "./events.js";
+import { byId, copy, el, patch, setText, svg } from "./dom.js";
+import { described, predicate, sign } from "./events.js";
 import { serviceWords, tagWords } from "./filter.js";
 import {
-  clock, counted, exactly, health, linkFault, percent, phi, seconds, shortened, trip, visible,
+  clock, counted, exactly, health, linkFault, percent, phi, prose, seconds, shortened, trip,
+  visible,
 } from "./format.js";
-import { fullName } from "./names.js";
+import { passage } from "./list.js";
+import { expanded, fullName } from "./names.js";
 import { link } from "./route.js";
 
 /** Maximum probes and events listed. */
@@ -38,7 +40,6 @@ const PARTS = [
 
 export class Panel {
   #name = null;
-  #shows = "";
   #requests = 0;
   #answered = 0;
 
@@ -58,7 +59,6 @@ export class Panel {
     setText(byId("panel-title"), visible(member ? fullName(member) : name));
     if (name !== this.#name) {
       this.#name = name;
-      this.#shows = "";
       this.#clear();
       this.root.hidden = false;
       byId("panel-title").focus({ preventScroll: true });
@@ -71,34 +71,25 @@ export class Panel {
     this.root.hidden = true;
   }
 
-  /** Reloads the panel, unless the user has selected text or a link in it. */
   async #refresh() {
     const name = this.#name;
-    if (this.#shows !== "" && this.#hasSelection()) {
-      return;
-    }
     this.#requests += 1;
     const request = this.#requests;
-    try {
-      const answer = await read(`v1/members/${encodeURIComponent(name)}/explain`);
-      // Waiting for the very latest answer would show none while the table keeps changing.
-      if (request > this.#answered && name === this.#name) {
-        this.#answered = request;
-        this.#show(answer);
-      }
-    } catch (error) {
-      if (name === this.#name && error.status === 404) {
-        this.#shows = "";
-        this.#clear();
-        setText(byId("panel-summary"), `${visible(name)} is not a member.`);
-      }
+    const path = `v1/members/${encodeURIComponent(name)}/explain`;
+    const answer = await read(path).catch((error) => error);
+    // Waiting for the very latest answer would show none while the table keeps changing.
+    if (request < this.#answered || name !== this.#name) {
+      return;
     }
-  }
-
-  #hasSelection() {
-    const selection = getSelection();
-    return (!selection.isCollapsed && this.root.contains(selection.anchorNode))
-      || byId("panel-sections").contains(document.activeElement);
+    this.#answered = request;
+    if (answer instanceof Error) {
+      this.#clear();
+      setText(byId("panel-summary"), visible(answer.status === 404
+        ? `${name} is not a member.`
+        : `The details cannot be loaded: ${answer.message}.`));
+    } else {
+      this.#show(answer);
+    }
   }
 
   #clear() {
@@ -109,12 +100,8 @@ export class Panel {
     byId("panel-inside").scrollTop = 0;
   }
 
+  /** Changes only what differs, so that the focus and a selection survive. */
   #show(answer) {
-    const text = JSON.stringify(answer, null, 2);
-    if (text === this.#shows) {
-      return;
-    }
-    this.#shows = text;
     const badge = byId("panel-status");
     badge.hidden = false;
     badge.dataset.status = answer.status;
@@ -124,9 +111,10 @@ export class Panel {
     button.hidden = byId("panel-raw").hidden = false;
     button.dataset.copy = command(["explain", answer.name]);
     setText(button, button.dataset.copy);
-    byId("panel-evidence").replaceChildren(...evidence(answer));
-    byId("panel-sections").replaceChildren(...sections(answer, this.member, this.events));
-    setText(byId("panel-raw").querySelector("pre"), text);
+    patch(byId("panel-evidence"), evidence(answer));
+    patch(byId("panel-sections"), sections(answer, this.member, this.events));
+    const lines = prose(JSON.stringify(answer, null, 2)).split(/^/m);
+    patch(byId("panel-raw").querySelector("pre"), lines.map((line) => new Text(line)));
   }
 }
 
@@ -147,7 +135,7 @@ export async function copied(button) {
 /** Converts the timestamps in a summary to local time. */
 function readable(summary) {
   const time = /\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{3}Z/g;
-  return visible(summary).replace(time, (at) => clock(at));
+  return prose(summary).replace(time, (at) => clock(at));
 }
 
 /** The components of phi, drawn against the thresholds. */
@@ -235,7 +223,7 @@ function probe(it) {
 }
 
 function named(name) {
-  return name === null || name === undefined ? "–" : visible(name);
+  return name === null || name === undefined ? "–" : visible(expanded(name));
 }
 
 function facts(answer, member) {
@@ -259,13 +247,13 @@ function facts(answer, member) {
     beats && ["Heartbeats", `last ${exactly(beats.last)}, every ${seconds(beats.mean_ms)} `
       + `(± ${seconds(beats.deviation_ms)})`],
     own && ["This node", ownState(own)],
-    member && ["Tags", tagWords(member).map(visible).join(", ") || "–"],
+    member && ["Tags", passage(tagWords(member).join(", ") || "–")],
     member && ["Services", servicesLink(member)],
-    member?.maintenance && ["Maintenance", `until ${exactly(member.maintenance.until)}: `
-      + visible(member.maintenance.reason)],
+    member?.maintenance && ["Maintenance",
+      passage(`until ${exactly(member.maintenance.until)}: ${member.maintenance.reason}`)],
   ].filter(Boolean);
   return el("dl", { class: "facts" }, ...rows.flatMap(([word, value]) =>
-    [el("dt", {}, word), el("dd", {}, value)]));
+    [el("dt", { "data-key": word }, word), el("dd", { "data-key": word }, value)]));
 }
 
 function servicesLink(member) {
@@ -290,19 +278,20 @@ function listed(title, heads, rows) {
   }
   const cells = (tag, words) => words.map((word) => el(tag, tag === "th" ? { scope: "col" } : {},
     visible(word)));
-  return el("section", {}, el("h3", {}, title),
+  return el("section", { "data-key": title }, el("h3", {}, title),
     el("table", { class: "list" },
       el("thead", {}, el("tr", {}, cells("th", heads))),
-      el("tbody", {}, rows.map((row) => el("tr", {}, cells("td", row))))));
+      el("tbody", {}, rows.map((row) => el("tr", { "data-key": row.join() }, cells("td", row))))));
 }
 
-function happened(events) {
-  if (events.length === 0) {
+function happened(entries) {
+  if (entries.length === 0) {
     return null;
   }
-  return el("section", {}, el("h3", {}, `Last ${counted(events.length, "event")}`),
-    el("ol", { class: "tail" }, events.map((event) => el("li", { "data-kind": event.kind },
-      el("time", { datetime: event.time }, clock(event.time)),
-      sign(event),
-      el("p", {}, said(event), el("span", { class: "quiet" }, ` ${why(event)}`))))));
+  const row = ({ key, event }) => el("li", { "data-key": key, "data-kind": event.kind },
+    el("time", { datetime: event.time }, clock(event.time)),
+    sign(event), el("p", {}, described(event, predicate)));
+  return el("section", { "data-key": "events" },
+    el("h3", {}, `Last ${counted(entries.length, "event")}`),
+    el("ol", { class: "tail" }, entries.map(row)));
 }

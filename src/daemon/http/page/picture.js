@@ -47,6 +47,8 @@ export class Picture {
   #statuses = new Map();
   #ripples = [];
   #hovered = null;
+  /** The last event of a pointer that is over the canvas. */
+  #pointer = null;
   #due = false;
   #colours = {};
   #words = {};
@@ -167,6 +169,8 @@ export class Picture {
       }
       this.#cellOf.set(member.name, cell);
     });
+    // The member under a resting pointer may have changed.
+    this.#hover(this.#pointer);
   }
 
   #draw(time) {
@@ -385,6 +389,7 @@ export class Picture {
   }
 
   #hover(event) {
+    this.#pointer = event;
     const cell = event ? this.#cellAt(event) : null;
     const name = cell?.member.name ?? null;
     if (name !== this.#hovered) {

@@ -1,26 +1,21 @@
 // The services view: each service with its healthy count, and the instances of the selected one.
 
-import { endpoint, stateOf } from "./catalog.js";
+import { endpoint, reasonsOf, stateOf, statesOf } from "./catalog.js";
 import { byId, el, setText, svg } from "./dom.js";
-import { matcher } from "./filter.js";
-import { number, visible } from "./format.js";
+import { anyOf, equals, matcher, memberField } from "./filter.js";
+import { number, prose, visible } from "./format.js";
 import { LOOKS, instanceKey, instanceRow } from "./instance.js";
 import { PagedList, badge } from "./list.js";
+import { expanded } from "./names.js";
+import { explanation } from "./problems.js";
 import { link } from "./route.js";
 import { showZones, sitesByMember } from "./zones.js";
 
 const SERVICES_PER_PAGE = 25;
 const INSTANCES_PER_PAGE = 50;
 
-const FIELDS = {
-  service: (instance) => [instance.service],
-  member: (instance) => [instance.member],
-  health: (instance) => [instance.health, stateOf(instance)],
-  tag: (instance) => instance.tags,
-};
-
-const words = (it) =>
-  [it.service, it.id, it.member, endpoint(it), stateOf(it), it.reason, ...it.tags];
+const words = (it) => [it.service, it.id, it.member, expanded(it.member), endpoint(it), stateOf(it),
+  ...reasonsOf(it), ...it.tags];
 
 export class Services {
   #catalog;
@@ -48,8 +43,9 @@ export class Services {
     [this.#catalog, this.#tableIndex, this.#route] = [catalog, table.index, route];
     this.#sites = sitesByMember(table.members);
     const site = (instance) => this.#sites.get(instance.member);
-    const matches = matcher(route.query, { ...FIELDS, in: (it) => [site(it)] }, words);
-    const services = catalog.services.filter((service) => service.instances.some(matches));
+    const matches = instanceMatcher(route.query, table.members, site);
+    const services = catalog.services.filter(({ instances, loss }) =>
+      (loss ? matches(lostInstance(loss)) : instances.some(matches)));
     const isSelected = (service) => service.key === route.name?.toLowerCase();
     const selected = catalog.services.find(isSelected);
     if (moved) {
@@ -58,7 +54,7 @@ export class Services {
     }
     const all = route.name === null ? catalog.instances : selected?.instances ?? [];
     this.#services.show(services, catalog.services.length ? "No services match." : "None yet.");
-    this.#instances.show(all.filter(matches), absence(all, route.name));
+    this.#instances.show(all.filter(matches), absence(all, route.name, selected?.loss));
     this.#head(catalog, selected, all);
     const items = all.map((instance) => ({ site: site(instance), good: instance.routable }));
     showZones(byId("instance-zones"), items, "healthy", route);
@@ -83,8 +79,27 @@ export class Services {
   }
 }
 
+function instanceMatcher(query, members, site) {
+  const statuses = new Map(members.map(({ name, status }) => [name, status]));
+  return matcher(query, {
+    service: equals((instance) => [instance.service]),
+    member: memberField((instance) => instance.member),
+    health: anyOf((instance) => statesOf(instance, statuses.get(instance.member))),
+    tag: equals((instance) => instance.tags),
+    in: equals((instance) => [site(instance)]),
+  }, words);
+}
+
+/** What a filter can know of the last instance of a service that has disappeared. */
+function lostInstance({ service, members: [member], detail }) {
+  return { service, member, health: "critical", reason: detail, address: "", tags: [] };
+}
+
 /** The message for an empty list of instances. */
-function absence(instances, name) {
+function absence(instances, name, loss) {
+  if (loss) {
+    return prose(`${loss.title}: ${explanation(loss)}.`);
+  }
   if (instances.length) {
     return "No instances match. Press Esc to clear the filter.";
   }
@@ -94,7 +109,7 @@ function absence(instances, name) {
 }
 
 function healthyOf(healthy, total) {
-  return `${number(healthy)} of ${number(total)} healthy`;
+  return total === 0 ? "no instances" : `${number(healthy)} of ${number(total)} healthy`;
 }
 
 /** A link to a service, with its counts. */
@@ -111,7 +126,8 @@ export function serviceRow(service, query = "", selected = false) {
 }
 
 /** A bar of the passing, otherwise healthy, drained and failing instances. */
-function shares({ passing, healthy, drained, instances: { length: total } }) {
+function shares({ passing, healthy, drained, instances }) {
+  const total = Math.max(1, instances.length);
   const part = (status, count) => svg("rect", { "data-status": status, width: count, height: 1 });
   return svg("svg", {
     class: "shares", viewBox: `0 0 ${total} 1`, preserveAspectRatio: "none", "aria-hidden": "true",

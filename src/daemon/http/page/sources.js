@@ -98,12 +98,14 @@ async function accusers({ members, local }) {
 }
 
 /** An incomplete catalog can become complete without a change to the table. */
-async function loadServices({ table, catalogIndex, catalog: known }) {
-  if (table.index === catalogIndex && known.complete) {
+async function loadServices({ table, problems, catalogIndex, catalogOutages, catalog: known }) {
+  const outages = problems.filter(({ kind }) => kind === "service-down");
+  const listed = JSON.stringify(outages);
+  if (table.index === catalogIndex && listed === catalogOutages && known.complete) {
     return null;
   }
   const answer = await read("v1/services");
-  return { catalog: catalog(answer), catalogIndex: answer.index };
+  return { catalog: catalog(answer, outages), catalogIndex: answer.index, catalogOutages: listed };
 }
 
 /** Listing the locks takes a round among the voters, so only their view asks for it. */
