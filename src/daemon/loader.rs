@@ -52,6 +52,20 @@ impl AgentConfig {
         Ok(config)
     }
 
+    /// Loads what a command needs to reach the agent. It does not judge whether the settings fit together, because
+    /// its user may not see the agent's flags, its variables or Consul's files.
+    pub(crate) fn load_for_client(
+        flags: &Flags,
+        env: impl Fn(&str) -> Option<OsString>,
+    ) -> Result<Self, SettingsError> {
+        let overrides = environment::read(&env)?.overridden_by(flags.raw()?);
+        let paths = overrides.all("config").iter().map(|path| &path.text);
+        let raw = file::read(paths, Phase::Startup, &overrides)?;
+        let mut config = raw.apply()?;
+        raw.resolve_listeners(&mut config)?;
+        Ok(config)
+    }
+
     /// Validates files as an agent with `flags` and `env` would, but resolves no addresses. The
     /// warnings include referenced files and programs that are missing on this host.
     pub(crate) fn check(

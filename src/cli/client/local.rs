@@ -27,7 +27,7 @@ use crate::cli::{EXIT_CONFIG, Failure};
 use crate::daemon::credentials::Login;
 use crate::daemon::credentials::secret::Secret;
 use crate::daemon::loader::Flags;
-use crate::daemon::settings::{AgentConfig, Phase};
+use crate::daemon::settings::AgentConfig;
 use crate::daemon::socket::{self, Location};
 
 /// The configuration file of the packages.
@@ -165,7 +165,7 @@ fn running(paths: &[PathBuf], port: Option<u16>, unit: &Unit) -> Option<Location
 fn described(paths: &[PathBuf], unit: &Unit) -> Result<AgentConfig, Failure> {
     let loaded = if unit.reads(paths) {
         let variable = |name: &str| unit.variable(name).map(OsString::from);
-        AgentConfig::load(Phase::Startup, &unit.flags(), variable)
+        AgentConfig::load_for_client(&unit.flags(), variable)
     } else {
         // In a command's environment, this variable is the address of some agent.
         let variable = |name: &str| {
@@ -175,7 +175,7 @@ fn described(paths: &[PathBuf], unit: &Unit) -> Result<AgentConfig, Failure> {
                 env::var_os(name)
             }
         };
-        AgentConfig::load(Phase::Startup, &Flags::of_config(paths), variable)
+        AgentConfig::load_for_client(&Flags::of_config(paths), variable)
     };
     loaded.map_err(|error| {
         let message = format!(

@@ -28,7 +28,7 @@ Examples:
 
 /// Arguments of `rumord lock`.
 #[derive(Args, Debug)]
-#[command(after_help = AFTER_HELP)]
+#[command(after_help = AFTER_HELP, mut_arg("deregister_after", |flag| flag.hide(true)))]
 pub(in crate::cli) struct Arguments {
     #[command(flatten)]
     pub(super) target: Target,

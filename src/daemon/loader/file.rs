@@ -221,7 +221,10 @@ impl<'a> File<'a> {
         if !files::has_hcl_name(self.path) {
             bulk::check_definitions(self.text).map_err(|excess| self.refuse(excess))?;
         }
-        if files::describes(self.path) {
+        // A pipe or a deployment tool's temporary copy has no extension.
+        let is_unnamed_json =
+            self.path.extension().is_none() && self.text.trim_start().starts_with('{');
+        if files::describes(self.path) || is_unnamed_json {
             let entries = files::read(self.path, self.text, &mut raw.warnings)?;
             return entries
                 .iter()

@@ -83,8 +83,8 @@ pub(crate) enum KeyFileError {
     #[error(transparent)]
     Keys(#[from] KeysError),
     #[error(
-        "its first key {key} is not held by {}; add that key to the files there first, or restart \
-         the agent if the present key is wrong",
+        "its first key {key} is not held by {}; first add it as the second key there and reload, or \
+         restart the agent if the present key is wrong",
         names(.members)
     )]
     Lacking { key: KeyId, members: Vec<NodeName> },

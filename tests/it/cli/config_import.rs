@@ -194,7 +194,7 @@ fn the_extension_decides_the_format_of_a_file() {
         assert!(error.contains(place) && error.contains(problem), "{error}");
     }
     clean(&check("a.conf", "# A comment\ninsecure = true"));
-    for name in ["a.JSON", "a.hcl"] {
+    for name in ["a.JSON", "a.hcl", "source"] {
         clean(&check(name, r#"{"service": {"name": "web"}}"#));
     }
 

@@ -194,7 +194,15 @@ impl Saved {
 
     /// Adds the saved entries to `state`. The settings take precedence for the IDs that they define.
     pub(super) fn restore(self, state: &mut State) {
-        let transient = self.transient.still_valid(state.boot.as_deref());
+        let mut transient = self.transient.still_valid(state.boot.as_deref());
+
+        // A transient check has come with its instance, so it ends where the settings replace that.
+        transient.checks.retain(|_, check| {
+            check
+                .service
+                .as_ref()
+                .is_none_or(|key| !state.instances.contains_key(key))
+        });
 
         // A check may belong to an instance of another origin.
         restore_instances(state, self.instances, Origin::Persistent);

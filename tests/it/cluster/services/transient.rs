@@ -237,3 +237,20 @@ fn only_a_drain_moves_keys_and_the_ring_shows_a_window() {
         assert_eq!(owner("?service=web")["name"], "n1");
     }
 }
+
+#[test]
+fn a_configured_instance_does_not_inherit_the_checks_of_its_discarded_replacement() {
+    let cluster = Cluster::new(&["--service", "web=8080"]).persistent();
+    let mut agent = cluster.launch(0, &[]);
+    for name in ["web", "other"] {
+        let line = format!("service add {name} --port 8081 --check-ttl 1h");
+        support::tools::clean(&agent.command_line(&line));
+    }
+    agent.kill();
+
+    let agent = cluster.launch(0, &[]);
+    assert_eq!(agent.json("/v1/self/services/web")["port"], 8080);
+    let checks = agent.json("/v1/self/checks");
+    let ids = Vec::from_iter(checks.as_array().unwrap().iter().map(|check| &check["id"]));
+    assert_eq!(ids, ["service:other"]);
+}

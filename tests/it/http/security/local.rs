@@ -219,3 +219,17 @@ fn a_certificate_that_is_not_yet_valid_is_reported() {
         "{check:?}"
     );
 }
+
+#[test]
+fn commands_reach_an_agent_whose_flags_and_linked_files_they_cannot_see() {
+    let (agent, dir) = (Agent::start("n1", &[]), Dir::new());
+    for rest in [
+        "voter = true",
+        "consul_config = ['/nowhere/consul.d']",
+        "http_reads = 'authenticated'",
+    ] {
+        let config = dir.write("rumord.toml", &format!("http = '{}'\n{rest}", agent.http));
+        let output = program(&["members", "--config", &config], &[]);
+        assert!(output.status.success(), "{rest}: {output:?}");
+    }
+}

@@ -71,6 +71,10 @@ impl TagLayers {
     pub(crate) fn end_outdated(&mut self, before: &Overrides) {
         for (key, value) in before {
             if self.configured.get(key) != value.as_ref() {
+                tracing::info!(
+                    tag = key,
+                    "the settings of a tag have changed, which ends its saved value"
+                );
                 Arc::make_mut(&mut self.persistent).remove(key);
                 Arc::make_mut(&mut self.transient).remove(key);
             }
