@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use rumord::protocol::Config;
 
-use self::spec::{Jitter, Spec, ZONES_MAX, Zone};
+use self::spec::{Fanout, Jitter, Spec, ZONES_MAX, Zone};
 use crate::engine::world::{Options, World};
 use crate::net::link::{Latency, Link};
 use crate::net::topology::Topology;
@@ -80,12 +80,21 @@ impl Environment {
         changed
     }
 
+    /// The same environment with just this fanout.
+    pub fn with_fanout(&self, fanout: Fanout) -> Self {
+        let mut changed = self.clone();
+        changed.spec.fanout = fanout;
+        changed.spec.compared_fanouts.clear();
+        changed
+    }
+
     /// Whether the protocol and the network are those of the profile.
     pub fn is_preset(&self) -> bool {
         let spec = &self.spec;
         spec.settings.is_empty()
             && spec.zones.is_empty()
-            && (spec.latency, spec.jitter, spec.fanout) == (None, None, None)
+            && (spec.latency, spec.jitter) == (None, None)
+            && spec.fanouts() == [None]
     }
 
     /// Whether this is the unmodified `lan` profile.
@@ -215,12 +224,36 @@ impl Environment {
         world
     }
 
+    fn fanout_names(&self) -> String {
+        let name =
+            |fanout: &Fanout| fanout.map_or("adaptive".to_owned(), |peers| peers.to_string());
+        Vec::from_iter(self.spec.fanouts().iter().map(name)).join("/")
+    }
+
+    /// The main assumptions as one sentence, for a chart.
+    pub fn caption(&self) -> String {
+        let spec = &self.spec;
+        let latency = Duration::from_micros(self.typical_latency().as_micros() as u64);
+        let mut items = vec![format!("profile {}", spec.profile())];
+        items.push(match spec.zones.len() {
+            0 | 1 => format!("{latency:?} one way"),
+            zones => format!("{zones} zones, {latency:?} one way on average"),
+        });
+        if spec.fanouts() != [None] {
+            items.push(format!("fanout {}", self.fanout_names()));
+        }
+        items.extend(
+            spec.settings
+                .iter()
+                .map(|(key, value)| format!("{key}={value}")),
+        );
+        format!("Simulated without processing time: {}.", items.join(", "))
+    }
+
     /// The assumptions behind a result, as topic and statement.
     pub fn assumptions(&self) -> Vec<(&'static str, String)> {
         let Environment { spec, config, .. } = self;
-        let fanout = spec
-            .fanout
-            .map_or("adaptive".to_owned(), |fanout| fanout.to_string());
+        let fanout = self.fanout_names();
         let protocol = format!(
             "profile {}, probe period {:?}, pause tolerance {:?}, fanout {fanout}, exit detection {}",
             spec.profile(),

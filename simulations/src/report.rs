@@ -4,3 +4,4 @@ pub mod fit;
 pub(crate) mod html;
 pub(crate) mod number;
 pub mod svg;
+pub(crate) mod text;

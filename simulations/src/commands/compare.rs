@@ -164,8 +164,9 @@ impl Measurement for CompareArguments {
 
         let records: Vec<Value> = outcomes.iter().map(Outcome::record).collect();
         files::export(output.directory, "compare", &records)?;
-        let svg = chart::chart(&self.conditions.nodes, self.conditions.loss[0], &outcomes).draw();
-        files::write(output.directory, "compare.svg", &svg)
+        let panel = |&loss: &f64| chart::chart(&self.conditions.nodes, loss, &outcomes);
+        let panels = self.conditions.loss.iter().map(panel).collect();
+        output.write_chart("compare.svg", panels, &self.conditions.environment)
     }
 
     /// Comparisons have no bounds.

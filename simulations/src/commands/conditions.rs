@@ -3,19 +3,18 @@
 //! [`Flags`] is the command line as typed, and [`Conditions`] is the validated result. When `sweep`
 //! splits an experiment into shards, the header of each shard's file stores the conditions.
 
-use std::num::NonZeroU8;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::error::ErrorKind;
 use clap::parser::ValueSource;
-use clap::{Arg, ArgMatches, Args, Command, FromArgMatches};
+use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches};
 use serde::{Deserialize, Serialize};
 
 use super::CommandError;
 use super::arguments::{Span, cluster, clusters, loss, profile};
 use crate::environment::memory::Footprint;
-use crate::environment::spec::{Jitter, Spec, Zone, ZoneLatency, latency};
+use crate::environment::spec::{Fanout, Jitter, Spec, Zone, ZoneLatency, latency};
 use crate::environment::{Environment, members, settings};
 
 #[derive(Debug, Default, PartialEq, Args)]
@@ -43,8 +42,8 @@ pub struct Flags {
     #[arg(long, value_name = "KEY=VALUE")]
     set: Vec<String>,
     /// Peers in the first push round, 1 to 255 [default: 4 to 8, as the agent chooses]
-    #[arg(long, value_name = "PEERS")]
-    fanout: Option<NonZeroU8>,
+    #[arg(long, value_parser = fanout, value_name = "PEERS", action = ArgAction::Set)]
+    fanout: Vec<Fanout>,
     /// Median one-way latency [default: 250us, or 40ms with the wan profile]
     #[arg(long, value_parser = latency, value_name = "DURATION")]
     latency: Option<Duration>,
@@ -101,11 +100,15 @@ impl Flags {
             profile: self.profile.clone(),
             latency: self.latency,
             jitter: self.jitter,
-            fanout: self.fanout,
             zones: self.zones.clone(),
             zone_latency: self.zone_latency.clone(),
             ..Spec::default()
         });
+        match distinct(self.fanout.iter().copied())[..] {
+            [] => {}
+            [fanout] => spec.fanout = fanout,
+            ref several => spec.compared_fanouts = several.to_vec(),
+        }
 
         if self.untagged && spec.zones.is_empty() {
             return Err(
@@ -136,6 +139,31 @@ impl Flags {
             }
         }
         settings::read(&self.config, spec)
+    }
+}
+
+/// Parses one value of `--fanout`.
+fn fanout(text: &str) -> Result<Fanout, &'static str> {
+    match text {
+        "adaptive" => Ok(None),
+        _ if text.contains(',') => Err("only converge compares several fanouts; give one"),
+        _ => text
+            .parse()
+            .map(Some)
+            .map_err(|_| "expected a number from 1 to 255, or adaptive"),
+    }
+}
+
+/// Lets a command's `--fanout` take a list.
+pub fn several_fanouts(argument: Arg) -> Arg {
+    const HELP: &str = "Peers in the first push round, 1 to 255, or a list such as 2,4,adaptive \
+        [default: adaptive, which is 4 to 8]";
+    match argument.get_id().as_str() {
+        "fanout" => argument
+            .value_delimiter(',')
+            .action(ArgAction::Append)
+            .help(HELP),
+        _ => argument,
     }
 }
 

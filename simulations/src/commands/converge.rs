@@ -2,7 +2,7 @@
 //!
 //! A change spreads either by rumord's own gossip ([`Spreader::Product`]) or, for comparison, only
 //! by piggybacking on probes as in SWIM ([`Spreader::Infection`]). A *group* holds the results of one
-//! of these protocols at one loss rate, and is printed as one table with a row per size.
+//! of these protocols at one fanout and loss rate, and is printed as one table with a row per size.
 
 pub(super) mod chart;
 pub(super) mod conclusion;
@@ -18,7 +18,7 @@ use serde_json::Value;
 use self::summary::{Group, Metric, groups};
 use self::workload::ChangeWorkload;
 use super::arguments::{Running, Seeded};
-use super::conditions::{Conditions, default_loss, default_nodes};
+use super::conditions::{Conditions, default_loss, default_nodes, several_fanouts};
 use super::measurement::{Measurement, Output};
 use super::{CommandError, files, zones};
 use crate::experiments::converge::{Change, Dissemination, Spreader, Trial, converge_in, timeout};
@@ -28,6 +28,7 @@ const HEALTH_HINT: &str = "A health change takes a cheaper path than a refutatio
 
 #[derive(Debug, Args, Serialize, Deserialize)]
 #[command(mut_args(default_nodes("16..512")), mut_args(default_loss("0,0.1")))]
+#[command(mut_args(several_fanouts))]
 pub struct ConvergeArguments {
     /// Changes per run [default: 10, or --together if that is more]
     #[arg(long, value_parser = value_parser!(u32).range(1..=1_000_000))]
@@ -79,19 +80,22 @@ impl Measurement for ConvergeArguments {
     fn runs(&self) -> Result<Vec<Trial>, CommandError> {
         self.conditions
             .require_nodes(2, "a change needs two members to spread")?;
-        let spreaders: &[Spreader] = match (self.both, self.infection) {
-            (true, _) => &[Spreader::Product, Spreader::Infection],
-            (_, true) => &[Spreader::Infection],
-            _ => &[Spreader::Product],
-        };
+        let mut variants = Vec::new();
+        if !self.infection {
+            let fanouts = self.conditions.environment.spec.fanouts().iter();
+            variants.extend(fanouts.map(|&fanout| (Spreader::Product, fanout)));
+        }
+        if self.infection || self.both {
+            variants.push((Spreader::Infection, None));
+        }
 
         let workload = self.workload();
-        let row_count = self.conditions.grid().count() * spreaders.len();
+        let row_count = self.conditions.grid().count() * variants.len();
         let mut trials = Vec::new();
         for (nodes, loss) in self.conditions.grid() {
             let seeds = self.seeded.seeds(workload.runs(nodes), row_count)?;
-            for &spreader in spreaders {
-                let trial = |&seed: &u64| workload.trial(spreader, nodes, loss, seed);
+            for &(spreader, fanout) in &variants {
+                let trial = |&seed: &u64| workload.trial(spreader, fanout, nodes, loss, seed);
                 trials.extend(seeds.iter().map(trial));
             }
         }
@@ -101,12 +105,14 @@ impl Measurement for ConvergeArguments {
         Ok(trials)
     }
 
-    /// Orders rows by protocol (rumord first), then by loss rate as given, then by size.
+    /// Orders rows by protocol (rumord first), then by fanout and loss rate as given, then by size.
     fn row(&self, trial: &Trial) -> Option<impl Ord> {
+        let fanouts = self.conditions.environment.spec.fanouts();
+        let fanout_index = fanouts.iter().position(|&fanout| fanout == trial.fanout);
         let losses = &self.conditions.loss;
         let loss_index = losses.iter().position(|&loss| loss == trial.loss);
         let is_piggybacking = trial.spreader == Spreader::Infection;
-        Some((is_piggybacking, loss_index, trial.nodes))
+        Some((is_piggybacking, fanout_index, loss_index, trial.nodes))
     }
 
     fn cost(&self, trial: &Trial) -> u64 {
@@ -157,23 +163,31 @@ impl Measurement for ConvergeArguments {
         let runs = Vec::from_iter(runs.map(|(trial, run)| zones::Run {
             nodes: trial.nodes,
             loss: trial.loss,
+            fanout: trial.fanout,
             changes: trial.changes,
             results: &run.zones,
         }));
         zones::report(Self::NAME, &self.conditions, &runs, output)?;
 
-        // The times of the two protocols have different units.
-        let main_metric = if self.both {
+        // Only in rounds can the growth of both protocols share a linear axis.
+        let growth_metric = if self.both {
             Metric::Rounds
         } else {
             Metric::Time
         };
-        for (name, chart) in [
-            ("converge.svg", chart::by_size(&groups, main_metric)),
-            ("converge-hops.svg", chart::by_size(&groups, Metric::Hops)),
+        let times = chart::times(&Vec::from_iter(&groups));
+        for (name, panels) in [
+            (
+                "converge.svg",
+                vec![times, chart::by_size(&groups, growth_metric)],
+            ),
+            (
+                "converge-hops.svg",
+                vec![chart::by_size(&groups, Metric::Hops)],
+            ),
             ("converge-rounds.svg", chart::informed_per_round(&groups)),
         ] {
-            files::write(output.directory, name, &chart.draw())?;
+            output.write_chart(name, panels, &self.conditions.environment)?;
         }
         Ok(())
     }

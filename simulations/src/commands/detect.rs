@@ -5,7 +5,7 @@
 
 mod bounds;
 pub(super) mod cell;
-mod chart;
+pub(super) mod chart;
 mod table;
 
 use std::time::Duration;
@@ -155,8 +155,8 @@ impl Measurement for DetectArguments {
         let records: Vec<Value> = cells.iter().map(Cell::record).map(with_method).collect();
         files::export(output.directory, "detect-cells", &records)?;
 
-        for (name, chart) in chart::charts(&cells) {
-            files::write(output.directory, name, &chart.draw())?;
+        for (name, panels) in chart::charts(&cells, self.failure) {
+            output.write_chart(name, panels, &self.conditions.environment)?;
         }
         Ok(())
     }

@@ -24,7 +24,7 @@ use crate::experiments::compare::measure::Protocol;
 use crate::experiments::interval::{Anomaly, Experiment, Finding, interval_in};
 use crate::report::fit::Sample;
 use crate::report::number::fixed;
-use crate::report::svg::{Chart, Series, Shape, short};
+use crate::report::svg::{Chart, Series, short};
 
 /// The default numbers of slow members. The paper stalls at most a quarter of its cluster.
 const DEFAULT_SLOW_COUNTS: [usize; 3] = [1, 4, 8];
@@ -149,7 +149,11 @@ impl Measurement for IntervalArguments {
 
         let records: Vec<Value> = results.iter().map(record).collect();
         files::export(output.directory, "interval", &records)?;
-        files::write(output.directory, "interval.svg", &chart(&cells).draw())
+        output.write_chart(
+            "interval.svg",
+            vec![chart(&cells)],
+            &self.conditions.environment,
+        )
     }
 
     fn violations(&self, results: &[Run]) -> Vec<String> {
@@ -437,19 +441,26 @@ fn chart(cells: &[Cell]) -> Chart {
         }
     }
 
-    let slow = distinct(cells.iter().map(|cell| cell.experiment.slow));
+    let mut notes = vec![
+        "Slow members stall repeatedly. Only false deaths of the others are counted.".to_owned(),
+    ];
+    if !cells.iter().all(|cell| is_observable(&cell)) {
+        notes
+            .push("foca is left out, because it does not report who reached a verdict.".to_owned());
+    }
+
+    let mut slow = distinct(cells.iter().map(|cell| cell.experiment.slow));
+    slow.sort_unstable();
     let mark = |&slow: &usize| (slow as f64, slow.to_string());
     let series = lines.into_iter().enumerate();
-    let series = series.map(|(colour, (name, points))| Series {
-        name,
-        colour,
-        shape: Shape::Line(points),
-    });
+    let series = series.flat_map(|(colour, (name, points))| Series::curve(name, colour, points));
     Chart {
         title: "False deaths of healthy members".to_owned(),
         across: "slow members".to_owned(),
         up: "per run".to_owned(),
         marks: slow.iter().map(mark).collect(),
         series: series.collect(),
+        notes,
+        ..Chart::default()
     }
 }

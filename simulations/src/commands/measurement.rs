@@ -22,30 +22,8 @@ use super::progress::Progress;
 use super::{CommandError, files};
 use crate::environment::Environment;
 use crate::parallel::in_order;
-
-/// The width at which sentences are wrapped.
-const WIDTH: usize = 96;
-/// A line never breaks at the first space of these phrases, so that a unit stays with its number.
-const NON_BREAKING: [&str; 4] = [" %", " ms ", " s ", "log N"];
-
-/// Breaks a paragraph into lines.
-pub fn wrap(text: &str) -> String {
-    let mut text = text.to_owned();
-    for phrase in NON_BREAKING {
-        text = text.replace(phrase, &phrase.replacen(' ', "\u{a0}", 1));
-    }
-
-    let mut lines: Vec<String> = Vec::new();
-    for word in text.split(' ') {
-        match lines.last_mut() {
-            Some(line) if line.chars().count() + word.chars().count() < WIDTH => {
-                *line += &format!(" {word}");
-            }
-            _ => lines.push(word.to_owned()),
-        }
-    }
-    lines.join("\n").replace('\u{a0}', " ")
-}
+use crate::report::svg::{self, Chart};
+use crate::report::text::wrap;
 
 /// The destinations of a report.
 pub struct Output<'a> {
@@ -64,6 +42,19 @@ impl Output<'_> {
         }
         self.text.write_all(text.as_bytes())?;
         files::write(self.directory, "assumptions.txt", &text)
+    }
+
+    /// Writes `panels` as one picture, which ends with the conditions of the simulation.
+    pub fn write_chart(
+        &self,
+        name: &str,
+        mut panels: Vec<Chart>,
+        environment: &Environment,
+    ) -> Result<(), CommandError> {
+        if let Some(last) = panels.last_mut() {
+            last.notes.push(environment.caption());
+        }
+        files::write(self.directory, name, &svg::stack(&panels))
     }
 }
 

@@ -30,7 +30,8 @@ use crate::experiments::idle::idle;
 use crate::experiments::stalls::Portion;
 use crate::report::svg::short;
 
-const HEADING: &str = "members  loss, %  convergence, ms  detection, s  idle bytes per s";
+const HEADING: &str =
+    "members  loss, %  median convergence, ms  mean detection, s  idle bytes per s";
 /// The kinds of runs per seed that count towards the run limit: two protocols' convergence, and
 /// detection.
 const COUNTED_RUNS_PER_SEED: usize = 3;
@@ -94,6 +95,7 @@ impl Measurement for ReportArguments {
             ..ChangeWorkload::default()
         };
 
+        let fanout = self.conditions.environment.spec.fanout;
         let mut jobs = Vec::new();
         let mut health_jobs = Vec::new();
         for &(nodes, loss) in &grid {
@@ -102,10 +104,13 @@ impl Measurement for ReportArguments {
                 .seeds(workload.runs(nodes), COUNTED_RUNS_PER_SEED * grid.len())?
             {
                 for spreader in [Spreader::Product, Spreader::Infection] {
-                    jobs.push(Job::Converge(workload.trial(spreader, nodes, loss, seed)));
+                    jobs.push(Job::Converge(
+                        workload.trial(spreader, fanout, nodes, loss, seed),
+                    ));
                 }
                 health_jobs.push(Job::Health(workload.trial(
                     Spreader::Product,
+                    fanout,
                     nodes,
                     loss,
                     seed,
@@ -188,9 +193,9 @@ impl Measurement for ReportArguments {
         if let (Some(rumord), Some(cell)) = (convergence.first(), cells.first()) {
             writeln!(
                 output.text,
-                "{nodes:>7} {:>8} {:>16.2} {:>13.2} {:>17.0}",
+                "{nodes:>7} {:>8} {:>23.2} {:>18.2} {:>17.0}",
                 short(loss * 100.0),
-                rumord.rows[0].mean(Metric::Time),
+                rumord.rows[0].quantile(Metric::Time, 0.5),
                 cell.known_mean_seconds,
                 cell.idle.bytes
             )?;

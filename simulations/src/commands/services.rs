@@ -140,6 +140,7 @@ impl Measurement for ServicesArguments {
         let runs = Vec::from_iter(results.iter().map(|(trial, run)| zones::Run {
             nodes: trial.nodes,
             loss: trial.loss,
+            fanout: self.conditions.environment.spec.fanout,
             changes: trial.changes,
             results: &run.zones,
         }));

@@ -12,7 +12,7 @@ use super::measurement::{Measurement, Output, RunResult};
 use super::{CommandError, files};
 use crate::experiments::textbook::{informed_per_round, predicted_rounds};
 use crate::report::fit::Sample;
-use crate::report::svg::{Chart, Series, Shape};
+use crate::report::svg::{Chart, Scale, Series, Shape, short};
 
 /// The default number of runs per size.
 pub const RUNS: u64 = 500;
@@ -159,7 +159,7 @@ impl Measurement for TextbookArguments {
         print_rounds(largest, output.text)?;
         let records = Vec::from_iter(rows.iter().flat_map(Row::round_records));
         files::export(output.directory, "textbook-rounds", &records)?;
-        let svg = doubling_chart(largest).draw_logarithmic();
+        let svg = doubling_chart(largest).draw();
         files::write(output.directory, "textbook-rounds.svg", &svg)
     }
 
@@ -192,13 +192,13 @@ fn print_rounds(row: &Row, out: &mut dyn Write) -> io::Result<()> {
     Ok(())
 }
 
-/// The informed members per round beside 2^k, as base 2 logarithms.
+/// The informed members per round beside 2^k.
 fn doubling_chart(row: &Row) -> Chart {
     let rounds = 0..row.informed.len();
-    let point = |round: usize| (round as f64, libm::log2(row.informed[round] as f64));
+    let point = |round: usize| (round as f64, row.informed[round] as f64);
     let last_doubling = libm::log2(row.nodes as f64);
 
-    let doubling = Shape::Line(vec![(0.0, 0.0), (last_doubling, last_doubling)]);
+    let doubling = Shape::Line(vec![(0.0, 1.0), (last_doubling, row.nodes as f64)]);
     let medians = Shape::Points(rounds.clone().map(point).collect());
     Chart {
         title: format!("Textbook push gossip among {} members", row.nodes),
@@ -209,6 +209,8 @@ fn doubling_chart(row: &Row) -> Chart {
             Series::new("2^k", 1, doubling),
             Series::new("median", 0, medians),
         ],
+        scale: Scale::Logarithmic(short),
+        ..Chart::default()
     }
 }
 
@@ -242,5 +244,10 @@ pub fn chart(rows: &[Row]) -> Chart {
         ),
     ];
     let sizes: Vec<usize> = rows.iter().map(|row| row.nodes).collect();
-    Chart::by_size("Textbook push gossip", "rounds", &sizes, series)
+    Chart::by_size(
+        "Textbook push gossip: one random peer per round",
+        "rounds to reach all members",
+        &sizes,
+        series,
+    )
 }

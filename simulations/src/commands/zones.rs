@@ -10,10 +10,10 @@ use std::io::{self, Write};
 
 use serde_json::{Value, json};
 
-use super::conditions::Conditions;
+use super::conditions::{Conditions, distinct};
 use super::measurement::Output;
 use super::{CommandError, files};
-use crate::environment::spec::Zone;
+use crate::environment::spec::{Fanout, Zone};
 use crate::experiments::zones::ZoneResults;
 use crate::report::fit::Sample;
 use crate::report::svg::short;
@@ -22,11 +22,12 @@ use crate::report::svg::short;
 pub struct Run<'a> {
     pub nodes: usize,
     pub loss: f64,
+    pub fanout: Fanout,
     pub changes: usize,
     pub results: &'a ZoneResults,
 }
 
-/// Prints a table for each size and loss rate, and exports them, if there are several zones.
+/// Prints a table for each fanout, size and loss rate, and exports them, if there are several zones.
 pub fn report(
     command: &str,
     conditions: &Conditions,
@@ -39,22 +40,31 @@ pub fn report(
     }
 
     let mut records = Vec::new();
-    for size_and_loss in conditions.grid() {
-        let is_wanted = |run: &&Run<'_>| {
-            (run.nodes, run.loss) == size_and_loss && !run.results.delays.is_empty()
-        };
-        records.extend(print_table(
-            zones,
-            &Vec::from_iter(runs.iter().filter(is_wanted)),
-            output.text,
-        )?);
+    for fanout in distinct(runs.iter().map(|run| run.fanout)) {
+        for (nodes, loss) in conditions.grid() {
+            let is_wanted = |run: &&Run<'_>| {
+                (run.fanout, run.nodes, run.loss) == (fanout, nodes, loss)
+                    && !run.results.delays.is_empty()
+            };
+            records.extend(print_table(
+                zones,
+                &Vec::from_iter(runs.iter().filter(is_wanted)),
+                output.text,
+            )?);
+        }
     }
     files::export(output.directory, &format!("{command}-zones"), &records)
 }
 
-/// Prints the table for `runs` of one size and loss rate, and returns its rows for export.
+/// Prints the table for `runs` of one fanout, size and loss rate, and returns its rows for export.
 fn print_table(zones: &[Zone], runs: &[&Run<'_>], out: &mut dyn Write) -> io::Result<Vec<Value>> {
-    let Some(Run { nodes, loss, .. }) = runs.first() else {
+    let Some(Run {
+        nodes,
+        loss,
+        fanout,
+        ..
+    }) = runs.first()
+    else {
         return Ok(Vec::new());
     };
 
@@ -72,9 +82,10 @@ fn print_table(zones: &[Zone], runs: &[&Run<'_>], out: &mut dyn Write) -> io::Re
         .fold("from".len(), usize::max);
     writeln!(
         out,
-        "network time for a change to reach the last member of a zone, in ms: {nodes} members, loss {} %\n\
+        "network time for a change to reach the last member of a zone, in ms: {nodes} members, loss {} %{}\n\
          {:width$} {:width$} changes  median     p99",
         short(loss * 100.0),
+        fanout.map_or(String::new(), |peers| format!(", fanout {peers}")),
         "from",
         "to"
     )?;
@@ -101,7 +112,8 @@ fn print_table(zones: &[Zone], runs: &[&Run<'_>], out: &mut dyn Write) -> io::Re
             delays.format_tail(0.99, 1)
         )?;
         records.push(json!({
-            "nodes": nodes, "loss": loss, "from": from, "to": to, "changes": count,
+            "nodes": nodes, "loss": loss, "fanout": fanout,
+            "from": from, "to": to, "changes": count,
             "p50_ms": median, "p99_ms": p99, "crossing_pushes_per_change": pushes_per_change,
             "crossing_bytes_per_change": bytes_per_change, "crossing_share": crossing_share,
         }));

@@ -12,6 +12,9 @@ use serde::{Deserialize, Serialize};
 /// Maximum number of zones.
 pub const ZONES_MAX: usize = 256;
 
+/// The number of peers in the first push round; adaptive if absent.
+pub type Fanout = Option<NonZeroU8>;
+
 /// Overrides of the default environment. It holds the relevant contents of input files, so that the
 /// results of an experiment that was split into shards can be merged without those files.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -25,8 +28,10 @@ pub struct Spec {
     /// The median one-way latency of every link that `zone_latency` does not cover.
     pub latency: Option<Duration>,
     pub jitter: Option<Jitter>,
-    /// The number of peers in the first push round; adaptive if absent.
-    pub fanout: Option<NonZeroU8>,
+    pub fanout: Fanout,
+    /// The fanouts that `converge` compares, if there are several. They replace `fanout`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub compared_fanouts: Vec<Fanout>,
     pub zones: Vec<Zone>,
     /// Whether each member has the tag `zone`.
     pub zone_tags: bool,
@@ -39,6 +44,14 @@ pub struct Spec {
 impl Spec {
     pub fn profile(&self) -> &str {
         self.profile.as_deref().unwrap_or("lan")
+    }
+
+    /// The fanouts to measure, of which there is at least one.
+    pub fn fanouts(&self) -> &[Fanout] {
+        match self.compared_fanouts.is_empty() {
+            true => std::slice::from_ref(&self.fanout),
+            false => &self.compared_fanouts,
+        }
     }
 
     /// The cluster size, if the zones have sizes.
@@ -69,6 +82,7 @@ impl Spec {
         self.latency = other.latency.or(self.latency);
         self.jitter = other.jitter.or(self.jitter);
         self.fanout = other.fanout.or(self.fanout);
+        self.compared_fanouts.extend(other.compared_fanouts);
 
         if !other.zones.is_empty() {
             self.zones = other.zones;

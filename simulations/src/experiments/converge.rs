@@ -16,6 +16,7 @@ use self::model::{Prediction, predict};
 use crate::engine::process::ProcessId;
 use crate::engine::world::{WatchId, World};
 use crate::environment::Environment;
+use crate::environment::spec::Fanout;
 use crate::experiments::catalog;
 use crate::experiments::settled::Settled;
 use crate::experiments::traffic::Traffic;
@@ -109,6 +110,8 @@ pub struct Trial {
     pub together: usize,
     /// The dissemination mechanism.
     pub spreader: Spreader,
+    /// The number of peers in the first push round; adaptive if absent.
+    pub fanout: Fanout,
     /// The seed of this run.
     pub seed: u64,
 }
@@ -169,6 +172,7 @@ pub(crate) fn converge_in(
     trial: &Trial,
     change: Change,
 ) -> Dissemination {
+    let environment = &environment.with_fanout(trial.fanout);
     let config = trial.spreader.config(environment.config.clone());
     let gap = GAP.max(3 * config.push_gap);
     let prepare = |world: &mut World, rng: &mut Xoshiro256PlusPlus| {

@@ -1,6 +1,6 @@
 //! A self-contained HTML page. All text is escaped.
 
-use super::svg::{Chart, Label};
+use super::svg::Chart;
 
 /// A page under construction.
 pub struct Page {
@@ -35,16 +35,9 @@ impl Page {
 
     /// Adds charts, side by side where there is room.
     pub fn charts(&mut self, charts: &[Chart]) {
-        self.add_svgs(charts.iter().map(|chart| (chart, chart.draw())));
-    }
-
-    pub fn labelled_chart(&mut self, chart: &Chart, labels: &[Label]) {
-        self.add_svgs([(chart, chart.draw_labelled(labels))]);
-    }
-
-    fn add_svgs<'a>(&mut self, drawn_charts: impl IntoIterator<Item = (&'a Chart, String)>) {
         self.html += "<div class=\"charts\">\n";
-        for (chart, svg) in drawn_charts {
+        for chart in charts {
+            let svg = chart.draw();
             let title = escape(&chart.title);
             self.html += &format!("<div role=\"img\" aria-label=\"{title}\">{svg}</div>\n");
         }

@@ -1,5 +1,6 @@
 //! The simulator's commands and its determinism.
 
+mod charts;
 mod commands;
 mod compare;
 mod converge;

@@ -2,63 +2,62 @@
 
 use super::outcome::{Outcome, median_of_unbounded, values_of};
 use crate::experiments::compare::measure::{Measure, Protocol};
-use crate::experiments::compare::measures;
-use crate::report::svg::{Chart, Series, Shape, short};
+use crate::report::svg::{Chart, Series, short};
+use crate::report::text::join_with_and;
 
 /// The index of the plotted figure of the `crash` measure: the time until all members mark the host dead.
 const DEAD_ON_ALL: usize = 1;
 
 /// The medians of all protocols, and the formula.
 pub fn chart(sizes: &[usize], loss: f64, outcomes: &[Outcome]) -> Chart {
-    let mut series = Vec::new();
-    for measure in measures::ALL
-        .iter()
-        .filter(|measure| measure.word == "crash")
-    {
-        for protocol in Protocol::ALL {
-            let points = medians(sizes, loss, protocol, measure, outcomes);
-            series.push(line(protocol.as_str(), series.len(), points));
+    let title = format!(
+        "Time until all members detect a crash, loss {} %",
+        short(loss * 100.0)
+    );
+    let mut chart = Chart::by_size(&title, "seconds (median)", sizes, Vec::new());
+    let mut measures = outcomes.iter().map(|outcome| &outcome.measure);
+    let Some(measure) = measures.find(|measure| measure.word == "crash") else {
+        chart
+            .notes
+            .push("This was not measured; add crash to --measures.".to_owned());
+        return chart;
+    };
+
+    for (colour, protocol) in Protocol::ALL.into_iter().enumerate() {
+        let name = protocol.as_str();
+        let mut points = Vec::new();
+        let mut undetected = Vec::new();
+        for &nodes in sizes {
+            let values = values_of(outcomes, protocol, nodes, loss, measure, DEAD_ON_ALL);
+            match median_of_unbounded(&values) {
+                Some(median) => points.push((x_position(nodes), median)),
+                None => undetected.push(nodes.to_string()),
+            }
         }
-        let points = formula(sizes, loss, measure);
-        series.push(line("SWIM formula", series.len(), points));
+
+        chart
+            .series
+            .extend(Series::curve(name.to_owned(), colour, points));
+        if !undetected.is_empty() {
+            chart.notes.push(format!(
+                "{name} has no point at {} members, where most runs ended before all had detected it.",
+                join_with_and(undetected)
+            ));
+        }
     }
 
-    Chart {
-        title: format!(
-            "Time until all members detect a crash, loss {} %",
-            short(loss * 100.0)
-        ),
-        across: "members".to_owned(),
-        up: "seconds".to_owned(),
-        marks: sizes
-            .iter()
-            .map(|&nodes| (x_position(nodes), nodes.to_string()))
-            .collect(),
-        series,
-    }
-}
-
-fn line(name: &str, colour: usize, points: Vec<(f64, f64)>) -> Series {
-    Series::new(name, colour, Shape::Line(points))
+    let points = formula(sizes, loss, measure);
+    chart.series.extend(Series::curve(
+        "SWIM formula".to_owned(),
+        Protocol::ALL.len(),
+        points,
+    ));
+    chart
 }
 
 /// The x axis is the base 2 logarithm of the cluster size.
 fn x_position(nodes: usize) -> f64 {
     libm::log2(nodes as f64)
-}
-
-fn medians(
-    sizes: &[usize],
-    loss: f64,
-    protocol: Protocol,
-    measure: &Measure,
-    outcomes: &[Outcome],
-) -> Vec<(f64, f64)> {
-    let median = |&nodes: &usize| {
-        let values = values_of(outcomes, protocol, nodes, loss, measure, DEAD_ON_ALL);
-        Some((x_position(nodes), median_of_unbounded(&values)?))
-    };
-    sizes.iter().filter_map(median).collect()
 }
 
 /// The times that the SWIM paper's formula predicts.

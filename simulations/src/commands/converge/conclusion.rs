@@ -1,7 +1,7 @@
 //! The sentences that interpret the results of `converge`: whether they show O(log N) growth, and why
 //! some figures look unexpected.
 //!
-//! A [`Group`] holds the results of one protocol at one loss rate, with a [`Row`] per cluster size.
+//! A [`Group`] holds the results of one protocol at one fanout and loss rate, with a [`Row`] per size.
 //! [`Spreader::Product`] is rumord, and [`Spreader::Infection`] is SWIM-style piggybacking. A row
 //! *waits* if its time is dominated by a timer instead of gossip rounds.
 
@@ -11,9 +11,8 @@ use crate::experiments::converge::{Change, NARROW_MAX, Spreader};
 use crate::report::fit::Sample;
 use crate::report::number::significant;
 use crate::report::svg::short;
+use crate::report::text::join_with_and;
 
-/// A change that takes this many rounds per hop has waited for a retransmission.
-const LATE_FACTOR: f64 = 5.0;
 /// The factor by which a mean must exceed its median to need an explanation.
 const SKEWED_FACTOR: f64 = 1.25;
 /// Loss causes extra probes, but those alone raise the traffic by less than this factor.
@@ -21,15 +20,21 @@ const EXTRA_PROBES_FACTOR: f64 = 1.25;
 /// The fewest cluster sizes through which a line can be fitted.
 const SIZES_MIN: usize = 3;
 
-/// One sentence per protocol about the growth of the median rounds. rumord comes last.
+/// One sentence per protocol and fanout about the growth of the median rounds. rumord comes last.
 pub fn conclusions(groups: &[Group]) -> Vec<String> {
     let protocols = groups.chunk_by(|one, other| one.spreader == other.spreader);
-    protocols.rev().map(conclusion).collect()
+    let variants = protocols
+        .rev()
+        .flat_map(|groups| groups.chunk_by(Group::is_same_variant));
+    variants.map(conclusion).collect()
 }
 
-/// The conclusion from one protocol's groups.
+/// The conclusion from groups that differ only in their loss rate.
 fn conclusion(groups: &[Group]) -> String {
-    let protocol = groups[0].protocol();
+    let protocol = match groups[0].fanout {
+        Some(peers) => format!("{} at fanout {peers}", groups[0].protocol()),
+        None => groups[0].protocol().to_owned(),
+    };
     let rows = groups.iter().flat_map(|group| &group.rows);
     let lost: usize = rows.map(|row| row.lost).sum();
     if lost > 0 {
@@ -175,16 +180,13 @@ pub fn notes(groups: &[Group]) -> Vec<String> {
     let has_single_changes =
         |group: &&Group| group.spreader == Spreader::Product && group.together() == 1;
     let groups = || groups.iter().filter(has_single_changes);
-    let Some(base) = groups().min_by(|one, other| one.loss.total_cmp(&other.loss)) else {
-        return Vec::new();
-    };
+    let adaptive = || groups().filter(|group| group.has_adaptive_fanout());
+    let base = adaptive().min_by(|one, other| one.loss.total_cmp(&other.loss));
 
     // The larger fanout is explained once, even if it shows at several loss rates.
-    let fanout_notes = groups().filter(|group| group.has_adaptive_fanout);
-    let fanout_notes = fanout_notes
-        .filter_map(|group| explain_larger_fanout(base, group))
-        .take(1);
-    fanout_notes
+    let fanout_note = adaptive().find_map(|group| explain_larger_fanout(base?, group));
+    fanout_note
+        .into_iter()
         .chain(groups().filter_map(explain_retransmissions))
         .collect()
 }
@@ -215,22 +217,18 @@ fn explain_larger_fanout(base: &Group, group: &Group) -> Option<String> {
 
 /// Explains why the means of `group` are far above its medians.
 fn explain_retransmissions(group: &Group) -> Option<String> {
-    let samples = || group.rows.iter().map(|row| row.sample(Metric::Time));
-    let count_late = |row: &Row| {
-        let limit = LATE_FACTOR * row.mean(Metric::Hops);
-        let rounds = row.sample(Metric::Rounds).sorted().iter();
-        rounds.filter(|&&rounds| rounds > limit).count()
-    };
-    let late: usize = group.rows.iter().map(count_late).sum();
-    let all: usize = samples().map(Sample::len).sum();
-
-    let is_skewed = samples().any(|sample| sample.mean() > SKEWED_FACTOR * median(sample));
-    (group.loss > 0.0 && late > 0 && is_skewed).then(|| {
+    let (late, all) = group.retransmitted()?;
+    let mut samples = group.rows.iter().map(|row| row.sample(Metric::Time));
+    let is_skewed = samples.any(|sample| sample.mean() > SKEWED_FACTOR * median(sample));
+    is_skewed.then(|| {
         format!(
-            "At {} % loss, {late} of {all} changes missed a member in the first push and waited \
-             for a retransmission. They raise the mean and the rounds, and the median only where \
-             they are the majority.",
-            short(group.loss * 100.0)
+            "At {} % loss{}, {late} of {all} changes missed a member in the first push and waited \
+             for a retransmission. They raise the mean, and the median only where they are the \
+             majority.",
+            short(group.loss * 100.0),
+            group
+                .fanout
+                .map_or(String::new(), |peers| format!(" and fanout {peers}"))
         )
     })
 }
@@ -241,13 +239,4 @@ fn median(sample: &Sample) -> f64 {
 
 fn at_loss(group: &Group) -> String {
     format!("at {} % loss", short(group.loss * 100.0))
-}
-
-/// Joins `items` as "a, b and c".
-fn join_with_and(mut items: Vec<String>) -> String {
-    let last = items.pop().unwrap_or_default();
-    match items.is_empty() {
-        true => last,
-        false => format!("{} and {last}", items.join(", ")),
-    }
 }

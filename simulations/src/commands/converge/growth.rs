@@ -1,8 +1,8 @@
 //! Tests whether the median number of rounds grows with the logarithm of the cluster size.
 //!
-//! A [`Group`] holds the results of one protocol at one loss rate. Clusters of up to [`NARROW_MAX`]
-//! members are *narrow*. Larger ones are *wide*, because rumord ([`Spreader::Product`]) pushes a
-//! change to more peers there.
+//! A [`Group`] holds the results of one protocol at one fanout and loss rate. Clusters of up to
+//! [`NARROW_MAX`] members are *narrow*. Larger ones are *wide*, because rumord
+//! ([`Spreader::Product`]) pushes a change to more peers there.
 
 use super::summary::{Group, Metric, Row};
 use crate::experiments::converge::{NARROW_MAX, Spreader};
@@ -57,16 +57,16 @@ impl Growth {
     }
 
     /// The growth of `group`, if the printed summary calls it logarithmic. The summary does so only
-    /// if every group of the same protocol in `all` delivered all changes, and none has a fit that is
-    /// not logarithmic.
+    /// if every group of the same protocol and fanout in `all` delivered all changes, and none has a
+    /// fit that is not logarithmic.
     pub fn if_claimed_logarithmic(group: &Group, all: &[Group]) -> Option<Self> {
         let agrees = |other: &Group| {
             let delivered_all = other.rows.iter().all(|row| row.lost == 0);
             delivered_all && Self::of(other).is_none_or(|growth| growth.is_logarithmic())
         };
-        let mut same_protocol = all.iter().filter(|other| other.spreader == group.spreader);
+        let mut same_variant = all.iter().filter(|other| other.is_same_variant(group));
         let growth = Self::of(group)?;
-        same_protocol.all(agrees).then_some(growth)
+        same_variant.all(agrees).then_some(growth)
     }
 
     /// Returns `None` if the sizes are too few or too close together.

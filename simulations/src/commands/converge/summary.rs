@@ -1,4 +1,4 @@
-//! Groups the runs of `converge` by protocol, loss rate and size, and computes their statistics and fits.
+//! Groups the runs of `converge` by protocol, fanout, loss rate and size, and computes their statistics.
 //!
 //! [`Spreader::Product`] is rumord's own gossip, and [`Spreader::Infection`] is SWIM-style
 //! piggybacking on probes. A change is *lost* if it did not reach all members in time.
@@ -8,8 +8,9 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use crate::commands::conditions::Conditions;
+use crate::commands::conditions::{Conditions, distinct};
 use crate::environment::Environment;
+use crate::environment::spec::Fanout;
 use crate::experiments::converge::{Change, Dissemination, NARROW_MAX, Spreader, Trial};
 use crate::report::fit::{Line, Sample};
 use crate::report::number::fixed;
@@ -17,6 +18,8 @@ use crate::report::svg::short;
 
 /// The factor by which a median may exceed its prediction by chance.
 const PREDICTION_FACTOR: f64 = 1.25;
+/// A change that takes this many rounds per hop has waited for a retransmission.
+const LATE_FACTOR: f64 = 5.0;
 
 type Run = (Trial, Dissemination);
 
@@ -44,15 +47,14 @@ pub enum Wait {
     Batch,
 }
 
-/// The results of one protocol at one loss rate.
+/// The results of one protocol at one fanout and loss rate.
 pub struct Group {
     pub spreader: Spreader,
     pub change: Change,
     pub loss: f64,
     /// The length of one gossip round.
     pub round: Duration,
-    /// Whether members push to more peers under loss and in large clusters.
-    pub has_adaptive_fanout: bool,
+    pub fanout: Fanout,
     /// One row per size, smallest first.
     pub rows: Vec<Row>,
 }
@@ -82,17 +84,19 @@ pub struct Row {
     samples: [Sample; 3],
 }
 
-/// Groups runs by protocol and loss, with rumord first.
+/// Groups runs by protocol, fanout and loss, with rumord first.
 pub fn groups(conditions: &Conditions, change: Change, runs: &[Run]) -> Vec<Group> {
+    let mut variants = distinct(runs.iter().map(|(trial, _)| (trial.spreader, trial.fanout)));
+    variants.sort_by_key(|&(spreader, _)| spreader == Spreader::Infection);
+
     let mut groups = Vec::new();
-    for spreader in [Spreader::Product, Spreader::Infection] {
+    for (spreader, fanout) in variants {
         let round = spreader.round(&conditions.environment);
         for &loss in &conditions.loss {
             let mut sizes: BTreeMap<usize, Vec<&Run>> = BTreeMap::new();
-            for run in runs
-                .iter()
-                .filter(|(trial, _)| trial.spreader == spreader && trial.loss == loss)
-            {
+            for run in runs.iter().filter(|(trial, _)| {
+                (trial.spreader, trial.fanout, trial.loss) == (spreader, fanout, loss)
+            }) {
                 sizes.entry(run.0.nodes).or_default().push(run);
             }
 
@@ -105,8 +109,7 @@ pub fn groups(conditions: &Conditions, change: Change, runs: &[Run]) -> Vec<Grou
                 change,
                 loss,
                 round,
-                has_adaptive_fanout: spreader == Spreader::Product
-                    && conditions.environment.spec.fanout.is_none(),
+                fanout,
                 rows,
             });
         }
@@ -198,14 +201,14 @@ impl Row {
         };
 
         if spreader == Spreader::Product && row.together == 1 {
-            row.wait = row.find_wait(environment, first_trial.loss);
+            row.wait = row.find_wait(environment, &first_trial);
         }
         row
     }
 
     /// The timer for which most changes waited, if any. A long median alone is not enough: the
     /// conditions must also explain the wait, so that a slow protocol is not excused.
-    fn find_wait(&self, environment: &Environment, loss: f64) -> Option<Wait> {
+    fn find_wait(&self, environment: &Environment, trial: &Trial) -> Option<Wait> {
         let config = &environment.config;
         let latency = environment.highest_latency();
         let ms = |time: Duration| time.as_secs_f64() * 1000.0;
@@ -220,16 +223,16 @@ impl Row {
         // Without a retransmission, each hop takes one push delay and one link's latency.
         let transit_ms = self.mean(Metric::Hops) * ms(config.push_delay + latency);
         // A push can miss a member through loss, or because the user has fixed the fanout.
-        let push_can_miss = loss > 0.0 || environment.spec.fanout.is_some();
+        let push_can_miss = trial.loss > 0.0 || trial.fanout.is_some();
         (push_can_miss && median > transit_ms + ms(config.push_gap / 4))
             .then_some(Wait::Retransmission)
     }
 
-    /// The mean rounds, or a dash if the changes waited for a timer.
+    /// The median rounds, or a dash if the changes waited for a timer.
     pub fn format_rounds(&self) -> String {
         match self.wait {
             Some(_) => "-".to_owned(),
-            None => fixed(self.mean(Metric::Rounds), 1),
+            None => fixed(self.quantile(Metric::Rounds, 0.5), 1),
         }
     }
 
@@ -262,7 +265,48 @@ impl Group {
             Change::Health => self.change.name(),
             Change::Refutation | Change::Tag => self.protocol(),
         };
-        format!("{subject}, loss {} %", short(self.loss * 100.0))
+        format!("{subject}, {}", self.conditions())
+    }
+
+    /// The loss rate, and the fanout if it is fixed.
+    pub fn conditions(&self) -> String {
+        let loss = format!("loss {} %", short(self.loss * 100.0));
+        match self.fanout {
+            Some(peers) => format!("{loss}, fanout {peers}"),
+            None => loss,
+        }
+    }
+
+    /// Whether members push to more peers under loss and in large clusters.
+    pub fn has_adaptive_fanout(&self) -> bool {
+        self.spreader == Spreader::Product && self.fanout.is_none()
+    }
+
+    /// Whether the groups differ only in their loss rate.
+    pub fn is_same_variant(&self, other: &Group) -> bool {
+        (self.spreader, self.fanout) == (other.spreader, other.fanout)
+    }
+
+    /// The number of changes that waited for a retransmission, and that of all completed ones. It is
+    /// `None` if none waited, or if batches may have caused the delay instead.
+    pub fn retransmitted(&self) -> Option<(usize, usize)> {
+        let count_late = |row: &Row| {
+            let limit = LATE_FACTOR * row.mean(Metric::Hops);
+            let rounds = row.sample(Metric::Rounds).sorted().iter();
+            rounds.filter(|&&rounds| rounds > limit).count()
+        };
+        let late: usize = self.rows.iter().map(count_late).sum();
+        let all = self
+            .rows
+            .iter()
+            .map(|row| row.sample(Metric::Time).len())
+            .sum();
+
+        let push_can_miss =
+            self.spreader == Spreader::Product && (self.loss > 0.0 || self.fanout.is_some());
+        let has_batches =
+            self.together() > 1 || self.rows.iter().any(|row| row.wait == Some(Wait::Batch));
+        (push_can_miss && !has_batches && late > 0).then_some((late, all))
     }
 
     /// The largest number of changes that spread at the same time.
@@ -284,6 +328,14 @@ impl Group {
             (Metric::Time, Spreader::Infection) => "periods",
             (Metric::Hops, _) => "hops",
             (Metric::Rounds, _) => "rounds",
+        }
+    }
+
+    /// The milliseconds in one unit of [`Metric::Time`].
+    pub fn time_unit_ms(&self) -> f64 {
+        match self.spreader {
+            Spreader::Product => 1.0,
+            Spreader::Infection => self.round.as_secs_f64() * 1000.0,
         }
     }
 
@@ -354,6 +406,7 @@ impl Group {
                 "change": self.change.name(),
                 "nodes": row.nodes,
                 "loss": self.loss,
+                "fanout": self.fanout,
                 "seed": row.first_seed,
                 "changes": row.changes,
                 "together": row.together,
@@ -382,6 +435,7 @@ impl Group {
                 "fit": format!("{label} in {} = start + slope * log2(nodes)", self.unit(metric)),
                 "protocol": self.protocol(),
                 "loss": self.loss,
+                "fanout": self.fanout,
                 "start": line.start,
                 "slope": line.slope,
                 "slope_margin_95": line.slope_margin,
@@ -401,6 +455,7 @@ impl Group {
                         "protocol": self.protocol(),
                         "nodes": row.nodes,
                         "loss": self.loss,
+                        "fanout": self.fanout,
                         "round": round,
                         "informed": fraction,
                         "doubling_model": doubling_model(round as f64, row.nodes),

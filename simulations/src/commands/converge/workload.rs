@@ -1,6 +1,7 @@
 //! The number of runs and changes per cluster size. `converge` and `report` share it, so that their
 //! results agree.
 
+use crate::environment::spec::Fanout;
 use crate::experiments::converge::{Spreader, Trial};
 
 /// The default number of changes per run.
@@ -32,7 +33,14 @@ impl ChangeWorkload {
         self.changes.unwrap_or(default)
     }
 
-    pub fn trial(self, spreader: Spreader, nodes: usize, loss: f64, seed: u64) -> Trial {
+    pub fn trial(
+        self,
+        spreader: Spreader,
+        fanout: Fanout,
+        nodes: usize,
+        loss: f64,
+        seed: u64,
+    ) -> Trial {
         let default_together = match spreader {
             Spreader::Product => 1,
             // Piggybacked changes share probes without delaying each other, which saves time.
@@ -44,6 +52,8 @@ impl ChangeWorkload {
             changes: self.changes(),
             together: self.together.unwrap_or(default_together),
             spreader,
+            // Piggybacking has no pushes.
+            fanout: fanout.filter(|_| spreader == Spreader::Product),
             seed,
         }
     }

@@ -5,43 +5,52 @@
 use std::collections::BTreeMap;
 
 use super::cell::Cell;
+use crate::experiments::detect::Failure;
 use crate::report::fit::Sample;
 use crate::report::svg::{Chart, Series, Shape, short};
 
 /// Approximate number of histogram bars.
 const BARS: f64 = 40.0;
 /// Approximate number of axis ticks.
-const TICKS: usize = 8;
-/// Maximum series per histogram, for legibility.
-const HISTOGRAMS_MAX: usize = 5;
+const TICKS: f64 = 8.0;
 /// The narrowest bar, in seconds. It applies if all times are nearly equal.
 const BAR_WIDTH_MIN: f64 = 0.001;
 
-/// The charts that the data supports, with their file names.
-pub fn charts(cells: &[Cell]) -> Vec<(&'static str, Chart)> {
+/// The charts that the data supports, as file name and panels.
+pub fn charts(cells: &[Cell], failure: Failure) -> Vec<(&'static str, Vec<Chart>)> {
     let mut charts = Vec::new();
     let mut sizes: Vec<usize> = cells.iter().map(|cell| cell.trial.nodes).collect();
     sizes.dedup();
     if cells.iter().any(|cell| cell.crashes() > 0) {
-        let chart = match sizes[..] {
-            [nodes] => histograms(nodes, cells),
-            _ => by_size(&sizes, cells),
+        let title = match failure {
+            Failure::Host => "Time to the first dead verdict on a failed host",
+            Failure::Process => "Time to the first dead verdict on a killed process",
         };
-        charts.push(("detect.svg", chart));
+        let panels = match sizes[..] {
+            [nodes] => histograms(&format!("{title}, {nodes} members"), cells),
+            _ => vec![by_size(title, &sizes, cells)],
+        };
+        charts.push(("detect.svg", panels));
     }
 
     let mut losses: Vec<f64> = cells.iter().map(|cell| cell.trial.loss).collect();
     losses.sort_by(f64::total_cmp);
     losses.dedup();
     if losses.len() > 1 {
-        charts.push(("mistakes.svg", false_positives(&losses, cells)));
+        charts.push(("mistakes.svg", vec![false_positives(&losses, cells)]));
     }
     charts
 }
 
-/// Histograms of detection time.
-fn histograms(nodes: usize, cells: &[Cell]) -> Chart {
-    let cells = &cells[..cells.len().min(HISTOGRAMS_MAX)];
+/// The note for a chart that shows the times of only some of the `crashes`.
+pub fn undetected_note(crashes: usize, shown: usize) -> Option<String> {
+    let missing = crashes - shown;
+    (missing > 0)
+        .then(|| format!("{missing} of {crashes} crashes went undetected, and are not shown."))
+}
+
+/// A histogram of detection time for each cell. They have the same x axis.
+fn histograms(title: &str, cells: &[Cell]) -> Vec<Chart> {
     let samples: Vec<Sample> = cells.iter().map(Cell::first_verdict_times).collect();
     let non_empty = || samples.iter().filter(|sample| !sample.is_empty());
     let highest = non_empty()
@@ -51,23 +60,25 @@ fn histograms(nodes: usize, cells: &[Cell]) -> Chart {
     let lowest = libm::floor(lowest.fold(highest, f64::min));
     let width = ((highest - lowest) / BARS).max(BAR_WIDTH_MIN);
 
-    let mark = |index: usize| {
-        let x = lowest + (highest - lowest) * index as f64 / TICKS as f64;
-        (x, format!("{x:.2}"))
-    };
-    let bars = |(index, cell): (usize, &Cell)| Series {
-        name: format!("{}, {}", cell.detector(), cell.loss()),
-        colour: index,
-        shape: Shape::Bars(histogram(&samples[index], lowest, width)),
-    };
+    // The distance between ticks is rounded up to a power of two.
+    let step = libm::exp2(libm::ceil(libm::log2(width * BARS / TICKS)));
+    let last_tick = libm::ceil((highest + width - lowest) / step) as u32;
+    let ticks = (0..=last_tick).map(|tick| lowest + f64::from(tick) * step);
 
-    Chart {
-        title: format!("Time to the first verdict after a crash, {nodes} members"),
+    let panel = |(colour, (cell, sample)): (usize, (&Cell, &Sample))| Chart {
+        title: title.to_owned(),
         across: "seconds".to_owned(),
         up: "crashes".to_owned(),
-        marks: (0..=TICKS).map(mark).collect(),
-        series: cells.iter().enumerate().map(bars).collect(),
-    }
+        marks: ticks.clone().map(|x| (x, short(x))).collect(),
+        series: vec![Series::new(
+            format!("{}, {}", cell.detector(), cell.loss()),
+            colour,
+            Shape::Bars(histogram(sample, lowest, width)),
+        )],
+        notes: Vec::from_iter(undetected_note(cell.crashes(), sample.len())),
+        ..Chart::default()
+    };
+    cells.iter().zip(&samples).enumerate().map(panel).collect()
 }
 
 /// The bars as (x, width, height), in bins of `width` that start at `lowest`.
@@ -98,7 +109,7 @@ fn grouped<'a>(
 }
 
 /// The mean and the range of the detection time by cluster size.
-fn by_size(sizes: &[usize], cells: &[Cell]) -> Chart {
+fn by_size(title: &str, sizes: &[usize], cells: &[Cell]) -> Chart {
     let groups = grouped(cells, |cell| {
         format!("{}, {}", cell.detector(), cell.loss())
     });
@@ -110,12 +121,16 @@ fn by_size(sizes: &[usize], cells: &[Cell]) -> Chart {
             let sizes = group.iter().map(|cell| cell.trial.nodes);
             Series::mean_and_range(name, colour, sizes.zip(&samples))
         });
-    Chart::by_size(
-        "Time to the first verdict after a crash",
-        "seconds",
-        sizes,
-        series.collect(),
-    )
+
+    let crashes = cells.iter().map(Cell::crashes).sum();
+    let shown = cells
+        .iter()
+        .map(|cell| cell.first_verdict_times().len())
+        .sum();
+    Chart {
+        notes: Vec::from_iter(undetected_note(crashes, shown)),
+        ..Chart::by_size(title, "seconds", sizes, series.collect())
+    }
 }
 
 /// Mistakes per hour of one member against the loss rate.
@@ -124,8 +139,7 @@ fn false_positives(losses: &[f64], cells: &[Cell]) -> Chart {
     let groups = grouped(cells, |cell| {
         format!("{}, {} members", cell.detector(), cell.trial.nodes)
     });
-    for (index, (name, mut group)) in groups.into_iter().enumerate() {
-        group.sort_by(|one, other| one.trial.loss.total_cmp(&other.trial.loss));
+    for (index, (name, group)) in groups.into_iter().enumerate() {
         let points = |rate: fn(&Cell) -> f64| -> Vec<(f64, f64)> {
             let point = |cell: &&Cell| (cell.trial.loss * 100.0, rate(cell));
             group.iter().map(point).collect()
@@ -134,9 +148,11 @@ fn false_positives(losses: &[f64], cells: &[Cell]) -> Chart {
         let deaths = points(|cell| cell.false_deaths().per_hour());
 
         let mut add_curve = |kind: &str, colour: usize, points: Vec<(f64, f64)>| {
-            let label = format!("false {kind}, {name}");
-            series.push(Series::new(label, colour, Shape::Points(points.clone())));
-            series.push(Series::unnamed(colour, Shape::Line(points)));
+            series.extend(Series::curve(
+                format!("false {kind}, {name}"),
+                colour,
+                points,
+            ));
         };
         if group[0].reports_suspicions() {
             add_curve("suspicions", 2 * index, suspicions);
@@ -146,10 +162,11 @@ fn false_positives(losses: &[f64], cells: &[Cell]) -> Chart {
 
     let mark = |loss: &f64| (loss * 100.0, short(loss * 100.0));
     Chart {
-        title: "False positives".to_owned(),
+        title: "False suspicions and deaths of running members".to_owned(),
         across: "% of datagrams lost".to_owned(),
         up: "per member and hour".to_owned(),
         marks: losses.iter().map(mark).collect(),
         series,
+        ..Chart::default()
     }
 }

@@ -8,6 +8,7 @@ use super::thresholds;
 use crate::commands::conditions::Conditions;
 use crate::commands::converge::summary::{Group, Metric};
 use crate::commands::converge::{chart, conclusion};
+use crate::commands::detect::chart::undetected_note;
 use crate::commands::textbook;
 use crate::report::fit::Sample;
 use crate::report::html::Page;
@@ -67,16 +68,17 @@ pub fn headlines(summary: &Summary) -> Vec<(&'static str, String)> {
     };
 
     let change = group.change.name();
-    let [time, hops, rounds] = Metric::ALL.map(|metric| fixed(row.mean(metric), 1));
+    let hops = fixed(row.mean(Metric::Hops), 1);
+    let time = fixed(row.quantile(Metric::Time, 0.5), 1);
     let rounds = match row.wait {
         Some(_) => "mostly waiting".to_owned(),
-        None => format!("{rounds} rounds"),
+        None => format!("a median of {} rounds", row.format_rounds()),
     };
     let health = summary.health.first().and_then(|group| group.rows.last());
     let health = health.map_or(String::new(), |row| {
         format!(
             ", and {} ms for a health change",
-            fixed(row.mean(Metric::Time), 1)
+            fixed(row.quantile(Metric::Time, 0.5), 1)
         )
     });
 
@@ -93,7 +95,7 @@ pub fn headlines(summary: &Summary) -> Vec<(&'static str, String)> {
             "convergence",
             format!(
                 "{hops} hops on average for a {change} to reach all members ({rounds}); the network \
-                 alone takes {time} ms{health}"
+                 alone takes a median of {time} ms{health}"
             ),
         ),
         (
@@ -144,31 +146,19 @@ fn convergence(page: &mut Page, conditions: &Conditions, summary: &Summary) {
 fn convergence_charts(conditions: &Conditions, summary: &Summary) -> Vec<Chart> {
     let groups = &summary.convergence;
 
-    // Rounds of the two protocols differ in length, so they never share an axis.
-    let protocols = || groups.chunk_by(|one, other| one.spreader == other.spreader);
-    let per_protocol = |draw: fn(&[Group]) -> Chart| {
-        protocols().map(move |groups| {
-            let chart = draw(groups);
-            let title = format!("{}: {}", groups[0].protocol(), chart.title.to_lowercase());
-            Chart { title, ..chart }
-        })
-    };
-    let times = per_protocol(|groups| chart::by_size(groups, Metric::Time));
-    let hops = chart::by_size(groups, Metric::Hops);
-
-    // rumord is the first protocol.
-    let rumord_groups = protocols().take(1).flatten().chain(&summary.health);
-    // Each loss rate has a chart of its own. Under loss, health changes wait for repairs, and their
-    // long times would flatten the other curves on a shared axis.
-    let by_kind_of_change = conditions.loss.iter().map(|&loss| {
-        let groups = rumord_groups.clone().filter(|group| group.loss == loss);
-        chart::medians(groups, &conditions.nodes)
+    // Each loss rate has a chart of its own, which compares the protocols and the kinds of change.
+    let times = conditions.loss.iter().map(|&loss| {
+        let all = groups.iter().chain(&summary.health);
+        chart::times(&Vec::from_iter(all.filter(|group| group.loss == loss)))
     });
+    // The times of the two protocols are too far apart to share a linear axis.
+    let protocols = groups.chunk_by(|one, other| one.spreader == other.spreader);
+    let growth = protocols.map(|groups| chart::by_size(groups, Metric::Time));
 
-    by_kind_of_change
-        .chain([hops])
-        .chain(times)
-        .chain(per_protocol(chart::informed_per_round))
+    times
+        .chain([chart::by_size(groups, Metric::Hops)])
+        .chain(growth)
+        .chain(chart::informed_per_round(groups))
         .collect()
 }
 
@@ -193,8 +183,8 @@ fn convergence_table(page: &mut Page, group: &Group) {
         "Changes",
         "Mean, ms",
         "Median, ms",
-        "Hops",
-        "Rounds",
+        "Mean hops",
+        "Median rounds",
         "Datagrams",
         "Bytes",
         "Lost",
@@ -202,7 +192,7 @@ fn convergence_table(page: &mut Page, group: &Group) {
     page.table(&group.heading(group.together()), columns, rows);
 
     let mut text = String::new();
-    for (name, metric) in [("Hops", Metric::Hops), ("Rounds", Metric::Rounds)] {
+    for (name, metric) in [("Mean hops", Metric::Hops), ("Mean rounds", Metric::Rounds)] {
         for (_, line) in group.fits(metric) {
             text += &format!(
                 " {name} = {:.2} + {:.2} log2 N (R² {:.3}).",
@@ -237,13 +227,21 @@ fn detection(page: &mut Page, conditions: &Conditions, cells: &[Cell]) {
                 let samples = cells.map(|cell| (cell.nodes, times(cell)));
                 Series::mean_and_range(&format!("loss {} %", short(loss * 100.0)), colour, samples)
             });
-        Chart::by_size(title, "seconds", &conditions.nodes, series.collect())
+        let crashes: usize = cells.iter().map(|cell| cell.crashes).sum();
+        let shown: usize = cells.iter().map(|cell| times(cell).len()).sum();
+        Chart {
+            notes: Vec::from_iter(undetected_note(crashes, shown)),
+            ..Chart::by_size(title, "seconds", &conditions.nodes, series.collect())
+        }
     };
     page.charts(&[
-        chart("Time until all members list the host as dead", |cell| {
-            &cell.dead_on_all
+        chart(
+            "Time until all members list a failed host as dead",
+            |cell| &cell.dead_on_all,
+        ),
+        chart("Time to the first suspicion of a failed host", |cell| {
+            &cell.suspected
         }),
-        chart("Time to the first suspicion", |cell| &cell.suspected),
     ]);
 
     let rows = cells.iter().map(|cell| {

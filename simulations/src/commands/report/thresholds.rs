@@ -137,7 +137,7 @@ pub fn render(page: &mut Page, results: &[(Experiment, Point)]) {
 
     page.element("h2", "The suspect threshold");
     page.element("p", &experiment.describe());
-    page.labelled_chart(&chart(&points), &labels(&points));
+    page.charts(&[chart(&points)]);
 
     let seconds = |time: Option<f64>| time.map_or("-".to_owned(), |time| format!("{time:.2}"));
     let rows = points.iter().map(|point| {
@@ -200,9 +200,14 @@ fn chart(points: &[Point]) -> Chart {
         up: "per member and hour".to_owned(),
         marks: ticks.map(|time| (time, short(time))).collect(),
         series: [
-            Series::curve("a steady host fails".to_owned(), 0, steady),
-            Series::curve("a stalling host fails".to_owned(), 1, stalling),
+            Series::path("a steady host fails".to_owned(), 0, steady),
+            Series::path("a stalling host fails".to_owned(), 1, stalling),
         ]
         .concat(),
+        labels: labels(points),
+        notes: vec![
+            "Some hosts stall repeatedly. The number beside a dot is its phi_suspect.".to_owned(),
+        ],
+        ..Chart::default()
     }
 }

@@ -60,6 +60,7 @@ fn the_first_round_usually_reaches_all_of_a_large_lossy_cluster() {
         changes: 9,
         together: 1,
         spreader: Spreader::Product,
+        fanout: None,
         seed: 11,
     };
     let mut times = converge(&trial).milliseconds;
@@ -79,6 +80,7 @@ fn no_member_is_missed_by_chance() {
         changes: 60,
         together: 20,
         spreader: Spreader::Product,
+        fanout: None,
         seed: 12,
     };
     let times = converge(&trial);
@@ -212,6 +214,7 @@ fn fingerprints_repair_missed_changes_under_heavy_loss() {
         changes: 200,
         together: 1,
         spreader: Spreader::Product,
+        fanout: None,
         seed: 17,
     };
     let times = converge(&trial);

@@ -42,6 +42,7 @@ fn mean_time(nodes: usize, loss: f64, spreader: Spreader, runs: u64) -> f64 {
             changes: 50,
             together: if spreader == Spreader::Product { 1 } else { 50 },
             spreader,
+            fanout: None,
             seed,
         });
         assert_eq!(times.lost, 0, "N = {nodes}, seed {seed}");
@@ -101,7 +102,11 @@ fn converge_writes_the_same_bytes_on_any_number_of_threads() {
     let (table, lines, picture) = written("1");
     assert!(table.contains("ms per doubling"), "{table}");
     assert_eq!(lines.lines().count(), 6 + 4, "{lines}");
-    assert_eq!(picture.matches("<circle").count(), 6, "a dot per row");
+    assert_eq!(
+        picture.matches("<circle").count(),
+        3 * 6,
+        "the median twice and the maximum, per row"
+    );
     assert!((table, lines, picture) == written("2"));
 }
 

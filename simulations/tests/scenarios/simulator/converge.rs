@@ -6,6 +6,7 @@ use std::time::Duration;
 use fixtures::{Lines, Process};
 use serde_json::Value;
 
+use super::charts::panels;
 use super::workspace::{Workspace, assert_contains, figure, repository, shell};
 
 /// The last paragraph, as one line.
@@ -33,7 +34,7 @@ fn fitted_spans(svg: &str) -> Vec<Vec<&str>> {
 
 #[test]
 fn the_default_chart_rises_visibly_despite_an_outlier() {
-    const PLOT_HEIGHT: f64 = 300.0;
+    const PLOT_HEIGHT: f64 = 240.0;
     let space = Workspace::new("outlier");
     space.run("converge --nodes 16..256 --loss 0,25% --runs 6 --out .");
 
@@ -41,7 +42,7 @@ fn the_default_chart_rises_visibly_despite_an_outlier() {
     let is_outlier = |row: &Value| row["max_ms"].as_f64().is_some_and(|ms| ms > 100.0);
     assert!(rows.iter().any(is_outlier), "{rows:?}");
 
-    let svg = space.read("converge.svg");
+    let svg = panels(&space, "converge.svg").remove(1);
     let heights = attributes(&svg, "<circle", "cy").into_iter();
     let heights = Vec::from_iter(heights.map(|y| -y.parse::<f64>().unwrap() / PLOT_HEIGHT));
     assert!(
@@ -59,7 +60,7 @@ fn no_fit_is_drawn_through_sizes_that_the_conclusion_excludes() {
     let text = space.run("converge --health --nodes 16..256 --loss 1% --runs 2 --out .");
     assert_contains(&conclusion(&text), "256 members at 1 % loss (median up to");
 
-    let svg = space.read("converge.svg");
+    let svg = panels(&space, "converge.svg").remove(1);
     let largest = attributes(&svg, "<circle", "cx")[4];
     assert!(fitted_spans(&svg).iter().all(|span| span[1] != largest));
 }

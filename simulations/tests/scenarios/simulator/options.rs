@@ -344,5 +344,7 @@ fn lost_changes_count_in_the_median_and_are_not_plotted() {
     let row = space.records("converge.jsonl").remove(0);
     assert!(row["lost"].as_u64().unwrap() > 5, "{row}");
     assert!(row["p50_periods"].is_null(), "{row}");
-    assert!(!space.read("converge.svg").contains("<circle"));
+    let svg = space.read("converge.svg");
+    assert!(!svg.contains("<circle"));
+    assert_contains(&svg, "has no point at 128 members");
 }
