@@ -244,10 +244,9 @@ pub fn chart(rows: &[Row]) -> Chart {
         ),
     ];
     let sizes: Vec<usize> = rows.iter().map(|row| row.nodes).collect();
-    Chart::by_size(
-        "Textbook push gossip: one random peer per round",
-        "rounds to reach all members",
-        &sizes,
-        series,
-    )
+    let title = "Textbook push gossip: one random peer per round";
+    Chart {
+        notes: vec!["The formula omits a constant of about one round.".to_owned()],
+        ..Chart::by_size(title, "rounds to reach all members", &sizes, series)
+    }
 }

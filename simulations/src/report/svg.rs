@@ -298,8 +298,10 @@ impl Chart {
             .labels
             .iter()
             .map(|label| (pixel(label.position), label));
+        // A label stays below the top of the plot, where it would touch the title.
+        let (_, top) = chart.backend_coord(&(xs.start, ys.end));
         for ((x, y), texts) in merge_nearby(located) {
-            root.draw_text(&texts.join(", "), &FONT.into(), (x + 6, y - 18))?;
+            root.draw_text(&texts.join(", "), &FONT.into(), (x + 6, top.max(y - 18)))?;
         }
 
         self.draw_footer(&footer)?;

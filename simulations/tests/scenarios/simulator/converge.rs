@@ -229,6 +229,7 @@ fn textbook_gossip_takes_log2_n_plus_ln_n_rounds_and_a_constant() {
     let space = Workspace::new("textbook");
     let text = space.run("textbook --nodes 2,3,64..2048 --out .");
     assert_contains(&conclusion(&text), "agrees with log2 N + ln N");
+    assert_contains(&space.read("textbook.svg"), "omits a constant");
     for row in space.records("textbook.jsonl") {
         let [nodes, mean] = ["nodes", "mean_rounds"].map(|key| row[key].as_f64().unwrap());
         let (expected, margin) = match nodes {
