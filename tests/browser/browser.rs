@@ -167,6 +167,16 @@ impl Browser {
         );
     }
 
+    /// Limits the speed of downloads.
+    pub fn throttle(&self, bytes_per_second: u32) {
+        let conditions = json!({
+            "offline": false, "latency": 0, "downloadThroughput": bytes_per_second, "uploadThroughput": -1,
+        });
+        self.driver.devtools("Network.enable", &json!({}));
+        self.driver
+            .devtools("Network.emulateNetworkConditions", &conditions);
+    }
+
     /// Emulates the system's colour scheme and motion preferences.
     pub fn prefer(&self, scheme: &str, motion: &str) {
         let features = json!({"features": [

@@ -132,3 +132,28 @@ fn slow_a_filter_finds_a_death_that_many_events_have_followed() {
     browser.wait_for_text("#tail", "n3 is dead");
     browser.assert_clean(false);
 }
+
+#[test]
+#[ignore = "slow, and needs chromium"]
+fn slow_trailing_line_breaks_take_no_room() {
+    let agent = Agent::start("n1", &[]);
+    send(&agent, "blank", &format!("ok{}", "\n".repeat(900)));
+    let browser = Browser::open_at(&agent.http, "#/events");
+    browser.wait_for_text(PAYLOADS, "ok");
+    browser.wait_for("document.querySelector('#tail li').offsetHeight < 100");
+}
+
+/// The download takes longer than the timeout of 6 s.
+#[test]
+#[ignore = "slow, and needs chromium"]
+fn slow_events_arrive_over_a_slow_link() {
+    let agent = Agent::start("n1", &[]);
+    for number in 1..=80 {
+        send(&agent, &format!("e{number}"), &"x".repeat(10_000));
+    }
+
+    let browser = Browser::open_at(&agent.http, "#/events");
+    browser.throttle(100_000);
+    browser.reload();
+    browser.wait_for_text("#tail", "e80");
+}

@@ -47,6 +47,8 @@ fn slow_member_terms_match_the_options_of_members() {
         ("tag", "role:Web", 1),
         ("tag", "role~web.*", 2),
         ("tag", "aws:zone=a", 1),
+        ("tag", r"role~web\-canary", 1),
+        ("name", r"n\-?\d+", 2),
         ("name", "N1", 1),
         ("name", "n[0-9]+", 2),
         ("name", LONG_NAME, 1),
@@ -61,12 +63,14 @@ fn slow_member_terms_match_the_options_of_members() {
         assert_eq!(names.len(), matches, "{line}");
 
         filter(&browser, "members", &format!("{option}:{value}"));
-        let shown = browser.eval(
-            "[...document.querySelectorAll('tr[data-name]')].map((row) => row.dataset.name).sort()",
-        );
-        assert_eq!(shown, json!(names), "{line}");
+        let shown =
+            "[...document.querySelectorAll('tr[data-name]')].map((row) => row.dataset.name)";
+        browser.wait_for(&format!("{shown}.sort().join() === '{}'", names.join(",")));
     }
     browser.assert_clean(false);
+
+    filter(&browser, "members", "name:n(");
+    browser.wait_for_text("#empty", "not a valid regular expression");
 }
 
 #[test]
@@ -84,6 +88,8 @@ fn slow_other_views_take_lists_and_long_member_names() {
     let both = format!("kind:user,member-up member:{LONG_NAME}");
     filter(&browser, "events", &both);
     browser.wait_for_texts("#tail :is(b, .name)", &["deploy", LONG_NAME]);
+    filter(&browser, "events", &format!("{both} kind:user"));
+    browser.wait_for_texts("#tail :is(b, .name)", &["deploy"]);
     let neither = format!("-kind:user,member-updated -member:{LONG_NAME} -member:n1");
     filter(&browser, "events", &neither);
     browser.wait_for_texts("#tail :is(b, .name)", &["n10"]);

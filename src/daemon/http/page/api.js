@@ -3,14 +3,12 @@
 /** The page's base URL, which may have a path prefix behind a proxy. */
 const ROOT = new URL("../", import.meta.url);
 
-/** The timeout for a request. */
+/** The longest wait for the start of a response, or for its next part. */
 const TIMEOUT_MS = 6_000;
 /** Smaller clock offsets are ignored, because the Date header has a resolution of one second. */
 const SAME_CLOCK_MS = 2_000;
 
 const NOT_MODIFIED = 304;
-const TIMED_OUT = "the request timed out. If other windows show this node, close some, because a "
-  + "browser makes only six requests to it at a time";
 
 const TOKEN_KEY = "rumord-token";
 
@@ -57,19 +55,31 @@ export function now() {
 /** Fetches `path`. `wait` extends the timeout. */
 export async function request(path, { wait = 0, headers = {} } = {}) {
   const authorization = token ? { Authorization: `Bearer ${token}` } : {};
-  const answer = await fetch(address(path), {
-    headers: { ...headers, ...authorization },
-    signal: AbortSignal.timeout(TIMEOUT_MS + wait),
-    cache: "no-store",
-  }).catch((error) => {
-    throw error.name === "TimeoutError" ? new ApiError(null, TIMED_OUT) : error;
-  });
+  const answer = await download(path, { ...headers, ...authorization }, TIMEOUT_MS + wait);
   noteClock(answer.headers.get("Date"));
   if (!answer.ok && answer.status !== NOT_MODIFIED) {
     const challenge = answer.headers.get("WWW-Authenticate");
     throw new ApiError(answer.status, await detail(answer), challenge);
   }
   return answer;
+}
+
+/** Fetches a whole response, however slowly it arrives, unless it stalls for `timeout` ms. */
+async function download(path, headers, timeout) {
+  const stall = new AbortController();
+  let timer;
+  const restart = () => {
+    clearTimeout(timer);
+    timer = setTimeout(() => stall.abort(new ApiError(null, "the request timed out")), timeout);
+  };
+  restart();
+  try {
+    const answer = await fetch(address(path), { headers, signal: stall.signal, cache: "no-store" });
+    await answer.clone().body?.pipeTo(new WritableStream({ write: restart }));
+    return answer;
+  } finally {
+    clearTimeout(timer);
+  }
 }
 
 export async function read(path, how) {

@@ -57,14 +57,13 @@ function contains(held) {
   return (value) => (item) => held(item).some((text) => lower(text).includes(lower(value)));
 }
 
-/** A test of whether `pattern` matches a whole text. An invalid one matches nothing. */
+/** A test of whether `pattern` matches a whole text. Throws if it is invalid. */
 function wholeMatch(pattern, flags = "") {
-  try {
-    const expression = new RegExp(`^(?:${pattern})$`, `su${flags}`);
-    return (text) => expression.test(text);
-  } catch {
-    return () => false;
-  }
+  // The command line allows escapes such as "\-", which JavaScript refuses.
+  const portable = pattern.replace(/\\([\W_])/g, (_, sign) =>
+    `\\u{${sign.codePointAt(0).toString(16)}}`);
+  const expression = new RegExp(`^(?:${portable})$`, `su${flags}`);
+  return (text) => expression.test(text);
 }
 
 const MEMBER_FIELDS = {
@@ -84,7 +83,7 @@ const MEMBER_FIELDS = {
   in: equals((member) => [siteOf(member)]),
 };
 
-/** A predicate for the members that the filter `text` selects. */
+/** A predicate for the members that the filter `text` selects. Throws on an invalid pattern. */
 export function memberMatcher(text) {
   return matcher(text, MEMBER_FIELDS, words);
 }

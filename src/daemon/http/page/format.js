@@ -40,7 +40,7 @@ export function shortened(text) {
   const start = lines.length > PREVIEW_CHARS_MAX
     ? lines.slice(0, graphemes.segment(lines).containing(PREVIEW_CHARS_MAX).index)
     : lines;
-  return start.length < text.trimEnd().length ? `${start}…` : text;
+  return start.length < text.length ? `${start}…` : text;
 }
 
 /** Formats a count with thousands separators. */

@@ -32,7 +32,9 @@ export class History {
       return this.#search;
     }
     const all = terms(query, FIELDS);
-    const sent = all.filter(({ field, wanted }) => field && wanted);
+    // The agent would take repeated terms as alternatives.
+    const sent = FIELDS.flatMap((name) =>
+      all.find(({ field, wanted }) => field === name && wanted) ?? []);
     const rest = all.filter((term) => !sent.includes(term)).map(({ source }) => source);
     this.#search = sent.length === 0 ? null : {
       query, parameters: parameters(sent), matches: this.matcher(rest.join(" ")),

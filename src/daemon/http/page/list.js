@@ -68,8 +68,10 @@ export function memberLink(name) {
 }
 
 /** Free text in its own writing direction. Of a long one, a click shows the rest. */
-export function passage(text) {
-  const part = (shown) => el("bdi", { class: "prose" }, prose(shown));
+export function passage(original) {
+  const text = original.trimEnd();
+  // Quotes around the span stay out of the text's direction.
+  const part = (shown) => el("span", { class: "prose" }, el("bdi", {}, prose(shown)));
   const preview = shortened(text);
   return preview === text
     ? part(text)

@@ -11,7 +11,7 @@ import { link } from "./route.js";
 const EVENTS_PER_PAGE = 50;
 const DELIVERIES_PER_PAGE = 5;
 
-/** The fields for negated terms. The agent evaluates the others. */
+/** The fields for negated and repeated terms. The agent evaluates the others. */
 const FIELDS = {
   kind: anyOf(({ event }) => [event.kind]),
   member: memberField(({ event }) => event.member ?? event.origin),

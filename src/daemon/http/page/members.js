@@ -77,7 +77,13 @@ export class Members {
 
   /** Applies a filter expression. */
   filter(text) {
-    this.#matches = memberMatcher(text);
+    try {
+      this.#matches = memberMatcher(text);
+      setText(this.empty, "No members match. Press Esc to clear the filter.");
+    } catch {
+      this.#matches = () => false;
+      setText(this.empty, "The pattern is not a valid regular expression in JavaScript’s syntax.");
+    }
     this.scroller.scrollTop = 0;
     this.#arrange();
   }
@@ -131,7 +137,6 @@ export class Members {
     this.#shown = sorted(this.#all.filter(this.#matches), this.#sort.key, this.#sort.descending);
     this.table.setAttribute("aria-rowcount", this.#shown.length + 1);
     this.empty.hidden = this.#shown.length > 0 || this.#all.length === 0;
-    setText(this.empty, "No members match. Press Esc to clear the filter.");
     const some = `${number(this.#shown.length)} of `;
     const all = number(this.#all.length);
     setText(this.count, this.#shown.length === this.#all.length ? all : some + all);
