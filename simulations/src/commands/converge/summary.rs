@@ -374,23 +374,29 @@ impl Group {
         samples.map(|(x, sample)| (x, statistic(sample))).collect()
     }
 
-    /// Labelled fits against log2 N. Every metric has a fit of its mean.
+    /// Labelled fits against log2 N. Rounds have a fit of their median, like their column, and the other metrics one of their mean.
     ///
     /// Time has up to two more. One covers only the sizes up to [`NARROW_MAX`], above which the
     /// fanout grows. The other fits the median, because under loss the few changes that need a
     /// retransmission dominate the mean.
     pub fn fits(&self, metric: Metric) -> Vec<(&'static str, Line)> {
         let means = self.points(metric, Sample::mean);
-        let mut fits = vec![("mean", Line::through(&means))];
+        let median = (
+            "median",
+            Line::through(&self.points(metric, |sample| sample.quantile(0.5))),
+        );
+        let mut fits = Vec::new();
+        if metric != Metric::Rounds {
+            fits.push(("mean", Line::through(&means)));
+        }
         if metric == Metric::Time {
             let narrow = means.partition_point(|&(x, _)| x <= libm::log2(NARROW_MAX as f64));
             if narrow < means.len() {
                 fits.push(("mean up to 2000", Line::through(&means[..narrow])));
             }
-            fits.push((
-                "median",
-                Line::through(&self.points(metric, |sample| sample.quantile(0.5))),
-            ));
+        }
+        if metric != Metric::Hops {
+            fits.push(median);
         }
 
         fits.into_iter()

@@ -192,7 +192,10 @@ fn convergence_table(page: &mut Page, group: &Group) {
     page.table(&group.heading(group.together()), columns, rows);
 
     let mut text = String::new();
-    for (name, metric) in [("Mean hops", Metric::Hops), ("Mean rounds", Metric::Rounds)] {
+    for (name, metric) in [
+        ("Mean hops", Metric::Hops),
+        ("Median rounds", Metric::Rounds),
+    ] {
         for (_, line) in group.fits(metric) {
             text += &format!(
                 " {name} = {:.2} + {:.2} log2 N (R² {:.3}).",
