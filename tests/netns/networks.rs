@@ -210,6 +210,29 @@ pub fn a_detected_tunnel_is_left_only_for_an_address_that_peers_reach() {
     all_alive(&lab);
 }
 
+/// The VPN of n2 also leads to the cluster's network, like a route to `10.0.0.0/8`.
+pub fn a_tunnel_that_replaces_a_lost_address_is_left_when_that_returns() {
+    let mut lab = Lab::new(2);
+    lab.add_segment("eth1");
+    let _tunnels = [1, 2].map(|number| Tunnel::up(&lab, number));
+    lab.hosts[0].ip("address add 192.168.1.1/24 dev eth1\n");
+    lab.hosts[1].ip("address add 192.168.1.2/24 dev eth1\nroute add 192.168.0.0/16 dev wg0\n");
+    (1..=2).for_each(|number| start(&mut lab, number, "--join 192.168.1.1"));
+    all_alive(&lab);
+
+    lab.hosts[1].ip("address delete 192.168.1.2/24 dev eth1\n");
+    await_address(&lab, 2, "100.64.0");
+    lab.hosts[0].wait_for("the tunnel's address", |table| {
+        member(table, "n2")["address"] == "100.64.0.2:7480"
+    });
+    // The peer's probes now use that address.
+    thread::sleep(Duration::from_secs(5));
+
+    lab.hosts[1].ip("address add 192.168.1.2/24 dev eth1\n");
+    await_address(&lab, 2, "192.168.1");
+    all_alive(&lab);
+}
+
 pub fn unreachable_private_addresses_cause_one_isolation() {
     let mut lab = Lab::new(3);
     start(&mut lab, 1, "--advertise 10.77.0.10#");

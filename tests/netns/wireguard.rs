@@ -18,7 +18,7 @@ const SCRIPT: &str = r#"
         while kill -0 $$ && ! ss -x state listening | grep -q wg0.sock; do sleep 0.05; done
         wg set wg0 listen-port 51820 private-key /run/key
         while [ $# -gt 0 ]; do
-            wg set wg0 peer "$(key "$1" | wg pubkey)" allowed-ips "100.64.0.$1/32" endpoint "$2"
+            wg set wg0 peer "$(key "$1" | wg pubkey)" allowed-ips "100.64.0.$1/32,192.168.1.$1/32" endpoint "$2"
             shift 2
         done
         ip link set wg0 mtu 1280 up

@@ -103,7 +103,7 @@ impl<'a> Runner<'a> {
         let reason = match ended {
             Ok(Ok(status)) if status.success() => {
                 // The command may have started a server.
-                if let Some(child) = self.child.take() {
+                if let Some(mut child) = self.child.take() {
                     child.detach();
                 }
                 return Ok(Outcome::Succeeded);

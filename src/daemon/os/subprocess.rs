@@ -115,8 +115,13 @@ impl Child {
     }
 
     /// Lets the rest of the process group keep running.
-    pub(crate) fn detach(mut self) {
+    pub(crate) fn detach(&mut self) {
         self.kill_on_drop = false;
+    }
+
+    /// Kills the group, even if it was detached.
+    pub(crate) fn kill(mut self) {
+        self.kill_on_drop = true;
     }
 }
 

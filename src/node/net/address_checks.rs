@@ -152,13 +152,18 @@ impl Shared {
 impl Attempts {
     async fn repeat(mut self) {
         let mut pause = PAUSE_MIN;
+        // A narrow search goes on without a pause until it has tried as many ports as the widest one.
+        let mut untried = self.target.ports.len().min(PORTS_MAX);
         loop {
             if !self.find_answering_port().await {
                 for &port in &self.target.ports {
                     self.record(port, Outcome::Unanswered);
                 }
                 pause = PAUSE_MIN;
-                sleep(pause).await;
+                untried = untried.saturating_sub(self.search_width);
+                if untried == 0 {
+                    sleep(pause).await;
+                }
                 continue;
             }
 
@@ -333,6 +338,17 @@ mod tests {
             .await;
             assert!(check.accepts_any());
         }
+    }
+
+    #[tokio::test]
+    async fn a_narrow_search_passes_filtered_ports_without_pauses() {
+        let filtered = [silent().await, silent().await, silent().await];
+        let filtered = filtered.each_ref().map(|(_, port)| *port);
+        let (_open, open) = accepting();
+
+        let mut checks = AddressChecks::new(None, 1);
+        let check = checks.start(target(filtered.into_iter().chain([open])), false, OPEN_MAX);
+        wait_until(&checks, || check.failing_ports() == filtered.into()).await;
     }
 
     #[tokio::test]

@@ -7,7 +7,8 @@
 //! other addresses. The node returns to such a former address once it works again and the routes use it.
 //!
 //! The routes never move the node off a tunnel that has gone away, because the cluster's traffic would bypass the
-//! tunnel. Once a peer has used a tunnel's address, the node follows that interface as if it were configured.
+//! tunnel. Once a peer has used a tunnel's address, the node follows that interface as if it were configured. A tunnel
+//! that only stands in for a lost address is left when that address returns.
 //!
 //! Among interface addresses, private ones come before public ones, and container bridges and loopback come last.
 //! A configured interface or network is followed only within one address family. The node warns if the host loses a
@@ -290,7 +291,8 @@ impl Advertised {
         }
 
         self.is_local = true;
-        self.tunnel = self.policy.tunnel_of(address);
+        let is_fallback = self.former.iter().any(|former| !former.is_unreached);
+        self.tunnel = self.policy.tunnel_of(address).filter(|_| !is_fallback);
         self.is_guess = reason == Reason::BestInterface;
         self.traffic = match reason {
             Reason::ReachedThere => InboundTraffic::confirmed(),

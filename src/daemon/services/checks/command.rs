@@ -1,7 +1,8 @@
 //! Command checks, with the exit codes of Nagios plugins.
 //!
-//! The agent reads the output of background jobs only for four runs of a command at a time, and only until it restarts.
-//! systemd ends the jobs when it stops the agent's unit.
+//! Background jobs that keep the check's output open may remain from four runs of a command at a time. Those of further
+//! runs are killed, because a script may abandon a child on every run while its service hangs. The agent reads their
+//! output only until it restarts. systemd ends all jobs when it stops the agent's unit.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -12,7 +13,7 @@ use std::time::Duration;
 use tokio::io::AsyncReadExt;
 use tokio::net::unix::pipe::Receiver;
 use tokio::process::Command;
-use tokio::sync::Semaphore;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 
 use super::outcome::OUTPUT_BYTES_MAX;
@@ -22,11 +23,11 @@ use crate::util::mutex::locked;
 
 /// How long to wait for the rest of the output, as from a `tee`. A background job can keep the pipe open indefinitely.
 const DRAIN_TIMEOUT: Duration = Duration::from_millis(200);
-/// The pipes that are kept open for one command's background jobs. It may leave a job on every run.
+/// The runs of one command whose background jobs may keep its output open.
 const JOBS_MAX: usize = 4;
 
 /// Runs a program. Exit code 0 is passing, 1 is warning and anything else is critical. Its background
-/// jobs keep running, unless this is cancelled before it exits.
+/// jobs keep running, unless this is cancelled before it exits or there are too many.
 pub(super) async fn run(words: &[String]) -> Result<(Health, String), String> {
     let (mut child, mut pipe) = Child::spawn(words, redirect).map_err(|error| error.to_string())?;
     let mut output = Vec::new();
@@ -39,7 +40,10 @@ pub(super) async fn run(words: &[String]) -> Result<(Health, String), String> {
         .await
         .is_err()
     {
-        tokio::spawn(discard(pipe, words.to_vec()));
+        match admit_jobs(words) {
+            Some(permit) => drop(tokio::spawn(discard(pipe, permit))),
+            None => child.kill(),
+        }
     }
 
     let exit = exit.map_err(|error| error.to_string())?;
@@ -72,12 +76,15 @@ async fn read_output(pipe: &mut Receiver, output: &mut Vec<u8>) {
     }
 }
 
-/// Reads the output of the background jobs of `command`, which a closed pipe would kill at their next write.
-async fn discard(mut pipe: Receiver, command: Vec<String>) {
+/// Counts one run's background jobs against the limit of their `command`.
+fn admit_jobs(command: &[String]) -> Option<OwnedSemaphorePermit> {
     static JOBS: Mutex<BTreeMap<Vec<String>, Arc<Semaphore>>> = Mutex::new(BTreeMap::new());
     let new = || Arc::new(Semaphore::new(JOBS_MAX));
-    let jobs = Arc::clone(locked(&JOBS).entry(command).or_insert_with(new));
-    if let Ok(_permit) = jobs.try_acquire() {
-        let _ = tokio::io::copy(&mut pipe, &mut tokio::io::sink()).await;
-    }
+    let jobs = Arc::clone(locked(&JOBS).entry(command.to_vec()).or_insert_with(new));
+    jobs.try_acquire_owned().ok()
+}
+
+/// Reads the output of background jobs, which a closed pipe would kill at their next write.
+async fn discard(mut pipe: Receiver, _permit: OwnedSemaphorePermit) {
+    let _ = tokio::io::copy(&mut pipe, &mut tokio::io::sink()).await;
 }

@@ -416,6 +416,26 @@ async fn a_background_job_outlives_its_command_unless_that_times_out() {
     }
 }
 
+#[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
+async fn a_command_that_abandons_a_child_on_every_run_leaves_only_four() {
+    for (redirection, survivors) in [("", 4), (">/dev/null 2>&1", 7)] {
+        let dir = support::Dir::new();
+        let [go, done, path] = ["go", "done", "lock"].map(|name| dir.path(name));
+        let job = format!("until test -e {go}; do sleep 0.05; done; echo >>{done}");
+        let lock = std::fs::File::create(&path).expect("a file");
+        let script = format!("exec 9<{path} {redirection}; flock -s 9; sh -c '{job}' & exit 2");
+
+        for _ in 0..7 {
+            run(json!({"command": ["sh", "-c", script], "timeout": "2m"})).await;
+        }
+        dir.write("go", "");
+        let ended = tokio::task::spawn_blocking(move || lock.lock()).await;
+        ended.expect("no panic").expect("the lock");
+        assert_eq!(std::fs::read(&done).expect("readable").len(), survivors);
+    }
+}
+
 #[test]
 fn validation_names_the_invalid_field() {
     for (field, definition) in [

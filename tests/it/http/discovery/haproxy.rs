@@ -165,14 +165,15 @@ fn the_printed_weights_split_the_calls() {
 #[ignore = "slow, and needs haproxy"]
 fn slow_servers_stay_while_the_agent_is_away_and_leave_when_all_are_drained() {
     let cluster = Cluster::new(&[]).persistent();
-    let owner = cluster.launch(0, &[]);
+    let mut owner = cluster.launch(0, &[]);
     let dns = std::net::TcpListener::bind(own_address())
         .unwrap()
         .local_addr()
         .unwrap();
-    let flags = ["--dns", &dns.to_string(), "--join", &owner.gossip];
+    let seed = owner.gossip.clone();
+    let flags = ["--dns", &dns.to_string(), "--join", &seed];
     let mut agent = cluster.launch(1, &flags);
-    let backends = [add_backend(&owner, "web", "")];
+    let backends = [add_backend(&owner, "web", "--persist")];
     let mut haproxy = Haproxy::start(&agent.dns);
     haproxy.await_servers(addresses(&backends));
     let call_for = |seconds| {
@@ -182,6 +183,13 @@ fn slow_servers_stay_while_the_agent_is_away_and_leave_when_all_are_drained() {
             sleep(Duration::from_millis(50));
         }
     };
+
+    // The last backend's agent stops and starts, without announcing a restart.
+    owner.signal(rustix::process::Signal::TERM);
+    call_for(5);
+    owner.kill();
+    owner = cluster.launch(0, &["--bind", &seed, "--join", &agent.gossip]);
+    call_for(3);
 
     agent.kill();
     call_for(40);

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use serde_json::Value;
+use serde_json::{Value, json};
 use support::http::Client;
 use support::recipes::{blocks, relocate};
 use support::tools::{clean, require};
-use support::{Dir, poll};
+use support::{Agent, Dir, member, poll};
 
 use super::programs::{Program, free};
 use super::{endpoints, offering};
@@ -133,4 +133,26 @@ fn the_recipe_keeps_unhealthy_targets_and_reports_a_dead_host_as_down() {
 
     let healthy = agents[0].json("/v1/sd/prometheus?service=web&passing");
     assert_eq!(healthy.as_array().unwrap().len(), 1, "{healthy}");
+}
+
+#[test]
+fn a_dead_member_is_a_target_until_another_takes_over_its_address() {
+    let mut agents = offering(3, &[]);
+    let await_targets = |agent: &Agent, expected: &[&str]| {
+        poll("the targets", || {
+            let groups = agent.json("/v1/sd/prometheus?service=web");
+            let members = groups.as_array()?.iter();
+            let members = members.map(|group| &group["labels"]["__meta_rumord_member"]);
+            members.eq(expected).then_some(())
+        });
+    };
+    let service = agents[2].json("/v1/services?service=web")["instances"][2].take();
+    agents[2].kill();
+    agents[0].wait_for("the death", |table| member(table, "n3")["status"] == "dead");
+    await_targets(&agents[0], &["n1", "n2", "n3"]);
+
+    let replacement = json!({"address": service["address"], "port": service["port"]});
+    let added = agents[1].put("/v1/self/services/web", &replacement.to_string());
+    assert_eq!(added.unwrap().status, 200);
+    await_targets(&agents[0], &["n1", "n2"]);
 }

@@ -4,7 +4,7 @@
 //! refuses a list from which an isolation or a restart of peers has removed targets. An agent that has itself restarted
 //! without its cluster lists what it knows, because a Prometheus on its host has no targets to keep after a reboot.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use axum::extract::State;
 use axum::http::{HeaderValue, header};
@@ -131,7 +131,7 @@ fn write(
             .spend(table.instances(name).count() * filter.steps())?;
         let candidates = || table.instances(name).filter(wanted);
         match selection {
-            Selection::All => targets.extend(candidates()),
+            Selection::All => targets.extend(without_replaced(candidates().collect())),
             Selection::Routable
                 if candidates().any(|instance| instance.is_hidden_by_isolation()) =>
             {
@@ -157,6 +157,20 @@ fn write(
             .into_iter()
             .map(|instance| Ok(Group::new(&catalog, instance))),
     )
+}
+
+/// Drops the instances of dead members whose address a running member has taken over. Prometheus would scrape it twice.
+fn without_replaced(mut instances: Vec<Instance<'_>>) -> Vec<Instance<'_>> {
+    let is_running = |instance: &Instance<'_>| instance.host.member.status.is_active();
+    if instances.iter().all(is_running) {
+        return instances;
+    }
+
+    let endpoint = |instance: &Instance<'_>| (instance.address(), instance.service().port);
+    let running = instances.iter().filter(|instance| is_running(instance));
+    let taken: BTreeSet<_> = running.map(endpoint).collect();
+    instances.retain(|instance| is_running(instance) || !taken.contains(&endpoint(instance)));
+    instances
 }
 
 impl Group {
