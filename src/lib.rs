@@ -72,7 +72,7 @@
 //! | `serde-config` | serde for [`protocol::Config`] and names, without the runtime |
 //! | `serde` | also for keys, members and events, in the format of the HTTP API |
 //! | `metrics` | `serde`, and the agent's Prometheus metrics |
-//! | `store` | `metrics`, and `embedded::EmbeddedAgent`: a node with the agent's SQLite store |
+//! | `store` | `metrics`, and `daemon::EmbeddedAgent`: a node with the agent's SQLite store |
 //! | `daemon` (default), or `status` | `store`, the web page and read-only API as an axum router, and the `rumord` binary |
 //! | `locks` (default) | `daemon`, locks in the agent and its commands, and `daemon::election` |
 //!

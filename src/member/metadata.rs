@@ -100,8 +100,8 @@ pub struct Metadata {
     pub address: SocketAddr,
     /// The member's tags in their wire form; see [`user_tags`](Self::user_tags).
     pub tags: SharedTags,
-    /// The plain services, sorted by name. They are ignored if [`Attribute::Services`] is set, so
-    /// read [`service_set`](Self::service_set) instead.
+    /// Plain services in their older wire form, which is empty for members of this release. Read `Snapshot::instances`
+    /// instead.
     pub services: Vec<Service>,
     /// Wire versions it understands.
     #[doc(hidden)]

@@ -188,10 +188,14 @@ impl Selection {
     }
 }
 
-/// The start of a list from which a balancer chooses: the instances without a faulty link, if any of them takes traffic.
+/// The start of a list from which a balancer chooses: the instances without a faulty link, if enough of them are
+/// healthy to take over the traffic of the others.
 pub(crate) fn preferred<T: Deref<Target = DiscoveredInstance>>(instances: &[T]) -> &[T] {
     let unmarked = &instances[..instances.partition_point(|instance| !instance.has_faulty_link)];
-    if unmarked.iter().any(|instance| instance.weight() > 0) {
+    let healthy = unmarked
+        .iter()
+        .filter(|instance| instance.health == Health::Passing && instance.weight() > 0);
+    if healthy.count() >= instances.len() - unmarked.len() {
         unmarked
     } else {
         instances

@@ -65,6 +65,15 @@ async fn a_deserialized_builder_starts_a_node_whose_members_serialize() {
     assert_eq!(member["services"][0]["port"], 8080);
 }
 
+#[tokio::test]
+async fn settings_can_allow_plaintext_beyond_loopback() {
+    for insecure in [false, true] {
+        let settings = json!({"bind": "0.0.0.0:0", "advertise": "127.0.0.1", "insecure": insecure});
+        let started = Builder::deserialize(settings).unwrap().spawn().await;
+        assert_eq!(started.is_ok(), insecure);
+    }
+}
+
 #[test]
 fn events_from_the_api_round_trip() {
     let agent = Agent::start("n1", &[]);

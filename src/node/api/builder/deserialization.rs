@@ -21,15 +21,19 @@ struct Settings {
     tags: Tags,
     services: BTreeMap<String, u16>,
     keys: Vec<Key>,
+    insecure: bool,
     protocol: Config,
 }
 
 /// Reads the optional keys `name`, `cluster`, `bind`, `advertise`, `join` (a list), `tags` (a map),
-/// `services` (a map of names to ports), `keys` (a list) and `protocol` (a [`Config`]).
+/// `services` (a map of names to ports), `keys` (a list), `insecure` and `protocol` (a [`Config`]).
 impl<'de> Deserialize<'de> for Builder {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let settings = Settings::deserialize(deserializer)?;
-        let mut builder = Builder::new().join(settings.join).config(settings.protocol);
+        let mut builder = Builder::new()
+            .join(settings.join)
+            .insecure(settings.insecure)
+            .config(settings.protocol);
         if let Some(name) = settings.name {
             builder = builder.name(name);
         }

@@ -32,7 +32,7 @@ pub struct Endpoint {
 ///
 /// The key is the member's name, followed by a hash for an instance with an ID of its own.
 /// Instances with a critical check, a host name or no port are left out. So are those behind a faulty link, while
-/// there are others.
+/// at least as many others are passing.
 ///
 /// An endpoint is removed when its member becomes suspect, dies, leaves, enters maintenance or
 /// deregisters the service. It is reinserted when its address or generation changes. If all

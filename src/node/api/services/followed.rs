@@ -78,7 +78,7 @@ impl FollowedService {
     ///
     /// Each instance's share of the picks follows its [weight](DiscoveredInstance::weight). If all weights
     /// are 0, the shares are equal. An instance behind a [faulty link](DiscoveredInstance::has_faulty_link) gets none
-    /// while there is another.
+    /// while at least as many others are passing.
     #[must_use]
     pub fn pick(&self) -> Option<Arc<DiscoveredInstance>> {
         let list = self.shared.list.load();
@@ -338,34 +338,52 @@ mod tests {
     use crate::member::{Distance, Generation, Health, MarkEffect, ServiceInstance};
     use crate::node::snapshot::instances::KnownInstance;
 
-    /// Follows one instance on each of the `members`, of which the first is marked.
-    fn follow(members: &[&str]) -> FollowedService {
-        let known = |(position, member): (usize, &&str)| KnownInstance {
+    /// Follows one instance on each of `members` members. The first `marked` are passing, and the others have this `health`.
+    fn follow(members: usize, marked: usize, health: Health) -> FollowedService {
+        let known = |number: usize| KnownInstance {
             found: DiscoveredInstance {
-                member: member.parse().unwrap(),
+                member: format!("n{number}").parse().unwrap(),
                 member_ip: [192, 0, 2, 1].into(),
                 generation: Generation(1),
                 instance: ServiceInstance::new("web", 80),
-                health: Health::Passing,
-                has_faulty_link: position == 0,
+                health: if number <= marked {
+                    Health::Passing
+                } else {
+                    health
+                },
+                has_faulty_link: number <= marked,
             },
             tier: Tier::Confirmed,
             distance: Distance::SameZone,
-            mark: (position == 0).then_some(MarkEffect::Demote),
+            mark: (number <= marked).then_some(MarkEffect::Demote),
         };
         let mut feed = Feed::new(&Selection::all().with_service("web"), 1);
         feed.update(Observation {
-            candidates: members.iter().enumerate().map(known).collect(),
+            candidates: (1..=members).map(known).collect(),
             coverage: Coverage::All,
         });
         feed.handle()
     }
 
+    fn picked(service: &FollowedService) -> BTreeSet<String> {
+        BTreeSet::from_iter((0..20).map(|_| service.pick().unwrap().member.to_string()))
+    }
+
     #[test]
-    fn a_marked_instance_is_picked_only_if_no_other_is_left() {
-        let web = follow(&["n1", "n2", "n3"]);
-        let picked = BTreeSet::from_iter((0..20).map(|_| web.pick().unwrap().member.to_string()));
-        assert!(picked.iter().eq(["n2", "n3"]));
+    fn marked_instances_are_picked_if_too_few_others_are_passing() {
+        for (members, marked, health) in [
+            (1, 1, Health::Passing),
+            (3, 2, Health::Passing),
+            (2, 1, Health::Warning),
+        ] {
+            assert_eq!(picked(&follow(members, marked, health)).len(), members);
+        }
+    }
+
+    #[test]
+    fn a_marked_instance_is_picked_only_after_the_others() {
+        let web = follow(3, 1, Health::Passing);
+        assert!(picked(&web).iter().eq(["n2", "n3"]));
         #[cfg(feature = "tower")]
         assert_eq!(
             crate::node::Endpoint::keyed(web.instances().iter().map(AsRef::as_ref)).len(),
@@ -377,6 +395,5 @@ mod tests {
             tried.push(next);
         }
         assert_eq!((tried.len(), tried[2].member.as_str()), (3, "n1"));
-        assert_eq!(follow(&["n1"]).pick().unwrap().member.as_str(), "n1");
     }
 }
