@@ -278,6 +278,10 @@ impl Walk {
                     "400" if consul::takes_no_input(&route) => {
                         plain().header("Idempotency-Key", "two words")
                     }
+                    // These routes ignore unknown parameters, and have no filter.
+                    "400" if route.starts_with("/v1/status/") => {
+                        Request::new(&method, &format!("{path}?dc={}", "x".repeat(1025)))
+                    }
                     "400" => {
                         let nonsense = match is_consul_route(&route) {
                             true => "filter=x",
