@@ -214,6 +214,19 @@ async fn http_request_is_configurable_and_url_secrets_are_hidden() {
     }
 }
 
+async fn listen_https(config: ServerConfig) -> SocketAddr {
+    let acceptor = TlsAcceptor::from(Arc::new(config));
+    listen(move |stream| {
+        let handshake = acceptor.accept(stream);
+        async move {
+            if let Ok(stream) = handshake.await {
+                serve_http(stream).await;
+            }
+        }
+    })
+    .await
+}
+
 #[tokio::test]
 async fn https_verifies_the_certificate_by_default() {
     let identity = rcgen::generate_simple_self_signed(["shop".to_owned()]).expect("a certificate");
@@ -223,15 +236,7 @@ async fn https_verifies_the_certificate_by_default() {
         .expect("the default versions")
         .with_no_client_auth()
         .with_single_cert(vec![identity.cert.der().clone()], key);
-    let acceptor = TlsAcceptor::from(Arc::new(config.expect("a matching key")));
-    let address = listen(move |stream| {
-        let handshake = acceptor.accept(stream);
-        async move {
-            if let Ok(stream) = handshake.await {
-                serve_http(stream).await;
-            }
-        }
-    });
+    let address = listen_https(config.expect("a matching key"));
     let url = format!("https://{}/200", address.await);
     assert_outcome(run(json!({"http": url})).await, Critical, "certificate");
     let outcome = run(json!({"http": url, "tls_skip_verify": true})).await;
@@ -254,15 +259,7 @@ async fn listen_for_one_client(dir: &support::Dir) -> (SocketAddr, [String; 3]) 
             vec![server.cert.der().clone()],
             PrivateKeyDer::Pkcs8(server.signing_key.serialize_der().into()),
         );
-    let acceptor = TlsAcceptor::from(Arc::new(config.expect("a matching key")));
-    let address = listen(move |stream| {
-        let handshake = acceptor.accept(stream);
-        async move {
-            if let Ok(stream) = handshake.await {
-                serve_http(stream).await;
-            }
-        }
-    });
+    let address = listen_https(config.expect("a matching key"));
     let files = [
         dir.write("ca", &server.cert.pem()),
         dir.write("cert", &client.cert.pem()),
