@@ -98,7 +98,7 @@ fn sizes(groups: &[&Group]) -> Vec<usize> {
     rows.map(|row| row.nodes).collect()
 }
 
-/// What a reader of any chart by size has to know about `groups`.
+/// The notes on fanout, batching and omitted points that every chart by cluster size shows.
 fn common_notes(groups: &[&Group]) -> Vec<String> {
     let mut notes = Vec::from_iter(fanout_note(groups));
 
