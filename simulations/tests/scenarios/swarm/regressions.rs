@@ -63,6 +63,7 @@ fn the_known_faults_are_still_open() {
         ),
         ("duplicate-crosses-a-cut", "a-lone-node-gains-no-keys"),
         ("forgotten-member-returns", "the-forgotten-stay-so"),
+        ("future-tombstone-hides-a-member", "the-core-agrees"),
         ("refused-joiner-becomes-a-seed", "nobody-alive-is-buried"),
         (
             "reverted-leaver-counts-as-delivered",
