@@ -3,6 +3,9 @@
 //! `docs/reference/restarts.md` lists what survives each kind of stop. An announced restart needs no boot id, because
 //! a pod may have moved.
 //!
+//! The settings replace a saved instance with the same ID. Its saved checks remain if the address and port stay the
+//! same, because they may be all that keeps traffic from a dead server. Otherwise they describe another server, and end.
+//!
 //! The `rise` and `fall` counts of a resumed check apply from its first new result. A periodic check with a new
 //! target starts critical.
 //!
@@ -80,6 +83,14 @@ struct Instances(BTreeMap<String, Shared<ServiceInstance>>);
 impl Instances {
     fn insert(&mut self, instance: Shared<ServiceInstance>) {
         self.0.insert(instance.0.id.to_ascii_lowercase(), instance);
+    }
+
+    /// Whether `state` has the instance with this key at another address or port.
+    fn is_moved_in(&self, state: &State, key: &str) -> bool {
+        let both = self.0.get(key).zip(state.instances.get(key));
+        both.is_some_and(|(Shared(saved), local)| {
+            (&saved.address, saved.port) != (&local.instance.address, local.instance.port)
+        })
     }
 }
 
@@ -193,16 +204,14 @@ impl Saved {
     }
 
     /// Adds the saved entries to `state`. The settings take precedence for the IDs that they define.
-    pub(super) fn restore(self, state: &mut State) {
+    pub(super) fn restore(mut self, state: &mut State) {
         let mut transient = self.transient.still_valid(state.boot.as_deref());
 
-        // A transient check has come with its instance, so it ends where the settings replace that.
-        transient.checks.retain(|_, check| {
-            check
-                .service
-                .as_ref()
-                .is_none_or(|key| !state.instances.contains_key(key))
-        });
+        let saved = [&self.instances, &transient.instances];
+        let is_moved = |key: &String| saved.iter().any(|saved| saved.is_moved_in(state, key));
+        for checks in [&mut self.checks, &mut transient.checks] {
+            checks.retain(|_, check| !check.service.as_ref().is_some_and(is_moved));
+        }
 
         // A check may belong to an instance of another origin.
         restore_instances(state, self.instances, Origin::Persistent);

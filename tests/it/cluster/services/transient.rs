@@ -239,18 +239,25 @@ fn only_a_drain_moves_keys_and_the_ring_shows_a_window() {
 }
 
 #[test]
-fn a_configured_instance_does_not_inherit_the_checks_of_its_discarded_replacement() {
-    let cluster = Cluster::new(&["--service", "web=8080"]).persistent();
-    let mut agent = cluster.launch(0, &[]);
-    for name in ["web", "other"] {
-        let line = format!("service add {name} --port 8081 --check-ttl 1h");
-        support::tools::clean(&agent.command_line(&line));
-    }
-    agent.kill();
+fn a_configured_instance_keeps_the_checks_of_its_replacement_only_at_the_same_port() {
+    for (persist, signal) in [
+        ("", Signal::KILL),
+        ("", Signal::USR2),
+        ("--persist", Signal::INT),
+    ] {
+        let flags = ["--service", "moved=8080", "--service", "same=8081"];
+        let cluster = Cluster::new(&flags).persistent();
+        let mut agent = cluster.launch(0, &[]);
+        for name in ["moved", "other", "same"] {
+            let line = format!("service add {name} --port 8081 --check-ttl 1h {persist}");
+            run(&agent, line.trim_end());
+        }
+        stop(&mut agent, signal);
 
-    let agent = cluster.launch(0, &[]);
-    assert_eq!(agent.json("/v1/self/services/web")["port"], 8080);
-    let checks = agent.json("/v1/self/checks");
-    let ids = Vec::from_iter(checks.as_array().unwrap().iter().map(|check| &check["id"]));
-    assert_eq!(ids, ["service:other"]);
+        let agent = cluster.launch(0, &[]);
+        assert_eq!(agent.json("/v1/self/services/moved")["port"], 8080);
+        let checks = agent.json("/v1/self/checks");
+        let ids = Vec::from_iter(checks.as_array().unwrap().iter().map(|check| &check["id"]));
+        assert_eq!(ids, ["service:other", "service:same"], "{signal:?}");
+    }
 }
