@@ -13,7 +13,9 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use std::{env, io};
 
-use rustix::process::{Pid, RawPid, Signal, WaitOptions, getpid, kill_process_group, wait};
+use rustix::process::{
+    Pid, RawPid, Signal, WaitOptions, getpid, kill_process_group, test_kill_process_group, wait,
+};
 use thiserror::Error;
 use tokio::process::{ChildStdin, Command};
 use tokio::signal::unix::{SignalKind, signal};
@@ -114,6 +116,10 @@ impl Child {
         let _ = tokio::time::timeout(grace, self.wait()).await;
     }
 
+    pub(crate) fn group(&self) -> Group {
+        Group(self.pid)
+    }
+
     /// Lets the rest of the process group keep running.
     pub(crate) fn detach(&mut self) {
         self.kill_on_drop = false;
@@ -132,6 +138,15 @@ impl Drop for Child {
             let _ = kill_process_group(self.pid, Signal::KILL);
         }
         statuses().remove(&self.pid.as_raw_pid());
+    }
+}
+
+/// The process group of a [`Child`]. It offers no signals, because its id can be reused once it is empty.
+pub(crate) struct Group(Pid);
+
+impl Group {
+    pub(crate) fn has_processes(&self) -> bool {
+        test_kill_process_group(self.0).is_ok()
     }
 }
 

@@ -1,30 +1,30 @@
 //! Command checks, with the exit codes of Nagios plugins.
 //!
-//! Background jobs that keep the check's output open may remain from four runs of a command at a time. Those of further
-//! runs are killed, because a script may abandon a child on every run while its service hangs. The agent reads their
-//! output only until it restarts. systemd ends all jobs when it stops the agent's unit.
+//! Background jobs may remain from four runs of a command at a time. Those of further runs are killed, because a script
+//! may abandon a child on every run while its service hangs. The agent reads their output only until it restarts.
+//! systemd ends all jobs when it stops the agent's unit.
 
 use std::collections::BTreeMap;
 use std::io;
 use std::process::Stdio;
-use std::sync::{Arc, Mutex};
+use std::sync::Mutex;
 use std::time::Duration;
 
 use tokio::io::AsyncReadExt;
 use tokio::net::unix::pipe::Receiver;
 use tokio::process::Command;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
 use super::outcome::OUTPUT_BYTES_MAX;
-use crate::daemon::os::subprocess::Child;
+use crate::daemon::os::subprocess::{Child, Group};
 use crate::member::Health;
 use crate::util::mutex::locked;
 
 /// How long to wait for the rest of the output, as from a `tee`. A background job can keep the pipe open indefinitely.
 const DRAIN_TIMEOUT: Duration = Duration::from_millis(200);
-/// The runs of one command whose background jobs may keep its output open.
-const JOBS_MAX: usize = 4;
+/// The runs of one command whose background jobs may remain.
+const RUNS_WITH_JOBS_MAX: usize = 4;
 
 /// Runs a program. Exit code 0 is passing, 1 is warning and anything else is critical. Its background
 /// jobs keep running, unless this is cancelled before it exits or there are too many.
@@ -36,14 +36,9 @@ pub(super) async fn run(words: &[String]) -> Result<(Health, String), String> {
         () = read_output(&mut pipe, &mut output) => child.wait().await,
     };
     child.detach();
-    if timeout(DRAIN_TIMEOUT, read_output(&mut pipe, &mut output))
-        .await
-        .is_err()
-    {
-        match admit_jobs(words) {
-            Some(permit) => drop(tokio::spawn(discard(pipe, permit))),
-            None => child.kill(),
-        }
+    let drained = timeout(DRAIN_TIMEOUT, read_output(&mut pipe, &mut output)).await;
+    if drained.is_err() || child.group().has_processes() {
+        keep_or_kill_jobs(words, child, pipe);
     }
 
     let exit = exit.map_err(|error| error.to_string())?;
@@ -76,15 +71,33 @@ async fn read_output(pipe: &mut Receiver, output: &mut Vec<u8>) {
     }
 }
 
-/// Counts one run's background jobs against the limit of their `command`.
-fn admit_jobs(command: &[String]) -> Option<OwnedSemaphorePermit> {
-    static JOBS: Mutex<BTreeMap<Vec<String>, Arc<Semaphore>>> = Mutex::new(BTreeMap::new());
-    let new = || Arc::new(Semaphore::new(JOBS_MAX));
-    let jobs = Arc::clone(locked(&JOBS).entry(command.to_vec()).or_insert_with(new));
-    jobs.try_acquire_owned().ok()
+/// The background jobs of one run.
+struct Jobs {
+    group: Group,
+    /// Reads their output, because a closed pipe would kill them at their next write.
+    reader: JoinHandle<io::Result<u64>>,
 }
 
-/// Reads the output of background jobs, which a closed pipe would kill at their next write.
-async fn discard(mut pipe: Receiver, _permit: OwnedSemaphorePermit) {
-    let _ = tokio::io::copy(&mut pipe, &mut tokio::io::sink()).await;
+impl Jobs {
+    /// A job may have left the group, and still hold the pipe.
+    fn remain(&self) -> bool {
+        self.group.has_processes() || !self.reader.is_finished()
+    }
+}
+
+/// Keeps the jobs that `child` has left, unless too many earlier runs of `command` still have some.
+fn keep_or_kill_jobs(command: &[String], child: Child, mut pipe: Receiver) {
+    static JOBS: Mutex<BTreeMap<Vec<String>, Vec<Jobs>>> = Mutex::new(BTreeMap::new());
+    let mut by_command = locked(&JOBS);
+    let runs = by_command.entry(command.to_vec()).or_default();
+    runs.retain(Jobs::remain);
+    if runs.len() >= RUNS_WITH_JOBS_MAX {
+        return child.kill();
+    }
+
+    let discard = async move { tokio::io::copy(&mut pipe, &mut tokio::io::sink()).await };
+    runs.push(Jobs {
+        group: child.group(),
+        reader: tokio::spawn(discard),
+    });
 }

@@ -416,7 +416,7 @@ async fn a_background_job_outlives_its_command_unless_that_times_out() {
 #[tokio::test]
 #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 async fn a_command_that_abandons_a_child_on_every_run_leaves_only_four() {
-    for (redirection, survivors) in [("", 4), (">/dev/null 2>&1", 7)] {
+    for redirection in ["", ">/dev/null 2>&1"] {
         let dir = support::Dir::new();
         let [go, done, path] = ["go", "done", "lock"].map(|name| dir.path(name));
         let job = format!("until test -e {go}; do sleep 0.05; done; echo >>{done}");
@@ -429,7 +429,27 @@ async fn a_command_that_abandons_a_child_on_every_run_leaves_only_four() {
         dir.write("go", "");
         let ended = tokio::task::spawn_blocking(move || lock.lock()).await;
         ended.expect("no panic").expect("the lock");
-        assert_eq!(std::fs::read(&done).expect("readable").len(), survivors);
+        assert_eq!(std::fs::read(&done).expect("readable").len(), 4);
+    }
+}
+
+/// The script starts its service again whenever that has ended.
+#[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
+async fn jobs_that_have_ended_do_not_count_against_later_ones() {
+    let dir = support::Dir::new();
+    let [go, done] = ["go", "done"].map(|name| dir.path(name));
+    let job = format!("until rm {go} 2>/dev/null; do sleep 0.05; done; echo && echo >>{done}");
+    // Where nothing reaps orphans, a job would otherwise stay in the group as a zombie.
+    let script = format!("setsid sh -c '{job}' &");
+
+    for runs in 1..=7 {
+        run(json!({"command": ["sh", "-c", script], "timeout": "2m"})).await;
+        dir.write("go", "");
+        let done = done.clone();
+        let has_ended = move || std::fs::read(&done).ok().filter(|ends| ends.len() == runs);
+        let ended = tokio::task::spawn_blocking(move || support::poll("the job's end", has_ended));
+        ended.await.expect("the job has survived");
     }
 }
 
