@@ -171,6 +171,24 @@ pub fn a_detected_tunnel_is_never_left() {
     assert_stays_in_its_tunnel("--join 100.64.0.1", "--join 100.64.0.1");
 }
 
+pub fn a_tunnel_that_is_renumbered_before_its_first_use_is_never_left() {
+    let mut lab = Lab::new(2);
+    lab.on_all(|host| host.ip("route add default via 10.77.0.254\n"));
+    let [_first, second] = [1, 2].map(|number| Tunnel::up(&lab, number));
+    lab.hosts[1].ip("address flush dev wg0\naddress add 100.64.1.2/16 dev wg0\n");
+    start(&mut lab, 2, "--join 100.64.0.1");
+    await_address(&lab, 2, "100.64.1");
+    lab.hosts[1].ip("address flush dev wg0\naddress add 100.64.0.2/16 dev wg0\n");
+    await_address(&lab, 2, "100.64.0");
+    start(&mut lab, 1, "--join 100.64.0.1");
+    all_alive(&lab);
+
+    drop(second);
+    await_status(&lab.hosts[..1], "n2", "dead");
+    await_status(&lab.hosts[1..], "n1", "dead");
+    await_address(&lab, 2, "100.64.0");
+}
+
 /// The seed has no join address, so it advertises its outside address, and can answer n2 from there.
 pub fn a_detected_tunnel_is_kept_while_a_peer_answers_outside() {
     let mut lab = Lab::new(2);

@@ -291,8 +291,11 @@ impl Advertised {
         }
 
         self.is_local = true;
-        let is_fallback = self.former.iter().any(|former| !former.is_unreached);
-        self.tunnel = self.policy.tunnel_of(address).filter(|_| !is_fallback);
+        // A renumbered interface stays what it was.
+        if reason != Reason::Renumbered {
+            let is_fallback = self.former.iter().any(|former| !former.is_unreached);
+            self.tunnel = self.policy.tunnel_of(address).filter(|_| !is_fallback);
+        }
         self.is_guess = reason == Reason::BestInterface;
         self.traffic = match reason {
             Reason::ReachedThere => InboundTraffic::confirmed(),
