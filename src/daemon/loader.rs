@@ -53,7 +53,8 @@ impl AgentConfig {
     }
 
     /// Loads what a command needs to reach the agent. It does not judge whether the settings fit together, because
-    /// its user may not see the agent's flags, its variables or Consul's files.
+    /// its user may not see the agent's flags, its variables or Consul's files. An interface may also have gone away
+    /// since the agent started.
     pub(crate) fn load_for_client(
         flags: &Flags,
         env: impl Fn(&str) -> Option<OsString>,
@@ -62,7 +63,7 @@ impl AgentConfig {
         let paths = overrides.all("config").iter().map(|path| &path.text);
         let raw = file::read(paths, Phase::Startup, &overrides)?;
         let mut config = raw.apply()?;
-        raw.resolve_listeners(&mut config)?;
+        raw.resolve_present_http(&mut config);
         Ok(config)
     }
 

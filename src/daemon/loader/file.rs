@@ -221,10 +221,8 @@ impl<'a> File<'a> {
         if !files::has_hcl_name(self.path) {
             bulk::check_definitions(self.text).map_err(|excess| self.refuse(excess))?;
         }
-        // A pipe or a deployment tool's temporary copy has no extension.
-        let is_unnamed_json =
-            self.path.extension().is_none() && self.text.trim_start().starts_with('{');
-        if files::describes(self.path) || is_unnamed_json {
+        // TOML never starts with a brace, and a pipe or a deployment tool's temporary copy may have any name.
+        if files::describes(self.path) || self.text.trim_start().starts_with('{') {
             let entries = files::read(self.path, self.text, &mut raw.warnings)?;
             return entries
                 .iter()
@@ -287,7 +285,7 @@ impl<'a> File<'a> {
             .unwrap_or(if files::has_extension(self.path, "toml") {
                 ""
             } else {
-                "; a file must be TOML unless it has the extension .json or .hcl"
+                "; a file must be TOML or JSON unless it has the extension .hcl"
             });
         let problem = format!("invalid TOML: {}{hint}", error.message());
         SettingsError::at(&self.place(span), problem)

@@ -29,6 +29,8 @@ impl Value {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct RawSettings {
     values: BTreeMap<&'static str, Vec<Value>>,
+    /// The names in `values` that only the overrides have set.
+    added_by_overrides: BTreeSet<&'static str>,
     /// The `[[handler]]` and `[[webhook]]` tables.
     pub(crate) recipients: Vec<Recipient>,
     /// Service and check definitions, which only files can contain.
@@ -68,11 +70,15 @@ impl RawSettings {
 
     /// Replaces every setting that `overrides` has, including whole lists.
     pub fn overridden_by(mut self, overrides: RawSettings) -> RawSettings {
-        self.values.extend(overrides.values);
+        for (name, values) in overrides.values {
+            if self.values.insert(name, values).is_none() {
+                self.added_by_overrides.insert(name);
+            }
+        }
         self
     }
 
-    /// Whether the sources define services, checks, tags or handlers, and say nothing about the agent itself.
+    /// Whether the files define services, checks, tags or handlers, and say nothing about the agent itself.
     pub fn is_fragment(&self) -> bool {
         const DEFINING: [&str; 5] = [
             "tag",
@@ -82,8 +88,11 @@ impl RawSettings {
             "consul_imported",
         ];
         let has_tables = self.last_definition.is_some() || !self.recipients.is_empty();
-        (has_tables || !self.values.is_empty())
-            && self.values.keys().all(|name| DEFINING.contains(name))
+        let names = self.values.keys();
+        let mut names = names
+            .filter(|name| !self.added_by_overrides.contains(*name))
+            .peekable();
+        (has_tables || names.peek().is_some()) && names.all(|name| DEFINING.contains(name))
     }
 
     /// All values of the key named `name`.
@@ -129,5 +138,13 @@ impl RawSettings {
             }
         }
         Ok(())
+    }
+
+    /// Resolves those addresses in `http` that exist now.
+    pub fn resolve_present_http(&self, settings: &mut AgentConfig) {
+        let text = self.last(HTTP.key).map(|value| value.text.as_str());
+        if let Some(Ok(addresses)) = text.map(|text| HTTP.resolve_where(text, |_| true)) {
+            settings.http = addresses;
+        }
     }
 }

@@ -1,5 +1,6 @@
 //! `rumord config import`, and the settings for Serf handlers.
 
+use std::io::Write;
 use std::process::Output;
 
 use rumord::internals::daemon::settings::{Profile, check_text};
@@ -169,22 +170,22 @@ fn a_tags_file_is_replaced_by_persistent_tags() {
 }
 
 #[test]
-fn the_extension_decides_the_format_of_a_file() {
+fn a_file_is_toml_unless_its_extension_or_a_brace_says_otherwise() {
     let dir = Dir::new();
     let check = |name: &str, text: &str| {
         dir.write(name, text);
         binary::run(&["config", "check", &dir.path(name)], &[])
     };
     let comment = "without comments";
-    let extension = "must be TOML unless it has the extension .json or .hcl";
+    let extension = "must be TOML or JSON unless it has the extension .hcl";
     for (name, text, place, problem) in [
         ("a.json", "// web\n{}", "line 1", comment),
         ("a.json", "\u{feff}\n/* web */ {}", "line 2", comment),
         ("a.json", "{\n\"service\": {} # web\n}", "line 2", comment),
         ("a.json", "[{}]", "a.json", "expected a JSON object"),
         ("a.json", "insecure = true", "a.json", "invalid JSON"),
-        ("a.toml", "{}", "a.toml:1", "invalid TOML"),
-        ("a.conf", "{}", "a.conf:1", extension),
+        ("a.toml", "service {\n}", "a.toml:1", "invalid TOML"),
+        ("a.conf", "{", "a.conf", "invalid JSON"),
         ("a.conf", "service {\n}", "a.conf:1", extension),
         ("a.yaml", "name: n1", "a.yaml:1", extension),
     ] {
@@ -194,7 +195,7 @@ fn the_extension_decides_the_format_of_a_file() {
         assert!(error.contains(place) && error.contains(problem), "{error}");
     }
     clean(&check("a.conf", "# A comment\ninsecure = true"));
-    for name in ["a.JSON", "a.hcl", "source"] {
+    for name in ["a.JSON", "a.hcl", "source", "tmp.Ab3dEf9hIj", "a.json.new"] {
         clean(&check(name, r#"{"service": {"name": "web"}}"#));
     }
 
@@ -202,6 +203,35 @@ fn the_extension_decides_the_format_of_a_file() {
     let blank = dir.write("blank.json", "\n");
     clean(&binary::run(&["config", "check", &settings, &blank], &[]));
     assert!(import(&["// n1\n{}"]).1.contains(comment));
+}
+
+#[test]
+fn settings_from_a_pipe_are_checked() {
+    for (text, insecure, problem) in [
+        ("name = 'n1'", "true", None),
+        (r#"{"service": {"name": "web"}}"#, "false", None),
+        ("name = 'n1'", "false", Some("needs a key")),
+        ("nonsense = = 1", "true", Some("invalid TOML")),
+        ("nonsense = 1", "false", Some("unknown key")),
+    ] {
+        let (reader, mut writer) = std::io::pipe().unwrap();
+        writer.write_all(text.as_bytes()).unwrap();
+        drop(writer);
+        let output = binary::command()
+            .args(["config", "check", "/dev/stdin"])
+            .env("RUMORD_INSECURE", insecure)
+            .stdin(reader)
+            .output()
+            .unwrap();
+
+        let error = String::from_utf8_lossy(&output.stderr);
+        assert_eq!(
+            output.status.success(),
+            problem.is_none(),
+            "{text}: {error}"
+        );
+        assert!(error.contains(problem.unwrap_or_default()), "{error}");
+    }
 }
 
 #[test]

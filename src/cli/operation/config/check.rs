@@ -17,6 +17,7 @@ use crate::daemon::loader::{Flags, is_host_variable};
 use crate::daemon::require_key;
 use crate::daemon::settings::AgentConfig;
 use crate::daemon::start_problems;
+use crate::system::files::is_special;
 use crate::system::secret_file::exposure;
 
 /// Validates `paths` and returns the warnings and the settings.
@@ -46,7 +47,12 @@ pub(super) fn examine(
                     .or_else(|| of_unit(name))
             })?
         };
-        check_draft(paths, |_| None).or_else(|_| check_draft(paths, of_host))?
+        // A pipe can be read only once.
+        if paths.iter().any(|path| is_special(path) && !path.is_dir()) {
+            check_draft(paths, of_host)?
+        } else {
+            check_draft(paths, |_| None).or_else(|_| check_draft(paths, of_host))?
+        }
     };
     config.warnings.extend(secret_problems(unit, &config));
 

@@ -39,8 +39,17 @@ impl Listener {
     /// Validates `text`, and returns the addresses that are the same on every host. The others are
     /// left to [`Self::resolve`], so that checking a file makes no lookups.
     pub(crate) fn literal(&self, text: &str) -> Result<ListenAddresses, String> {
+        self.resolve_where(text, |spec| spec.ip().is_some() || is_wildcard(spec))
+    }
+
+    /// Like [`Self::resolve`], but leaves out the required addresses that are not `wanted` or cannot be resolved.
+    pub(crate) fn resolve_where(
+        &self,
+        text: &str,
+        wanted: fn(&AddressSpec) -> bool,
+    ) -> Result<ListenAddresses, String> {
         let [mut specs, optional] = self.parse_all(text)?;
-        specs.retain(|spec| spec.ip().is_some() || is_wildcard(spec));
+        specs.retain(wanted);
         let resolve = |spec: &AddressSpec| spec.listen_address(self.default_port).ok();
         let required = distinct(specs.iter().filter_map(resolve));
         Ok(ListenAddresses { required, optional })

@@ -233,3 +233,24 @@ fn commands_reach_an_agent_whose_flags_and_linked_files_they_cannot_see() {
         assert!(output.status.success(), "{rest}: {output:?}");
     }
 }
+
+#[test]
+fn commands_reach_an_agent_that_has_lost_an_interface_of_its_settings() {
+    let (agent, dir) = (Agent::start("n1", &[]), Dir::new());
+    let members = |settings: &str| {
+        let config = dir.write("rumord.toml", settings);
+        program(&["members", "--config", &config], &[])
+    };
+    // No interface of the host is in this network.
+    let lost = "203.0.113.0/24";
+    for settings in [
+        format!("http = '{}'\ndns = '{lost}'", agent.http),
+        format!("http = ['{lost}', '{}']", agent.http),
+    ] {
+        let output = members(&settings);
+        assert!(output.status.success(), "{settings}: {output:?}");
+    }
+
+    let output = members(&format!("http = '{lost}'"));
+    assert_eq!(output.status.code(), Some(78), "{output:?}");
+}
