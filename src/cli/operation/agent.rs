@@ -56,7 +56,8 @@ To form a cluster, make one key, copy it to every host, and start an agent on ea
     (umask 077; rumord keygen > rumord.key)
     rumord agent --key-file rumord.key --join FIRST_HOST
 To try a cluster on this machine: rumord dev
-To gossip without a key, inside a tunnel or a lab: rumord agent --insecure";
+To gossip without a key, as in a tunnel, a lab or an existing plaintext cluster: \
+rumord agent --insecure, or RUMORD_INSECURE=true";
 
 /// Arguments of `rumord agent`.
 #[derive(Args, Debug)]

@@ -7,8 +7,8 @@
 //! Unless such a certificate says `CA:FALSE`, which one of version 1 cannot, the certificates that
 //! it signs are trusted too.
 //!
-//! A server's key must be P-256, P-384, Ed25519, or RSA with at least 2,048 bits. `tls_skip_verify` also allows shorter
-//! RSA keys and, over TLS 1.3, P-521 and Ed448.
+//! Beyond the key types in the manual, `tls_skip_verify` allows RSA keys below 2,048 bits and, over TLS 1.3, P-521
+//! and Ed448.
 
 use std::collections::BTreeSet;
 
