@@ -89,8 +89,11 @@ impl Jobs {
 fn keep_or_kill_jobs(command: &[String], child: Child, mut pipe: Receiver) {
     static JOBS: Mutex<BTreeMap<Vec<String>, Vec<Jobs>>> = Mutex::new(BTreeMap::new());
     let mut by_command = locked(&JOBS);
+    by_command.retain(|_, runs| {
+        runs.retain(Jobs::remain);
+        !runs.is_empty()
+    });
     let runs = by_command.entry(command.to_vec()).or_default();
-    runs.retain(Jobs::remain);
     if runs.len() >= RUNS_WITH_JOBS_MAX {
         return child.kill();
     }
