@@ -6,7 +6,7 @@ use std::io::{BufRead, BufReader, Write};
 use std::net::{IpAddr, SocketAddr, TcpStream, UdpSocket};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
-use std::{env, thread};
+use std::{env, fs, thread};
 
 use domain::base::iana::Rtype;
 use domain::base::{Message, MessageBuilder, Name};
@@ -22,6 +22,8 @@ use support::{BOUND, Cluster, Dir, Process, SetOnDrop, poll};
 use crate::cluster::all_alive;
 
 const PAGE: &str = "database-failover";
+/// The line of the candidate's unit for which [`Database::restart`] stands in.
+const RESTART_FOLLOWER: &str = "ExecStopPost=-systemctl --no-block try-restart redis-follower@%i";
 /// The index of the client's host. The others are voters and run Redis.
 const CLIENT: usize = 3;
 const LOOKUP_INTERVAL: Duration = Duration::from_millis(5);
@@ -161,6 +163,11 @@ impl Database {
             );
             relocate(exec_start(&unit), "%i", &address.to_string())
         });
+        let restarts_follower = blocks(PAGE, "ini")[0].contains(RESTART_FOLLOWER);
+        if restarts_follower && !is_running(&mut self.candidate) {
+            self.follower = None;
+        }
+
         let ttl = env::var("FAILOVER_TTL").map_or(String::new(), |ttl| format!(" --ttl {ttl}"));
         for (process, line) in [
             (
@@ -173,16 +180,19 @@ impl Database {
             ),
             (&mut self.follower, follower + " >/dev/null"),
         ] {
-            if process
-                .as_mut()
-                .is_none_or(|it| it.try_wait().unwrap().is_some())
-            {
+            if !is_running(process) {
                 let mut command = shell(&self.dir, &format!("exec {line}"));
                 *process =
                     Some(host.inside(|| Process::spawn_logged(&address.to_string(), &mut command)));
             }
         }
     }
+}
+
+fn is_running(process: &mut Option<Process>) -> bool {
+    process
+        .as_mut()
+        .is_some_and(|it| it.try_wait().unwrap().is_none())
 }
 
 /// Counts how often `call` returns true.
@@ -262,6 +272,29 @@ impl Drop for Paused {
     }
 }
 
+/// A paused `rumord lock` whose script resumes first. The script then ends before it can be killed, and detaches a
+/// Redis that already follows the new primary.
+struct PausedHolder(Paused);
+
+impl Drop for PausedHolder {
+    fn drop(&mut self) {
+        if thread::panicking() {
+            return;
+        }
+        let status_has = |pid: Pid, text: &str| {
+            fs::read_to_string(format!("/proc/{pid}/status")).is_ok_and(|it| it.contains(text))
+        };
+        let Paused(all) = &mut self.0;
+        let index = all.iter().position(|&pid| status_has(pid, "run-primary"));
+        let resumed = Paused(all.split_off(index.expect("the script")));
+        let script = resumed.0[0];
+        drop(resumed);
+        poll("the script's exit", || {
+            status_has(script, "(zombie)").then_some(())
+        });
+    }
+}
+
 pub fn no_lookup_returns_two_primaries() {
     let mut site = Site::start();
     let twofold = [
@@ -275,7 +308,8 @@ pub fn no_lookup_returns_two_primaries() {
             (database.redis, database.candidate, database.follower) = (None, None, None);
         }),
         site.survive("the holder is paused", |site, index| {
-            Paused::new(site.databases[index].candidate.as_ref().unwrap().id())
+            let holder = site.databases[index].candidate.as_ref().unwrap();
+            PausedHolder(Paused::new(holder.id()))
         }),
         site.survive("the agent is killed", |site, index| {
             site.lab.hosts[index].kill()
