@@ -142,19 +142,30 @@ pub fn a_host_returns_to_its_network_after_a_restart_of_the_interface() {
     all_alive(&lab);
 }
 
-/// Takes the tunnel of n2 away until n1 has declared it dead, and then renumbers it.
-fn assert_stays_in_its_tunnel(first_flags: &str, second_flags: &str) {
-    let mut lab = Lab::new(2);
+/// Two hosts with a tunnel between them, and a default route outside it.
+fn hosts_with_tunnels() -> (Lab, [Tunnel; 2]) {
+    let lab = Lab::new(2);
     lab.on_all(|host| host.ip("route add default via 10.77.0.254\n"));
-    let [_first, second] = [1, 2].map(|number| Tunnel::up(&lab, number));
+    let tunnels = [1, 2].map(|number| Tunnel::up(&lab, number));
+    (lab, tunnels)
+}
+
+/// Takes the `tunnel` of n2 away until each host has declared the other dead.
+fn assert_outage_keeps_the_address(lab: &Lab, tunnel: Tunnel) {
+    drop(tunnel);
+    await_status(&lab.hosts[..1], "n2", "dead");
+    await_status(&lab.hosts[1..], "n1", "dead");
+    await_address(lab, 2, "100.64.0");
+}
+
+/// Takes the tunnel of n2 away, brings it back and renumbers it.
+fn assert_stays_in_its_tunnel(first_flags: &str, second_flags: &str) {
+    let (mut lab, [_first, second]) = hosts_with_tunnels();
     start(&mut lab, 1, first_flags);
     start(&mut lab, 2, second_flags);
     all_alive(&lab);
 
-    drop(second);
-    await_status(&lab.hosts[..1], "n2", "dead");
-    await_status(&lab.hosts[1..], "n1", "dead");
-    await_address(&lab, 2, "100.64.0");
+    assert_outage_keeps_the_address(&lab, second);
     let _second = Tunnel::up(&lab, 2);
     all_alive(&lab);
 
@@ -172,9 +183,7 @@ pub fn a_detected_tunnel_is_never_left() {
 }
 
 pub fn a_tunnel_that_is_renumbered_before_its_first_use_is_never_left() {
-    let mut lab = Lab::new(2);
-    lab.on_all(|host| host.ip("route add default via 10.77.0.254\n"));
-    let [_first, second] = [1, 2].map(|number| Tunnel::up(&lab, number));
+    let (mut lab, [_first, second]) = hosts_with_tunnels();
     lab.hosts[1].ip("address flush dev wg0\naddress add 100.64.1.2/16 dev wg0\n");
     start(&mut lab, 2, "--join 100.64.0.1");
     await_address(&lab, 2, "100.64.1");
@@ -183,17 +192,12 @@ pub fn a_tunnel_that_is_renumbered_before_its_first_use_is_never_left() {
     start(&mut lab, 1, "--join 100.64.0.1");
     all_alive(&lab);
 
-    drop(second);
-    await_status(&lab.hosts[..1], "n2", "dead");
-    await_status(&lab.hosts[1..], "n1", "dead");
-    await_address(&lab, 2, "100.64.0");
+    assert_outage_keeps_the_address(&lab, second);
 }
 
 /// The seed has no join address, so it advertises its outside address, and can answer n2 from there.
 pub fn a_detected_tunnel_is_kept_while_a_peer_answers_outside() {
-    let mut lab = Lab::new(2);
-    lab.on_all(|host| host.ip("route add default via 10.77.0.254\n"));
-    let [_first, second] = [1, 2].map(|number| Tunnel::up(&lab, number));
+    let (mut lab, [_first, second]) = hosts_with_tunnels();
     start(&mut lab, 1, "");
     start(&mut lab, 2, "--join 100.64.0.1");
     all_alive(&lab);
