@@ -16,6 +16,7 @@ use support::locks::{await_role, voters};
 use support::netns::{Host, Lab, v4};
 use support::process::children;
 use support::recipes::{blocks, exec_start, install, relocate, shell};
+use support::system::is_running;
 use support::tools::require;
 use support::{BOUND, Cluster, Dir, Process, SetOnDrop, poll};
 
@@ -164,7 +165,7 @@ impl Database {
             relocate(exec_start(&unit), "%i", &address.to_string())
         });
         let restarts_follower = blocks(PAGE, "ini")[0].contains(RESTART_FOLLOWER);
-        if restarts_follower && !is_running(&mut self.candidate) {
+        if restarts_follower && !self.candidate.as_mut().is_some_and(Process::is_running) {
             self.follower = None;
         }
 
@@ -180,19 +181,13 @@ impl Database {
             ),
             (&mut self.follower, follower + " >/dev/null"),
         ] {
-            if !is_running(process) {
+            if !process.as_mut().is_some_and(Process::is_running) {
                 let mut command = shell(&self.dir, &format!("exec {line}"));
                 *process =
                     Some(host.inside(|| Process::spawn_logged(&address.to_string(), &mut command)));
             }
         }
     }
-}
-
-fn is_running(process: &mut Option<Process>) -> bool {
-    process
-        .as_mut()
-        .is_some_and(|it| it.try_wait().unwrap().is_none())
 }
 
 /// Counts how often `call` returns true.
@@ -281,17 +276,15 @@ impl Drop for PausedHolder {
         if thread::panicking() {
             return;
         }
-        let status_has = |pid: Pid, text: &str| {
-            fs::read_to_string(format!("/proc/{pid}/status")).is_ok_and(|it| it.contains(text))
+        let is_script = |pid: &Pid| {
+            fs::read_to_string(format!("/proc/{pid}/comm")).is_ok_and(|it| it == "run-primary\n")
         };
         let Paused(all) = &mut self.0;
-        let index = all.iter().position(|&pid| status_has(pid, "run-primary"));
+        let index = all.iter().position(is_script);
         let resumed = Paused(all.split_off(index.expect("the script")));
         let script = resumed.0[0];
         drop(resumed);
-        poll("the script's exit", || {
-            status_has(script, "(zombie)").then_some(())
-        });
+        poll("the script's exit", || (!is_running(&script)).then_some(()));
     }
 }
 

@@ -1,19 +1,15 @@
 //! `rumord lock` and its guard.
 
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Signal, kill_process};
 use serde_json::Value;
 use support::locks::{Api, Wrapper};
 use support::poll;
+use support::system::is_running;
 
 use super::start_group;
 
 /// Ignores SIGTERM, has a child, and prints the ids of the guard and both processes.
 const STUBBORN: &str = "trap '' TERM; sleep 120 & echo $PPID $$ $!; wait";
-
-pub(super) fn is_running(pid: &Pid) -> bool {
-    let stat = std::fs::read_to_string(format!("/proc/{}/stat", pid.as_raw_nonzero()));
-    stat.is_ok_and(|stat| !stat.contains(") Z "))
-}
 
 #[test]
 fn commands_take_turns_and_keep_their_input_signals_and_status() {

@@ -9,8 +9,8 @@ use serde_json::Value;
 use support::locks::{Api, Wrapper};
 use support::poll;
 use support::process::children;
+use support::system::is_running;
 
-use super::command::is_running;
 use super::start_group;
 
 /// Prints the id of the guard, and then those of a process in another session, an orphan in another

@@ -279,7 +279,7 @@ impl Agent {
 
     /// Whether the process has not exited.
     pub fn is_running(&mut self) -> bool {
-        matches!(self.process.try_wait(), Ok(None))
+        self.process.is_running()
     }
 
     /// Kills the agent with SIGKILL.

@@ -102,6 +102,11 @@ impl Process {
         }
     }
 
+    /// Whether the process has not exited.
+    pub fn is_running(&mut self) -> bool {
+        self.try_wait().expect("query the exit status").is_none()
+    }
+
     /// Waits for the process to exit.
     #[track_caller]
     pub fn wait_for_end(&mut self) -> ExitStatus {

@@ -5,12 +5,20 @@ use std::net::UdpSocket;
 use std::path::Path;
 use std::sync::LazyLock;
 
+use rustix::process::Pid;
+
 use crate::{Run, tools};
 
 /// Whether every address in 127.0.0.0/8 can be bound. macOS has only 127.0.0.1.
 pub(crate) fn has_loopback_network() -> bool {
     static HAS: LazyLock<bool> = LazyLock::new(|| UdpSocket::bind("127.64.0.1:0").is_ok());
     *HAS
+}
+
+/// Whether a process exists and is not a zombie. It need not be a child.
+pub fn is_running(pid: &Pid) -> bool {
+    let stat = fs::read_to_string(format!("/proc/{pid}/stat"));
+    stat.is_ok_and(|stat| !stat.contains(") Z "))
 }
 
 /// Whether all threads of a process are stopped or have ended.
