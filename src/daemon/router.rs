@@ -20,24 +20,25 @@ mod locks {
     }
 }
 
-use std::sync::OnceLock;
+use std::sync::{Arc, OnceLock};
 
-use axum::Router;
-use axum::extract::DefaultBodyLimit;
+use axum::extract::{Request, State};
 use axum::http::{Method, StatusCode, Uri, header};
-use axum::middleware::from_fn_with_state;
+use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
+use axum::{Extension, Router};
 use serde_json::json;
 
 pub use self::fuzz::read_untrusted;
 pub(crate) use self::serve::{Subsystems, serve_agent};
 use super::consul;
 use super::credentials::scope::Scope::{Admin, Events, Queries, Read, Services};
+use super::http::access::Peer;
 use super::http::access::anonymous::Restriction;
 use super::http::agent::Agent;
 use super::http::budgets::Limit;
 use super::http::error::ApiError;
-use super::http::extract::body::{BODY_BYTES_MAX, EVENT_BODY_BYTES_MAX, METADATA_BODY_BYTES_MAX};
+use super::http::extract::body::{EVENT_BODY_BYTES_MAX, METADATA_BODY_BYTES_MAX};
 use super::http::middleware::guard::admit;
 use super::http::middleware::idempotency::KeyMode;
 use super::http::openapi::{Operation, document};
@@ -234,10 +235,22 @@ pub(super) fn router(app: Agent) -> Router {
         })
         .method_not_allowed_fallback(wrong_method)
         .fallback(unknown_route)
-        .layer(DefaultBodyLimit::max(BODY_BYTES_MAX))
-        .layer(axum::middleware::from_fn(slashes::redirect_lookups))
-        .layer(from_fn_with_state(app.clone(), admit))
+        .layer(from_fn_with_state(app.clone(), screen))
         .with_state(app)
+}
+
+/// The checks for every request. They share a layer, because each layer clones all those inside it on every call.
+async fn screen(
+    State(app): State<Agent>,
+    Extension(peer): Extension<Arc<Peer>>,
+    request: Request,
+    next: Next,
+) -> Result<Response, ApiError> {
+    admit(&app, &peer, &request)?;
+    match slashes::redirect_lookup(request.method(), request.uri()) {
+        Some(redirect) => Ok(redirect),
+        None => Ok(next.run(request).await),
+    }
 }
 
 async fn unknown_route(method: Method, uri: Uri) -> Response {

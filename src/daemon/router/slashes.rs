@@ -6,23 +6,16 @@
 //!
 //! A path such as `//v1/catalog/services` gets 301, or 307 for a write. Slashes in an ID are kept.
 
-use axum::extract::Request;
 use axum::http::{Method, StatusCode, Uri, header};
-use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 
 /// A route would take the second slash in `/v1/health/service//web` for a part of the name, and find nothing. Unlike
 /// the IDs and keys of other routes, these names never start with one.
-pub(super) async fn redirect_lookups(request: Request, next: Next) -> Response {
-    let segments = Vec::from_iter(request.uri().path().splitn(6, '/'));
-    if matches!(
-        segments[..],
-        ["", "v1", "catalog" | "health" | "coordinate", _, "", _]
-    ) && let Some(redirect) = redirect(request.method(), request.uri())
-    {
-        return redirect;
+pub(super) fn redirect_lookup(method: &Method, uri: &Uri) -> Option<Response> {
+    match Vec::from_iter(uri.path().splitn(6, '/'))[..] {
+        ["", "v1", "catalog" | "health" | "coordinate", _, "", _] => redirect(method, uri),
+        _ => None,
     }
-    next.run(request).await
 }
 
 pub(super) fn redirect(method: &Method, uri: &Uri) -> Option<Response> {

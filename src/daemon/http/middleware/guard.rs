@@ -29,27 +29,22 @@ use crate::daemon::settings::HttpWrites;
 use crate::telemetry::counters::Refusal;
 
 /// Checks `Host`, and recognises health checks.
-pub(crate) async fn admit(
-    State(app): State<Agent>,
-    Extension(peer): Extension<Arc<Peer>>,
-    request: Request,
-    next: Next,
-) -> Response {
+pub(crate) fn admit(app: &Agent, peer: &Peer, request: &Request) -> Result<(), ApiError> {
     // The whole connection is marked, because a check's body could pass for a second request.
     if request.headers().contains_key(MARKER_HEADER) {
         peer.is_check.store(true, Ordering::Relaxed);
     }
-    if let Err(error) = refuse_check_certificate(&peer, &request) {
+    if let Err(error) = refuse_check_certificate(peer, request) {
         app.metrics.counter(Refusal::NoCertificate).increment(1);
-        return error.into_response();
+        return Err(error);
     }
-    if let Err(error) = check_host(peer.hosts, &request)
-        && !app.access.is_for_listed_host(&request)
+    if let Err(error) = check_host(peer.hosts, request)
+        && !app.access.is_for_listed_host(request)
     {
         app.metrics.counter(Refusal::Host).increment(1);
-        return error.into_response();
+        return Err(error);
     }
-    next.run(request).await
+    Ok(())
 }
 
 /// A check's certificate belongs to its agent, and not to the client that has registered the check.
