@@ -71,7 +71,8 @@ impl<T: Encode, const MAX: usize> Encode for List<T, MAX> {
         // Fast path: most lengths fit a single-byte varint.
         match u8::try_from(self.0.len()) {
             Ok(few @ ..SINGLE_BYTE_END) => few.encode(encoder)?,
-            _ => (self.0.len() as u64).encode(encoder)?,
+            // bincode gives the same encoding, and copies a list of bytes in one step.
+            _ => return self.0.encode(encoder),
         }
         self.0
             .iter()
