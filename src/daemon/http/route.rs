@@ -1,6 +1,5 @@
 //! An entry in the route table, from which both the router and the OpenAPI document are built.
 
-use axum::extract::DefaultBodyLimit;
 use axum::handler::Handler;
 use axum::middleware::from_fn_with_state;
 use axum::routing::MethodRouter;
@@ -8,7 +7,7 @@ use axum::{Extension, routing};
 
 use super::access::anonymous::Restriction;
 use super::agent::Agent;
-use super::extract::body::BODY_BYTES_MAX;
+use super::extract::body::{BODY_BYTES_MAX, BodyLimit};
 use super::middleware::guard::admit_write;
 use super::middleware::idempotency::{Idempotency, KeyMode, once};
 use super::middleware::scope::{Requirement, authorize};
@@ -144,7 +143,7 @@ impl Route {
         if is_read {
             return self.handler.route_layer(authorize);
         }
-        let mut handler = self.handler.layer(DefaultBodyLimit::max(self.body_max));
+        let mut handler = self.handler.layer(Extension(BodyLimit(self.body_max)));
         if let Some(mode) = self.once {
             let rule = Idempotency {
                 app: app.clone(),

@@ -23,6 +23,10 @@ pub(crate) const EVENT_BODY_BYTES_MAX: usize = 512 * 1024;
 /// How long a client may take to send its body.
 pub(crate) const BODY_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// The body limit of a request's route, in bytes.
+#[derive(Clone, Copy)]
+pub(crate) struct BodyLimit(pub(crate) usize);
+
 /// The body of a request that has no fields.
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
@@ -34,8 +38,8 @@ pub(crate) struct JsonBody<T>(pub(crate) T);
 impl<S: Send + Sync, T: DeserializeOwned> FromRequest<S> for JsonBody<T> {
     type Rejection = ApiError;
 
-    async fn from_request(request: Request, state: &S) -> Result<Self, ApiError> {
-        let bytes = read(request, state, BODY_BYTES_MAX).await?;
+    async fn from_request(request: Request, _: &S) -> Result<Self, ApiError> {
+        let bytes = read(request).await?;
         parse(bytes.as_deref().unwrap_or(b"{}")).map(JsonBody)
     }
 }
@@ -46,8 +50,8 @@ pub(crate) struct RequiredBody<T>(pub(crate) T);
 impl<S: Send + Sync, T: DeserializeOwned> FromRequest<S> for RequiredBody<T> {
     type Rejection = ApiError;
 
-    async fn from_request(request: Request, state: &S) -> Result<Self, ApiError> {
-        let bytes = read(request, state, METADATA_BODY_BYTES_MAX).await?;
+    async fn from_request(request: Request, _: &S) -> Result<Self, ApiError> {
+        let bytes = read(request).await?;
         let Some(bytes) = bytes else {
             let detail = "the request body is empty; send a JSON object (see /openapi.json)";
             return Err(ApiError::new(StatusCode::BAD_REQUEST, detail));
@@ -56,18 +60,12 @@ impl<S: Send + Sync, T: DeserializeOwned> FromRequest<S> for RequiredBody<T> {
     }
 }
 
-/// Reads the body, or `None` if it is empty. The route's layer enforces `limit`.
-async fn read<S: Send + Sync>(
-    request: Request,
-    state: &S,
-    limit: usize,
-) -> Result<Option<Bytes>, ApiError> {
+/// Reads the body, or `None` if it is empty.
+async fn read(request: Request) -> Result<Option<Bytes>, ApiError> {
     let is_json = is_json(request.headers());
-    let read = tokio::time::timeout(BODY_TIMEOUT, Bytes::from_request(request, state));
-    let bytes = read
-        .await
-        .map_err(|_| slow())?
-        .map_err(|error| unread(error.status(), limit))?;
+    let limit = request.extensions().get::<BodyLimit>();
+    let limit = limit.map_or(BODY_BYTES_MAX, |limit| limit.0);
+    let bytes = collect(request.into_body(), limit).await?;
     if bytes.is_empty() {
         return Ok(None);
     }

@@ -114,8 +114,10 @@ async fn content_type_and_body_size_are_checked() {
         200
     );
     let huge = format!("{{\"addresses\": [\"{}\"]}}", "a".repeat(64 * 1024));
-    let detail = api.post("/v1/join", &huge).await.problem(413);
-    assert!(detail.contains("65536"), "{detail}");
+    for path in ["/v1/join", "/v1/maintenance"] {
+        let detail = api.post(path, &huge).await.problem(413);
+        assert!(detail.contains("65536"), "{path}: {detail}");
+    }
 }
 
 #[tokio::test]
