@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use rumord_scenario::{Check, Command, Expected, Fault, Kind, Timeline};
 use rustix::process::Signal;
-use support::netns;
+use support::{SetOnDrop, netns};
 
 use super::api;
 use super::exhaustion::{NoPorts, slow_clients};
@@ -34,6 +34,8 @@ pub struct Stage<'a> {
     /// Time zero of the scenario.
     begun: Mutex<Instant>,
     pub outages: Mutex<Outages>,
+    /// Whether each of the timeline's faults has finished.
+    finished: Vec<AtomicBool>,
     /// Violated expectations.
     violations: Mutex<Vec<String>>,
     /// The measured convergence times.
@@ -63,6 +65,7 @@ impl<'a> Stage<'a> {
             network,
             begun: Mutex::new(Instant::now()),
             outages: Mutex::default(),
+            finished: Vec::from_iter(timeline.faults.iter().map(|_| AtomicBool::new(false))),
             violations: Mutex::new(Vec::new()),
             agreements: Mutex::new(Vec::new()),
             over: AtomicBool::new(false),
@@ -108,6 +111,7 @@ impl<'a> Stage<'a> {
 
     /// Runs a fault on its schedule.
     pub fn run_fault(&self, id: usize, fault: &Fault) {
+        let _finished = SetOnDrop(&self.finished[id]);
         self.wait_until(fault.at);
         if self.is_over() {
             return;
@@ -247,11 +251,26 @@ impl<'a> Stage<'a> {
         }
     }
 
+    /// Holds the scenario's clock at `at` until the faults that should have ended by then have finished. On a busy
+    /// machine, restarts take longer than planned, and those of one node queue up.
+    fn wait_for_overdue_faults(&self, at: Duration) {
+        // The tick covers the rounding of the scenario's times.
+        let at = at + TICK;
+        for (fault, finished) in self.timeline.faults.iter().zip(&self.finished) {
+            let is_due = fault.until.is_some_and(|until| until <= at);
+            while is_due && !finished.load(Ordering::Relaxed) {
+                *lock(&self.begun) = Instant::now() - at;
+                thread::sleep(TICK);
+            }
+        }
+    }
+
     /// Polls a check until it holds or times out.
     pub fn look(&self, check: &Check) {
         self.wait_until(check.at);
         let (label, deadline) = (&check.label, check.deadline.unwrap_or(check.at));
         if matches!(check.expected, Expected::Agreement {}) {
+            self.wait_for_overdue_faults(check.at);
             return self.agree(deadline - check.at);
         }
         while !self.is_over() {
