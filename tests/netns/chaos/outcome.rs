@@ -47,7 +47,7 @@ impl Outcome {
             .iter()
             .map(|node| Account::new(stage, node, ledger))
             .collect();
-        let minutes = stage.seconds() / 60.0;
+        let minutes = stage.running_time().as_secs_f64() / 60.0;
         let mut outcome = Outcome {
             table: head(),
             violations: stage.violations(),
@@ -159,9 +159,10 @@ impl Account {
             !is_justified_at(death.time) && !was_queued
         });
         let told = unexcused.map(|death| {
-            let at = stage.seconds() - death.time.elapsed().unwrap_or_default().as_secs_f64();
+            let age = death.time.elapsed().unwrap_or_default();
+            let at = stage.running_time().as_secs_f64() - age.as_secs_f64();
             format!(
-                "declared {} dead at {at:.1} s without a long outage: {}",
+                "declared {} dead after {at:.1} real seconds without a long outage: {}",
                 death.member, death.entry
             )
         });

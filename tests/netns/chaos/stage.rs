@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use rumord_scenario::{Check, Command, Expected, Fault, Kind, Timeline};
 use rustix::process::Signal;
-use support::{SetOnDrop, netns};
+use support::{BOUND, SetOnDrop, netns};
 
 use super::api;
 use super::exhaustion::{NoPorts, slow_clients};
@@ -31,8 +31,10 @@ pub struct Stage<'a> {
     /// Its nodes, n1 first.
     pub nodes: &'a [Node<'a>],
     pub network: Network<'a>,
-    /// Time zero of the scenario.
+    /// When the scenario began.
     begun: Mutex<Instant>,
+    /// Time zero of the scenario's clock, which moves while that clock is held.
+    zero: Mutex<Instant>,
     pub outages: Mutex<Outages>,
     /// Whether each of the timeline's faults has finished.
     finished: Vec<AtomicBool>,
@@ -64,6 +66,7 @@ impl<'a> Stage<'a> {
             nodes,
             network,
             begun: Mutex::new(Instant::now()),
+            zero: Mutex::new(Instant::now()),
             outages: Mutex::default(),
             finished: Vec::from_iter(timeline.faults.iter().map(|_| AtomicBool::new(false))),
             violations: Mutex::new(Vec::new()),
@@ -75,6 +78,7 @@ impl<'a> Stage<'a> {
     /// Resets time zero to now.
     pub fn begin(&self) {
         *lock(&self.begun) = Instant::now();
+        *lock(&self.zero) = Instant::now();
         lock(&self.agreements).clear();
     }
 
@@ -93,13 +97,18 @@ impl<'a> Stage<'a> {
         lock(&self.violations).clone()
     }
 
-    /// Seconds since the beginning.
+    /// The real time since the beginning.
+    pub fn running_time(&self) -> Duration {
+        lock(&self.begun).elapsed()
+    }
+
+    /// The time on the scenario's clock.
     pub fn seconds(&self) -> f64 {
         self.elapsed().as_secs_f64()
     }
 
     fn elapsed(&self) -> Duration {
-        lock(&self.begun).elapsed()
+        lock(&self.zero).elapsed()
     }
 
     /// Sleeps until scenario time `at`, or the end of the run.
@@ -252,16 +261,25 @@ impl<'a> Stage<'a> {
     }
 
     /// Holds the scenario's clock at `at` until the faults that should have ended by then have finished. On a busy
-    /// machine, restarts take longer than planned, and those of one node queue up.
+    /// machine, restarts take longer than planned, and those of one node queue up. A hold of more than [`BOUND`] is a
+    /// violation.
     fn wait_for_overdue_faults(&self, at: Duration) {
         // The tick covers the rounding of the scenario's times.
         let at = at + TICK;
+        let hold = Instant::now();
         for (fault, finished) in self.timeline.faults.iter().zip(&self.finished) {
             let is_due = fault.until.is_some_and(|until| until <= at);
             while is_due && !finished.load(Ordering::Relaxed) {
-                *lock(&self.begun) = Instant::now() - at;
+                if hold.elapsed() > BOUND {
+                    return self.report_violation(format!("{} is {BOUND:?} overdue", fault.text));
+                }
+                *lock(&self.zero) = Instant::now() - at;
                 thread::sleep(TICK);
             }
+        }
+        let held = hold.elapsed();
+        if held > POLL_INTERVAL {
+            println!("{:>6.1} s  held the clock for {held:.1?}", self.seconds());
         }
     }
 
