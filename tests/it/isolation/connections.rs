@@ -4,6 +4,7 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
 use std::sync::Arc;
 
+use rcgen::{CertificateParams, KeyPair, PKCS_ECDSA_P256_SHA256};
 use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 use support::{Agent, BOUND, Dir, cpu, namespace, poll, tools};
 
@@ -120,12 +121,17 @@ fn start_with_tls() -> (
     impl Fn(&Agent) -> StreamOwned<ClientConnection, TcpStream>,
 ) {
     let (dir, own) = (Dir::new(), ["localhost".to_owned()]);
-    let own = rcgen::generate_simple_self_signed(own).unwrap();
-    let certificate = dir.write("server.crt", &own.cert.pem());
-    let key = dir.secret("server.key", &own.signing_key.serialize_pem());
+    // With the default curve, P-384, 800 handshakes can take longer than the agent's timeout for one.
+    let pair = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).unwrap();
+    let own = CertificateParams::new(own)
+        .unwrap()
+        .self_signed(&pair)
+        .unwrap();
+    let certificate = dir.write("server.crt", &own.pem());
+    let key = dir.secret("server.key", &pair.serialize_pem());
     let agent = Agent::start("n1", &["--tls-cert", &certificate, "--tls-key", &key]);
     let mut roots = RootCertStore::empty();
-    roots.add(own.cert.der().clone()).unwrap();
+    roots.add(own.der().clone()).unwrap();
     let config = ClientConfig::builder_with_provider(crate::tls_provider())
         .with_safe_default_protocol_versions()
         .unwrap()
