@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
-use crate::{Agent, Cluster, Dir, poll_with_progress};
+use crate::{Agent, Cluster, Dir, event_log, poll_with_progress};
 
 /// Concurrent publishers, enough for the store to group its commits.
 const CONNECTIONS: usize = 32;
@@ -75,8 +75,8 @@ pub fn for_each_entry(agent: &Agent, payload_bytes: usize, mut visit: impl FnMut
     let limit = (2_000_000 / payload_bytes.max(1)).min(1000);
     let mut after = json!(0);
     loop {
-        let path = format!("/v1/events?kind=user,gap&limit={limit}&after={after}");
-        let page = agent.json(&path);
+        let query = format!("kind=user,gap&limit={limit}&after={after}");
+        let page = event_log::page(agent, &query);
         page["events"]
             .as_array()
             .expect("`events` is a list")

@@ -4,10 +4,20 @@ use serde_json::Value;
 
 use crate::{Agent, poll};
 
+/// Reads a page. Like a client, it retries when a busy store has not answered in time.
+#[track_caller]
+pub fn page(agent: &Agent, query: &str) -> Value {
+    let path = format!("/v1/events?{query}");
+    let answer = poll(&path, || {
+        Some(agent.get(&path).expect(&path)).filter(|answer| answer.status != 503)
+    });
+    assert_eq!(answer.status, 200, "{answer:?}");
+    answer.json()
+}
+
 /// The events after `after`.
 pub fn events(agent: &Agent, after: u64) -> Vec<Value> {
-    let path = format!("/v1/events?limit=1000&after={after}");
-    let page = agent.json(&path);
+    let page = page(agent, &format!("limit=1000&after={after}"));
     page["events"]
         .as_array()
         .expect("`events` is a list")
@@ -46,7 +56,7 @@ pub fn await_kinds(agent: &Agent, after: u64, name: &str, expected: &[&str]) {
 
 /// The id of the latest entry.
 pub fn head(agent: &Agent) -> u64 {
-    let page = agent.json("/v1/events?limit=0");
+    let page = page(agent, "limit=0");
     page["head"].as_u64().expect("`head` is a number")
 }
 
@@ -54,8 +64,7 @@ pub fn head(agent: &Agent) -> u64 {
 pub fn user_events(agent: &Agent) -> Vec<Value> {
     let (mut all, mut after) = (Vec::new(), 0);
     loop {
-        let path = format!("/v1/events?limit=1000&kind=user&after={after}");
-        let page = agent.json(&path);
+        let page = page(agent, &format!("limit=1000&kind=user&after={after}"));
         let events = page["events"]
             .as_array()
             .expect("`events` is a list")

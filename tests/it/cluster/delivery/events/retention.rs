@@ -7,7 +7,7 @@ use std::net::TcpStream;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use support::catch_up::{for_each_entry, publish_many};
-use support::event_log::{head, user_events};
+use support::event_log::{self, head, user_events};
 use support::{Agent, BOUND, Dir, catch_up, count, cpu, own_address, poll, three};
 
 /// Starts and restarts one member with a data directory and a fixed address.
@@ -294,7 +294,7 @@ fn slow_health_changes_do_not_reset_a_reader_of_user_events() {
         flood_with_health_changes(&agent);
         publish(&agent, "last");
         for (cursor, payload) in [(start, "first"), (middle, "last")] {
-            let page = get(&agent, &format!("/v1/events?kind=user,gap&after={cursor}"));
+            let page = event_log::page(&agent, &format!("kind=user,gap&after={cursor}"));
             assert_eq!(page["events"][0]["payload"], payload);
             assert_eq!(page["reset"], Value::Null);
         }
