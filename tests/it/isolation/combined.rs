@@ -3,7 +3,7 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
-use serde_json::{Value, json};
+use serde_json::json;
 use support::http::Client;
 use support::usage::field;
 use support::{Agent, Dir, Starting, all_alive, cpu, key_file, keygen};
@@ -21,15 +21,6 @@ fn send_overflowing_duration(agent: &Agent) {
     let body = json!({"port": 1, "checks": [check]}).to_string();
     let answer = agent.put("/v1/self/services/overflow", &body).unwrap();
     assert_eq!(answer.status, 400, "{answer:?}");
-}
-
-/// The events of these kinds in the logs of all `peers`.
-fn events(peers: &[Agent], kinds: &str) -> Vec<Value> {
-    let of = |peer: &Agent| {
-        let log = peer.json(&format!("/v1/events?kind={kinds}"));
-        log["events"].as_array().unwrap().clone()
-    };
-    peers.iter().flat_map(of).collect()
 }
 
 /// Repeats each load on a thread of its own for [`LENGTH`], and calls `observe` meanwhile.
@@ -87,13 +78,6 @@ fn assert_undisturbed(prepare: fn(&Agent)) {
 
         http::register_instances(&peers[0], &agent);
         http::register_amplifier(&peers[1], &agent);
-        http::wait_for_amplifier(&peers[0]);
-        all_alive(peers.iter().chain([&agent]));
-        // These registrations are not among the loads. They block an unoptimised peer's protocol
-        // thread for 100 ms, which a busy machine stretches until the peer is rightly suspected.
-        let before = events(&peers, "member-suspect");
-        assert!(cfg!(debug_assertions) || before.is_empty(), "{before:?}");
-
         let healthy = checks::Healthy::register(&agent);
         let _silent = checks::hang_checks(&agent);
         lookups::check_host_names(&agent);
@@ -113,7 +97,10 @@ fn assert_undisturbed(prepare: fn(&Agent)) {
             assert_eq!(client.get("/livez").expect("an answer").status, 200);
         });
 
-        assert_eq!(events(&peers, "member-suspect,member-dead"), before);
+        for peer in &peers {
+            let log = peer.json("/v1/events?kind=member-suspect,member-dead");
+            assert_eq!(log["events"], json!([]));
+        }
         assert!(healthy.runs() > runs + 30);
         let log = agent.json("/v1/events?kind=service-health&name=healthy");
         let mut changes = log["events"].as_array().unwrap().iter();

@@ -220,10 +220,6 @@ fn register_amplifier_with(owner: &Agent, reader: &Agent, checks: usize) {
     let checks = vec![json!({"TTL": "1h", "Name": "c"}); checks];
     let service = json!({"Name": "wide", "Tags": tags, "Checks": checks});
     register(&owner.client(), &service);
-    wait_for_amplifier(reader);
-}
-
-pub(super) fn wait_for_amplifier(reader: &Agent) {
     poll("the instance", || {
         (count(&read(reader, "/v1/catalog/service/wide").1) == 1).then_some(())
     });
