@@ -20,8 +20,9 @@
 #   embedding, install     the crate's use and installation outside the checkout
 #   readme                 the README's commands in a fresh clone, as an ordinary user of a minimal system; needs root
 #
-# The steps agents, network and simulator take longest. The cache holds only tools, dependencies and the last
-# release, so rumord's own crates are compiled for each checkout.
+# The steps agents, network and simulator take longest. The first two share an optimised agent, whose build waits
+# for that of the simulator. The cache holds only tools, dependencies and the last release, so rumord's own crates
+# are compiled for each checkout.
 # A run ends with each step's time, and with the command that repeats the failed ones.
 
 usual_steps=(lint docs build tools workflows licences programs tests agents network simulator contract)

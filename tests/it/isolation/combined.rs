@@ -47,10 +47,10 @@ fn all_loads_disturb_nothing_at_the_default_thread_priorities() {
     assert_undisturbed(|_| {});
 }
 
-/// Three hosts and all clients share these processors. In an unoptimised build, a protocol thread that
-/// had to wait for the loaded agent's workers would send its acks late, and be rightly suspected.
+/// Three hosts and all clients share these processors. Beside other tests, a protocol thread that had
+/// to wait for the loaded agent's workers would send its acks late, and be rightly suspected.
 #[test]
-#[ignore = "slow, and needs namespaces"]
+#[ignore = "slow, and needs namespaces and an optimised agent"]
 fn slow_a_minute_of_all_loads_disturbs_nothing() {
     assert_undisturbed(cpu::background_workers);
 }

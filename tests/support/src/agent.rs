@@ -67,7 +67,7 @@ impl Starting {
     /// Starts an agent by appending `agent` and its flags to the command line `program`. In a debug build,
     /// it gets long probe timeouts unless `arguments` choose others.
     ///
-    /// A debug agent also needs `--doubt-timeout` to try the instances of missing members, because most tests
+    /// It then also needs `--doubt-timeout` to try the instances of missing members, because most tests
     /// register ports that they do not hold.
     pub fn spawn_program(program: &[&str], name: &str, arguments: &[&str]) -> Self {
         let sets_timing = |argument: &&str| TIMING.iter().any(|flag| argument.starts_with(flag));

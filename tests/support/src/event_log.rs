@@ -1,15 +1,23 @@
 //! Reads an agent's event log over HTTP.
 
+use std::time::{Duration, Instant};
+
 use serde_json::Value;
 
 use crate::{Agent, poll};
+
+/// How long the agent waits for its store. An earlier 503 has another cause.
+const STORE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Reads a page. Like a client, it retries when a busy store has not answered in time.
 #[track_caller]
 pub fn page(agent: &Agent, query: &str) -> Value {
     let path = format!("/v1/events?{query}");
     let answer = poll(&path, || {
-        Some(agent.get(&path).expect(&path)).filter(|answer| answer.status != 503)
+        let asked = Instant::now();
+        let answer = agent.get(&path).expect(&path);
+        let has_timed_out = answer.status == 503 && asked.elapsed() >= STORE_TIMEOUT;
+        (!has_timed_out).then_some(answer)
     });
     assert_eq!(answer.status, 200, "{answer:?}");
     answer.json()

@@ -6,8 +6,8 @@
 //!
 //! - Conditions time out after 60 s, and commands after 10 minutes. A watchdog fails the run if no test
 //!   that uses fixtures starts or ends for 30 minutes (`RUMORD_TEST_WATCHDOG_SECONDS`).
-//! - Debug agents on loopback get long probe timeouts, unless they have `--config`, `--profile` or a
-//!   probe setting. A test of failure detection passes `--profile=lan` for the defaults.
+//! - A debug build of the tests gives its agents on loopback long probe timeouts, unless they have `--config`,
+//!   `--profile` or a probe setting. A test of failure detection passes `--profile=lan` for the defaults.
 //! - Those agents also try no instance of a missing member, unless they have `--doubt-timeout`. A test in
 //!   which a node with that setting misses most members needs a namespace of its own, or registers only
 //!   loopback ports that it holds.
