@@ -5,6 +5,7 @@ use std::net::TcpStream;
 use std::sync::Arc;
 
 use rcgen::{CertificateParams, KeyPair, PKCS_ECDSA_P256_SHA256};
+use rustls::crypto::ring::kx_group;
 use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 use support::{Agent, BOUND, Dir, cpu, namespace, poll, tools};
 
@@ -121,7 +122,8 @@ fn start_with_tls() -> (
     impl Fn(&Agent) -> StreamOwned<ClientConnection, TcpStream>,
 ) {
     let (dir, own) = (Dir::new(), ["localhost".to_owned()]);
-    // With the default curve, P-384, 800 handshakes can take longer than the agent's timeout for one.
+    // Signatures and key exchanges default to P-384, with which 800 handshakes can take longer than
+    // the agent's timeout for one.
     let pair = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).unwrap();
     let own = CertificateParams::new(own)
         .unwrap()
@@ -132,7 +134,9 @@ fn start_with_tls() -> (
     let agent = Agent::start("n1", &["--tls-cert", &certificate, "--tls-key", &key]);
     let mut roots = RootCertStore::empty();
     roots.add(own.der().clone()).unwrap();
-    let config = ClientConfig::builder_with_provider(crate::tls_provider())
+    let mut provider = Arc::unwrap_or_clone(crate::tls_provider());
+    provider.kx_groups = vec![kx_group::X25519];
+    let config = ClientConfig::builder_with_provider(provider.into())
         .with_safe_default_protocol_versions()
         .unwrap()
         .with_root_certificates(roots);
