@@ -88,7 +88,7 @@ fn a_minimum_hold_outlasts_the_command_and_conflicts_have_their_own_code() {
             &[&["lock", "job", "--http", http], &flags[..]].concat(),
             &[],
         );
-        assert_eq!(output.status.code(), code.parse().ok());
+        assert_eq!(output.status.code(), code.parse().ok(), "{output:?}");
         assert_eq!(output.stderr.is_empty(), is_silent, "{output:?}");
     }
     holder.signal(Signal::TERM);
