@@ -1,10 +1,11 @@
 //! How `rumord lock` waits for the lock and the agent, and how long it holds on.
 
 use std::process::Stdio;
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use axum::http::{StatusCode, Uri};
-use axum::routing::post;
+use axum::routing::{MethodRouter, post};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use support::locks::{Api, Wrapper};
@@ -199,6 +200,22 @@ fn only_a_signal_that_ends_the_command_cancels_the_minimum_hold() {
     }
 }
 
+/// Starts a mock agent that serves the lock `job`, and returns its address.
+async fn serve_job(methods: MethodRouter) -> String {
+    let agent = axum::Router::new().route("/v1/locks/job", methods);
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let http = listener.local_addr().unwrap().to_string();
+    tokio::spawn(async { axum::serve(listener, agent).await });
+    http
+}
+
+fn grant_of_job(ttl_ms: u64) -> String {
+    let lock = json!({
+        "name": "job", "token": 41, "revision": 41, "ttl_ms": ttl_ms, "value": "", "member": "n1",
+    });
+    lock.to_string()
+}
+
 #[tokio::test(flavor = "multi_thread")]
 #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 async fn a_late_grant_that_cannot_be_renewed_is_released_when_the_wait_ends() {
@@ -206,10 +223,7 @@ async fn a_late_grant_that_cannot_be_renewed_is_released_when_the_wait_ends() {
     let grant = || async {
         // Later than both the end of the wait and the time to renew.
         tokio::time::sleep(Duration::from_millis(1100)).await;
-        let lock = json!({
-            "name": "job", "token": 41, "revision": 41, "ttl_ms": 5000, "value": "", "member": "n1",
-        });
-        lock.to_string()
+        grant_of_job(5000)
     };
     let release = move |uri: Uri| {
         sender.send(uri.to_string()).unwrap();
@@ -218,15 +232,43 @@ async fn a_late_grant_that_cannot_be_renewed_is_released_when_the_wait_ends() {
     let methods = post(grant)
         .put(|| async { StatusCode::SERVICE_UNAVAILABLE })
         .delete(release);
-    let agent = axum::Router::new().route("/v1/locks/job", methods);
-    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let http = listener.local_addr().unwrap().to_string();
-    tokio::spawn(async { axum::serve(listener, agent).await });
+    let http = serve_job(methods).await;
 
     let mut waiter = Wrapper::start(&http, &["job", "--wait", "1s"], "true");
     assert_eq!(waiter.exit_code(), Some(75));
     let released = releases.try_recv().expect("a release");
     assert!(released.ends_with("&token=41"), "{released}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
+async fn only_an_unknown_outcome_is_repeated_after_the_wait_has_ended() {
+    let (granted, held) = (StatusCode::OK, StatusCode::CONFLICT);
+    let unknown = StatusCode::SERVICE_UNAVAILABLE;
+    for (statuses, code, requests) in [
+        ([unknown, granted, granted], 7, 2),
+        ([unknown, held, granted], 9, 2),
+        ([unknown, unknown, granted], 75, 2),
+        ([held, granted, granted], 9, 1),
+    ] {
+        let claims = Arc::new(Mutex::new(Vec::new()));
+        let received = Arc::clone(&claims);
+        let answer = move |claim: String| {
+            let mut received = received.lock().unwrap();
+            let status = statuses[received.len()];
+            received.push(claim);
+            async move { (status, grant_of_job(60_000)) }
+        };
+        let methods = post(answer)
+            .put(|| async { grant_of_job(60_000) })
+            .delete(|| async { StatusCode::NO_CONTENT });
+        let http = serve_job(methods).await;
+
+        let mut wrapper = Wrapper::start(&http, &["job", "--wait", "0s", "-E", "9"], "exit 7");
+        assert_eq!(wrapper.exit_code(), Some(code), "{statuses:?}");
+        let claims = claims.lock().unwrap().clone();
+        assert_eq!(claims, vec![claims[0].clone(); requests], "{statuses:?}");
+    }
 }
 
 #[test]

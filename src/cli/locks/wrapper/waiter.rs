@@ -80,11 +80,12 @@ impl<'a> Waiter<'a> {
                 Err(refusal @ (Refusal::Held(_) | Refusal::Unavailable(_))) => refusal,
                 result => return result,
             };
-            match (&refusal, self.signal.get()) {
-                (Refusal::Unavailable(_), Some(_)) => return self.attempt(Duration::ZERO),
-                (_, Some(_)) => return Err(refusal),
-                _ if self.remaining().is_zero() => return Err(refusal),
-                _ => {}
+            if self.remaining().is_zero() {
+                return match refusal {
+                    // A grant that went unnoticed would keep the job from running on any host.
+                    Refusal::Unavailable(_) => self.attempt(Duration::ZERO),
+                    _ => Err(refusal),
+                };
             }
 
             if reported.as_ref() != Some(&refusal) {
