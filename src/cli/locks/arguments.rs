@@ -38,7 +38,7 @@ pub(in crate::cli) struct Arguments {
     /// Length of the lease, from 5s to 5m; it is renewed while the command runs
     #[arg(long, value_name = "DURATION", default_value = "15s", value_parser = lease::parse_ttl)]
     pub(super) ttl: Duration,
-    /// Wait this long for the lock and for the agent; 0s tries once [default: no limit for the
+    /// Wait this long for the lock and for the agent; 0s does not wait [default: no limit for the
     /// lock]
     #[arg(long, value_name = "DURATION", value_parser = input::duration)]
     pub(super) wait: Option<Duration>,

@@ -200,12 +200,18 @@ fn only_a_signal_that_ends_the_command_cancels_the_minimum_hold() {
     }
 }
 
-/// Starts a mock agent that serves the lock `job`, and returns its address.
-async fn serve_job(methods: MethodRouter) -> String {
+/// Starts a mock agent that serves the lock `job`, and returns its address. The first `unanswered`
+/// connections are closed when their request arrives.
+async fn serve_job(methods: MethodRouter, unanswered: usize) -> String {
     let agent = axum::Router::new().route("/v1/locks/job", methods);
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let http = listener.local_addr().unwrap().to_string();
-    tokio::spawn(async { axum::serve(listener, agent).await });
+    tokio::spawn(async move {
+        for _ in 0..unanswered {
+            listener.accept().await?.0.readable().await?;
+        }
+        axum::serve(listener, agent).await
+    });
     http
 }
 
@@ -232,7 +238,7 @@ async fn a_late_grant_that_cannot_be_renewed_is_released_when_the_wait_ends() {
     let methods = post(grant)
         .put(|| async { StatusCode::SERVICE_UNAVAILABLE })
         .delete(release);
-    let http = serve_job(methods).await;
+    let http = serve_job(methods, 0).await;
 
     let mut waiter = Wrapper::start(&http, &["job", "--wait", "1s"], "true");
     assert_eq!(waiter.exit_code(), Some(75));
@@ -262,12 +268,25 @@ async fn only_an_unknown_outcome_is_repeated_after_the_wait_has_ended() {
         let methods = post(answer)
             .put(|| async { grant_of_job(60_000) })
             .delete(|| async { StatusCode::NO_CONTENT });
-        let http = serve_job(methods).await;
+        let http = serve_job(methods, 0).await;
 
         let mut wrapper = Wrapper::start(&http, &["job", "--wait", "0s", "-E", "9"], "exit 7");
         assert_eq!(wrapper.exit_code(), Some(code), "{statuses:?}");
         let claims = claims.lock().unwrap().clone();
         assert_eq!(claims, vec![claims[0].clone(); requests], "{statuses:?}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
+async fn an_unanswered_first_request_is_repeated_once_without_a_wait() {
+    for (unanswered, code) in [(1, 0), (2, 75)] {
+        let methods = post(|| async { grant_of_job(60_000) })
+            .put(|| async { grant_of_job(60_000) })
+            .delete(|| async { StatusCode::NO_CONTENT });
+        let http = serve_job(methods, unanswered).await;
+        let output = binary::run(&["lock", "job", "--http", &http, "--", "true"], &[]);
+        assert_eq!(output.status.code(), Some(code), "{output:?}");
     }
 }
 

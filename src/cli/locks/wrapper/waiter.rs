@@ -74,19 +74,22 @@ impl<'a> Waiter<'a> {
     fn keep_trying(&mut self) -> Result<Grant, Refusal> {
         let mut round = FIRST_ROUND;
         let mut reported = None;
+        let mut is_repeat = false;
         loop {
             let began = now();
             let refusal = match self.attempt(round.min(self.remaining())) {
                 Err(refusal @ (Refusal::Held(_) | Refusal::Unavailable(_))) => refusal,
                 result => return result,
             };
-            if self.remaining().is_zero() {
-                return match refusal {
-                    // A grant that went unnoticed would keep the job from running on any host.
-                    Refusal::Unavailable(_) => self.attempt(Duration::ZERO),
-                    _ => Err(refusal),
-                };
+            if self.gives_up() {
+                if is_repeat || matches!(refusal, Refusal::Held(_)) {
+                    return Err(refusal);
+                }
+                // A grant that went unnoticed would keep the job from running on any host.
+                is_repeat = true;
+                continue;
             }
+            is_repeat = false;
 
             if reported.as_ref() != Some(&refusal) {
                 print_stderr(&format!("waiting: {}", refusal.reason()));
@@ -102,6 +105,12 @@ impl<'a> Waiter<'a> {
         }
     }
 
+    /// Without a deadline, an agent is awaited only if it has answered before, because it is then
+    /// probably restarting.
+    fn gives_up(&self) -> bool {
+        self.remaining().is_zero() || (self.deadline.is_none() && !self.was_admitted)
+    }
+
     fn remaining(&self) -> Duration {
         match (self.signal.get(), self.deadline) {
             (Some(_), _) => Duration::ZERO,
@@ -112,14 +121,8 @@ impl<'a> Waiter<'a> {
 
     fn attempt(&mut self, wait: Duration) -> Result<Grant, Refusal> {
         let sent = now();
-        let answer = match self.holder.request(self.ttl, self.value, wait) {
-            Ok(answer) => answer,
-            // An agent that has answered before is probably restarting.
-            Err(cause) if self.was_admitted || self.deadline.is_some() => {
-                return Err(Refusal::Unavailable(cause));
-            }
-            Err(cause) => return Err(Refusal::Permanent(cause)),
-        };
+        let answer = self.holder.request(self.ttl, self.value, wait);
+        let answer = answer.map_err(Refusal::Unavailable)?;
 
         let refusal = match answer.status {
             409 => {
