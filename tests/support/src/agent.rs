@@ -1,7 +1,9 @@
 //! Agent processes for tests and benchmarks: started on free loopback ports, ended when dropped.
 
+use std::fs;
 use std::net::{SocketAddr, UdpSocket};
 use std::os::unix::net::UnixStream;
+use std::path::Path;
 use std::process::{self, Command, ExitStatus, Output, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
@@ -32,10 +34,21 @@ pub struct Agent {
 /// An address with no listener.
 pub const NOBODY: &str = "127.0.0.1:1";
 
-/// Probe timeouts that an unoptimised agent meets beside a dozen other tests.
-const PATIENT: [&str; 2] = ["--ack-timeout=250ms", "--relay-timeout=500ms"];
-/// The flags with which a test chooses its own timeouts. `--profile=lan` selects the defaults.
-const TIMING: [&str; 4] = ["--profile", "--config", "--probe-period", "--ack-timeout"];
+/// With these flags, a member that stalls for 4 s is not suspected, and none dies within a test. On a busy
+/// machine, the suspicion of a failed member may take minutes.
+pub const STEADY: [&str; 3] = ["--phi-suspect=50", "--phi-dead=50", "--pause-tolerance=5m"];
+
+/// With these settings, a silent member is suspect after 2 s instead of 0.8, and dead after 7 s instead of 6.
+/// Both take longer on a busy machine, where a miss adds as little as 0.3 to phi. With much higher thresholds,
+/// a verdict could then outlast [`BOUND`].
+const PATIENT: [(&str, &str); 4] = [
+    ("RUMORD_ACK_TIMEOUT", "250ms"),
+    ("RUMORD_RELAY_TIMEOUT", "500ms"),
+    ("RUMORD_PHI_SUSPECT", "20"),
+    ("RUMORD_PHI_DEAD", "20"),
+];
+/// The settings with which a test chooses its own timing. `--profile=lan` selects the defaults.
+const TIMING: [&str; 3] = ["profile", "probe_period", "ack_timeout"];
 
 /// Port 0 on a unique loopback address. A restarted agent finds its ports free, and probes for a
 /// stopped agent never reach another test. Where only 127.0.0.1 exists, all tests share that.
@@ -65,23 +78,20 @@ impl Starting {
     }
 
     /// Starts an agent by appending `agent` and its flags to the command line `program`. In a debug build,
-    /// it gets long probe timeouts unless `arguments` choose others.
+    /// it gets patient failure detection unless `arguments` or its settings file choose the timing.
     ///
     /// It then also needs `--doubt-timeout` to try the instances of missing members, because most tests
     /// register ports that they do not hold.
     pub fn spawn_program(program: &[&str], name: &str, arguments: &[&str]) -> Self {
-        let sets_timing = |argument: &&str| TIMING.iter().any(|flag| argument.starts_with(flag));
-        let mut arguments = arguments.to_vec();
-        if cfg!(debug_assertions) && !arguments.iter().any(sets_timing) {
-            arguments.extend(PATIENT);
-        }
-
         let mut command = wrapped(program);
         if cfg!(debug_assertions) {
-            // A test's own flag takes precedence over the variable.
+            // A test's own flags take precedence over the variables.
             command.env("RUMORD_DOUBT_TIMEOUT", "0s");
+            if !chooses_timing(arguments) {
+                command.envs(PATIENT);
+            }
         }
-        Self::launch(command, name, &arguments, &["--http", "--bind"])
+        Self::launch(command, name, arguments, &["--http", "--bind"])
     }
 
     /// Like `spawn_by`, but gossip listens on all addresses. Only for use inside a namespace.
@@ -97,7 +107,7 @@ impl Starting {
         arguments: &[&str],
         address_flags: &[&str],
     ) -> Self {
-        // The namespaces of tests are a lab. Unlike the flag, the variable also suits the last release.
+        // The namespaces of tests are a lab.
         command.envs([binary::INSECURE]);
         command.args(["agent", "--name", name]);
         // A settings file may set the log level.
@@ -144,14 +154,24 @@ impl Starting {
     }
 }
 
+/// Whether `arguments`, or a settings file that they name, have one of the [`TIMING`] settings.
+fn chooses_timing(arguments: &[&str]) -> bool {
+    // Reading a FIFO would take the settings from the agent.
+    let files = arguments
+        .array_windows()
+        .filter(|&&[flag, path]| flag == "--config" && Path::new(path).is_file());
+    let text = String::from_iter(files.filter_map(|[_, path]| fs::read_to_string(path).ok()));
+
+    TIMING.iter().any(|key| {
+        let flag = format!("--{}", key.replace('_', "-"));
+        arguments.iter().any(|it| it.starts_with(&flag)) || text.contains(&format!("{key} ="))
+    })
+}
+
 /// The command for the command line `program`.
 fn wrapped(program: &[&str]) -> Command {
     let mut command = binary::isolated(program[0]);
     command.args(&program[1..]);
-    // 0.9.0 uses memory by default, and would take `off` for a directory.
-    if program.iter().any(|word| release::is_last_program(word)) {
-        command.env_remove(binary::IN_MEMORY.0);
-    }
     command
 }
 

@@ -6,8 +6,10 @@
 //!
 //! - Conditions time out after 60 s, and commands after 10 minutes. A watchdog fails the run if no test
 //!   that uses fixtures starts or ends for 30 minutes (`RUMORD_TEST_WATCHDOG_SECONDS`).
-//! - A debug build of the tests gives its agents on loopback long probe timeouts, unless they have `--config`,
-//!   `--profile` or a probe setting. A test of failure detection passes `--profile=lan` for the defaults.
+//! - A debug build of the tests gives its agents on loopback patient failure detection: a stall of 5 s kills
+//!   nobody, but one of 2 s may raise a suspicion. [`STEADY`] is for tests that need no verdict and tolerate none.
+//!   A profile or a probe setting turns this off, so a test of failure detection passes `--profile=lan`. Give it
+//!   to all members, because `rumord doctor` compares their thresholds.
 //! - Those agents also try no instance of a missing member, unless they have `--doubt-timeout`. A test in
 //!   which a node with that setting misses most members needs a namespace of its own, or registers only
 //!   loopback ports that it holds.
@@ -48,7 +50,9 @@ mod wait;
 pub mod watchdog;
 pub mod watches;
 
-pub use agent::{Agent, NOBODY, Starting, count, member, own_address, sum_metric, unstartable};
+pub use agent::{
+    Agent, NOBODY, STEADY, Starting, count, member, own_address, sum_metric, unstartable,
+};
 pub use cluster::{Cluster, all_alive, three};
 pub use dir::Dir;
 pub use http::Answer;
