@@ -52,9 +52,9 @@ fn poll_until_stalled<P: PartialEq, T>(
             assert!(current != reached, "timed out waiting for: {what}");
             (reached, deadline) = (current, Instant::now() + bound);
         }
-        // Back off, so that long waits leave the processor to other tests.
-        let pause = start.elapsed() / 10;
-        thread::sleep(pause.clamp(Duration::from_millis(5), Duration::from_millis(50)));
+        // Back off, so that long waits leave the processor to other tests. An attempt may run a command.
+        let pause = start.elapsed() / 5;
+        thread::sleep(pause.clamp(Duration::from_millis(5), Duration::from_millis(200)));
     }
 }
 
