@@ -8,8 +8,8 @@ export CARGO_TERM_COLOR=never
 target=$(realpath -m "${CARGO_TARGET_DIR:-target}")
 
 # The release that the compatibility promises refer to.
-last_version=0.9
-last_commit=ab5f985f
+last_version=0.10
+last_commit=121b4434
 
 export RUMORD_CI_STARTED=${RUMORD_CI_STARTED:-$EPOCHSECONDS}
 step() { printf '\n== %s (at %d s)\n' "$*" $((EPOCHSECONDS - RUMORD_CI_STARTED)); }

@@ -7,7 +7,7 @@
 //! routines:
 //!
 //! ```sh
-//! export RUMORD_RELEASE_0_9_BIN=$(.ci/build-release)
+//! export RUMORD_RELEASE_0_10_BIN=$(.ci/build-release)
 //! cargo test --all-features --test it -- --include-ignored routines::
 //! ```
 

@@ -5,7 +5,7 @@
 //!
 //! - The tutorial: [`AgentClient::register_with`], [`Node::follow_service`], [`AgentClient::follow_service`],
 //!   [`LogEntry`], [`Key`]
-//! - Production: [`Credentials::token`], [`Credentials::ca_certificates`], [`AgentClient::with_credentials`]
+//! - The network API: [`Credentials::token`], [`Credentials::ca_certificates`], [`AgentClient::with_credentials`]
 //! - Sites: [`Selection::nearby_at_least`]
 //! - Leader election: [`Election::new`], [`Election::campaign`], [`Leadership::lost`], [`Leadership::token`],
 //!   [`Leadership::resign`]
@@ -20,3 +20,4 @@ use rumord::follower::{AgentClient, Credentials};
 use rumord::node::LogEntry;
 use rumord::protocol::ClusterView;
 use rumord::*;
+use rustls::crypto::CryptoProvider;

@@ -62,14 +62,7 @@ fn operate(commands: &str, agents: &str) {
     let run = |line: &str| -> Output { command(commands, &n1, line).run() };
 
     clean(&run("wait --alive 3 --converged"));
-    // The last release's command cannot get the admin token, so the upgrade steps ask for the new one.
-    poll("the lock group", || {
-        n1.command_line("voters init n1 n2 n3")
-            .status
-            .success()
-            .then_some(())
-    });
-    for line in ["lock job -- true", "doctor"] {
+    for line in ["voters init n1 n2 n3", "lock job -- true", "doctor"] {
         poll(line, || run(line).status.success().then_some(()));
     }
     for (line, expected) in SUCCESSES {

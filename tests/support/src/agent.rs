@@ -13,7 +13,7 @@ use serde_json::Value;
 
 use crate::http::Client;
 use crate::usage::{cpu_ms, field};
-use crate::{Answer, BOUND, Dir, Lines, Process, binary, poll, release, watchdog};
+use crate::{Answer, BOUND, Dir, Lines, Process, binary, poll, watchdog};
 
 /// An agent that has not yet printed its `ready` line.
 pub struct Starting(Process);

@@ -6,18 +6,9 @@ use crate::tools;
 
 /// The path of the last release's binary. Mark the test with `#[ignore = "needs the last release"]`.
 pub fn last_program() -> String {
-    let variable = last_variable();
-    env::var(&variable).unwrap_or_else(|_| panic!("set {variable}=$(.ci/build-release)"))
-}
-
-/// Whether `program` is the last release's binary.
-pub(crate) fn is_last_program(program: &str) -> bool {
-    env::var(last_variable()).is_ok_and(|last| last == program)
-}
-
-fn last_variable() -> String {
     let last = Release::ALL[Release::ALL.len() - 1];
-    format!("RUMORD_RELEASE_0_{}_BIN", last as u8)
+    let variable = format!("RUMORD_RELEASE_0_{}_BIN", last as u8);
+    env::var(&variable).unwrap_or_else(|_| panic!("set {variable}=$(.ci/build-release)"))
 }
 
 /// A released version.
@@ -33,11 +24,12 @@ pub enum Release {
     V0_7,
     V0_8,
     V0_9,
+    V0_10,
 }
 
 impl Release {
     /// All releases, oldest first.
-    pub const ALL: [Release; 9] = [
+    pub const ALL: [Release; 10] = [
         Release::V0_1,
         Release::V0_2,
         Release::V0_3,
@@ -47,6 +39,7 @@ impl Release {
         Release::V0_7,
         Release::V0_8,
         Release::V0_9,
+        Release::V0_10,
     ];
 
     /// This release and all later ones.
@@ -66,6 +59,7 @@ impl Release {
             Release::V0_7 => "c902e77f",
             Release::V0_8 => "54363947",
             Release::V0_9 => "ab5f985f",
+            Release::V0_10 => "121b4434",
         };
         tools::repository(&format!("tests/fixtures/{commit}/{file}"))
     }

@@ -182,20 +182,19 @@ fn a_drain_holds_on_a_full_xfs() {
     drain_on_a_full_disk(Filesystem::Xfs);
 }
 
+/// The directory lacks the reserved space and the tables that index others.
 #[test]
-#[ignore = "needs root, loop devices and the last release"]
-fn the_last_release_is_upgraded_on_a_full_disk() {
+#[ignore = "needs root and loop devices"]
+fn the_data_of_an_older_release_opens_on_a_full_disk() {
     let volume = Volume::new(Filesystem::Ext4);
-    let mut agent = launch(&volume, &support::release::last_program(), &[]);
-    assert_eq!(post(&agent, "before"), 201);
-    clean(&agent.command_line("leave"));
-    agent.wait_for_end();
+    let recorded = support::release::Release::V0_9.fixture("data-n4");
+    volume.run(&format!("cp -r '{recorded}' disk/n1; chmod -R go= disk/n1"));
 
     fill(&volume);
-    agent = launch(&volume, binary::path(), &[]);
+    let agent = launch(&volume, binary::path(), &[]);
     await_problem(&agent, "store-failing", "");
 
-    // The last release has reserved no space, so a drain cannot be acknowledged.
+    // Without reserved space, a drain cannot be acknowledged.
     for _ in 0..2 {
         let error = failed(&agent.command_line("service disable web"), 1);
         assert!(error.contains("the drain is in effect"), "{error}");
@@ -211,7 +210,7 @@ fn the_last_release_is_upgraded_on_a_full_disk() {
     volume.run("rm disk/filler");
     clean(&agent.command_line("service disable web"));
     await_absence(std::slice::from_ref(&agent), "store-failing");
-    assert_eq!(user_events(&agent)[0]["name"], "before");
+    assert_eq!(user_events(&agent).len(), 3);
 }
 
 #[test]
