@@ -38,7 +38,7 @@ if [ -d /run/systemd/system ]; then
             systemctl try-restart rumord.service || :
         else
             echo "rumord: the previous version keeps running; correct the settings, then run: systemctl restart rumord" >&2
-            echo "rumord: the upgrade steps, also for a cluster without a key, are in /usr/share/doc/rumord/docs/recipes/upgrading.md" >&2
+            echo "rumord: the upgrade steps are in /usr/share/doc/rumord/docs/recipes/upgrading.md" >&2
         fi
     fi
 fi
