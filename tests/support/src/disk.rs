@@ -12,6 +12,7 @@ use crate::{Agent, Dir, Starting, tools};
 ///   after the `fsync` that follows.
 const FAULTY_DISK: &str = r#"
 #include <errno.h>
+#include <fcntl.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -27,6 +28,7 @@ static char *path_of(int fd, char *path) {
 }
 static int is_named(int fd, const char *name) { return strstr(path_of(fd, (char[4200]){0}), name) != NULL; }
 int fsync(int fd) {
+    if (access(getenv("HANGING"), F_OK) == 0) close(creat(getenv("HUNG"), 0600));
     while (access(getenv("HANGING"), F_OK) == 0) usleep(10000);
     if (access(getenv("SLOW_KEYRING"), F_OK) == 0 && is_named(fd, "keyring.json")) sleep(6);
     if (access(getenv("FULL"), F_OK) == 0) return errno = ENOSPC, -1;
@@ -62,7 +64,8 @@ ssize_t pwrite64(int fd, const void *bytes, size_t count, off_t offset) {
 "#;
 
 /// A directory for an agent whose disk hangs or is full while it has a file `hanging` or `full`.
-/// With a file `slow-keyring`, each write of the keyring takes six seconds.
+/// A write that hangs creates the file `hung`. With a file `slow-keyring`, each write of the keyring takes
+/// six seconds.
 pub fn faulty() -> Dir {
     let dir = Dir::new();
     let compile = ["-shared", "-fPIC", "-xc", "-", "-o", &dir.path("fsync.so")];
@@ -79,6 +82,7 @@ pub fn start_on(dir: &Dir, flags: &[&str]) -> Agent {
         dir.path("log"),
         format!("LD_PRELOAD={}", dir.path("fsync.so")),
         format!("HANGING={}", dir.path("hanging")),
+        format!("HUNG={}", dir.path("hung")),
         format!("SLOW_KEYRING={}", dir.path("slow-keyring")),
         format!("FULL={}", dir.path("full")),
     ];
