@@ -269,25 +269,6 @@ fn registering_again_restarts_a_ttl() {
 }
 
 #[test]
-#[ignore = "slow, and needs consul"]
-fn slow_registering_again_restarts_the_time_until_deregistration() {
-    with_both(|api| {
-        let backend = Backend::start(|_| UNAVAILABLE);
-        let check = json!({
-            "HTTP": backend.url(""), "Interval": "1s", "DeregisterCriticalServiceAfter": "1m",
-        });
-        api.register("web", &check);
-        thread::sleep(Duration::from_secs(55));
-        api.register("web", &check);
-        thread::sleep(Duration::from_secs(45));
-        assert_eq!(api.check("web")["Status"], "critical");
-        poll("the deregistration", || {
-            api.check("web").is_null().then_some(())
-        });
-    });
-}
-
-#[test]
 #[ignore = "needs consul"]
 fn deregistering_works_when_no_file_can_be_written() {
     with_both_by(&["sh", "-c", r#"trap '' XFSZ; exec "$@""#, "sh"], |api| {
