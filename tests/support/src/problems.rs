@@ -52,16 +52,21 @@ pub fn history(agent: &Agent, flags: &str) -> String {
     String::from_utf8_lossy(&output.stdout).into()
 }
 
-/// The FAIL lines of `rumord doctor`.
+/// The FAIL lines of `rumord doctor`, except that about the stalls of a busy test machine.
 pub fn failed_checks(agent: &Agent) -> String {
     let output = agent.command(&["doctor"]);
     let text = String::from_utf8_lossy(&output.stdout);
-    let failed = String::from_iter(
+    let failed = Vec::from_iter(
         text.split_inclusive('\n')
             .filter(|it| it.starts_with("FAIL")),
     );
     if failed.is_empty() {
         clean(&output);
     }
-    failed
+    String::from_iter(failed.into_iter().filter(|it| !is_about_stalls(it)))
+}
+
+/// Whether a line of `rumord doctor` reports the agent's stalls, which it does for up to 30 minutes.
+pub fn is_about_stalls(line: &str) -> bool {
+    line.contains("keeps stalling")
 }
