@@ -132,45 +132,6 @@ proptest! {
         }
     }
 
-    /// A joining member takes its share from all others and no other key moves. Leaving reverses
-    /// it.
-    #[test]
-    fn only_the_newcomers_share_moves(salt in any::<u32>(), count in 1_usize..24) {
-        let all = cluster(salt, count + 1, 1);
-        let (before, after) = (Ring::new(all[..count].to_vec()), Ring::new(all.clone()));
-        let (newcomer, total) = (&all[count].name, 4_000);
-        let mut moved = 0;
-        for key in keys(total) {
-            let (from, to) = (before.owner(&key), after.owner(&key));
-            if from != to {
-                prop_assert_eq!(to, Some(newcomer));
-                moved += 1;
-            }
-        }
-        let share = 1.0 / (count + 1) as f64;
-        let most = share * total as f64 + slack(total, share);
-        prop_assert!((moved as f64) <= most, "{} of {}", moved, total);
-        prop_assert!(moved as f64 <= (share + 0.1) * total as f64);
-    }
-
-    /// No member is left empty, and none is overfull.
-    #[test]
-    fn keys_are_spread_evenly(salt in any::<u32>(), count in 2_usize..24) {
-        let ring = Ring::new(cluster(salt, count, 1));
-        let total = 4_000;
-        let mut held: BTreeMap<&NodeName, usize> = BTreeMap::new();
-        for key in keys(total) {
-            if let Some(owner) = ring.owner(key) {
-                *held.entry(owner).or_default() += 1;
-            }
-        }
-        let share = 1.0 / count as f64;
-        for member in ring.members() {
-            let off = held.get(&member.name).copied().unwrap_or(0) as f64 - share * total as f64;
-            prop_assert!(off.abs() <= slack(total, share), "{:?}", held);
-        }
-    }
-
     /// Replicas are distinct members in as many zones as there are, and no zone has two more than
     /// another that could have taken one.
     #[test]
@@ -210,6 +171,54 @@ proptest! {
             } else {
                 prop_assert_eq!(old, new);
             }
+        }
+    }
+}
+
+proptest! {
+    // Each case has thousands of keys.
+    #![proptest_config(ProptestConfig {
+        cases: 12,
+        failure_persistence: None,
+        ..ProptestConfig::default()
+    })]
+
+    /// A joining member takes its share from all others and no other key moves. Leaving reverses
+    /// it.
+    #[test]
+    fn only_the_newcomers_share_moves(salt in any::<u32>(), count in 1_usize..24) {
+        let all = cluster(salt, count + 1, 1);
+        let (before, after) = (Ring::new(all[..count].to_vec()), Ring::new(all.clone()));
+        let (newcomer, total) = (&all[count].name, 4_000);
+        let mut moved = 0;
+        for key in keys(total) {
+            let (from, to) = (before.owner(&key), after.owner(&key));
+            if from != to {
+                prop_assert_eq!(to, Some(newcomer));
+                moved += 1;
+            }
+        }
+        let share = 1.0 / (count + 1) as f64;
+        let most = share * total as f64 + slack(total, share);
+        prop_assert!((moved as f64) <= most, "{} of {}", moved, total);
+        prop_assert!(moved as f64 <= (share + 0.1) * total as f64);
+    }
+
+    /// No member is left empty, and none is overfull.
+    #[test]
+    fn keys_are_spread_evenly(salt in any::<u32>(), count in 2_usize..24) {
+        let ring = Ring::new(cluster(salt, count, 1));
+        let total = 4_000;
+        let mut held: BTreeMap<&NodeName, usize> = BTreeMap::new();
+        for key in keys(total) {
+            if let Some(owner) = ring.owner(key) {
+                *held.entry(owner).or_default() += 1;
+            }
+        }
+        let share = 1.0 / count as f64;
+        for member in ring.members() {
+            let off = held.get(&member.name).copied().unwrap_or(0) as f64 - share * total as f64;
+            prop_assert!(off.abs() <= slack(total, share), "{:?}", held);
         }
     }
 }

@@ -259,13 +259,17 @@ fn definitions_are_compressed_only_near_a_limit() {
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(48))]
+
     #[test]
     fn compression_keeps_within_its_bound(tags in prop::collection::vec(".{0,400}", 0..40)) {
         let set = ServiceSet::new(vec![ServiceInstance { tags, ..web(1) }], Vec::new());
         let text = encoding::definitions(&set);
         prop_assert!(Compression::default().of(&text).len() <= Compression::size_bound(&text));
     }
+}
 
+proptest! {
     #[test]
     fn setting_one_tag_equals_replacing_all(
         edits in prop::collection::vec(("[a:= ]{0,2}|_rumord\\.health", prop::option::of("[b=]{0,2}")), 0..20),

@@ -404,10 +404,10 @@ mod tests {
         let _held = read(&cache, "held", 1, 1);
         get(&cache, "held", 1, 1).await;
         get(&cache, "idle", 1, 1).await;
-        for number in 0..4 * ENTRY_BYTES_MAX / 1024 {
-            get(&cache, &format!("{number:01024}"), 1, 4096).await;
+        for number in 0..4 * ENTRY_BYTES_MAX / 4096 {
+            get(&cache, &format!("{number:04096}"), 1, 16_000).await;
             assert!(cache.body_bytes.load(Ordering::Relaxed) <= BODY_BYTES_MAX);
-            assert!(locked(&cache.entries).by_key.len() <= 2 * ENTRY_BYTES_MAX / 1024);
+            assert!(locked(&cache.entries).by_key.len() <= 2 * ENTRY_BYTES_MAX / 4096);
         }
         assert_eq!(get(&cache, "held", 2, 1).await, (1, 1));
         assert_eq!(get(&cache, "idle", 2, 1).await, (2, 1));

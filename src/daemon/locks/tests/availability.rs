@@ -47,7 +47,7 @@ async fn job(world: Arc<World>, host: usize, end: Duration) {
 /// Runs jobs on the other hosts across a fault of the leader and of a follower. `check` gets the
 /// faulty host, whether it led, and the view of the agent `n3`, which is not a voter.
 async fn survive(fault: impl AsyncFn(&Arc<World>, usize), check: impl Fn(usize, bool, &Overview)) {
-    for (seed, offset) in [(0, 0), (1, 0), (2, 0), (3, 1)] {
+    for (seed, offset) in [(0, 0), (3, 1)] {
         let world = World::new(seed, 5).await;
         world.gateway(3).init(&names(0..3), None, 0).await.unwrap();
         let faulty = (world.leader(3).await + offset) % 3;

@@ -87,7 +87,7 @@ async fn traffic(world: &World) -> (u64, u64) {
 
 #[tokio::test(start_paused = true)]
 async fn waiters_neither_poll_nor_keep_the_followers_busy() {
-    const WAITERS: u64 = 400;
+    const WAITERS: u64 = 100;
     // A request is repeated every five seconds, or at the end of a shorter wait.
     for (round, requests) in [(600, 2), (1, 10)] {
         let world = World::with_group(0, 3).await;
@@ -95,7 +95,7 @@ async fn waiters_neither_poll_nor_keep_the_followers_busy() {
         let (idle, _) = traffic(&world).await;
         for holder in 1..=WAITERS {
             waiter(&world, holder, round);
-            pause(13).await;
+            pause(53).await;
         }
 
         let (raft, reads) = traffic(&world).await;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use tokio::time::timeout;
+use tokio::time::{advance, timeout};
 
 use super::client::{Client, claim};
 use super::world::{World, names, pause};
@@ -172,7 +172,10 @@ async fn a_lost_majority_grants_nothing_until_a_new_group_has_waited_out_its_lea
         .init(&voters, old, token + 1000)
         .await
         .unwrap();
-    pause(295_000).await;
+    // Most of the wait is skipped, because heartbeats are costly to simulate.
+    pause(5000).await;
+    advance(Duration::from_secs(280)).await;
+    pause(10_000).await;
     assert_eq!(gateway.overview().await.state, GroupState::Recovering);
     assert_eq!(
         gateway.write(claim("a", 2)).await,

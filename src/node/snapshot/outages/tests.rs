@@ -135,7 +135,7 @@ async fn a_loss_expires() {
 
 #[tokio::test(start_paused = true)]
 async fn an_instance_flaps_from_its_third_failure_until_it_is_steady() {
-    let [observer, _bystander, host] = cluster(&TestNetwork::new(5)).await;
+    let [observer, bystander, host] = cluster(&TestNetwork::new(5)).await;
     let is_flapping = || observer.services.outages().flapping().contains_key("db");
     for expected in [false, false, true, true] {
         set_health(&host, Health::Critical).await;
@@ -143,6 +143,11 @@ async fn an_instance_flaps_from_its_third_failure_until_it_is_steady() {
         assert_eq!(is_flapping(), expected);
     }
     assert_eq!(observer.services.outages().flaps(), 2);
+    // The wait is cheaper without probes.
+    for node in [&observer, &bystander, &host] {
+        node.stop().await;
+    }
+    assert!(is_flapping());
     sleep(FLAP_RETENTION).await;
     assert!(!is_flapping());
 }

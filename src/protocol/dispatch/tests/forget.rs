@@ -15,30 +15,45 @@ const ALL_KNOW: Forgetting = Forgetting::Spreading {
 };
 
 impl Cluster {
-    /// A cluster from which `count` members have left, after each has made `change`.
-    fn with_departed(count: usize, change: Option<&MetadataChange>) -> Self {
-        let mut cluster = Cluster::unjoined(ALIVE + count);
-        for index in 1..ALIVE + count {
-            cluster.join(index);
-            cluster.run_for(Duration::from_millis(50));
-        }
-        for (index, change) in (ALIVE..ALIVE + count).zip(change.into_iter().cycle()) {
-            let apply = |node: &mut Node, now, effects: &mut Effects| {
-                node.change_metadata(now, change, effects)
-            };
-            cluster.call(index, apply).unwrap();
-        }
-        cluster.run(3);
+    /// A cluster from which `count` members have left. They come in small groups, because the cost of
+    /// gossip grows with the square of the running nodes.
+    fn with_departed(count: usize) -> Self {
+        Self::with_departed_groups(count, 10, None)
+    }
 
-        let timeout = Duration::from_secs(1);
-        for index in ALIVE..ALIVE + count {
-            cluster.feed(index, Command::Leave { timeout });
+    /// The members of each group leave together, after each has made `change`.
+    fn with_departed_groups(count: usize, size: usize, change: Option<&MetadataChange>) -> Self {
+        let mut cluster = Cluster::unjoined(ALIVE + count);
+        cluster.join_in_turn(1..ALIVE);
+        for first in (ALIVE..ALIVE + count).step_by(size) {
+            let group = first..(first + size).min(ALIVE + count);
+            cluster.join_in_turn(group.clone());
+            for (index, change) in group.clone().zip(change.into_iter().cycle()) {
+                let apply = |node: &mut Node, now, effects: &mut Effects| {
+                    node.change_metadata(now, change, effects)
+                };
+                cluster.call(index, apply).unwrap();
+            }
+            cluster.run(if change.is_some() { 3 } else { 1 });
+
+            let timeout = Duration::from_secs(1);
+            for index in group {
+                cluster.feed(index, Command::Leave { timeout });
+            }
+            cluster.run(2);
         }
-        cluster.run(2);
+
         cluster.in_flight.retain(|&(sender, _)| sender < ALIVE);
         cluster.hosts.truncate(ALIVE);
         cluster.run(10);
         cluster
+    }
+
+    fn join_in_turn(&mut self, hosts: Range<usize>) {
+        for index in hosts {
+            self.join(index);
+            self.run_for(Duration::from_millis(50));
+        }
     }
 
     /// Asks node 0 to forget `members`, at the pace of `rumord forget`, and returns its answers.
@@ -84,7 +99,7 @@ impl Cluster {
 #[test]
 #[ignore = "slow"]
 fn slow_a_batch_costs_a_small_multiple_of_one_removal() {
-    let mut cluster = Cluster::with_departed(101, None);
+    let mut cluster = Cluster::with_departed(101);
     let mut cost = |members: Range<usize>| {
         cluster.datagrams(|cluster| {
             cluster.forget(members.clone());
@@ -107,7 +122,7 @@ fn slow_a_batch_costs_a_small_multiple_of_one_removal() {
 
 #[test]
 fn a_member_confirms_only_the_tombstones_that_have_reached_it() {
-    let mut cluster = Cluster::with_departed(60, None);
+    let mut cluster = Cluster::with_departed(60);
     let batch = ALIVE..ALIVE + 60;
     let one_is_missing = Forgetting::Spreading {
         known: ALIVE - 1,
@@ -140,7 +155,7 @@ fn a_member_confirms_only_the_tombstones_that_have_reached_it() {
 fn slow_ephemeral_members_that_expire_together_share_their_datagrams() {
     let ephemeral = MetadataChange::Attribute(Attribute::Ephemeral, "15".into());
     let [one, batch] = [1, 100].map(|count| {
-        let mut cluster = Cluster::with_departed(count, Some(&ephemeral));
+        let mut cluster = Cluster::with_departed_groups(count, count, Some(&ephemeral));
         assert_eq!(cluster.count_without(ALIVE), 0);
         let (_, all) = cluster.datagrams(|cluster| cluster.run(7));
         for member in ALIVE..ALIVE + count {
@@ -155,10 +170,7 @@ fn slow_ephemeral_members_that_expire_together_share_their_datagrams() {
 fn only_a_limited_number_of_members_are_probed_at_once() {
     let limit = LIVENESS_CHECKS_MAX;
     let mut cluster = Cluster::unjoined(limit + 2);
-    for index in 1..limit + 2 {
-        cluster.join(index);
-        cluster.run_for(Duration::from_millis(50));
-    }
+    cluster.join_in_turn(1..limit + 2);
     cluster.run(3);
 
     for index in 1..limit + 2 {
