@@ -1,18 +1,23 @@
 # The steps of .ci/run. Each builds what it needs, so that it can run alone.
 #
-#   lint, docs             format, Clippy and rustdoc
-#   build                  the builds of the tests and of the last release
+#   lint                   format and Clippy
+#   build                  the build of the README's tests
 #   tools                  the installation of other programs, which begins with the run
 #   workflows, licences    the GitHub workflows and the dependencies
-#   programs               the last release's examples and tutorial, and the Rust items in its manual
 #   tests                  the README's tests
-#   agents                 the ignored tests: slow ones, and those with other programs, a browser or the last release
-#   network                agents in network namespaces; needs root or user namespaces
-#   simulator              the simulator's tests, which use the idle time of the other steps
-#   contract               the agent against its OpenAPI document, and against the settings that the simulator writes
+#   selection              the stored data of all releases, and the quick tests with namespaces, clients and a browser
+#   simulator              the simulator's quick tests, which use the idle time of the other steps
 #
 # --full adds:
 #
+#   docs                   rustdoc
+#   programs               the last release's examples and tutorial, and the Rust items in its manual
+#   contract               the agent against its OpenAPI document, and against the settings that the simulator writes
+#   upgrade                the tests with the last release's binary
+#   agents                 the other ignored tests on loopback, with an optimised agent
+#   browser                all tests of the web page, with that agent
+#   network                all tests in network namespaces, with that agent; needs root or user namespaces
+#   scenarios              the simulator's slow tests
 #   swarm                  the swarm's default seeds
 #   features               the build with other feature sets
 #   platforms              the build for macOS and Windows; needs rustup
@@ -20,13 +25,15 @@
 #   embedding, install     the crate's use and installation outside the checkout
 #   readme                 the README's commands in a fresh clone, as an ordinary user of a minimal system; needs root
 #
-# The steps agents, network and simulator take longest. The first two share an optimised agent, whose build waits
-# for that of the simulator. The cache holds only tools, dependencies and the last release, so rumord's own crates
-# are compiled for each checkout.
+# The usual steps compile the agent only for Clippy and for the README's commands. The cache holds only tools,
+# dependencies and the last release, so rumord's own crates are compiled for each checkout.
 # A run ends with each step's time, and with the command that repeats the failed ones.
 
-usual_steps=(lint docs build tools workflows licences programs tests agents network simulator contract)
-full_steps=(swarm features platforms packages systemd embedding install readme)
+usual_steps=(lint build tools workflows licences tests selection simulator)
+full_steps=(
+    docs programs contract upgrade agents browser network scenarios swarm features platforms packages systemd
+    embedding install readme
+)
 
 # Prints why a run of all steps leaves this one out, if it does.
 reason_to_omit() {
@@ -77,7 +84,6 @@ step_licences() {
 
 step_build() {
     cargo test --locked --all-features --no-run
-    use_last_release
 }
 
 step_programs() {
@@ -98,8 +104,20 @@ step_contract() {
         --ignored the_output_passes_the_config_check_of_the_agent
 }
 
+step_selection() {
+    tests/run-slow --selection
+}
+
+step_upgrade() {
+    tests/run-slow --upgrade
+}
+
 step_agents() {
     tests/run-slow --agents
+}
+
+step_browser() {
+    tests/run-slow --browser
 }
 
 step_network() {
@@ -114,6 +132,10 @@ start_simulator() {
 
 step_simulator() {
     finish_job simulator tests/run-slow --simulator
+}
+
+step_scenarios() {
+    tests/run-slow --scenarios
 }
 
 step_swarm() {

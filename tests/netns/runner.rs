@@ -22,7 +22,8 @@ pub struct Case {
     pub run: Box<dyn Fn() + Send + Sync>,
 }
 
-/// Runs the tests that the command line selects. They are all ignored by default.
+/// Runs the tests that the command line selects. They are all ignored by default, and `--skip '[slow]'` leaves
+/// only the quick ones.
 pub fn run(quick: Vec<Case>, slow: Vec<Case>, loaded: Vec<Case>) -> ExitCode {
     let mut arguments = Arguments::from_args();
     // The loaded tests come first, and each holds a thread while it waits for its slot.
@@ -53,8 +54,12 @@ pub fn run(quick: Vec<Case>, slow: Vec<Case>, loaded: Vec<Case>) -> ExitCode {
     };
 
     let mut trials = Vec::new();
-    for (cases, slots) in [(loaded, &LOADED), (slow, &IDLE), (quick, &IDLE)] {
-        trials.extend(cases.into_iter().map(|case| trial(case, slots)));
+    for (cases, slots, kind) in [
+        (loaded, &LOADED, "slow"),
+        (slow, &IDLE, "slow"),
+        (quick, &IDLE, ""),
+    ] {
+        trials.extend(cases.into_iter().map(|it| trial(it, slots).with_kind(kind)));
     }
     libtest_mimic::run(&arguments, trials).exit_code()
 }
