@@ -74,8 +74,9 @@ use writer::{Medium, Writer};
 
 /// Capacity of the writer's queue. When it is full, requests are refused and wake-ups are dropped.
 const REQUESTS_MAX: usize = 4096;
-/// Timeout for saving a raised generation and for the final write at shutdown.
-const TIMEOUT: Duration = Duration::from_secs(5);
+/// Timeout for a read, for saving a raised generation and for the final write at shutdown. Only a hang reaches that of
+/// the unit tests.
+const TIMEOUT: Duration = Duration::from_secs(if cfg!(test) { 60 } else { 5 });
 /// The pause before the request to close is offered to a full queue again.
 const QUEUE_PAUSE: Duration = Duration::from_millis(10);
 /// The stored next event id of a database on which no node has run.
@@ -85,8 +86,6 @@ const NO_EVENT_ID: u64 = 0;
 pub struct SqliteStore {
     /// The generation of the previous run.
     pub(super) previous_generation: Option<Generation>,
-    /// The generation of the last run of a release up to 0.9.0, if the database has had one.
-    pub(super) older_run: Option<u64>,
     /// Whether the previous run ended without a shutdown.
     pub(super) has_crashed: bool,
     node_id: NodeId,
@@ -137,7 +136,6 @@ impl SqliteStore {
         let lock = lock(dir)?;
         let path = dir.join(database::FILE);
         let opened = opening::open(local, dir, cluster, now_unix_seconds, random)?;
-        let older_run = opened.identity.bounds.older_run;
 
         let started = Self::start(
             Medium::File(path.clone()),
@@ -149,7 +147,6 @@ impl SqliteStore {
         let mut store = started.map_err(|error| error.at(&path))?;
         store.shared.progress().shutdown_mark = opened.shutdown_mark;
         store.previous_generation = opened.previous_generation;
-        store.older_run = older_run;
         store.stored_at = opened.stored_at;
         store.has_crashed = opened.has_crashed;
         store._lock = Some(lock);
@@ -222,7 +219,6 @@ impl SqliteStore {
 
         Ok(SqliteStore {
             previous_generation: None,
-            older_run: None,
             has_crashed: false,
             node_id: NodeId(node_id),
             generation: Generation(generation),

@@ -183,7 +183,6 @@ fn resume(
     let bounds = Bounds {
         accepted: Some(accepted),
         log: (log > generation).then_some(log),
-        older_run: stored.bounds.older_run,
     };
 
     let shutdown_mark = restored.next_event_id;

@@ -42,6 +42,13 @@ impl TestDir {
         SqliteStore::open(&self.data(), "default", now, || 0xabcd)
     }
 
+    /// Another program's connection, which waits for the writer's transactions.
+    fn connect(&self) -> Connection {
+        let connection = Connection::open(self.file()).expect("opened");
+        connection.busy_timeout(support::BOUND).expect("set");
+        connection
+    }
+
     /// A data directory whose database is these bytes.
     fn holding(bytes: &[u8]) -> Self {
         let dir = TestDir::new();
@@ -119,7 +126,7 @@ fn a_restart_keeps_the_node_id_and_raises_the_generation() {
 fn the_generation_is_on_disk_before_it_is_used() {
     let dir = TestDir::new();
     let _running = dir.open(NOW).expect("opened");
-    let reader = Connection::open(dir.file()).expect("opened");
+    let reader = dir.connect();
     let stored: i64 = reader
         .query_row("select generation from node", [], |row| row.get(0))
         .expect("there");
@@ -195,7 +202,7 @@ fn only_own_events_that_no_member_can_have_are_renumbered() {
         assert!(!is_accepted || store.record_acceptance());
         drop(store);
 
-        let mut connection = Connection::open(dir.file()).expect("opened");
+        let mut connection = dir.connect();
         let transaction = connection.transaction().expect("begun");
         let event = EventRef {
             origin: origin.parse::<NodeName>().expect("valid").hash(),
@@ -214,24 +221,6 @@ fn only_own_events_that_no_member_can_have_are_renumbered() {
 
         // A client may have seen uids of that generation.
         assert!(dir.open(ahead).expect("opened").generation().0 > ahead);
-    }
-}
-
-#[test]
-fn only_a_run_that_stores_no_bounds_counts_as_an_older_release() {
-    let dir = TestDir::new();
-    let store = dir.open(NOW).expect("opened");
-    store
-        .persist_generation(Generation(NOW + 5))
-        .expect("raised");
-    drop(store);
-    assert_eq!(dir.open(NOW).expect("opened").older_run, None);
-
-    let connection = Connection::open(dir.file()).expect("opened");
-    let older_start = "update node set generation = generation + 1";
-    connection.execute(older_start, []).expect("updated");
-    for _ in 0..2 {
-        assert_eq!(dir.open(NOW).expect("opened").older_run, Some(NOW + 7));
     }
 }
 
@@ -329,7 +318,7 @@ fn foreign_database_is_refused_and_unchanged() {
 #[test]
 fn newer_database_is_refused_and_unchanged() {
     let dir = TestDir::with_generation(NOW);
-    let later = Connection::open(dir.file()).expect("opened");
+    let later = dir.connect();
     later
         .pragma_update(None, "user_version", 7)
         .expect("written");

@@ -84,7 +84,6 @@ pub(super) fn restore_services(
     let data_dir = settings.data_dir.as_deref().map(|path| DataDir {
         path,
         previous: store.previous_generation,
-        older_run: store.older_run,
         boot: boot.as_deref(),
     });
     let definitions = valid_definitions(settings)?;

@@ -1,7 +1,6 @@
 //! The token file, whose lines are `NAME:TOKEN [SCOPE...]` or `certificate PATTERN SCOPE...`.
 //!
-//! The name is the client's principal. Releases without scopes refuse any line with a space in it,
-//! so they cannot mistake a scoped token for one with full rights.
+//! The name is the client's principal.
 
 use std::fmt;
 use std::path::Path;

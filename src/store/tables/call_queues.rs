@@ -1,7 +1,7 @@
 //! The sizes of the outbox's queues, so that nobody has to read a backlog to measure it.
 //!
 //! The table `call_queue` has a row for each target, state and kind of delivery. Triggers maintain it,
-//! whichever statement or release changes a delivery.
+//! whichever statement changes a delivery.
 
 use rusqlite::{Connection, OptionalExtension, Row, Transaction, params};
 

@@ -96,7 +96,7 @@ pub(crate) fn begin_run(connection: &mut Connection, run: &Identity) -> rusqlite
     transaction.commit()
 }
 
-/// Adds the tables that only index others, unless they exist. Earlier releases ignore them.
+/// Adds the tables that only index others, unless they exist.
 pub(crate) fn add_derived_tables(transaction: &Transaction) -> rusqlite::Result<()> {
     call_heads::create(transaction)?;
     call_queues::create(transaction)?;

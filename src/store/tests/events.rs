@@ -226,7 +226,7 @@ fn a_key_that_its_publisher_has_forgotten_starts_a_new_event() {
         "a retry on a host whose clock is ahead"
     );
     let downtime = "update event_key set kept_ms = kept_ms - 86400000, lag_ms = lag_ms - 86400000";
-    let file = Connection::open(dir.file()).expect("opened");
+    let file = dir.connect();
     file.execute(downtime, []).expect("written");
     receive(&mut fed, vec![foreign(4, Some(2), days_later, "b")]);
     assert_eq!(entries(&fed).len(), 4);
@@ -238,7 +238,7 @@ fn a_failed_write_uses_no_id_or_sequence_number() {
     let (mut fed, _) = Fed::open(&dir, "default", NOW);
     let first = accepted(&fed, None, "a").expect("accepted");
     // Another writer's lock simulates a failing disk.
-    let other = Connection::open(dir.file()).expect("opened");
+    let other = dir.connect();
     other.execute_batch("begin immediate").expect("locked");
     let answer = accept(&fed, draft(None, "b"));
     fed.kept.events.append(SystemTime::now(), death(1).what);
@@ -273,7 +273,7 @@ fn an_in_doubt_commit_is_undone() {
     let ghost = accepted(&fed, Some(2), "ghost").expect("accepted");
     receive(&mut fed, vec![foreign(1, Some(1), u64::MAX >> 1, "copy")]);
     drop(fed);
-    let mut connection = Connection::open(dir.file()).expect("opened");
+    let mut connection = dir.connect();
     let transaction = connection.transaction().expect("begun");
     let Arrival::Event(copy) = foreign(1, Some(1), 5, "copy") else {
         unreachable!("it is one");
@@ -294,9 +294,8 @@ fn many_events_share_commits_and_all_are_there() {
     let (fed, _) = Fed::open(&dir, "default", NOW);
     let metrics = Arc::new(Metrics::new());
     fed.store.count_in(&metrics);
-    let answers: Vec<_> = (0..500)
-        .map(|n| accept(&fed, draft(None, &n.to_string())))
-        .collect();
+    let offers = (0..500).map(|n| accept(&fed, draft(None, &n.to_string())));
+    let answers = fed.hold_writer(|| Vec::from_iter(offers));
     for (n, answer) in answers.into_iter().enumerate() {
         let accepted = soon(answer).expect("answered").expect("accepted");
         assert_eq!(accepted.sequence, n as u64 + 1);
@@ -343,7 +342,7 @@ fn a_recreated_database_has_the_events_and_marks() {
     let (mut fed, _) = Fed::open(&dir, "default", NOW);
     accepted(&fed, Some(1), "a").expect("accepted");
     receive(&mut fed, vec![foreign(1, None, 5, "x")]);
-    let lock = Connection::open(dir.file()).expect("opened");
+    let lock = dir.connect();
     lock.execute_batch("begin immediate").expect("locked");
     fed.append(1);
     fed.settle("reported", |condition| condition.failure.is_some());
@@ -413,7 +412,7 @@ fn schema_1_is_migrated_in_place() {
     drop(fed);
     let (_, restored) = Fed::open(&dir, "default", NOW);
     assert_eq!((restored.events.len(), restored.user_events.len()), (2, 1));
-    let file = Connection::open(dir.file()).expect("opened");
+    let file = dir.connect();
     let schema: u32 = file
         .pragma_query_value(None, "user_version", |row| row.get(0))
         .expect("there");

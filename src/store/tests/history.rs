@@ -83,7 +83,7 @@ fn expired_events_are_not_served_and_are_deleted_after_a_week() {
     let dir = TestDir::new();
     let (mut fed, _) = Fed::open(&dir, "default", NOW);
     fill(&mut fed, 50, "x");
-    let mut other = Connection::open(dir.file()).expect("opened");
+    let mut other = dir.connect();
     let age = "update user_event set kept_ms = kept_ms - 2 * 86400000 where sequence < 48";
     other.execute(age, []).expect("written");
     assert_eq!(fetch(&fed, 1, 50), [48, 49, 50]);

@@ -7,7 +7,7 @@ use super::keeping::Fed;
 use super::*;
 use crate::node::Backlog;
 
-const PATIENT: Duration = Duration::from_secs(20);
+const PATIENT: Duration = support::BOUND;
 const IMPATIENT: Duration = Duration::from_millis(20);
 
 fn keyed(scope: &str, key: &str, request: u8) -> Keyed {
@@ -199,7 +199,7 @@ async fn the_key_of_a_rolled_back_release_does_not_expire_by_the_stored_clock() 
         drop(fed);
         let sql =
             "update node set clock_ms = clock_ms + 2 * 86400000, generation = generation + ?1";
-        let file = Connection::open(dir.file()).expect("opened");
+        let file = dir.connect();
         file.execute(sql, [is_rolled_back]).expect("written");
         drop(file);
         let (fed, _) = Fed::open(&dir, "default", NOW);
@@ -210,8 +210,7 @@ async fn the_key_of_a_rolled_back_release_does_not_expire_by_the_stored_clock() 
 
 /// Backdates every key.
 fn age(dir: &TestDir, by: Duration) {
-    let file = Connection::open(dir.file()).expect("opened");
-    file.busy_timeout(PATIENT).expect("set");
+    let file = dir.connect();
     file.execute(
         "update idempotency set expires_ms = expires_ms - ?1",
         [i64::try_from(by.as_millis()).expect("small")],
@@ -227,7 +226,7 @@ async fn slow_a_flood_of_keys_is_bounded_and_harms_no_key_in_use() {
     let dir = TestDir::new();
     let store = SqliteStore::open(&dir.data(), "default", NOW, || 1).expect("opened");
     drop(store);
-    let mut file = Connection::open(dir.file()).expect("opened");
+    let mut file = dir.connect();
     let transaction = file.transaction().expect("begun");
     let now = clock::Clock::resume(&transaction).expect("read").now();
     for n in 1..KEYS_MAX {

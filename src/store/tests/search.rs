@@ -52,7 +52,7 @@ fn fill(fed: &Fed, numbers: std::ops::RangeInclusive<u64>) -> u64 {
 }
 
 fn await_index(fed: &Fed, dir: &TestDir) {
-    let connection = Connection::open(dir.file()).expect("opened");
+    let connection = dir.connect();
     let sql = "select coalesce(max(last_id), 0) from log_span";
     let covered = || {
         connection
@@ -129,7 +129,7 @@ fn a_search_examines_few_entries_besides_its_matches_also_in_an_older_database()
 
         fed.store.close();
         drop(fed);
-        let older = Connection::open(dir.file()).expect("opened");
+        let older = dir.connect();
         older.execute("drop table log_span", []).expect("written");
         drop(older);
         fed = Fed::open(&dir, "default", NOW).0;
@@ -152,7 +152,7 @@ fn a_search_skips_no_gap() {
     assert_eq!(examine(&fed, start, &search).1, 1, "the crash");
     assert_eq!(examine(&fed, 7, &search).1, 2, "an expired cursor");
 
-    let mut connection = Connection::open(dir.file()).expect("opened");
+    let mut connection = dir.connect();
     let immediate = rusqlite::TransactionBehavior::Immediate;
     let transaction = connection
         .transaction_with_behavior(immediate)

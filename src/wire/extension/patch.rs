@@ -67,11 +67,9 @@ impl Patch {
         self
     }
 
-    /// Whether the patch has all changes since `version`.
+    /// Whether the patch can start from `version`.
     pub fn applies_to(&self, version: u32) -> bool {
-        let steps = self.steps.iter().skip_while(|step| step.base != version);
-        let mut steps = steps.peekable();
-        steps.peek().is_some() && steps.all(|step| step.edits.is_complete())
+        self.steps.iter().any(|step| step.base == version)
     }
 
     /// Patches `base`. Returns `None` unless the result is the one that has `digest`.

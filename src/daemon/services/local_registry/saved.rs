@@ -46,8 +46,6 @@ const RESTART_AGE_MAX: Duration = Duration::from_secs(60);
 pub(crate) struct Saved {
     /// The time of the write, which gives each version of the file its own digest.
     pub(super) written: Option<SystemTime>,
-    /// The [`DataDir::older_run`](super::DataDir::older_run) of the run that wrote this.
-    pub(super) older_run: Option<u64>,
     instances: Instances,
     checks: BTreeMap<String, SavedCheck>,
     pub(super) reports: Reports,
@@ -193,11 +191,10 @@ impl Saved {
         saved
     }
 
-    /// Whether the two are equal apart from the circumstances of their writes.
+    /// Whether the two are equal apart from the times of their writes.
     fn has_same_state(&self, other: &Saved) -> bool {
         let other = Saved {
             written: self.written,
-            older_run: self.older_run,
             ..other.clone()
         };
         *self == other

@@ -1,4 +1,6 @@
 //! What the registry publishes and writes for a change.
+//!
+//! The tests run in virtual time, which stands still during a write. No timeout depends on the disk's speed.
 
 mod cost;
 mod order;
@@ -19,7 +21,6 @@ use crate::protocol::MetadataOutcome;
 /// A data directory, and the changes that its registries have published.
 struct Host {
     dir: TempDir,
-    older_run: Option<u64>,
     published: Arc<Mutex<Vec<ServiceChange>>>,
 }
 
@@ -28,7 +29,6 @@ impl Host {
         support::watchdog::watch();
         Host {
             dir: TempDir::new().unwrap(),
-            older_run: None,
             published: Arc::default(),
         }
     }
@@ -42,7 +42,6 @@ impl Host {
         let dir = DataDir {
             path: self.dir.path(),
             previous: None,
-            older_run: self.older_run,
             boot: boot.map(str::as_bytes),
         };
         let (restored, _) =
@@ -132,7 +131,7 @@ async fn register(registry: &Registry, origins: &[Origin]) -> Vec<bool> {
     results
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_report_publishes_one_instance_and_is_durable_without_a_rewrite() {
     let host = Host::new();
     let registry = host.start_filled().await;
@@ -149,7 +148,7 @@ async fn a_report_publishes_one_instance_and_is_durable_without_a_rewrite() {
     assert_eq!(host.saved_health("s7"), Health::Critical);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_rewrite_supersedes_the_reports_in_the_reserve() {
     let host = Host::new();
     let registry = host.start_filled().await;
@@ -162,7 +161,7 @@ async fn a_rewrite_supersedes_the_reports_in_the_reserve() {
     assert_eq!(host.saved_health("s7"), Health::Warning);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_failed_save_refuses_only_the_edits_that_need_the_disk() {
     let host = Host::new();
     fs::create_dir(host.dir.path().join("services.json.new")).unwrap();
@@ -178,7 +177,7 @@ async fn a_failed_save_refuses_only_the_edits_that_need_the_disk() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn the_reserve_keeps_a_drain_but_no_refused_addition_until_the_next_rewrite() {
     let host = Host::new();
     let registry = host.start();
@@ -198,7 +197,7 @@ async fn the_reserve_keeps_a_drain_but_no_refused_addition_until_the_next_rewrit
     assert_eq!(host.saved_health("s0"), Health::Passing);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_retry_writes_no_record_that_the_reserve_has() {
     let host = Host::new();
     let registry = host.start();
@@ -213,32 +212,7 @@ async fn a_retry_writes_no_record_that_the_reserve_has() {
     assert!(reserve() != before);
 }
 
-#[tokio::test]
-async fn a_run_of_an_older_release_ends_the_transient_state_and_the_reserve() {
-    let mut host = Host::new();
-    host.older_run = Some(1);
-    let registry = host.start_in(Some("a"));
-    register(&registry, &[Origin::Persistent, Origin::Transient]).await;
-    registry.check_disk().await.unwrap();
-    fs::create_dir(host.dir.path().join("services.json.new")).unwrap();
-    let drain = registry.set_maintenance(Some("s0".into()), Some("deploy".into()));
-    drain.await.unwrap();
-
-    // `None` stands for a database that has been lost.
-    for (older_run, instances, is_drained) in
-        [(Some(1), 2, true), (None, 2, true), (Some(2), 1, false)]
-    {
-        host.older_run = older_run;
-        let state = host.load_in(Some("a")).state;
-        assert_eq!(state.instances.iter().count(), instances, "{older_run:?}");
-        assert_eq!(
-            state.instances.get("s0").unwrap().maintenance.is_some(),
-            is_drained
-        );
-    }
-}
-
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn transient_state_needs_the_same_boot_or_a_recent_announcement() {
     let restart = |age| Departure::Restart(SystemTime::now() - Duration::from_secs(age));
     let passing = Some(Health::Passing);
@@ -300,7 +274,6 @@ fn only_a_current_and_intact_restart_file_adds_registrations() {
             let dir = DataDir {
                 path: host.dir.path(),
                 previous: Some(Generation(previous)),
-                older_run: Some(7),
                 boot: Some(b"a"),
             };
             let (restored, _) =
@@ -308,35 +281,6 @@ fn only_a_current_and_intact_restart_file_adds_registrations() {
             assert_eq!(restored.state.instances.iter().count(), expected, "{text}");
         }
     }
-}
-
-#[test]
-fn changes_apply_while_an_addition_is_written_and_survive_it() {
-    let mut runtime = tokio::runtime::Builder::new_current_thread();
-    let runtime = runtime
-        .enable_all()
-        .max_blocking_threads(1)
-        .build()
-        .unwrap();
-    runtime.block_on(async {
-        let host = Host::new();
-        let registry = host.start_filled().await;
-        // No write can run while this has the only thread.
-        let (release, released) = std::sync::mpsc::channel::<()>();
-        tokio::task::spawn_blocking(move || released.recv());
-        let drain = async {
-            registry.report("service:s1", failure()).await.unwrap();
-            registry.deregister("s2", Precondition::NONE).await.unwrap();
-            assert_eq!(registry.local().await.unwrap().instances().len(), 29);
-            drop(release);
-        };
-        let (added, ()) = tokio::join!(register(&registry, &[Origin::Persistent; 31]), drain);
-        assert_eq!(added, [true; 31]);
-        registry.flush(Departure::Stop).await;
-        assert_eq!(host.saved_health("s1"), Health::Critical);
-        assert_eq!(host.saved_health("s30"), Health::Passing);
-        assert!(host.saved().instance("s2").is_none());
-    });
 }
 
 #[tokio::test(start_paused = true)]

@@ -27,14 +27,12 @@ enum InstanceEdit {
     NodeHealth { states: String },
 }
 
-/// A change of [`Metadata::services`].
+/// A change of [`Metadata::services`]. Variant 2 is retired.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
 enum ServicesEdit {
     Keep,
     /// The services to remove, and those to add.
     Replace(List<NodeName, EDITS_MAX>, List<Service, EDITS_MAX>),
-    /// A change that the patch does not spell out, so the receiver fetches the metadata. The numbers are ignored.
-    Omitted(u64, u64),
 }
 
 impl Edits {
@@ -64,11 +62,6 @@ impl Edits {
             services: ServicesEdit::between(base, target)?,
             instances,
         })
-    }
-
-    /// Whether the edits describe the whole change.
-    pub(super) fn is_complete(&self) -> bool {
-        !matches!(self.services, ServicesEdit::Omitted(..))
     }
 
     /// After `None`, the metadata must be discarded.
@@ -101,7 +94,6 @@ impl Edits {
                 metadata.services.extend_from_slice(added);
                 metadata.services.sort();
             }
-            ServicesEdit::Omitted(..) => return None,
         }
         Some(())
     }

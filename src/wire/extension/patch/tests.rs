@@ -43,23 +43,6 @@ fn between(base: &Metadata, target: &Metadata) -> Option<Patch> {
 }
 
 #[test]
-fn a_step_that_omits_its_services_decodes_but_only_later_steps_apply() {
-    let omitting = Step {
-        base: 5,
-        edits: codec::decode(&[0, 0, 2, 100, 10], Carrier::Datagram).unwrap(),
-    };
-    let target = tagged(7, "b");
-    let mut patch = between(&tagged(6, "a"), &target).unwrap();
-    patch.steps.put_first(omitting);
-
-    let digest = metadata_digest(&target);
-    assert!(!patch.applies_to(5));
-    assert_eq!(patch.apply(&tagged(5, "a"), digest), None);
-    assert!(patch.applies_to(6));
-    assert_eq!(patch.apply(&tagged(6, "a"), digest), Some(target));
-}
-
-#[test]
 fn an_attachment_has_a_fixed_layout() {
     let patch = between(&tagged(6, "a"), &tagged(7, "b")).map(Arc::new);
     let attachments = vec![(

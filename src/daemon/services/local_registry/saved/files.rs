@@ -3,13 +3,9 @@
 //! `services.json` holds a whole state, and is replaced atomically. Later [changes](Change) are appended to the
 //! [reserve](super::reserve), until they amount to half of that file and it is rewritten. A change therefore costs a
 //! fixed multiple of its own size on average. A shutdown rewrites the file too, so that a copy of it is complete.
-//! So does a drain, because a rollback after a crash would otherwise return its instances to traffic.
 //!
 //! While the file cannot be rewritten, as on a full disk, each save begins a new log with the whole state. The reserve
 //! thus never runs out unless the state grows.
-//!
-//! Releases up to 0.9.0 ignore the transient state and the reserve, and may leave both in place. Both are out of date
-//! once such a release has run. The store detects that run, unless the disk was full for all of it.
 //!
 //! A file of up to 4 KiB is rewritten at every change.
 //!
@@ -25,7 +21,7 @@ use sha2::{Digest, Sha256};
 
 use super::change::Change;
 use super::reserve::Reserve;
-use super::{FILE_NAME, Saved, Transient, legacy};
+use super::{FILE_NAME, Saved, legacy};
 use crate::daemon::services::local_registry::error::RegistryError;
 use crate::daemon::services::local_registry::state::State;
 use crate::member::Generation;
@@ -52,7 +48,6 @@ pub(crate) struct Files {
     size: usize,
     /// The digest of the `services.json` for which one record in the reserve holds all of `contents`.
     reserved_for: Option<Sum>,
-    older_run: Option<u64>,
     /// Whether the next save rewrites `services.json` in any case.
     pub(crate) must_rewrite: bool,
 }
@@ -60,11 +55,7 @@ pub(crate) struct Files {
 impl Files {
     /// Reads the files, and creates those that are missing. A damaged `services.json` is renamed, so that the
     /// agent can start. [`DataDir`](crate::daemon::services::local_registry::DataDir) describes the arguments.
-    pub(super) fn open(
-        dir: &Path,
-        previous: Option<Generation>,
-        older_run: Option<u64>,
-    ) -> io::Result<Self> {
+    pub(super) fn open(dir: &Path, previous: Option<Generation>) -> io::Result<Self> {
         let path = dir.join(FILE_NAME);
         let bytes = read_private(&path)?;
         let parsed = match bytes.as_deref().map(serde_json::from_slice).transpose() {
@@ -84,32 +75,17 @@ impl Files {
             digest,
             size: bytes.len(),
             reserved_for: None,
-            older_run,
         };
 
-        // A new database knows of no earlier run.
-        let is_current = |saved: &Saved| older_run.is_none() || saved.older_run == older_run;
-        if !is_current(&files.contents) {
-            files.contents.transient = Transient::default();
-            files.must_rewrite = true;
-        }
         files.must_rewrite |= legacy::merge(dir, previous, &digest, &mut files.contents);
 
         if !records.is_empty() {
             files.must_rewrite = true;
-            let mut amended = files.contents.clone();
             let parse = |body: &Vec<u8>| serde_json::from_slice::<Vec<Change>>(body).ok();
             for change in records.iter().map_while(parse).flatten() {
-                change.apply(&mut amended);
+                change.apply(&mut files.contents);
             }
-            if is_current(&amended) {
-                files.contents = amended;
-                return Ok(files);
-            }
-            tracing::error!(
-                "dropped the latest changes of services and tags, because an older release has run or the \
-                 database was replaced; repeat those that are missing"
-            );
+            return Ok(files);
         }
 
         // Failed writes do not stop the start. The saver repeats and reports them.
@@ -175,10 +151,7 @@ impl Files {
             changes.push(Change::Boot(new.boot.clone()));
         }
 
-        let has_drain = changes
-            .iter()
-            .any(|change| matches!(change, Change::Drain(..) | Change::NodeDrain(_)));
-        if has_drain || self.size <= BLOCK_BYTES || !self.append(&changes).unwrap_or(false) {
+        if self.size <= BLOCK_BYTES || !self.append(&changes).unwrap_or(false) {
             return self.rewrite(Saved::of(new));
         }
         for change in changes {
@@ -220,13 +193,12 @@ impl Files {
     }
 
     /// Puts all of `saved` into the reserve, unless it is there already.
-    fn save_in_reserve(&mut self, mut saved: Saved) -> io::Result<()> {
+    fn save_in_reserve(&mut self, saved: Saved) -> io::Result<()> {
         if self.reserved_for == Some(self.digest) && saved.has_same_state(&self.contents) {
             return Ok(());
         }
 
         self.reserved_for = None;
-        saved.older_run = self.older_run;
         let body = serde_json::to_vec(&[Change::Everything(Box::new(saved.clone()))])?;
         self.reserve.end_log();
         let written = self.reserve.write(&self.digest, &body)?;
@@ -242,7 +214,6 @@ impl Files {
     fn rewrite(&mut self, mut saved: Saved) -> io::Result<()> {
         self.must_rewrite = true;
         saved.written = Some(SystemTime::now());
-        saved.older_run = self.older_run;
         let bytes = serde_json::to_vec(&saved)?;
         let path = self.dir.join(FILE_NAME);
         if let Err(error) = write_atomically(&path, &bytes, PRIVATE) {

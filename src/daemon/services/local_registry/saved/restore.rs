@@ -17,8 +17,6 @@ pub(crate) struct DataDir<'a> {
     pub(crate) path: &'a Path,
     /// The generation of the last run that used the directory.
     pub(crate) previous: Option<Generation>,
-    /// The generation of the last run of a release up to 0.9.0, if the database has had one.
-    pub(crate) older_run: Option<u64>,
     /// The host's boot id, if it has one.
     pub(crate) boot: Option<&'a [u8]>,
 }
@@ -59,7 +57,7 @@ impl Restored {
             let boot = dir.boot.map(<[u8]>::trim_ascii);
             state.boot = boot.map(|id| String::from_utf8_lossy(id).into_owned());
             let configured = state.clone();
-            let opened = files.insert(Files::open(dir.path, dir.previous, dir.older_run)?);
+            let opened = files.insert(Files::open(dir.path, dir.previous)?);
             opened.contents().clone().restore(&mut state);
             state = overflow::fit(state, configured, opened.contents(), dir.path)?;
         }

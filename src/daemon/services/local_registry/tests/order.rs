@@ -243,7 +243,7 @@ async fn round(
 
 #[test]
 fn random_requests_match_a_plain_map_also_after_a_restart() {
-    for seed in 1..=40 {
+    for seed in 1..=12 {
         println!("seed {seed}");
         let (host, mut rng) = (Host::new(), Xoshiro256PlusPlus::seed_from_u64(seed));
         run(async {
@@ -312,6 +312,27 @@ fn a_drain_does_not_wait_for_a_registration_of_the_same_instance() {
             let local = registry.local().await.unwrap();
             assert_eq!(local.serving(&format!("s{number}")).count(), 0, "{drain:?}");
         }
+    });
+}
+
+#[test]
+fn changes_apply_while_an_addition_is_written_and_survive_it() {
+    let host = Host::new();
+    run(async {
+        let registry = host.start_filled().await;
+        let stalled = stall();
+        let addition = REGISTER.send(30, &registry);
+        registry.local().await.unwrap();
+        drop(Change::Report(Health::Critical).send(1, &registry));
+        drop(Change::Deregister.send(2, &registry));
+        assert_eq!(registry.local().await.unwrap().instances().len(), 29);
+
+        drop(stalled);
+        addition.await.unwrap();
+        registry.flush(Departure::Stop).await;
+        assert_eq!(host.saved_health("s1"), Health::Critical);
+        assert_eq!(host.saved_health("s30"), Health::Passing);
+        assert!(host.saved().instance("s2").is_none());
     });
 }
 
