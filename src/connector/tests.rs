@@ -8,6 +8,7 @@ use super::request::Request;
 use super::tls::Tls;
 use super::url::Url;
 use super::*;
+use crate::util::test_clock;
 
 const LIMIT: Duration = Duration::from_secs(60);
 
@@ -81,6 +82,7 @@ fn locations_are_resolved() {
 
 #[tokio::test]
 async fn errors_name_the_stage_and_omit_url_secrets() {
+    test_clock::pace();
     let (_closed, closed) = bound_socket();
     let (silent, silent_address) = bound_socket();
     let _silent = silent.listen(8).expect("listen");

@@ -2,14 +2,13 @@
 
 use std::net::SocketAddr;
 
+use support::BOUND;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;
 
 use super::*;
-
-/// Test timeout.
-const BOUND: Duration = Duration::from_secs(60);
+use crate::util::test_clock;
 
 /// A mock agent.
 struct MockAgent {
@@ -19,7 +18,7 @@ struct MockAgent {
 
 impl MockAgent {
     async fn new() -> Self {
-        support::watchdog::watch();
+        test_clock::pace();
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("loopback");
         let address = listener.local_addr().expect("bound");
         MockAgent { listener, address }
@@ -32,6 +31,11 @@ impl MockAgent {
             .expect("the follower connects")
             .expect("a connection")
             .0
+    }
+
+    /// Closes every further connection. Releasing the port would send the follower to its next owner.
+    fn fail(self) {
+        tokio::spawn(async move { while self.listener.accept().await.is_ok() {} });
     }
 }
 
@@ -101,7 +105,8 @@ async fn failover_keeps_the_last_table() {
     read_request(&mut stream).await;
     respond(&mut stream, 7, "alive", false).await;
     shows(&follower, Status::Alive).await;
-    drop((stream, first));
+    first.fail();
+    drop(stream);
     let mut stream = second.accept().await;
     assert!(
         read_request(&mut stream).await.contains("index=0&"),
@@ -128,7 +133,8 @@ async fn an_isolated_agent_is_believed_only_when_no_other_answers() {
     assert!(follower.view().members.is_empty());
     respond(&mut other, 3, "alive", false).await;
     shows(&follower, Status::Alive).await;
-    drop((other, healthy, stream));
+    healthy.fail();
+    drop((other, stream));
     let mut stream = isolated.accept().await;
     read_request(&mut stream).await;
     respond(&mut stream, 8, "dead", true).await;
@@ -150,6 +156,8 @@ async fn a_silent_agent_causes_failover() {
     let follower = Follower::start(agents).expect("addresses");
     let mut held = silent.accept().await;
     read_request(&mut held).await;
+    // The long poll has expired, and the follower waits a little longer.
+    tokio::time::advance(Duration::from_secs(14)).await;
     let mut stream = healthy.accept().await;
     read_request(&mut stream).await;
     respond(&mut stream, 1, "alive", false).await;

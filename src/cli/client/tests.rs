@@ -54,7 +54,10 @@ fn a_streaming_command_waits_for_a_read_that_the_agent_has_queued() {
 
 #[test]
 fn an_unreachable_agent_is_reported_with_a_remedy() {
-    let address = "127.0.0.1:1";
+    // A bound socket refuses connections until it listens.
+    let socket = tokio::net::TcpSocket::new_v4().expect("a socket");
+    socket.bind(([127, 0, 0, 1], 0).into()).expect("loopback");
+    let address = &socket.local_addr().expect("bound").to_string();
     let client = Client::new(format!("http://{address}"));
     let failure = client
         .get::<Value>("/v1/members")

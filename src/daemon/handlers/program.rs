@@ -164,6 +164,7 @@ fn keep_last(bytes: &mut Vec<u8>, count: usize) {
 mod tests {
     use super::*;
     use crate::daemon::handlers::native;
+    use crate::util::test_clock;
 
     async fn run(command: &[String], body: &str, timeout: Duration) -> Result<(), String> {
         super::run(command, native::input(body), Capture::Nothing, timeout)
@@ -210,23 +211,18 @@ mod tests {
             "echo stuck >&2; sleep 1000 & echo $! > {}; wait",
             pid_file.path().display()
         );
-        // The timeout leaves time to start on a busy machine.
-        let ended = run(&shell(&script), "{}", Duration::from_secs(5)).await;
+        // The clock stands still during a blocking task, so the timeout begins once the child runs.
+        test_clock::pace();
+        let child = tokio::task::spawn_blocking(move || {
+            let read = || std::fs::read_to_string(&pid_file).ok()?.trim().parse().ok();
+            support::poll("the child's id", read)
+        });
+        let ended = run(&shell(&script), "{}", Duration::from_millis(200)).await;
         assert!(ended.is_err_and(|error| error.contains("was killed: stuck")));
-        let child = std::fs::read_to_string(&pid_file).expect("it began");
-        let child = child.trim().to_owned();
-        let gone = || {
-            let status = std::fs::read_to_string(format!("/proc/{child}/stat"));
-            // A zombie counts as dead: init may not have reaped it yet.
-            status.map_or(true, |stat| stat.contains(") Z "))
-        };
-        for _ in 0..1000 {
-            if gone() {
-                break;
-            }
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
-        assert!(gone(), "process {child} lives");
+        let child = rustix::process::Pid::from_raw(child.await.unwrap()).unwrap();
+        support::poll("the child's end", || {
+            (!support::system::is_running(&child)).then_some(())
+        });
     }
 
     #[tokio::test]

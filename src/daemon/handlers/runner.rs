@@ -166,7 +166,7 @@ mod tests {
 
     use super::*;
     use crate::store::outbox::{
-        Action, Call, CallCursor, CallView, Filter, NextCall, Redriven, Settled, TIMEOUT_DEFAULT,
+        Action, Call, CallCursor, CallView, Filter, NextCall, Redriven, Settled,
     };
 
     /// An in-memory outbox that records the result of each attempt.
@@ -221,7 +221,7 @@ mod tests {
             name: name.into(),
             action: Action::Program { command },
             filter: Filter::default(),
-            timeout: TIMEOUT_DEFAULT,
+            timeout: Duration::from_hours(1),
             attempts,
         }
     }

@@ -3,10 +3,11 @@
 //! The first 1 KiB of an error response is recorded.
 
 use std::collections::BTreeMap;
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, SystemTime};
 
 use hyper::header::{DATE, HeaderName, HeaderValue, LOCATION, RETRY_AFTER};
 use hyper::{HeaderMap, Method, StatusCode};
+use tokio::time::Instant;
 
 use super::failure::{EXCERPT_BYTES_MAX, Failure, Retry, with_excerpt};
 use super::{SIGNATURE_HEADERS, SigningKeys};
@@ -168,12 +169,14 @@ fn idempotency_key(call: &Call) -> String {
 mod tests {
     use std::io::{Read, Write};
     use std::net::{TcpListener, TcpStream};
+    use std::sync::mpsc;
     use std::thread;
 
     use base64::Engine;
     use base64::prelude::BASE64_STANDARD;
 
     use super::*;
+    use crate::util::test_clock::{self, Frozen};
 
     /// Posts to a server that sends `response`. Returns the result and the request it received.
     fn post(
@@ -181,16 +184,17 @@ mod tests {
         headers: &[(&str, &str)],
         response: &str,
     ) -> (Result<(), Failure>, String) {
-        post_within(Duration::from_secs(30), userinfo, headers, response)
+        post_within(support::BOUND, userinfo, headers, response)
     }
 
-    /// Starts a delivery, and returns its thread and the server's end of the connection.
+    /// Starts a delivery, and returns its thread, the server's end of the connection, and a hold on its
+    /// clock.
     fn start(
         timeout: Duration,
         userinfo: &str,
         headers: &[(&str, &str)],
         body: &str,
-    ) -> (thread::JoinHandle<Result<(), Failure>>, TcpStream) {
+    ) -> (thread::JoinHandle<Result<(), Failure>>, TcpStream, Frozen) {
         let listener = TcpListener::bind("127.0.0.1:0").expect("bind");
         let request = Request {
             url: format!(
@@ -210,12 +214,20 @@ mod tests {
             },
             timeout,
         };
+        let (hold, held) = mpsc::channel();
         let client = thread::spawn(move || {
             let mut runtime = tokio::runtime::Builder::new_current_thread();
             let runtime = runtime.enable_all().build().expect("a runtime");
-            runtime.block_on(request.send())
+            runtime.block_on(async {
+                hold.send(test_clock::freeze()).expect("the test waits");
+                request.send().await
+            })
         });
-        (client, support::accept(&listener))
+        (
+            client,
+            support::accept(&listener),
+            held.recv().expect("a hold"),
+        )
     }
 
     fn post_within(
@@ -224,7 +236,7 @@ mod tests {
         headers: &[(&str, &str)],
         response: &str,
     ) -> (Result<(), Failure>, String) {
-        let (client, mut stream) = start(timeout, userinfo, headers, r#"{"id":17}"#);
+        let (client, mut stream, frozen) = start(timeout, userinfo, headers, r#"{"id":17}"#);
         let (mut received, mut buffer) = (Vec::new(), [0; 4096]);
         while !received.ends_with(b"}") {
             let read = stream.read(&mut buffer).expect("read");
@@ -232,6 +244,7 @@ mod tests {
             received.extend_from_slice(&buffer[..read]);
         }
         stream.write_all(response.as_bytes()).expect("write");
+        drop(frozen);
         (
             client.join().expect("no panic"),
             String::from_utf8(received).expect("text"),
@@ -269,7 +282,7 @@ mod tests {
     fn an_early_response_does_not_truncate_the_body() {
         // The body exceeds the socket buffers.
         let body = "x".repeat(32 << 20);
-        let (client, mut stream) = start(Duration::from_secs(30), "", &[], &body);
+        let (client, mut stream, _) = start(support::BOUND, "", &[], &body);
         stream.write_all(NO_CONTENT.as_bytes()).unwrap();
         let received = std::io::read_to_string(stream).unwrap();
         assert!(received.ends_with(&body), "{} bytes", received.len());
@@ -333,7 +346,7 @@ mod tests {
     #[test]
     fn timeout_while_reading_the_body_keeps_the_status() {
         let response = "HTTP/1.1 404 X\r\nContent-Length: 99\r\n\r\nno such";
-        let (result, _) = post_within(Duration::from_secs(3), "", &[], response);
+        let (result, _) = post_within(Duration::from_millis(500), "", &[], response);
         let failure = result.expect_err("not found");
         assert_eq!(failure.error, "HTTP 404 Not Found: no such...");
         assert_eq!(failure.retry, Retry::Never);

@@ -282,6 +282,7 @@ mod tests {
     use tokio::net::{TcpListener, TcpSocket};
 
     use super::*;
+    use crate::util::test_clock;
 
     const IP: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
 
@@ -325,6 +326,7 @@ mod tests {
 
     #[tokio::test]
     async fn each_port_has_its_own_result() {
+        test_clock::pace();
         let (_filtered, filtered) = silent().await;
         let (_closed, closed) = bound();
         let (_open, open) = accepting();
@@ -342,6 +344,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_narrow_search_passes_filtered_ports_without_pauses() {
+        test_clock::pace();
         let filtered = [silent().await, silent().await, silent().await];
         let filtered = filtered.each_ref().map(|(_, port)| *port);
         let (_open, open) = accepting();
@@ -353,6 +356,7 @@ mod tests {
 
     #[tokio::test]
     async fn fifty_hosts_that_are_off_do_not_delay_the_instances_of_fifty_others() {
+        test_clock::pace();
         let live = Vec::from_iter((0..50).map(|_| accepting()));
         let mut off = Vec::new();
         for _ in 0..50 {

@@ -155,30 +155,20 @@ pub(in crate::node) async fn read_frame(
 
 #[cfg(test)]
 mod tests {
-    use std::time::Instant;
-
-    use tokio::net::{TcpListener, TcpStream};
+    use tokio::time::Instant;
 
     use super::*;
 
-    /// Enough to fill the kernel buffers at both ends.
-    const FRAMES: usize = 96;
-
     /// grafana/dskit#192, weaveworks/weave#445, #3795, asynkron/protoactor-dotnet#1058: a peer with
     /// a permanent zero window blocked its sender indefinitely.
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn writing_to_a_zero_window_times_out() {
-        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
-        let address = listener.local_addr().expect("bound");
-        let client = TcpStream::connect(address).await.expect("it listens");
-        let (served, _) = listener.accept().await.expect("it connects");
-        let (_reader, mut writer) = served.into_split();
-        let frames = vec![vec![0; STREAM_FRAME_BYTES_MAX]; FRAMES];
+        let (mut writer, _peer) = tokio::io::duplex(4 * CHUNK_BYTES);
+        let frames = vec![vec![0; 3 * CHUNK_BYTES]; 2];
         let began = Instant::now();
         let written = timeout(CHUNK_TIMEOUT * 10, write_frames(&mut writer, &frames)).await;
         let error = written.expect("in time").expect_err("nobody reads");
         assert_eq!(error.kind(), io::ErrorKind::TimedOut);
-        assert!(began.elapsed() >= CHUNK_TIMEOUT);
-        drop(client);
+        assert_eq!(began.elapsed(), CHUNK_TIMEOUT);
     }
 }

@@ -152,15 +152,12 @@ pub(super) fn canonical(mut address: SocketAddr) -> SocketAddr {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use super::*;
 
     #[tokio::test]
     async fn a_new_socket_sends_at_once() {
         let peer = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
-        peer.set_read_timeout(Some(Duration::from_secs(10)))
-            .unwrap();
+        peer.set_read_timeout(Some(support::BOUND)).unwrap();
         let mut udp = Udp::new(UdpSocket::bind("127.0.0.1:0").await.unwrap()).unwrap();
         udp.send(b"ping", peer.local_addr().unwrap(), Instant::ORIGIN);
         assert_eq!(peer.recv(&mut [0; 8]).unwrap(), 4);

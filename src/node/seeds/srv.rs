@@ -187,6 +187,7 @@ mod tests {
     use tokio::net::TcpListener;
 
     use super::*;
+    use crate::util::test_clock;
 
     /// Builds an answer with `records`, or only the first if `truncated`.
     fn reply(asked: &[u8], records: &[(&str, u16)], code: Rcode, truncated: bool) -> Vec<u8> {
@@ -216,6 +217,7 @@ mod tests {
         records: &'static [(&'static str, u16)],
         answer: impl Fn(&[u8]) -> Option<Vec<u8>> + Send + 'static,
     ) -> SocketAddr {
+        test_clock::pace();
         let (tcp, udp, address) = loop {
             let tcp = TcpListener::bind("127.0.0.1:0").await.expect("a port");
             let address = tcp.local_addr().expect("bound");
@@ -250,17 +252,10 @@ mod tests {
         address
     }
 
-    /// A timeout that is never reached.
-    const LONG_TIMEOUT: Duration = Duration::from_secs(20);
-
     fn conf(servers: &[SocketAddr]) -> ResolvConf {
-        conf_with(servers, LONG_TIMEOUT)
-    }
-
-    fn conf_with(servers: &[SocketAddr], timeout: Duration) -> ResolvConf {
         let mut conf = ResolvConf::parse("search example.org\n");
         conf.servers = servers.to_vec();
-        conf.timeout = timeout;
+        conf.timeout = Duration::from_secs(1);
         conf.attempts = 1;
         conf
     }
@@ -304,19 +299,13 @@ mod tests {
             Some(reply(asked, &RECORDS, Rcode::NOERROR, false))
         })
         .await;
-        let found_by = |servers: Vec<SocketAddr>, timeout| async move {
-            found("_rumord._tcp.x.org", &conf_with(&servers, timeout)).await
-        };
-        // Long enough for the responsive servers on a busy machine.
-        let timeout = Duration::from_secs(4);
-        let hosts = found_by(vec![silent, failing, good], timeout).await;
+        let found_by =
+            async |servers: &[SocketAddr]| found("_rumord._tcp.x.org.", &conf(servers)).await;
+        let hosts = found_by(&[silent, failing, good]).await;
         assert_eq!(hosts.map(|hosts| hosts.len()), Ok(2));
-        let error = found_by(vec![failing], LONG_TIMEOUT)
-            .await
-            .expect_err("none");
+        let error = found_by(&[failing]).await.expect_err("none");
         assert!(error.contains("SERVFAIL"), "{error}");
-        let short = Duration::from_millis(100);
-        let error = found_by(vec![silent], short).await.expect_err("none");
+        let error = found_by(&[silent]).await.expect_err("none");
         assert!(error.contains("did not answer"), "{error}");
     }
 
@@ -367,7 +356,7 @@ mod tests {
             Some(reply(asked, &RECORDS, Rcode::NOERROR, true))
         })
         .await;
-        let conf = conf_with(&[empty, partial], Duration::from_secs(2));
+        let conf = conf(&[empty, partial]);
         let hosts = found("_rumord._tcp.x.org.", &conf).await;
         assert_eq!(hosts, Ok(vec![("n2.x.org".into(), 7482)]));
     }

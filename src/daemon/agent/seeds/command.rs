@@ -202,20 +202,22 @@ mod tests {
     #[cfg(target_os = "linux")]
     #[tokio::test]
     async fn a_timeout_kills_the_process_group() {
-        let command = "sleep 100 & echo $! >&2; wait";
-        let failure = addresses(command, Duration::from_secs(2))
+        let dir = support::Dir::new();
+        let started = dir.path("started");
+        let command = format!("sleep 1000 & echo $! >&2; touch {started}; wait");
+        // The clock stands still during a blocking task, so the timeout begins once the child runs.
+        crate::util::test_clock::pace();
+        tokio::task::spawn_blocking(move || {
+            support::poll("the start", || std::fs::metadata(&started).ok())
+        });
+
+        let failure = addresses(&command, Duration::from_millis(200))
             .await
             .unwrap_err();
-        assert_eq!(failure.cause, "did not finish within 2s");
-        let pid: u32 = failure.detail.parse().unwrap();
-        let stat = || std::fs::read_to_string(format!("/proc/{pid}/stat"));
-        let ended = async {
-            while stat().is_ok_and(|stat| !stat.contains(") Z ")) {
-                tokio::time::sleep(Duration::from_millis(10)).await;
-            }
-        };
-        timeout(LIMIT, ended)
-            .await
-            .expect("the grandchild is killed");
+        assert_eq!(failure.cause, "did not finish within 200ms");
+        let child = rustix::process::Pid::from_raw(failure.detail.parse().unwrap()).unwrap();
+        support::poll("the child's end", || {
+            (!support::system::is_running(&child)).then_some(())
+        });
     }
 }

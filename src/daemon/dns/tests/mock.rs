@@ -1,22 +1,25 @@
 //! A scripted recursor on loopback.
 
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use domain::base::iana::{Class, Rcode, Rtype};
 use domain::base::{Message, MessageBuilder, Name, Ttl};
 use domain::rdata::{A, Aaaa, Cname, ZoneRecordData};
 use tokio::net::{TcpListener, UdpSocket};
+use tokio::sync::watch;
 use tokio::task::JoinSet;
+use tokio::time::timeout;
 
 use crate::daemon::dns::context::Transport;
 use crate::daemon::dns::framing;
+use crate::util::test_clock;
 
 pub(super) type Query = Message<Vec<u8>>;
 
 pub(super) struct Mock {
     pub(super) address: SocketAddr,
-    queries: Arc<Mutex<Vec<Query>>>,
+    queries: watch::Receiver<Vec<Query>>,
     _tasks: JoinSet<()>,
 }
 
@@ -25,17 +28,18 @@ impl Mock {
     pub(super) async fn start(
         script: impl Fn(&Query, Transport) -> Vec<Vec<u8>> + Send + Sync + 'static,
     ) -> Self {
+        test_clock::pace();
         let (tcp, udp) = loop {
             let tcp = TcpListener::bind("127.0.0.1:0").await.unwrap();
             if let Ok(udp) = UdpSocket::bind(tcp.local_addr().unwrap()).await {
                 break (tcp, udp);
             }
         };
-        let (address, queries) = (tcp.local_addr().unwrap(), Arc::<Mutex<Vec<_>>>::default());
-        let log = Arc::clone(&queries);
+        let address = tcp.local_addr().unwrap();
+        let (log, queries) = watch::channel(Vec::new());
         let respond = Arc::new(move |bytes: &[u8], transport| {
             let query = Message::from_octets(bytes.to_vec()).unwrap();
-            log.lock().unwrap().push(query.clone());
+            log.send_modify(|queries| queries.push(query.clone()));
             script(&query, transport)
         });
         let (mut tasks, over_tcp) = (JoinSet::new(), Arc::clone(&respond));
@@ -68,7 +72,14 @@ impl Mock {
     }
 
     pub(super) fn queries(&self) -> Vec<Query> {
-        self.queries.lock().unwrap().clone()
+        self.queries.borrow().clone()
+    }
+
+    /// Waits until `count` queries have arrived in all.
+    pub(super) async fn wait_for(&self, count: usize) {
+        let mut queries = self.queries.clone();
+        let arrived = queries.wait_for(|queries| queries.len() >= count);
+        timeout(support::BOUND, arrived).await.unwrap().unwrap();
     }
 }
 

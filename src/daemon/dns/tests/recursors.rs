@@ -13,6 +13,7 @@ use super::{mock, *};
 use crate::daemon::dns::server::responder::{Responder, Step};
 use crate::daemon::dns::{Options, Policy, Served, Sockets, relay_untrusted};
 use crate::telemetry::Metrics;
+use crate::util::test_clock;
 
 /// The usual members, and a service for each kind of name that the mock knows.
 fn snapshot() -> Snapshot {
@@ -502,14 +503,11 @@ async fn a_waiting_query_delays_no_other_on_its_connection_or_socket() {
         "a.example",
         "n2.node.rumord",
     ];
-    let (mut stream, socket) = (
-        server.connect().await,
-        UdpSocket::bind("127.0.0.1:0").await.unwrap(),
-    );
+    let (mut stream, socket) = (server.connect().await, server.client().await);
     for name in names {
         let bytes = question(name, Rtype::A, None);
         send(&mut stream, &bytes).await;
-        socket.send_to(&bytes, server.address).await.unwrap();
+        socket.send(&bytes).await.unwrap();
     }
     for is_silent in [false, false, true, true] {
         let mut buffer = vec![0; 512];
@@ -526,7 +524,7 @@ async fn a_waiting_query_delays_no_other_on_its_connection_or_socket() {
 
 #[tokio::test]
 async fn a_forwarding_loop_ends_after_a_few_queries() {
-    for agents in 1..=3 {
+    let run = async |agents: u32| {
         let mut sockets = Vec::new();
         for _ in 0..agents {
             sockets.push(loopback());
@@ -547,7 +545,8 @@ async fn a_forwarding_loop_ends_after_a_few_queries() {
                 .all(|server| attempts(server) <= f64::from(agents))
         );
         assert_eq!(servers[0].sent("busy"), 0.0);
-    }
+    };
+    tokio::join!(run(1), run(2), run(3));
 }
 
 #[tokio::test]
@@ -555,21 +554,33 @@ async fn a_flood_of_silent_names_is_bounded_and_gives_way() {
     let mock = Mock::usual().await;
     let responder = responder(mock.address);
     let begin = |name: &str| begin(&responder, "::1", name);
-    let is_waiting = |step: &&Step| matches!(step, Step::Deferred(_));
+    let is_waiting = |step: &Step| matches!(step, Step::Deferred(_));
+    let _frozen = test_clock::freeze();
+
     let same: Vec<_> = (0..300).map(|_| begin("silent.service.rumord")).collect();
-    assert_eq!(same.iter().filter(is_waiting).count(), 256);
-    tokio::time::pause();
-    let mut flood: Vec<_> = (0..300)
-        .map(|n| begin(&format!("silent.{n}.example")))
-        .collect();
-    assert!((16..=256).contains(&flood.iter().filter(is_waiting).count()));
-    let refused = end(&responder, flood.pop().unwrap()).await;
-    assert_eq!(refused.code(), OptRcode::SERVFAIL);
-    let alias = begin("db.service.rumord");
+    assert_eq!(same.iter().filter(|step| is_waiting(step)).count(), 256);
+
+    let mut flood = Vec::new();
+    let refused = loop {
+        let step = begin(&format!("silent.{}.example", flood.len()));
+        if !is_waiting(&step) {
+            break step;
+        }
+        flood.push(step);
+        assert!(flood.len() <= 256);
+        // A burst would fill the mock's receive buffer, and the next query would be lost.
+        mock.wait_for(1 + flood.len()).await;
+    };
+    assert!(flood.len() >= 16);
+    assert_eq!(end(&responder, refused).await.code(), OptRcode::SERVFAIL);
+
+    // The host names of instances have a budget of their own.
+    let alias = end(&responder, begin("db.service.rumord")).await;
+    assert_eq!(alias.counts()[0], 3);
+
+    assert!(!is_waiting(&begin("a.example")));
     tokio::time::advance(std::time::Duration::from_millis(500)).await;
-    tokio::time::resume();
     assert_eq!(end(&responder, begin("a.example")).await.counts()[0], 1);
-    assert_eq!(end(&responder, alias).await.counts()[0], 3);
 }
 
 #[test]

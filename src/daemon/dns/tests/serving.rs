@@ -2,10 +2,10 @@
 
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
 
 use domain::base::Message;
 use domain::base::iana::{OptRcode, Rtype};
+use support::BOUND;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpStream, UdpSocket};
 use tokio::task::JoinSet;
@@ -18,9 +18,7 @@ use crate::daemon::services::cluster_catalog::View;
 use crate::daemon::services::cluster_catalog::tests::offering;
 use crate::node::Snapshot;
 use crate::telemetry::Metrics;
-
-/// A generous timeout for operations that should be immediate.
-pub(super) const SOON: Duration = Duration::from_secs(20);
+use crate::util::test_clock;
 
 pub(super) struct Server {
     pub(super) address: SocketAddr,
@@ -50,7 +48,7 @@ pub(super) fn start_on(
     zone: &str,
     options: Options,
 ) -> Server {
-    support::watchdog::watch();
+    test_clock::pace();
     let address = sockets[0].address;
     let snapshot = Arc::new(Mutex::new(Arc::new(snapshot)));
     let table = Arc::clone(&snapshot);
@@ -76,11 +74,18 @@ pub(super) fn start_on(
 }
 
 impl Server {
-    pub(super) async fn by_datagram(&self, bytes: &[u8]) -> Response {
+    /// A connected socket, which ignores late datagrams for an earlier owner of its port.
+    pub(super) async fn client(&self) -> UdpSocket {
         let socket = UdpSocket::bind("127.0.0.1:0").await.expect("a free port");
-        socket.send_to(bytes, self.address).await.expect("sent");
+        socket.connect(self.address).await.expect("connects");
+        socket
+    }
+
+    pub(super) async fn by_datagram(&self, bytes: &[u8]) -> Response {
+        let socket = self.client().await;
+        socket.send(bytes).await.expect("sent");
         let mut buffer = vec![0; 65_536];
-        let received = timeout(SOON, socket.recv(&mut buffer)).await;
+        let received = timeout(BOUND, socket.recv(&mut buffer)).await;
         let length = received.expect("in time").expect("received");
         Response(Message::from_octets(buffer[..length].to_vec()).expect("a message"))
     }
@@ -121,7 +126,7 @@ pub(super) async fn receive(stream: &mut TcpStream) -> Response {
         stream.read_exact(&mut bytes).await.expect("all of it");
         bytes
     };
-    let bytes = timeout(SOON, read).await.expect("in time");
+    let bytes = timeout(BOUND, read).await.expect("in time");
     Response(Message::from_octets(bytes).expect("a message"))
 }
 
@@ -163,14 +168,14 @@ async fn responses_are_ignored() {
     let server = start(offering()).await;
     let mut bytes = question("db.service.rumord.", Rtype::A, None);
     bytes[2] |= 0x80;
-    let socket = UdpSocket::bind("127.0.0.1:0").await.expect("a free port");
-    socket.send_to(&bytes, server.address).await.expect("sent");
+    let socket = server.client().await;
+    socket.send(&bytes).await.expect("sent");
     // Datagrams are answered one after the other: the second is answered, the first was not.
     bytes[2] &= 0x7f;
     bytes[0] = 0x77;
-    socket.send_to(&bytes, server.address).await.expect("sent");
+    socket.send(&bytes).await.expect("sent");
     let mut buffer = [0; 512];
-    let received = timeout(SOON, socket.recv(&mut buffer)).await;
+    let received = timeout(BOUND, socket.recv(&mut buffer)).await;
     received.expect("in time").expect("received");
     assert_eq!(buffer[0], 0x77);
     assert_eq!(server.count("ignored"), 1.0);
@@ -191,7 +196,7 @@ async fn the_oldest_connection_is_closed_at_the_limit() {
         streams.push(stream);
     }
     let mut rest = Vec::new();
-    let ended = timeout(SOON, streams[0].read_to_end(&mut rest)).await;
+    let ended = timeout(BOUND, streams[0].read_to_end(&mut rest)).await;
     let _ = ended.expect("the first was ended");
     send(&mut streams[1], &bytes).await;
     assert_eq!(receive(&mut streams[1]).await.code(), OptRcode::NOERROR);
@@ -218,7 +223,7 @@ async fn an_answer_comes_from_the_address_that_was_asked() {
         // A connected socket receives only from this address.
         socket.connect(asked).await.expect("it is of this host");
         socket.send(&bytes).await.expect("sent");
-        let received = timeout(SOON, socket.recv(&mut [0; 512])).await;
+        let received = timeout(BOUND, socket.recv(&mut [0; 512])).await;
         received.expect("in time").expect("received");
     }
 }

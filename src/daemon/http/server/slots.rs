@@ -416,7 +416,7 @@ mod tests {
         assert_eq!(slots.free.available_permits(), 3);
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn eviction_frees_a_slot() {
         let slots = slots(1);
         let first = take(&slots, LOCAL).await;

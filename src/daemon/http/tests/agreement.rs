@@ -19,9 +19,11 @@ use crate::daemon::http::extract::query::Parameters;
 use crate::daemon::http::routes::membership::agreement::show;
 use crate::daemon::http::state::{App, Process};
 use crate::daemon::services::cluster_catalog::Views;
-use crate::embedded::EmbeddedAgent;
+use crate::member::{Generation, NodeId};
 use crate::node::{Node, Snapshot, TestNetwork};
 use crate::protocol::{Direction, Laggard, Transport};
+use crate::store::SqliteStore;
+use crate::telemetry::Metrics;
 use crate::wire::MessageKind;
 
 /// n2 is not known to hold the table.
@@ -60,15 +62,18 @@ async fn agreement_has_the_promised_shape() {
 }
 
 /// Calls the handler without a socket, so that it works in virtual time.
-async fn agreement(agent: &EmbeddedAgent, query: &str) -> Value {
+async fn agreement(node: &Node, query: &str) -> Value {
     let (_running, stop) = watch::channel(());
+    // The store's thread runs in real time, so the node must not depend on it.
+    let store = SqliteStore::in_memory("default", Generation(1), NodeId(1)).unwrap();
+    let metrics = Arc::new(Metrics::new());
     let app = App::new(
-        agent.node().clone(),
-        Arc::clone(&agent.store),
-        Arc::clone(&agent.metrics),
+        node.clone(),
+        store.into(),
+        Arc::clone(&metrics),
         Process::default(),
-        Arc::new(Views::new(false, agent)),
-        Budgets::new(1, Arc::clone(&agent.metrics)),
+        Arc::new(Views::new(false, node)),
+        Budgets::new(1, metrics),
         stop,
     );
     let request = Request::get(format!("/v1/agreement?{query}"));
@@ -80,11 +85,11 @@ async fn agreement(agent: &EmbeddedAgent, query: &str) -> Value {
     serde_json::from_slice(&body.unwrap()).unwrap()
 }
 
-async fn pair() -> (TestNetwork, EmbeddedAgent, Node) {
+async fn pair() -> (TestNetwork, Node, Node) {
     let network = TestNetwork::new(1);
-    let agent = EmbeddedAgent::in_memory(n1(&network)).await.unwrap();
-    let peer = join(&agent, patient(&network, "n2")).await;
-    (network, agent, peer)
+    let node = n1(&network).spawn().await.unwrap();
+    let peer = join(&node, patient(&network, "n2")).await;
+    (network, node, peer)
 }
 
 /// Makes a change that n2 does not learn of, and waits until n1 no longer repeats it.
@@ -105,18 +110,18 @@ async fn reports(node: &Node) -> u64 {
 
 #[tokio::test(start_paused = true)]
 async fn waiting_speeds_up_reports_and_ends_on_convergence() {
-    let (network, agent, _peer) = pair().await;
+    let (network, node, _peer) = pair().await;
     // The request for reports that came with the join has ended by then.
     sleep(Duration::from_secs(120)).await;
-    diverge(&network, &agent).await;
+    diverge(&network, &node).await;
 
     let started = Instant::now();
     let heal = async {
-        let count = reports(&agent).await;
+        let count = reports(&node).await;
         network.heal();
         count
     };
-    let (body, count) = tokio::join!(agreement(&agent, "wait=10m&pause=100ms"), heal);
+    let (body, count) = tokio::join!(agreement(&node, "wait=10m&pause=100ms"), heal);
     assert!((80..=120).contains(&count), "{count} reports");
     assert_eq!(body["converged"], true);
     assert!(started.elapsed() < Duration::from_secs(60));
@@ -124,26 +129,26 @@ async fn waiting_speeds_up_reports_and_ends_on_convergence() {
 
 #[tokio::test(start_paused = true)]
 async fn a_timed_out_wait_lists_the_laggards() {
-    let (network, agent, _peer) = pair().await;
-    diverge(&network, &agent).await;
+    let (network, node, _peer) = pair().await;
+    diverge(&network, &node).await;
 
     let started = Instant::now();
-    let body = agreement(&agent, "wait=3s").await;
+    let body = agreement(&node, "wait=3s").await;
     assert_eq!(body["laggards"], json!(["n2"]));
     assert_eq!(started.elapsed().as_secs(), 3);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_wait_in_a_converged_cluster_speeds_up_nothing() {
-    let (network, agent, _peer) = pair().await;
+    let (network, node, _peer) = pair().await;
     sleep(Duration::from_secs(120)).await;
 
     let started = Instant::now();
-    assert_eq!(agreement(&agent, "wait=10m").await["converged"], true);
+    assert_eq!(agreement(&node, "wait=10m").await["converged"], true);
     assert_eq!(started.elapsed(), Duration::ZERO);
 
-    diverge(&network, &agent).await;
-    assert_eq!(reports(&agent).await, 0);
+    diverge(&network, &node).await;
+    assert_eq!(reports(&node).await, 0);
 }
 
 #[tokio::test]

@@ -26,11 +26,12 @@ use crate::member::{Generation, NodeId};
 use crate::node::{Builder, Durable, Kept, Node, Snapshot, Store};
 use crate::store::SqliteStore;
 use crate::telemetry::Metrics;
+use crate::util::test_clock;
 
 /// A generous timeout for operations that should be immediate.
-pub(super) const SOON: Duration = Duration::from_secs(20);
+pub(super) const SOON: Duration = support::BOUND;
 
-/// A server and its node.
+/// A server and its node. Starting one [paces](test_clock::pace) the clock.
 pub(super) struct Api {
     pub(super) node: Node,
     pub(super) views: Arc<Views>,
@@ -183,7 +184,7 @@ impl Api {
         rules: Rules,
         adjust: impl FnOnce(Listener) -> Listener,
     ) -> Self {
-        support::watchdog::watch();
+        test_clock::pace();
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("loopback");
         let address = listener.local_addr().expect("bound");
 

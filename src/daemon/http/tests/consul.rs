@@ -554,7 +554,7 @@ async fn a_blocking_query_returns_when_its_result_changes() {
 async fn unrelated_changes_do_not_wake_a_blocking_query() {
     let api = serve().await;
     let known = latest(&api).await;
-    let target = format!("/v1/catalog/service/db?index={known}&wait=4s");
+    let target = format!("/v1/catalog/service/db?index={known}&wait=1s");
     let read = api.get(&target);
     let acted = async {
         blocked(&api).await;
@@ -580,7 +580,7 @@ async fn a_later_index_from_another_route_blocks_too() {
     let own = index(&api.get("/v1/catalog/service/db").await);
     api.change(|shown| shown.members[1].status = Status::Dead);
     let later = index(&api.get("/v1/health/state/any").await);
-    let started = std::time::Instant::now();
+    let started = tokio::time::Instant::now();
     let answer = api
         .get(&format!("/v1/catalog/service/db?index={later}&wait=2s"))
         .await;

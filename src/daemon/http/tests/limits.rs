@@ -5,7 +5,7 @@ use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-use super::api::{Api, SOON};
+use super::api::{Api, SOON, until};
 use super::nodes::lone;
 use super::snapshot;
 use crate::daemon::http::Writes;
@@ -180,16 +180,9 @@ async fn incomplete_requests_are_evicted() {
 #[tokio::test]
 async fn blocking_queries_are_not_evicted() {
     let api = Api::serve(snapshot()).await;
-    let read = api.get("/v1/members?index=42&wait=60s");
+    let read = api.get("/v1/members?index=42&wait=10m");
     let crowd = async {
-        let blocked = async {
-            while api.blocked_readers() == 0 {
-                tokio::task::yield_now().await;
-            }
-        };
-        tokio::time::timeout(support::BOUND, blocked)
-            .await
-            .expect("the read blocks");
+        until(async || api.blocked_readers() > 0).await;
         let mut silent = Vec::new();
         for _ in 0..24 {
             silent.push(TcpStream::connect(api.address).await.expect("connects"));

@@ -1,6 +1,7 @@
 //! The store under openraft's test suite, and with a full or damaged disk.
 
 use std::fs;
+use std::path::Path;
 
 use openraft::storage::RaftLogStorage;
 use openraft::testing::log::{StoreBuilder, Suite};
@@ -31,6 +32,20 @@ impl StoreBuilder<Types, Log, Machine, TempDir> for OnDisk {
     }
 }
 
+/// Waits until the store's thread has closed the database in `dir`, and then runs `statements`.
+fn sql(dir: &Path, statements: &str) {
+    let file = rusqlite::Connection::open(dir.join("locks.db")).unwrap();
+    file.busy_timeout(support::BOUND).unwrap();
+    file.execute_batch(statements).unwrap();
+}
+
+/// Opens and closes the database in `dir`, and returns its voter's id.
+fn reopen(dir: &Path, fresh_id: u64) -> Result<u64, DatabaseError> {
+    let id = Database::open(dir, fresh_id)?.voter;
+    sql(dir, "DELETE FROM log WHERE false");
+    Ok(id)
+}
+
 #[tokio::test]
 async fn openraft_storage_suite_passes() {
     Suite::test_all(OnDisk).await.unwrap();
@@ -51,15 +66,11 @@ async fn the_log_is_purged_only_after_the_snapshot_is_stored() {
 #[test]
 fn the_id_lasts_exactly_as_long_as_the_data() {
     let dir = tempdir().unwrap();
-    let open = |fresh_id| Database::open(dir.path(), fresh_id).map(|database| database.voter);
+    let open = |fresh_id| reopen(dir.path(), fresh_id);
     assert_eq!([open(1).unwrap(), open(2).unwrap()], [1, 1]);
-    // Opening waits until the previous connection has been closed.
-    let file = dir.path().join("locks.db");
-    rusqlite::Connection::open(&file)
-        .unwrap()
-        .execute_batch("PRAGMA user_version = 2")
-        .unwrap();
+    sql(dir.path(), "PRAGMA user_version = 2");
     std::assert_matches!(open(3), Err(DatabaseError::Newer(2)));
+    let file = dir.path().join("locks.db");
     let mut bytes = fs::read(&file).unwrap();
     bytes[4096..].fill(7);
     fs::write(&file, &bytes).unwrap();
@@ -140,15 +151,14 @@ async fn id_after(change: &str) -> u64 {
     let database = Database::open(dir.path(), 1).unwrap();
     database.run(|db| put(db, "table", &"job")).await.unwrap();
     drop(database);
-    let sql = |statements| {
-        let file = rusqlite::Connection::open(dir.path().join("locks.db"));
-        file.unwrap().execute_batch(statements).unwrap();
-    };
     // These rows have no checksum until the next start, like those of release 0.2.0.
-    sql("REPLACE INTO log VALUES (1, 'a'), (2, 'b'), (3, 'c')");
-    assert_eq!(Database::open(dir.path(), 2).unwrap().voter, 1);
-    sql(change);
-    Database::open(dir.path(), 2).unwrap().voter
+    sql(
+        dir.path(),
+        "REPLACE INTO log VALUES (1, 'a'), (2, 'b'), (3, 'c')",
+    );
+    assert_eq!(reopen(dir.path(), 2).unwrap(), 1);
+    sql(dir.path(), change);
+    reopen(dir.path(), 2).unwrap()
 }
 
 #[tokio::test]

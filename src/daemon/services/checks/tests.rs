@@ -20,13 +20,14 @@ use tokio_rustls::TlsAcceptor;
 use super::*;
 use crate::connector::Stream;
 use crate::member::Health::{Critical, Passing, Warning};
+use crate::util::test_clock;
 
 fn spec(definition: Value) -> CheckSpec {
-    support::watchdog::watch();
     serde_json::from_value(definition).expect("a definition")
 }
 
 async fn run(definition: Value) -> Outcome {
+    test_clock::pace();
     let mut spec = spec(definition);
     spec.timeout.get_or_insert_with(|| "2m".into());
     match spec.validate_allowing_commands().expect("valid").kind {
@@ -48,6 +49,7 @@ async fn listen<F>(serve: impl Fn(TcpStream) -> F + Send + 'static) -> SocketAdd
 where
     F: Future<Output = ()> + Send + 'static,
 {
+    test_clock::pace();
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("bind");
     let address = listener.local_addr().expect("bound");
     tokio::spawn(async move {
@@ -280,9 +282,7 @@ async fn renewed_certificates_are_used_and_broken_ones_are_not() {
     };
     let certificates = Certificates::load(&files, "n1").expect("usable files");
     let status_a_minute_later = async |address: SocketAddr| {
-        tokio::time::pause();
         tokio::time::advance(Duration::from_secs(60)).await;
-        tokio::time::resume();
         let check =
             spec(json!({"http": format!("https://{address}/200"), "tls_server_name": "shop"}));
         let Kind::Periodic { target, .. } = check.validate().expect("valid").kind else {
@@ -346,7 +346,7 @@ async fn timeout_closes_the_connection() {
 /// An endless page ends at the size limit, and a stalled one at the timeout.
 #[tokio::test]
 async fn a_page_without_an_end_passes_and_is_then_closed() {
-    for (piece, timeout) in [(1 << 16, "1h"), (0, "3s")] {
+    for (piece, timeout) in [(1 << 16, "1h"), (0, "1s")] {
         let address = listen(move |mut stream| async move {
             let head = b"HTTP/1.1 200 OK\r\n\r\nthe start";
             stream.write_all(head).await.expect("write");

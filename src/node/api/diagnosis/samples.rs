@@ -41,14 +41,14 @@ impl Node {
 mod tests {
     use super::*;
     use crate::member::{Generation, NodeId, Status, Tags};
+    use crate::node::TestNetwork;
     use crate::node::driver::requests::results::Expected;
     use crate::node::snapshot::Snapshot;
     use crate::protocol::MetadataChange;
 
-    async fn spawn(id: u64, seed: Option<&Node>) -> Node {
-        support::watchdog::watch();
-        let builder = Node::builder()
-            .name(format!("n{id}"))
+    async fn spawn(network: &TestNetwork, id: u64, seed: Option<&Node>) -> Node {
+        let builder = network
+            .node(&format!("n{id}"))
             .identity(Generation(1), NodeId(id))
             .join(seed.map(|seed| seed.snapshot().node.bound.to_string()));
         builder.spawn().await.unwrap()
@@ -65,13 +65,17 @@ mod tests {
             .unwrap();
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn changes_are_always_published_and_samples_only_for_a_guard() {
-        let node = spawn(2, None).await;
+        let network = TestNetwork::new(1);
+        let node = spawn(&network, 2, None).await;
         node.sample_on_demand().await;
         node.turn().await.unwrap();
         let alone = node.snapshot();
-        let _peers = [spawn(3, Some(&node)).await, spawn(1, Some(&node)).await];
+        let _peers = [
+            spawn(&network, 3, Some(&node)).await,
+            spawn(&network, 1, Some(&node)).await,
+        ];
         until(&node, |snapshot| snapshot.count(Status::Alive) == 3).await;
         for round in 0..5 {
             let tags = Tags::from([("round".into(), round.to_string())]);

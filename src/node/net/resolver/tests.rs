@@ -21,6 +21,7 @@ async fn until(done: impl Fn() -> bool) {
 #[tokio::test]
 async fn a_silent_name_server_takes_a_fixed_number_of_threads() {
     static SILENCE: RwLock<()> = RwLock::new(());
+    static CALLERS: AtomicUsize = AtomicUsize::new(0);
     static LOOKUPS: AtomicUsize = AtomicUsize::new(0);
     static RESOLVER: Resolver = Resolver::using(|_| {
         LOOKUPS.fetch_add(1, SeqCst);
@@ -33,9 +34,12 @@ async fn a_silent_name_server_takes_a_fixed_number_of_threads() {
     let silence = SILENCE.write();
     let mut callers = JoinSet::new();
     for caller in 0..300 {
-        callers.spawn(resolve(format!("host-{}", caller % 100)));
+        callers.spawn(async move {
+            CALLERS.fetch_add(1, SeqCst);
+            resolve(format!("host-{}", caller % 100)).await
+        });
     }
-    until(|| LOOKUPS.load(SeqCst) == 1 + THREADS_MAX).await;
+    until(|| CALLERS.load(SeqCst) == 300 && LOOKUPS.load(SeqCst) == 1 + THREADS_MAX).await;
     assert_eq!(resolve("known".into()).await, address(1, 80));
     assert_eq!(resolve("192.0.2.9".into()).await, address(9, 80));
     let local = resolve("localhost".into()).await.unwrap();

@@ -68,6 +68,8 @@ mod tests {
     use std::os::unix::net::{SocketAddr, UnixDatagram};
     use std::sync::Mutex;
 
+    use support::BOUND;
+
     use super::*;
     use crate::daemon::http::tests::snapshot;
     use crate::member::Tags;
@@ -77,8 +79,6 @@ mod tests {
     const PAUSE: Duration = Duration::from_millis(10);
     /// Only a hung protocol loop stays silent for this long.
     const SILENCE: Duration = Duration::from_secs(3);
-    /// A generous timeout that only a failure reaches.
-    const BOUND: Duration = Duration::from_secs(20);
 
     /// Blocks the protocol task while the test holds the lock.
     struct Held(Arc<Mutex<()>>);

@@ -175,9 +175,11 @@ mod tests {
     use tokio::net::TcpListener;
 
     use super::*;
+    use crate::util::test_clock;
     use crate::wire::{ClusterTag, Sealer, SealingMode};
 
     async fn pair() -> (Channel, Channel) {
+        test_clock::pace();
         let channels = Channels::new(
             ClusterTag::of("test"),
             Sealer::new("test", None, SealingMode::Require),
