@@ -1,11 +1,14 @@
 //! Opens the data directories that released agents left behind after a crash.
 
+mod indexes;
+mod registry;
 mod special;
 
 use std::collections::BTreeSet;
 use std::fs;
 use std::time::{Duration, UNIX_EPOCH};
 
+use rumord::internals::node::Store;
 use rumord::internals::protocol::Peers;
 use rumord::internals::store::SqliteStore;
 use rustix::process::Signal;
@@ -14,7 +17,7 @@ use support::event_log::user_events;
 use support::http::JSON;
 use support::problems::{await_absence, await_problem};
 use support::release::Release;
-use support::{Agent, Cluster, Dir, Starting, member, poll, tools};
+use support::{Agent, Cluster, Dir, Starting, binary, member, poll, tools};
 
 use super::get_json;
 
@@ -92,9 +95,12 @@ fn key_ids(keyring: &Value) -> Vec<Value> {
 
 /// The store of the member `name` in a copy of the fixture.
 fn open_store(dir: &Dir, name: &str) -> SqliteStore {
+    open_store_at(dir, name, UNIX_EPOCH.elapsed().unwrap().as_secs())
+}
+
+fn open_store_at(dir: &Dir, name: &str, unix_seconds: u64) -> SqliteStore {
     let data = dir.path(&format!("copy/data-{name}"));
-    let now = UNIX_EPOCH.elapsed().unwrap();
-    SqliteStore::open(data.as_ref(), "default", now.as_secs(), || 1).unwrap()
+    SqliteStore::open(data.as_ref(), "default", unix_seconds, || 1).unwrap()
 }
 
 #[test]
@@ -150,7 +156,7 @@ fn registrations_checks_and_saved_tags_are_kept() {
         .for_each(assert_registrations_kept);
 }
 
-/// From 0.3.0 to 0.9.0, the latest TTL report is only in `services.reports.json`.
+/// The latest TTL report is only in `services.reserve`, or from 0.3.0 to 0.9.0 in `services.reports.json`.
 fn assert_registrations_kept(release: Release) {
     let dir = copy(release);
     let agent = start_after_recording(release, &dir);
@@ -208,9 +214,10 @@ fn an_announced_restart_is_resumed() {
 
 #[test]
 #[ignore = "needs the last release"]
-fn a_restart_that_the_last_release_announces_is_resumed() {
+fn run_time_state_survives_an_upgrade_a_crash_and_a_rollback() {
     let cluster = Cluster::new(&["--service=configured=1", "--tag=old=1"]).persistent();
-    let mut agent = cluster.launch_program(&support::release::last_program(), 0, &[]);
+    let last = support::release::last_program();
+    let mut agent = cluster.launch_program(&last, 0, &[]);
     for line in [
         "service add db --port 2 --check-ttl 1h --persist",
         "service add web --port 3 --check-ttl 1h",
@@ -218,6 +225,7 @@ fn a_restart_that_the_last_release_announces_is_resumed() {
         "service disable web --reason deploy",
         "service disable configured",
         "tags set old=2 --persist",
+        "tags set new=1",
         "maintenance on --for 1h --reason upgrade",
     ] {
         tools::clean(&agent.command_line(line));
@@ -230,43 +238,12 @@ fn a_restart_that_the_last_release_announces_is_resumed() {
     let before = state(&agent);
     agent.signal(Signal::USR2);
     agent.wait_for_end();
-    assert!(fs::exists(cluster.dir.path("n1/restart.json")).unwrap());
 
-    for _ in 0..2 {
-        agent = cluster.launch(0, &[]);
+    for program in [binary::path(), binary::path(), &last] {
+        agent = cluster.launch_program(program, 0, &[]);
         assert_contains(&state(&agent), &before, "state");
         agent.kill();
     }
-}
-
-#[test]
-#[ignore = "needs the last release"]
-fn transient_state_does_not_return_after_a_rollback() {
-    let cluster = Cluster::new(&[]).persistent();
-    let mut agent = cluster.launch(0, &[]);
-    for line in [
-        "service add web --port 1",
-        "tags set a=1",
-        "maintenance on --for 1h",
-    ] {
-        tools::clean(&agent.command_line(line));
-    }
-    agent.signal(Signal::USR2);
-    agent.wait_for_end();
-
-    agent = cluster.launch_program(&support::release::last_program(), 0, &[]);
-    agent.signal(Signal::TERM);
-    agent.wait_for_end();
-
-    agent = cluster.launch(0, &[]);
-    assert_eq!(get_json(&agent, "/v1/agent/services"), json!({}));
-    assert_eq!(get_json(&agent, "/v1/self/tags"), json!({}));
-    assert!(get_json(&agent, "/v1/self")["maintenance"].is_null());
-
-    tools::clean(&agent.command_line("tags set a=2"));
-    agent.kill();
-    agent = cluster.launch(0, &[]);
-    assert_eq!(get_json(&agent, "/v1/self/tags"), json!({"a": "2"}));
 }
 
 #[test]
@@ -407,18 +384,29 @@ fn peers_that_left_together_or_were_renamed_are_kept() {
     }
 }
 
-/// The last run of `n14` began on a full disk. The clock is set to before that run, so only its mark can make
-/// the next generation a higher one.
+#[test]
+fn an_awaited_peer_is_kept() {
+    for release in Release::V0_10.and_later() {
+        let dir = copy(release);
+        let view = open_store(&dir, "n27").last_run().view.unwrap();
+        assert_eq!(view.awaited, ["n29".parse().unwrap()]);
+    }
+}
+
+/// The last runs of `n14` and `n26` began on a full disk, and the latter's mark is in its lock file. The clock is set
+/// to before that run, so only the mark can make the next generation a higher one.
 #[test]
 #[ignore = "needs faketime"]
 fn a_marked_generation_and_its_event_ids_are_not_reused() {
-    for release in Release::V0_9.and_later() {
+    let named = Release::V0_9.and_later().map(|release| (release, "n14"));
+    let in_lock_file = Release::V0_10.and_later().map(|release| (release, "n26"));
+    for (release, name) in named.chain(in_lock_file) {
         let dir = copy(release);
-        let marked = recorded(release, "n14-self.json")["generation"]
+        let marked = recorded(release, &format!("{name}-self.json"))["generation"]
             .as_u64()
             .unwrap();
         let clock = clock_after(&json!(marked - 600));
-        let agent = start_as("n14", &dir, &tools::with_fake_clock(&clock), &[]);
+        let agent = start_as(name, &dir, &tools::with_fake_clock(&clock), &[]);
 
         assert_eq!(get_json(&agent, "/v1/self")["generation"], marked + 1);
         assert_eq!(user_events(&agent)[0]["payload"], "before");
@@ -426,12 +414,30 @@ fn a_marked_generation_and_its_event_ids_are_not_reused() {
             .post("/v1/events", r#"{"name": "deploy"}"#)
             .unwrap()
             .json();
-        let last_id = recorded(release, "n14-events.json")["head"].as_u64();
+        let last_id = recorded(release, &format!("{name}-events.json"))["head"].as_u64();
         assert!(next["id"].as_u64() > last_id, "{next}");
     }
 }
 
-/// The key file of `n21` had a second key, as its `key-file.ids` records. Only a command removes that key.
+/// `n25` ran alone with its clock 60 days ahead, with a correct one, and 30 days ahead.
+#[test]
+fn a_generation_goes_back_but_reuses_no_log_id_and_no_retired_one() {
+    for release in Release::V0_10.and_later() {
+        let generations = recorded(release, "n25-generations.json");
+        let [retired, correct, _]: [u64; 3] = serde_json::from_value(generations).unwrap();
+
+        let dir = copy(release);
+        let store = open_store_at(&dir, "n25", correct + 60);
+        assert_eq!(store.generation().0, correct + 60);
+        assert!(store.load().log_generation.unwrap().0 > retired);
+        drop(store);
+
+        let store = open_store_at(&dir, "n25", retired);
+        assert_eq!(store.generation().0, retired + 1);
+    }
+}
+
+/// The key file of `n21` had a second key. Only a command removes that key.
 #[test]
 fn a_key_that_is_deleted_from_the_file_stays_in_the_keyring() {
     for release in Release::V0_9.and_later() {
@@ -517,6 +523,12 @@ fn history_notes_and_the_handover_are_kept() {
         assert!(notes[0].is_object(), "{notes}");
         let history = get_json(&agent, "/v1/history?kind=api-change");
         assert_contains(&history["events"], &notes, "history");
+        if release >= Release::V0_10 {
+            let grants = recorded(release, "lock-history.json")["events"].take();
+            assert!(grants[0].is_object(), "{grants}");
+            let history = get_json(&agent, "/v1/history?kind=lock");
+            assert_contains(&history["events"], &grants, "grants");
+        }
         let message = tools::failed(&agent.command(&["leave"]), 1);
         assert!(message.contains("1 of this node's events"), "{message}");
     }
@@ -550,7 +562,12 @@ fn scoped_tokens_keep_their_rights() {
 #[cfg(feature = "locks")]
 #[test]
 fn voters_and_a_held_lock_are_kept() {
-    Release::V0_2.and_later().for_each(assert_lock_kept);
+    // Each group spends most of its time waiting for an election.
+    std::thread::scope(|scope| {
+        for release in Release::V0_2.and_later() {
+            scope.spawn(move || assert_lock_kept(release));
+        }
+    });
 }
 
 /// The disk of `n15` filled up while it voted, and the group's majority now needs it.
