@@ -290,33 +290,30 @@ pub fn run_demo(limit: Duration) -> Result<Vec<String>, Box<dyn std::error::Erro
     let mut third = start_host(3, Some(second.address), Disk::default())?;
 
     let mut lines = Vec::new();
-    let mut wait_for = |matches: fn(&Change) -> bool, wanted: usize| {
-        let mut seen = std::collections::BTreeSet::new();
-        while seen.len() < wanted {
+    let mut statuses = BTreeMap::<(NodeName, NodeName), Status>::new();
+    // Waits until the other two hosts show each of `members` with `status`.
+    let mut wait_for = |members: &[&str], status: Status| {
+        loop {
+            let shown = statuses
+                .iter()
+                .filter(|&((_, of), &it)| it == status && members.contains(&of.as_str()));
+            if shown.count() == 2 * members.len() {
+                return Ok::<(), RecvTimeoutError>(());
+            }
+
             let change: Change = received.recv_timeout(limit)?;
             lines.push(format!("{}: {} is {}", change.by, change.of, change.status));
-            if matches(&change) {
-                seen.insert((change.by, change.of));
-            }
+            statuses.insert((change.by, change.of), change.status);
         }
-        Ok::<(), RecvTimeoutError>(())
     };
-
-    // Each of three hears of two others.
-    wait_for(|change| change.status == Status::Alive, 6)?;
+    wait_for(&["n1", "n2", "n3"], Status::Alive)?;
 
     let disk = third.crash().ok_or("the host has panicked")?;
-    wait_for(
-        |change| change.status == Status::Dead && change.of.as_str() == "n3",
-        2,
-    )?;
+    wait_for(&["n3"], Status::Dead)?;
 
     // The saved members lead back to the cluster without a join address.
     let third = start_host(3, None, disk)?;
-    wait_for(
-        |change| change.status == Status::Alive && change.of.as_str() == "n3",
-        2,
-    )?;
+    wait_for(&["n3"], Status::Alive)?;
 
     drop((first, second, third));
     Ok(lines)
