@@ -3,12 +3,12 @@
 use rumord::daemon::{EmbeddedAgent, OpenError};
 use rumord::internals::store::StoreError;
 use rumord::member::Status;
-use rumord::node::Node;
 use serde_json::Value;
 use support::tools::clean;
 use support::{Agent, BOUND, Dir, count, http, key_file, keygen, own_address, poll};
 use tokio::runtime::Runtime;
 
+use super::fixtures::{builder, gossip_address};
 use crate::examples::service::Service;
 
 fn client() -> ureq::Agent {
@@ -60,7 +60,9 @@ fn the_example_service_answers_queries_and_survives_a_restart() {
         wait_for_alive(service, 3);
         get(service, "/");
     }
-    assert_eq!(get(&first, "/total"), "3");
+    poll("the visits of both instances", || {
+        (get(&first, "/total") == "3").then_some(())
+    });
 
     runtime
         .block_on(second.agent.send_event("deploy", "release-7"))
@@ -134,11 +136,10 @@ fn the_status_router_serves_the_page_below_its_prefix_and_accepts_no_writes() {
 #[test]
 fn metrics_count_events_with_and_without_a_store() {
     let runtime = Runtime::new().unwrap();
-    let builder = |name| Node::builder().name(name).bind(own_address());
     let (node, metrics) = runtime
         .block_on(builder("n1").spawn_with_metrics())
         .unwrap();
-    let second = builder("n2").join([node.snapshot().node.bound.to_string()]);
+    let second = builder("n2").join([gossip_address(&node)]);
     let agent = runtime.block_on(EmbeddedAgent::in_memory(second)).unwrap();
     poll("both to count the join", || {
         let pages = [metrics.render(&node.snapshot()), agent.metrics()];

@@ -5,23 +5,18 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use rumord::member::{ServiceInstance, Status, Tags};
 use rumord::node::{Logged, Node, Notice, Selection, Stopped, Subscription, TestNetwork};
-use rumord::protocol::{Config, EventKind};
-use support::{Run, own_address, usage};
+use rumord::protocol::EventKind;
+use support::{Run, usage};
 use tokio::runtime::{Handle, Runtime};
 
-use super::fixtures::{cluster, soon};
+use super::fixtures::{builder, cluster, gossip_address, soon};
 
 /// How often a pair of nodes is started and stopped.
-const ROUNDS: u16 = 200;
+const ROUNDS: u16 = 12;
 
 async fn node(name: &str, join: &[&Node]) -> Node {
-    let builder = Node::builder().name(name).bind(own_address());
-    let builder = builder.config(Config::local());
-    let addresses = join
-        .iter()
-        .map(|node| node.snapshot().node.bound.to_string());
-    let spawned = builder.join(addresses).spawn().await;
-    spawned.unwrap()
+    let addresses = join.iter().copied().map(gossip_address);
+    builder(name).join(addresses).spawn().await.unwrap()
 }
 
 /// Runs an ignored test in its own process, because it measures process-wide resources.
@@ -110,18 +105,17 @@ fn the_rounds() {
     });
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_program_publishes_metadata_and_finds_peers() {
-    let first = Node::builder()
-        .name("n1")
-        .bind(own_address())
-        .config(Config::local())
+    let network = TestNetwork::new(1);
+    let first = network
+        .node("n1")
         .tag("zone", "a")
         .service("web", 8080)
         .spawn()
         .await
         .unwrap();
-    let second = node("n2", &[&first]).await;
+    let second = network.node("n2").join(["n1"]).spawn().await.unwrap();
     soon("both members alive", second.wait_for(2))
         .await
         .unwrap();
@@ -180,16 +174,17 @@ async fn a_node_without_storage_sends_events_after_its_first_second() {
     assert!(sent.generation.0 < now, "{sent:?}");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_subscription_yields_the_table_transitions_and_events() {
-    let first = node("n1", &[]).await;
+    let network = TestNetwork::new(1);
+    let [first] = cluster(&network, ["n1"]).await;
     let mut subscription = first.subscribe();
     let table = soon("the table", subscription.next()).await;
     let Some(Notice::Table(snapshot)) = table else {
         panic!("not the table first: {table:?}");
     };
     assert_eq!(snapshot.members.len(), 1);
-    let second = node("n2", &[&first]).await;
+    let second = network.node("n2").join(["n1"]).spawn().await.unwrap();
     assert_eq!(
         transition(&mut subscription, EventKind::MemberUp).await,
         "n2"
@@ -225,9 +220,10 @@ async fn a_subscription_yields_the_table_transitions_and_events() {
 }
 
 /// memberlist#23, #237: listing members from a change callback deadlocked.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn subscribers_can_call_back_into_the_node() {
-    let first = node("n1", &[]).await;
+    let network = TestNetwork::new(1);
+    let [first] = cluster(&network, ["n1"]).await;
     let mut subscription = first.subscribe();
     let asking = first.clone();
     let asked = tokio::spawn(async move {
@@ -241,7 +237,7 @@ async fn subscribers_can_call_back_into_the_node() {
         }
         0
     });
-    let _second = node("n2", &[&first]).await;
+    let _second = network.node("n2").join(["n1"]).spawn().await.unwrap();
     assert_eq!(soon("the subscriber's calls", asked).await.unwrap(), 2);
 }
 

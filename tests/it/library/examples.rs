@@ -4,9 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use rumord::member::Status;
 use rumord::node::{Node, Selection, TestNetwork};
-use rumord::protocol::Config;
 use support::{BOUND, own_address};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -61,10 +59,19 @@ async fn a_web_service_knows_its_peers() {
         }
     };
     soon("both list both", both).await;
-    let body = |answer: String| answer.rsplit("\r\n").next().map(str::to_owned);
-    let owner = body(get(one, "/owner/user-4711").await);
-    assert_eq!(owner, body(get(other, "/owner/user-4711").await));
-    assert!(owner.is_some_and(|it| it == "w1" || it == "w2"));
+
+    let body = |answer: String| answer.rsplit("\r\n").next().unwrap().to_owned();
+    let owner = async |address| body(get(address, "/owner/user-4711").await);
+    let agreed = async {
+        loop {
+            let name = owner(one).await;
+            if ["w1", "w2"].contains(&&*name) && name == owner(other).await {
+                return;
+            }
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+    };
+    soon("both name the same owner", agreed).await;
 }
 
 /// Lets the workers run. Returns the owner of each shard, and the members that have done each step.
@@ -155,58 +162,55 @@ async fn slow_shards_move_no_more_than_they_must_and_keep_their_progress() {
 #[cfg(feature = "tower")]
 #[tokio::test]
 async fn a_balanced_client_survives_a_kill() {
+    use std::sync::Arc;
+    use std::sync::atomic::{AtomicUsize, Ordering};
+
+    use rumord::member::Status;
+
+    use super::fixtures::{builder, gossip_address};
     use crate::examples::balance::{Backend, Client};
 
     let first = Backend::start("b1", None).await.unwrap();
     let second = Backend::start("b2", Some(&first.node)).await.unwrap();
-    let third = Backend::start("b3", Some(&first.node)).await.unwrap();
-    let node = Node::builder()
-        .name("client")
-        .bind(own_address())
-        .config(Config::local())
-        .join([first.node.snapshot().node.bound.to_string()])
-        .spawn()
-        .await
-        .unwrap();
-    let offered = |snapshot: &rumord::node::Snapshot| {
-        let web = Selection::all().with_service("web");
-        snapshot.alive(&web).count() == 3
-    };
-    soon("three instances", node.wait_until(offered))
-        .await
-        .unwrap();
+    let _third = Backend::start("b3", Some(&first.node)).await.unwrap();
+    let node = builder("client").join([gossip_address(&first.node)]);
+    let node = node.spawn().await.unwrap();
+
     let mut client = Client::new(&node);
     let mut answered = BTreeSet::new();
-    let began = std::time::Instant::now();
-    while answered.len() < 3 {
-        assert!(began.elapsed() < BOUND, "only {answered:?} answered");
-        answered.insert(soon("an answer", client.get()).await.unwrap());
-    }
-    assert_eq!(client.failed_attempts, 0);
-    second.kill().await;
-    let killed = std::time::Instant::now();
-    let mut seen_at = None;
-    let mut after = 0;
-    while after < 200 {
-        let status = node.member("b2").map(|member| member.status);
-        let seen = status != Some(Status::Alive);
-        let failed = client.failed_attempts;
-        let answer = soon("an answer", client.get()).await;
-        assert!(answer.is_ok_and(|it| it != "b2"), "a request was lost");
-        if seen {
-            seen_at.get_or_insert(killed.elapsed());
-            after += 1;
-            assert_eq!(
-                client.failed_attempts, failed,
-                "a request went to a backend that is {status:?}"
-            );
+    let all_answer = async {
+        while answered.len() < 3 {
+            answered.insert(client.get().await.unwrap());
         }
-        assert!(killed.elapsed() < BOUND, "the failure was never detected");
-        tokio::time::sleep(Duration::from_millis(1)).await;
+    };
+    soon("an answer from each backend", all_answer).await;
+
+    // Holding the port keeps other tests off it, and tells the attempts on b2 from those that a stall fails.
+    let address = node.member("b2").unwrap().service_address("web").unwrap();
+    second.kill().await;
+    let listener = support::poll("the port of b2", || {
+        std::net::TcpListener::bind(address).ok()
+    });
+    listener.set_nonblocking(true).unwrap();
+    let listener = tokio::net::TcpListener::from_std(listener).unwrap();
+    let attempts = Arc::new(AtomicUsize::new(0));
+    let counter = Arc::clone(&attempts);
+    tokio::spawn(async move {
+        while listener.accept().await.is_ok() {
+            counter.fetch_add(1, Ordering::Relaxed);
+        }
+    });
+
+    let detected = async {
+        while node.member("b2").unwrap().status == Status::Alive {
+            client.get().await.expect("no request is lost");
+        }
+    };
+    soon("the detection of the failure", detected).await;
+
+    let before = attempts.load(Ordering::Relaxed);
+    for _ in 0..50 {
+        client.get().await.expect("no request is lost");
     }
-    println!(
-        "seen {seen_at:?} after the kill, {} attempts failed",
-        client.failed_attempts
-    );
-    drop((first, third));
+    assert_eq!(attempts.load(Ordering::Relaxed), before);
 }

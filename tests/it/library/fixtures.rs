@@ -1,25 +1,40 @@
 //! Starts embedded nodes on loopback or in memory.
 
-use std::net::SocketAddr;
+use std::time::Duration;
 
 use rumord::member::{Generation, NodeId, Status};
-use rumord::node::{FollowedService, Node, TestNetwork};
+use rumord::node::{Builder, FollowedService, Node, TestNetwork};
+use rumord::protocol::Config;
 use support::{BOUND, own_address, watchdog};
 use tokio::time::timeout;
 
-pub async fn node(name: &str, id: u64, join: &[&Node]) -> Node {
-    node_on(own_address(), name, id, join).await
+/// The virtual time in which a change reaches every node, and a new cluster becomes quiet.
+///
+/// An idle node needs over a millisecond of CPU time per virtual second in a debug build, so a test should wait
+/// only a little longer than the timer in question.
+pub const SPREAD: Duration = Duration::from_secs(5);
+
+/// A node on loopback, with timeouts that a busy machine does not reach. A test that needs a verdict or a
+/// timeout belongs on a [`TestNetwork`].
+pub fn builder(name: &str) -> Builder {
+    let config = Config {
+        pause_tolerance: BOUND,
+        ack_timeout: Duration::from_millis(250),
+        relay_timeout: Duration::from_millis(500),
+        ..Config::default()
+    };
+    let builder = Node::builder().name(name).bind(own_address());
+    builder.config(config).leave_timeout(BOUND)
 }
 
-pub async fn node_on(bind: SocketAddr, name: &str, id: u64, join: &[&Node]) -> Node {
-    let seeds = join
-        .iter()
-        .map(|node| node.snapshot().node.bound.to_string());
-    let builder = Node::builder()
-        .name(name)
+pub fn gossip_address(node: &Node) -> String {
+    node.snapshot().node.bound.to_string()
+}
+
+pub async fn node(name: &str, id: u64, join: &[&Node]) -> Node {
+    let builder = builder(name)
         .identity(Generation(1_700_000_000), NodeId(id))
-        .bind(bind)
-        .join(seeds);
+        .join(join.iter().copied().map(gossip_address));
     soon("the node starts", builder.spawn()).await.unwrap()
 }
 

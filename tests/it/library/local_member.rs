@@ -5,16 +5,12 @@ use std::task::{Context, Waker};
 use std::time::Duration;
 
 use rumord::member::{Health, ServiceInstance, Status, Tags};
-use rumord::node::{Builder, Node, TestNetwork};
-use support::{BOUND, own_address};
+use rumord::node::{Node, TestNetwork};
+use support::BOUND;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-use super::fixtures::{cluster, soon};
-
-fn builder(name: &str) -> Builder {
-    Node::builder().name(name).bind(own_address())
-}
+use super::fixtures::{builder, cluster, soon};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn concurrent_tag_changes_are_all_applied() {
@@ -62,15 +58,11 @@ async fn maintenance_begins_and_ends() {
     assert_eq!(node.members()[0].maintenance_until, None);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn names_are_accepted_as_text_or_as_node_names() {
-    let first = builder("n1").spawn().await.unwrap();
-    let second = builder("n2").join([first.snapshot().node.bound.to_string()]);
-    let second = second.spawn().await.unwrap();
+    let [first, second] = cluster(&TestNetwork::new(1), ["n1", "n2"]).await;
     let name = second.snapshot().local.clone();
     let forgotten = async {
-        first.wait_for(2).await?;
-        second.wait_for(2).await?;
         second.leave().await?;
         first
             .wait_until(|snapshot| snapshot.count(Status::Left) == 1)

@@ -1,17 +1,17 @@
 //! Embedded nodes in one process.
 
-use std::net::{Ipv6Addr, SocketAddr};
+use std::net::Ipv6Addr;
 use std::time::Duration;
 
 use rumord::internals::member::{
     Delivery, EVENT_PAYLOAD_BYTES_MAX, EventKey, EventName, EventRef, Status,
 };
-use rumord::node::{AcceptError, Draft, Logged, Node, PublishError, TestNetwork};
+use rumord::node::{AcceptError, Draft, Logged, PublishError, TestNetwork};
 use rumord::protocol::JoinOutcome;
-use support::{BOUND, NOBODY};
+use support::BOUND;
 use tokio::time::timeout;
 
-use super::fixtures::{cluster, node, node_on, wait_for};
+use super::fixtures::{builder, cluster, gossip_address, node, wait_for};
 
 #[tokio::test]
 async fn nodes_find_each_other_and_leave() {
@@ -98,9 +98,10 @@ async fn a_program_sends_events_and_tracks_their_delivery() {
 
 #[tokio::test]
 async fn nodes_find_each_other_over_ipv6() {
-    let bind = SocketAddr::from((Ipv6Addr::LOCALHOST, 0));
-    let first = node_on(bind, "n1", 1, &[]).await;
-    let second = node_on(bind, "n2", 2, &[&first]).await;
+    let ipv6 = |name| builder(name).bind((Ipv6Addr::LOCALHOST, 0));
+    let first = ipv6("n1").spawn().await.unwrap();
+    let second = ipv6("n2").join([gossip_address(&first)]);
+    let second = second.spawn().await.unwrap();
     for node in [&first, &second] {
         wait_for(node, Status::Alive, 2).await;
     }
@@ -119,23 +120,23 @@ async fn all_agree_soon_after_a_change() {
 }
 
 /// Without a handle, nothing could ever stop the node.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_node_stops_with_its_last_handle() {
-    let first = node("n1", 1, &[]).await;
-    let address = first.snapshot().node.bound;
+    let network = TestNetwork::new(1);
+    let [first] = cluster(&network, ["n1"]).await;
     let mut changes = first.changes();
     drop(first);
     let stopped = async { while changes.changed().await.is_ok() {} };
     timeout(BOUND, stopped).await.unwrap();
-    node_on(address, "n1", 1, &[]).await;
+    network.node("n1").spawn().await.expect("the port is free");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_join_says_how_each_address_answered() {
-    let first = node("n1", 1, &[]).await;
-    let second = node("n2", 2, &[]).await;
-    let address = |node: &Node| node.snapshot().node.bound.to_string();
-    let asked = vec![address(&first), address(&second), NOBODY.to_owned()];
+    let network = TestNetwork::new(1);
+    let first = network.node("n1").spawn().await.unwrap();
+    let second = network.node("n2").spawn().await.unwrap();
+    let asked = ["n1", "n2", "nobody"].map(String::from).to_vec();
     let results = second.join(asked).await.unwrap();
     let outcome = |wanted: &str| {
         let result = results.iter().find(|result| result.address == wanted);
@@ -145,8 +146,8 @@ async fn a_join_says_how_each_address_answered() {
             .clone()
             .unwrap()
     };
-    std::assert_matches!(outcome(&address(&first)), JoinOutcome::Joined { .. });
-    assert_eq!(outcome(&address(&second)), JoinOutcome::Itself);
-    assert_eq!(outcome(NOBODY), JoinOutcome::Unreachable);
+    std::assert_matches!(outcome("n1"), JoinOutcome::Joined { .. });
+    assert_eq!(outcome("n2"), JoinOutcome::Itself);
+    assert_eq!(outcome("nobody"), JoinOutcome::Unreachable);
     wait_for(&first, Status::Alive, 2).await;
 }

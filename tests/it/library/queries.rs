@@ -1,17 +1,13 @@
 //! Queries and coordinates between embedded nodes.
 
-use rumord::internals::member::{QUERY_BYTES_MAX, Status};
-use rumord::node::{Node, Query, QueryError, QueryOutcome, Selection};
+use rumord::internals::member::QUERY_BYTES_MAX;
+use rumord::node::{Node, Query, QueryError, QueryOutcome, Selection, TestNetwork};
 use support::BOUND;
 
-use super::fixtures::{node, wait_for};
+use super::fixtures::cluster;
 
-async fn pair() -> (Node, Node) {
-    let a = node("a", 1, &[]).await;
-    let b = node("b", 2, &[&a]).await;
-    wait_for(&a, Status::Alive, 2).await;
-    wait_for(&b, Status::Alive, 2).await;
-    (a, b)
+async fn pair() -> [Node; 2] {
+    cluster(&TestNetwork::new(1), ["a", "b"]).await
 }
 
 async fn outcomes(node: &Node, query: Query) -> Vec<QueryOutcome> {
@@ -24,9 +20,9 @@ async fn outcomes(node: &Node, query: Query) -> Vec<QueryOutcome> {
         .collect()
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn payloads_of_every_size_return_from_local_and_remote_responders() {
-    let (a, b) = pair().await;
+    let [a, b] = pair().await;
     for mut responder in [a.responder("echo"), b.responder("echo")] {
         tokio::spawn(async move {
             while let Some(query) = responder.next().await {
@@ -55,9 +51,9 @@ async fn payloads_of_every_size_return_from_local_and_remote_responders() {
     );
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_handler_that_cannot_respond_is_reported_with_the_reason() {
-    let (a, b) = pair().await;
+    let [a, b] = pair().await;
     let mut responder = b.responder_matching(|_| true);
     tokio::spawn(async move {
         while let Some(query) = responder.next().await {
@@ -81,9 +77,9 @@ async fn a_handler_that_cannot_respond_is_reported_with_the_reason() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn the_oldest_responder_wins_and_stopping_ends_everything() {
-    let a = node("a", 1, &[]).await;
+    let a = TestNetwork::new(1).node("a").spawn().await.unwrap();
     let [dropped, mut first, mut second] = ["load"; 3].map(|name| a.responder(name));
     drop(dropped);
     let replies = a
@@ -100,9 +96,9 @@ async fn the_oldest_responder_wins_and_stopping_ends_everything() {
     );
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn the_nearest_member_is_the_node_itself() {
-    let (_a, b) = pair().await;
+    let [_a, b] = pair().await;
     let nearest = b.nearest(&Selection::all()).await;
     assert_eq!(nearest[0].name.as_str(), "b");
 }

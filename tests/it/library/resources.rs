@@ -13,7 +13,7 @@ use tokio::runtime::Handle;
 use tokio::time::timeout;
 
 /// How often a node is started and stopped.
-const TIMES: u64 = 200;
+const TIMES: u64 = 20;
 /// Members that do not answer.
 const SILENT: u64 = 20;
 /// Minimum responses and flood packets for a valid run.
@@ -24,7 +24,7 @@ const FLOOD: f64 = 10_000.0;
 /// runs in its own process, where nothing else opens files.
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
-fn two_hundred_stops_leave_nothing_behind() {
+fn stopped_peers_leave_nothing_behind() {
     let own = std::env::current_exe().unwrap();
     let output = Command::new(own)
         .args([

@@ -5,7 +5,7 @@ use rumord::node::{Logged, TagChanges, TestNetwork};
 use support::BOUND;
 use tokio::time::timeout;
 
-use super::fixtures::node;
+use super::fixtures::{cluster, node};
 
 /// The next change as `MEMBER KEY VALUE`, or `end`.
 async fn next(changes: &mut TagChanges) -> String {
@@ -84,14 +84,9 @@ async fn the_log_names_changed_keys_on_request() {
     std::assert_matches!(read.what, Logged::Member(_));
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn the_wait_for_convergence_ends_while_tags_keep_changing() {
-    let first = node("n1", 1, &[]).await;
-    let second = node("n2", 2, &[&first]).await;
-    timeout(BOUND, first.wait_until(|it| it.members.len() == 2))
-        .await
-        .unwrap()
-        .unwrap();
+    let [first, second] = cluster(&TestNetwork::new(1), ["n1", "n2"]).await;
     for number in 0..300 {
         first.set_tag(format!("k{number}"), "v").await.unwrap();
     }

@@ -4,9 +4,9 @@ use rumord::follower::{AgentClient, Follower};
 use rumord::{FollowedService, Selection, ServiceInstance};
 use rustix::process::Signal;
 use support::tools::clean;
-use support::{Agent, Cluster, NOBODY, count};
+use support::{Agent, Cluster, NOBODY, count, poll};
 
-use crate::library::fixtures::{await_ports, await_state, ports, soon};
+use crate::library::fixtures::{await_ports, await_state, ports};
 
 pub fn web() -> Selection {
     Selection::all().with_service("web")
@@ -57,13 +57,14 @@ async fn selections_give_the_same_instances_as_the_member_table() {
         let service = client(&agents[0]).follow_service(&selection);
         await_ports(&service, wanted).await;
 
-        let followed = service.instances();
-        let is_equal = follower.wait_until(|view| {
-            view.instances(&selection)
+        poll(&format!("the same instances for {selection:?}"), || {
+            let followed = service.instances();
+            let listed = follower.view().instances(&selection);
+            listed
                 .iter()
                 .eq(followed.iter().map(AsRef::as_ref))
+                .then_some(())
         });
-        soon(&format!("{followed:?}"), is_equal).await.unwrap();
     }
 }
 
@@ -141,9 +142,14 @@ async fn the_list_outlasts_the_agent_and_the_loss_of_its_state() {
         await_state(&service, "the exit", is_stale_for("connection failed")).await;
         assert_eq!(ports(&service), [1]);
 
+        // The recovery lasts only seconds. A task on the client's only worker cannot miss it.
+        let watched = service.clone();
+        let recovery = tokio::spawn(async move {
+            await_state(&watched, "the recovery", is_stale_for("waiting")).await;
+            ports(&watched)
+        });
         cluster.restart(&mut agents, 0);
-        await_state(&service, "the recovery", is_stale_for("waiting")).await;
-        assert_eq!(ports(&service), [1]);
+        assert_eq!(recovery.await.unwrap(), [1]);
 
         await_ports(&service, &[]).await;
         assert!(service.is_current());

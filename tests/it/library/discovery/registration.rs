@@ -8,26 +8,40 @@ use rumord::follower::{
 };
 use rumord::{Health, ServiceInstance};
 use serde_json::Value;
-use support::{Agent, Cluster, Dir, poll};
+use support::{Agent, BOUND, Cluster, Dir, poll};
+use tokio::runtime::{Builder, Runtime};
+use tokio::time::timeout;
 
 use super::agent_client::{client, run};
 
+/// A TTL that no stall reaches.
+fn lasting() -> RegistrationOptions {
+    RegistrationOptions::default().ttl(BOUND)
+}
+
+/// A TTL that ends soon after the last renewal.
+fn brief() -> RegistrationOptions {
+    RegistrationOptions::default().ttl(Duration::from_secs(1))
+}
+
 async fn register(agent: &Agent) -> Registration {
+    register_with(agent, ServiceInstance::new("web", 80), lasting()).await
+}
+
+async fn register_with(
+    agent: &Agent,
+    instance: ServiceInstance,
+    options: RegistrationOptions,
+) -> Registration {
     client(agent)
-        .register(ServiceInstance::new("web", 80))
+        .register_with(instance, options)
         .await
         .unwrap()
 }
 
-/// Registers an instance that the agent removes within seconds of the last renewal.
-async fn register_briefly(agent: &Agent, name: &str) -> Registration {
-    let options = RegistrationOptions::default()
-        .ttl(Duration::from_secs(1))
-        .deregister_after(Duration::from_secs(4));
-    client(agent)
-        .register_with(ServiceInstance::new(name, 80), options)
-        .await
-        .unwrap()
+/// The runtime of a process that is frozen, and renews nothing, except during `block_on`.
+fn frozen() -> Runtime {
+    Builder::new_current_thread().enable_all().build().unwrap()
 }
 
 /// The first instance of `service`, or null.
@@ -64,22 +78,26 @@ async fn an_instance_reports_its_health_until_it_is_deregistered() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn only_the_instance_of_a_crashed_program_expires() {
     let agent = Agent::start("n1", &[]);
-    let _running = register_briefly(&agent, "web").await;
+    // A shorter time would let a stall end the drain of `failing`.
+    let removable = brief().deregister_after(Duration::from_secs(8));
+    let start = |name, options| register_with(&agent, ServiceInstance::new(name, 80), options);
+    let _running = start("web", removable).await;
 
-    let stopped = register_briefly(&agent, "stopped").await;
+    let stopped = start("stopped", removable).await;
     run(&agent, "service disable stopped");
     stopped.deregister().await.unwrap();
 
-    let failing = register_briefly(&agent, "failing").await;
+    let failing = start("failing", removable).await;
     run(&agent, "service disable failing");
     failing.set_health(Health::Critical, "").await.unwrap();
 
-    drop(register_briefly(&agent, "crashed").await);
+    drop(start("expired", brief()).await);
+    drop(start("removed", removable).await);
     poll("the end of the TTL", || {
-        (listed(&agent, "crashed")["routable"] == false).then_some(())
+        (listed(&agent, "expired")["routable"] == false).then_some(())
     });
     poll("the removal", || {
-        listed(&agent, "crashed").is_null().then_some(())
+        listed(&agent, "removed").is_null().then_some(())
     });
 
     await_health(&agent, "passing");
@@ -200,10 +218,7 @@ async fn a_program_replaces_its_saved_predecessor_while_the_disk_is_full() {
     }
 
     for (name, is_routable) in [("web", true), ("drained", false)] {
-        let _successor = client(&agent)
-            .register(ServiceInstance::new(name, 81))
-            .await
-            .unwrap();
+        let _successor = register_with(&agent, ServiceInstance::new(name, 81), lasting()).await;
         let instance = listed(&agent, name);
         assert!(
             instance["port"] == 81 && instance["routable"] == is_routable,
@@ -217,19 +232,13 @@ async fn a_process_takes_its_id_back_from_a_frozen_successor_and_keeps_it() {
     let agent = Agent::start("n1", &[]);
     let old = register(&agent).await;
 
-    // The successor's renewals run only while its runtime does.
-    let frozen = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()
-        .unwrap();
-    let options = RegistrationOptions::default().ttl(Duration::from_secs(1));
+    let frozen = frozen();
     tokio::task::block_in_place(|| {
-        let registering = async {
-            client(&agent)
-                .register_with(ServiceInstance::new("web", 81), options)
-                .await
-        };
-        let new = frozen.block_on(registering).unwrap();
+        let new = frozen.block_on(register_with(
+            &agent,
+            ServiceInstance::new("web", 81),
+            brief(),
+        ));
         run(&agent, "service disable web");
 
         poll("the old process", || {
@@ -245,28 +254,49 @@ async fn a_process_takes_its_id_back_from_a_frozen_successor_and_keeps_it() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_running_successor_keeps_the_id_while_it_is_critical_or_its_agent_is_away() {
+async fn a_running_successor_keeps_the_id_while_it_is_critical_and_after_a_crash_of_the_agent() {
     let cluster = Cluster::new(&[]).persistent();
     let mut agents: [Agent; 1] = cluster.start();
     let old = register(&agents[0]).await;
-    let options = RegistrationOptions::default().ttl(Duration::from_secs(3));
     let starting = ServiceInstance::new("web", 81).with_health(Health::Critical, "starting");
-    let _new = client(&agents[0])
-        .register_with(starting, options)
-        .await
-        .unwrap();
+    let _new = register_with(&agents[0], starting, lasting()).await;
     assert_eq!(
         old.set_health(Health::Passing, "").await,
         Err(AgentError::Replaced)
     );
 
     agents[0].kill();
-    tokio::time::sleep(Duration::from_secs(3)).await;
     cluster.restart(&mut agents, 0);
     assert_eq!(
         old.set_health(Health::Passing, "").await,
         Err(AgentError::Replaced)
     );
+}
+
+/// The TTL may have ended only because the agent was away.
+#[test]
+fn an_owner_whose_ttl_has_ended_gets_time_to_renew_it() {
+    let agent = Agent::start("n1", &[]);
+    let (old_process, new_process) = (frozen(), frozen());
+    let register_new = |options| {
+        new_process.block_on(register_with(
+            &agent,
+            ServiceInstance::new("web", 81),
+            options,
+        ))
+    };
+    let old = old_process.block_on(register(&agent));
+    drop(register_new(brief()));
+    await_health(&agent, "critical");
+
+    // The old process waits for a second. Even after a stall, this timeout freezes it before that.
+    let mut report = Box::pin(old.set_health(Health::Passing, ""));
+    let begun = async { timeout(Duration::from_millis(500), &mut report).await };
+    assert!(old_process.block_on(begun).is_err());
+    assert_eq!(listed(&agent, "web")["port"], 81);
+
+    let _new = register_new(lasting());
+    assert_eq!(old_process.block_on(report), Err(AgentError::Replaced));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]

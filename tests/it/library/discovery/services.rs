@@ -2,9 +2,11 @@
 
 use rumord::follower::Follower;
 use rumord::member::{Health, ServiceInstance};
-use rumord::node::{DiscoveredInstance, Node, Selection};
-use support::{Agent, BOUND, own_address};
+use rumord::node::{DiscoveredInstance, Selection};
+use support::{Agent, BOUND};
 use tokio::time::timeout;
+
+use crate::library::fixtures::builder;
 
 fn ports(instances: &[DiscoveredInstance]) -> Vec<u16> {
     instances.iter().map(|found| found.instance.port).collect()
@@ -12,13 +14,9 @@ fn ports(instances: &[DiscoveredInstance]) -> Vec<u16> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn reported_health_decides_the_instances_and_the_ring() {
-    let agent = Agent::start("n1", &[]);
+    let agent = Agent::start("n1", &["--pause-tolerance", "1m"]);
     let follower = Follower::start([&agent.http]).unwrap();
-    let builder = Node::builder()
-        .name("n2")
-        .bind(own_address())
-        .join([&agent.gossip])
-        .tag("k8s.io/zone", "a");
+    let builder = builder("n2").join([&agent.gossip]).tag("k8s.io/zone", "a");
     let second = ServiceInstance::new("web", 2)
         .with_id("web-2")
         .with_address("127.0.0.9");

@@ -53,7 +53,8 @@ fn doctor_names_each_cause_and_fails_only_until_the_agent_has_joined() {
         (&silent, "no response"),
     ];
     let flags = causes.map(|(address, _)| ["--join", address]);
-    let agent = Agent::start("n3", flags.as_flattened());
+    let flags = [flags.as_flattened(), &["--pause-tolerance", "1m"]].concat();
+    let agent = Agent::start("n3", &flags);
 
     poll("a line for each address", || {
         let failed = failed_checks(&agent);
