@@ -3,13 +3,19 @@
 use std::time::Duration;
 
 use rumord::{FollowedService, Node, Selection, ServiceInstance, Status, TestNetwork};
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use super::followed_service::assert_stays;
-use crate::library::fixtures::{await_ports, ports, wait_for};
+use crate::library::fixtures::{SPREAD, await_ports, ports, wait_for};
 
 const MINUTE: Duration = Duration::from_secs(60);
 const TIMEOUT: Duration = Duration::from_secs(300);
+/// Longer than a verdict takes, and than the 10 s in which a doubt ends after a healing.
+const SETTLED: Duration = Duration::from_secs(15);
+/// Longer than a verdict and the 30 s in which further failures belong to it.
+const SEPARATE: Duration = Duration::from_secs(45);
+/// Longer than the minute for which a dead member is missing without a doubt.
+const NOT_RECENT: Duration = Duration::from_secs(70);
 
 /// The members n1 and n2, and backends whose port is their number. n1 follows those.
 struct Site {
@@ -37,7 +43,7 @@ impl Site {
         }
 
         let service = nodes[0].follow_service(&web());
-        sleep(MINUTE).await;
+        sleep(SPREAD).await;
         Site {
             network,
             hosts,
@@ -55,18 +61,20 @@ impl Site {
 
 #[tokio::test(start_paused = true)]
 async fn a_pair_that_is_cut_off_keeps_all_backends_until_the_timeout() {
-    let site = Site::start(1, 5, TIMEOUT).await;
+    let site = Site::start(1, 5, NOT_RECENT + SETTLED).await;
     site.lose_backends().await;
     await_ports(&site.service, &[3, 4, 5]).await;
     assert!(site.service.stale_reason().unwrap().contains("unreachable"));
     assert_eq!(site.nodes[0].instances(&web()), []);
 
-    assert_stays(&site.service, &[3, 4, 5], TIMEOUT - MINUTE / 2).await;
+    assert_stays(&site.service, &[3, 4, 5], NOT_RECENT).await;
     let index = site.nodes[0].snapshot().index;
-    await_ports(&site.service, &[]).await;
+    timeout(SETTLED + SPREAD, await_ports(&site.service, &[]))
+        .await
+        .unwrap();
     assert!(site.service.is_current());
     assert!(site.nodes[0].snapshot().index > index);
-    assert_stays(&site.service, &[], MINUTE).await;
+    assert_stays(&site.service, &[], SETTLED).await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -81,6 +89,8 @@ async fn a_timeout_of_zero_holds_nobody_in_doubt() {
 async fn slow_a_small_side_of_a_large_cluster_never_gives_up_a_backend() {
     for side in [1, 2, 4] {
         let site = Site::start(1, 30, TIMEOUT).await;
+        sleep(MINUTE - SPREAD).await;
+
         let mut singles = Vec::new();
         for (node, host) in site.nodes.iter().zip(&site.hosts).skip(side) {
             node.register_instance(ServiceInstance::new(host, 1))
@@ -138,7 +148,7 @@ async fn hosts_that_fail_one_by_one_are_not_offered() {
         site.network.crash(node).await;
         sleep(Duration::from_secs(12)).await;
     }
-    assert_stays(&site.service, &[], MINUTE).await;
+    assert_stays(&site.service, &[], SETTLED).await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -148,18 +158,18 @@ async fn a_new_member_holds_no_earlier_death_in_doubt() {
 
     site.network.partition(&["new"], &site.hosts[2..]);
     let new = site.network.node("new").join(["n1"]).spawn().await.unwrap();
-    assert_stays(&new.follow_service(&web()), &[], MINUTE).await;
+    assert_stays(&new.follow_service(&web()), &[], SETTLED).await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn hosts_that_are_cut_off_one_by_one_add_up_only_within_a_minute() {
-    for (interval, offered) in [(MINUTE / 6, &[3, 4, 5][..]), (2 * MINUTE, &[])] {
+    for (interval, offered) in [(MINUTE / 6, &[3, 4, 5][..]), (MINUTE * 2 / 3, &[])] {
         let site = Site::start(1, 5, TIMEOUT).await;
         for host in &site.hosts[2..] {
             site.network.partition(&[host], &site.hosts);
             sleep(interval).await;
         }
-        assert_stays(&site.service, offered, MINUTE).await;
+        assert_stays(&site.service, offered, SETTLED).await;
     }
 }
 
@@ -172,13 +182,13 @@ async fn hosts_that_lose_power_together_are_not_offered_after_their_verdicts() {
         }
         wait_for(&site.nodes[0], Status::Dead, site.nodes.len() - survivors).await;
         sleep(Duration::from_millis(100)).await;
-        assert_stays(&site.service, &[], MINUTE).await;
+        assert_stays(&site.service, &[], SETTLED).await;
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn an_address_that_fails_behind_a_cut_is_offered_when_it_accepts_again() {
-    for outage in [MINUTE / 2, MINUTE * 3 / 2] {
+    for outage in [SETTLED, NOT_RECENT] {
         let site = Site::start(1, 5, TIMEOUT).await;
         site.lose_backends().await;
         site.network.crash(&site.nodes[4]).await;
@@ -187,7 +197,7 @@ async fn an_address_that_fails_behind_a_cut_is_offered_when_it_accepts_again() {
         assert_stays(&site.service, &[3, 4], outage).await;
         let _successor = site.network.node("n5").name("other").spawn().await.unwrap();
         sleep(MINUTE / 6).await;
-        assert_stays(&site.service, &[3, 4, 5], MINUTE).await;
+        assert_stays(&site.service, &[3, 4, 5], SETTLED).await;
     }
 }
 
@@ -200,7 +210,7 @@ async fn joins_end_a_doubt_only_when_they_have_replaced_all_missing_members() {
     for (host, offered) in [("a", &[3, 4, 5][..]), ("b", &[3, 4, 5]), ("c", &[])] {
         site.network.partition(&[host], &site.hosts[2..]);
         newcomers.push(site.network.node(host).join(["n1"]).spawn().await.unwrap());
-        sleep(MINUTE / 2).await;
+        sleep(SETTLED).await;
         assert_eq!(ports(&site.service), offered, "after {host}");
     }
 }
@@ -210,7 +220,7 @@ async fn a_survivor_that_returns_from_a_stall_replaces_no_missing_member() {
     for stall in [Duration::from_secs(3), MINUTE / 4] {
         let site = Site::start(1, 5, TIMEOUT).await;
         site.lose_backends().await;
-        sleep(MINUTE * 3 / 4).await;
+        sleep(SEPARATE).await;
 
         site.network.partition(&["n1"], &["n2"]);
         sleep(stall).await;
@@ -221,7 +231,7 @@ async fn a_survivor_that_returns_from_a_stall_replaces_no_missing_member() {
         site.network.partition(&["a", "b"], &site.hosts[2..]);
         let _a = site.network.node("a").join(["n1"]).spawn().await.unwrap();
         let _b = site.network.node("b").join(["n1"]).spawn().await.unwrap();
-        assert_stays(&site.service, &[3, 4, 5], MINUTE).await;
+        assert_stays(&site.service, &[3, 4, 5], SETTLED).await;
     }
 }
 
@@ -233,7 +243,7 @@ async fn forgetting_one_missing_member_keeps_the_others_in_doubt() {
     let name = "n5".parse().unwrap();
     site.nodes[0].force_forget(name).await.unwrap();
     await_ports(&site.service, &[3, 4]).await;
-    assert_stays(&site.service, &[3, 4], MINUTE).await;
+    assert_stays(&site.service, &[3, 4], SETTLED).await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -244,7 +254,7 @@ async fn a_reachable_host_that_fails_late_in_a_doubt_is_offered_only_after_anoth
     ] {
         let site = Site::start(1, 11, TIMEOUT).await;
         site.network.partition(&site.hosts[..5], &site.hosts[5..]);
-        sleep(MINUTE).await;
+        sleep(SEPARATE).await;
 
         site.network
             .partition(&site.hosts[..side], &site.hosts[side..]);
@@ -252,8 +262,8 @@ async fn a_reachable_host_that_fails_late_in_a_doubt_is_offered_only_after_anoth
         for node in &site.nodes[2..side] {
             node.deregister_instance("web").await.unwrap();
         }
-        sleep(MINUTE / 2).await;
-        assert_stays(&site.service, offered, MINUTE).await;
+        sleep(SETTLED).await;
+        assert_stays(&site.service, offered, SETTLED).await;
     }
 }
 
@@ -271,7 +281,7 @@ async fn an_instance_that_cannot_be_tried_is_offered_without_evidence() {
     }
     wait_for(&site.nodes[0], Status::Dead, 3).await;
     await_ports(&site.service, &[0, 3]).await;
-    assert_stays(&site.service, &[0, 3], 2 * MINUTE).await;
+    assert_stays(&site.service, &[0, 3], NOT_RECENT).await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -283,7 +293,7 @@ async fn an_isolated_node_keeps_unreachable_instances_only_if_it_has_no_others()
             site.network.crash(node).await;
         }
         wait_for(&site.nodes[0], Status::Dead, 4).await;
-        assert_stays(&site.service, offered, 2 * MINUTE).await;
+        assert_stays(&site.service, offered, NOT_RECENT).await;
     }
 }
 
@@ -332,7 +342,7 @@ async fn members_that_exit_are_not_offered() {
         for node in &site.nodes[survivors..] {
             node.stop().await;
         }
-        sleep(MINUTE).await;
+        sleep(MINUTE / 2).await;
         assert_eq!(ports(&site.service), [0; 0], "{survivors} of {size}");
     }
 }
@@ -372,7 +382,7 @@ async fn the_doubt_ends_when_a_member_that_stalled_across_the_verdicts_responds(
     await_ports(&site.service, &[4, 5]).await;
 
     sleep(MINUTE / 3).await;
-    assert_stays(&site.service, &[], MINUTE).await;
+    assert_stays(&site.service, &[], SETTLED).await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -385,7 +395,7 @@ async fn the_doubt_ends_when_a_return_leaves_a_minority_missing() {
 
         site.network.heal();
         site.network.partition(&site.hosts[..3], &site.hosts[3..]);
-        sleep(MINUTE).await;
+        sleep(MINUTE / 2).await;
         assert_eq!(ports(&site.service), offered);
     }
 }
@@ -402,7 +412,7 @@ async fn a_member_in_maintenance_counts_only_while_it_responds() {
         sleep(Duration::from_secs(1)).await;
 
         site.network.partition(&site.hosts[..2], &site.hosts[2..]);
-        sleep(MINUTE).await;
+        sleep(SETTLED).await;
         assert_eq!(site.service.pick(), None, "{size} members");
     }
 }
@@ -424,7 +434,7 @@ async fn a_member_whose_address_is_reused_leaves_doubt() {
         .await
         .unwrap();
     await_ports(&site.service, &[4, 5, 6, 7]).await;
-    assert_stays(&site.service, &[4, 5, 6, 7], MINUTE).await;
+    assert_stays(&site.service, &[4, 5, 6, 7], SETTLED).await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -438,7 +448,7 @@ async fn a_reachable_host_that_fails_long_after_a_mass_failure_is_not_offered() 
     site.network.partition(&site.hosts[..2], &["n3"]);
     wait_for(&site.nodes[0], Status::Dead, 5).await;
     await_ports(&site.service, &[]).await;
-    assert_stays(&site.service, &[], MINUTE).await;
+    assert_stays(&site.service, &[], SETTLED).await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -450,14 +460,14 @@ async fn members_without_instances_stay_missing_with_one_that_is_reachable() {
     await_ports(&site.service, &[3]).await;
 
     site.lose_backends().await;
-    assert_stays(&site.service, &[3], 3 * MINUTE).await;
+    assert_stays(&site.service, &[3], NOT_RECENT).await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_host_that_fails_during_a_doubt_is_not_offered() {
     let site = Site::start(1, 7, TIMEOUT).await;
     site.network.partition(&site.hosts[..3], &site.hosts[3..]);
-    sleep(MINUTE).await;
+    sleep(SEPARATE).await;
 
     site.network.crash(&site.nodes[2]).await;
     await_ports(&site.service, &[4, 5, 6, 7]).await;
@@ -481,7 +491,7 @@ async fn a_member_that_restarts_behind_the_cut_is_in_doubt_like_the_others() {
 async fn an_isolation_without_doubts_does_not_shrink_the_list_verdict_by_verdict() {
     let site = Site::start(1, 5, Duration::ZERO).await;
     site.network.partition(&site.hosts[..1], &site.hosts[1..]);
-    assert_stays(&site.service, &[3, 4, 5], MINUTE).await;
+    assert_stays(&site.service, &[3, 4, 5], MINUTE / 2).await;
 }
 
 #[tokio::test(start_paused = true)]

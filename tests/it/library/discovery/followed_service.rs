@@ -7,10 +7,12 @@ use rumord::{
 };
 use tokio::time::{sleep, timeout};
 
-use crate::library::fixtures::{await_ports, await_state, cluster, ports, wait_for};
+use crate::library::fixtures::{SPREAD, await_ports, await_state, cluster, ports, wait_for};
 
 const BACKENDS: [&str; 3] = ["n1", "n2", "n3"];
 const MINUTE: Duration = Duration::from_secs(60);
+/// The time in which an isolated node declares all others dead, or finds them again.
+const VERDICTS: Duration = Duration::from_secs(20);
 
 fn web() -> Selection {
     Selection::all().with_service("web")
@@ -28,7 +30,7 @@ async fn start(network: &TestNetwork) -> (Node, FollowedService, [Node; 3]) {
 
     let service = client.follow_service(&web());
     await_ports(&service, &[1, 2, 3]).await;
-    sleep(MINUTE).await;
+    sleep(SPREAD).await;
     (client, service, backends)
 }
 
@@ -84,7 +86,7 @@ async fn slow_an_isolation_and_its_end_remove_nothing() {
 async fn an_isolation_may_outlast_the_rows_of_the_backends() {
     let network = TestNetwork::new(1);
     let config = Config {
-        dead_retention: 5 * MINUTE,
+        dead_retention: MINUTE,
         ..Config::default()
     };
     let mut nodes = Vec::new();
@@ -103,7 +105,7 @@ async fn an_isolation_may_outlast_the_rows_of_the_backends() {
         .await
         .unwrap();
     let service = client.follow_service(&web());
-    sleep(MINUTE).await;
+    sleep(SPREAD).await;
 
     network.partition(&["client"], &BACKENDS);
     assert_stays(&service, &[1, 2, 3], 2 * config.dead_retention).await;
@@ -115,7 +117,7 @@ async fn an_isolation_may_outlast_the_rows_of_the_backends() {
         service.is_current() && ports(service) == [1, 2, 3]
     };
     await_state(&service, "the healing", is_whole).await;
-    assert_stays(&service, &[1, 2, 3], 2 * MINUTE).await;
+    assert_stays(&service, &[1, 2, 3], VERDICTS).await;
     assert!(service.is_current());
 }
 
@@ -129,7 +131,7 @@ async fn an_isolation_revives_no_instance_and_delays_no_local_change() {
     sleep(Duration::from_secs(3)).await;
 
     network.partition(&["client"], &BACKENDS);
-    assert_stays(&service, &[2, 3], MINUTE).await;
+    assert_stays(&service, &[2, 3], VERDICTS).await;
     client
         .register_instance(ServiceInstance::new("web", 4))
         .await
@@ -148,7 +150,7 @@ async fn a_forgotten_member_is_removed_while_the_isolation_lasts() {
     let network = TestNetwork::new(1);
     let (client, service, _backends) = start(&network).await;
     network.partition(&["client"], &BACKENDS);
-    sleep(MINUTE).await;
+    sleep(VERDICTS).await;
 
     client.force_forget("n2".parse().unwrap()).await.unwrap();
     await_ports(&service, &[1, 3]).await;
@@ -175,7 +177,7 @@ async fn endpoints_outlast_an_isolation_but_not_a_leave() {
         drop(service);
         let mut next = async || {
             let change = poll_fn(|context| Pin::new(&mut endpoints).poll_discover(context));
-            Some(timeout(MINUTE, change).await.ok()?.unwrap().unwrap())
+            Some(timeout(VERDICTS, change).await.ok()?.unwrap().unwrap())
         };
 
         for _ in BACKENDS {
@@ -222,7 +224,7 @@ async fn other_services_signal_no_change_and_a_stop_keeps_the_list() {
         .register_instance(ServiceInstance::new("db", 9))
         .await
         .unwrap();
-    assert!(timeout(MINUTE, service.changed()).await.is_err());
+    assert!(timeout(SPREAD, service.changed()).await.is_err());
 
     drop(client);
     await_state(&service, "the stop", |service| !service.is_current()).await;
@@ -257,14 +259,14 @@ async fn retries_spread_over_the_instances_that_were_not_tried() {
         .set_health("web", Health::Warning, "slow")
         .await
         .unwrap();
-    sleep(MINUTE).await;
+    sleep(SPREAD).await;
     assert_eq!(service.pick_except(&tried), None);
 
     backends[0]
         .register_instance(ServiceInstance::new("web", 9))
         .await
         .unwrap();
-    sleep(MINUTE).await;
+    sleep(SPREAD).await;
     assert_eq!(service.pick_except(&tried).unwrap().instance.port, 9);
 }
 
@@ -279,7 +281,7 @@ async fn a_selection_finds_an_instance_by_its_own_tags_and_metadata() {
         .with_meta("build", "7");
     backends[1].register_instance(canary).await.unwrap();
     backends[2].set_tag("canary", "").await.unwrap();
-    sleep(MINUTE).await;
+    sleep(SPREAD).await;
 
     for (selection, wanted) in [
         (web().with_instance_tag("canary"), &[9][..]),

@@ -1,17 +1,14 @@
 //! Nearby selections of embedded nodes.
 
-use std::time::Duration;
-
 use rumord::node::DiscoveredInstance;
 use rumord::{Health, Node, Selection, ServiceInstance, Status, TestNetwork};
 use tokio::time::sleep;
 
-/// The virtual time in which a change reaches every node.
-const SPREAD: Duration = Duration::from_secs(5);
+use crate::library::fixtures::{SPREAD, cluster};
 
 /// A client, and instances of `web` in its zone, in its region and elsewhere.
 async fn sites(network: &TestNetwork) -> [Node; 4] {
-    let nodes = crate::library::fixtures::cluster(network, ["n1", "n2", "n3", "n4"]).await;
+    let nodes = cluster(network, ["n1", "n2", "n3", "n4"]).await;
     for (node, (region, zone)) in
         nodes
             .iter()

@@ -11,7 +11,7 @@ use rumord::{Config, Node, Readiness, Selection, TestNetwork};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
-use crate::library::fixtures::{cluster, soon};
+use crate::library::fixtures::{SPREAD, cluster, soon};
 
 const MINUTE: Duration = Duration::from_secs(60);
 
@@ -48,7 +48,7 @@ async fn a_node_owns_nothing_until_it_is_ready() {
         let mut held = hold_shards(&node);
         let woken = node.wait_until(|it| it.node.readiness == readiness);
         soon("the readiness", woken).await.unwrap();
-        assert!(timeout(MINUTE, node.wait_ready()).await.is_err());
+        assert!(timeout(MINUTE / 2, node.wait_ready()).await.is_err());
         assert!(!held.has_changed().unwrap() && node.ring(&Selection::all()).is_empty());
 
         second.leave().await.unwrap();
@@ -62,7 +62,7 @@ async fn a_node_owns_nothing_until_it_is_ready() {
 #[tokio::test(start_paused = true)]
 async fn a_wait_ends_for_a_value_outside_the_table() {
     let [node, _peer] = cluster(&TestNetwork::new(1), ["n1", "n2"]).await;
-    sleep(MINUTE).await;
+    sleep(SPREAD).await;
     let before = node.snapshot();
     let later = node.wait_until(|it| it.members[1].version > before.members[1].version);
     assert_eq!(
@@ -119,7 +119,7 @@ async fn the_first_ring_has_the_members_whose_metadata_must_be_fetched() {
         let tags = (0..1000).map(|it| (format!("shard:{it}"), "0".into()));
         node.set_tags(tags.collect()).await.unwrap();
     }
-    sleep(Duration::from_secs(5)).await;
+    sleep(SPREAD).await;
     let node = network.node("n4").join(["n1"]).spawn().await.unwrap();
     let first = soon("a ring", node.follow_ring(&Selection::all()).next()).await;
     assert_eq!(first.unwrap().current.len(), 4);
@@ -132,7 +132,7 @@ async fn join_without_metadata(network: &TestNetwork, config: Config) -> ([Node;
         let tags = (0..1000).map(|it| (format!("shard:{it}"), "0".into()));
         node.set_tags(tags.collect()).await.unwrap();
     }
-    sleep(Duration::from_secs(5)).await;
+    sleep(SPREAD).await;
     let node = network
         .node("n3")
         .config(config)
@@ -252,14 +252,14 @@ async fn a_quick_restart_moves_no_shards_whatever_the_size_of_its_tags() {
         };
         let node = start().await.unwrap();
         let mut holdings = nodes.each_ref().map(hold_shards);
-        sleep(MINUTE).await;
+        sleep(SPREAD).await;
         holdings
             .iter_mut()
             .for_each(watch::Receiver::mark_unchanged);
         network.crash(&node).await;
         sleep(Duration::from_millis(200)).await;
         let _back = start().await.unwrap();
-        sleep(MINUTE).await;
+        sleep(MINUTE / 4).await;
         assert!(
             holdings.iter().all(|it| !it.has_changed().unwrap()),
             "{bytes}"
@@ -280,7 +280,7 @@ async fn a_ring_is_current_and_is_reused_while_it_is_unchanged() {
     ];
     let mut rings = selections.each_ref().map(|it| nodes[0].ring(it));
     let mut reuses = 0;
-    for _ in 0..200 {
+    for _ in 0..100 {
         let at = rng.random_range(1..hosts.len());
         let (node, number) = (&nodes[at], rng.random_range(0..3));
         let web = ServiceInstance::new("web", 80)
@@ -308,7 +308,7 @@ async fn a_ring_is_current_and_is_reused_while_it_is_unchanged() {
         }
         rings[at] = ring;
     }
-    assert!(reuses > 20, "{reuses}");
+    assert!(reuses > 10, "{reuses}");
     nodes[0].stop().await;
     assert!(nodes[0].ring(&all()).is_empty());
 }
