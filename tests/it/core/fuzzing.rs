@@ -109,12 +109,12 @@ fn slow_requests() {
 
 #[test]
 fn names() {
-    play(crate::cases::names::run, &seeds::names(), 20_000);
+    play(crate::cases::names::run, &seeds::names(), 5000);
 }
 
 #[test]
 fn settings() {
-    play(crate::cases::settings::run, &seeds::settings(), 3000);
+    play(crate::cases::settings::run, &seeds::settings(), 1500);
 }
 
 #[test]

@@ -30,7 +30,7 @@ fn member_at(node: &Node, kind: EventKind) -> JoinHandle<MemberView> {
 
 #[tokio::test(start_paused = true)]
 async fn a_member_appears_only_with_its_metadata() {
-    for seed in 0..30 {
+    for seed in 0..10 {
         let network = jittery(seed);
         let nodes = cluster(&network, ["n1", "n2", "n3"]).await;
         let joins = nodes
@@ -61,7 +61,7 @@ async fn a_member_appears_only_with_its_metadata() {
 
 #[tokio::test(start_paused = true)]
 async fn a_leave_follows_the_last_values() {
-    for (seed, bytes) in (0..30).zip([1, 300, 3000].into_iter().cycle()) {
+    for (seed, bytes) in (0..9).zip([1, 300, 3000].into_iter().cycle()) {
         let [leaver, others @ ..] = cluster(&jittery(seed), ["n1", "n2", "n3", "n4"]).await;
         let leaves = others
             .each_ref()

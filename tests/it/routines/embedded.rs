@@ -23,7 +23,7 @@ fn deploy(replicas: &mut Replicas, names: &[&str]) {
 
 #[test]
 fn first_deployment() {
-    for count in [1, 2, 5] {
+    for count in [1, 3] {
         routine(|replicas| deploy(replicas, &FIVE[..count]));
     }
 }

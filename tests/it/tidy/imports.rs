@@ -238,10 +238,11 @@ fn is_within(path: &str, module: &str) -> bool {
 
 fn is_forbidden(module: &str, import: &str) -> bool {
     let upward = LAYERS.iter().chain(SWARM_LAYERS).any(|(parent, children)| {
-        let rank = |path| {
+        let rank = |path: &str| {
+            let below = path.strip_prefix(parent)?.strip_prefix("::")?;
             children
-                .split_whitespace()
-                .position(|child| is_within(path, &format!("{parent}::{child}")))
+                .split(' ')
+                .position(|child| is_within(below, child))
         };
         // A glob of the parent would bring in its re-exports unseen.
         rank(module).is_some_and(|own| rank(import) > Some(own) || import == format!("{parent}::*"))

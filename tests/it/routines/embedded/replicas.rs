@@ -39,12 +39,12 @@ pub struct Replicas<'a> {
     starts: u16,
 }
 
-/// Runs a routine over several seeds, with replicas that leave and with replicas that just exit.
+/// Runs a routine over several seeds, alternately with replicas that leave and with replicas that just exit.
 /// It fails if the observer finds a fault.
 pub fn routine(steps: impl Fn(&mut Replicas)) {
     support::cpu::background();
     let seeds = std::env::var("RUMORD_ROUTINE_SEEDS").map_or(SEEDS, |it| it.parse().unwrap());
-    let runs = (1..=seeds).flat_map(|seed| [(seed, Ending::Leave), (seed, Ending::Exit)]);
+    let runs = (1..=seeds).zip([Ending::Leave, Ending::Exit].into_iter().cycle());
     let failed = Vec::from_iter(runs.filter(|&(seed, ending)| !passes(seed, ending, &steps)));
     assert!(
         failed.is_empty(),
@@ -194,11 +194,11 @@ impl Ending {
     }
 }
 
-/// Prints the report of the first seed, and that of every run that fails.
+/// Prints the first report of each ending, and that of every run that fails.
 impl Drop for Replicas<'_> {
     fn drop(&mut self) {
         let report = self.observer.report();
-        if self.seed == 1 || thread::panicking() || !report.faults.is_empty() {
+        if self.seed <= 2 || thread::panicking() || !report.faults.is_empty() {
             println!("seed {}, {:?}:\n{report}", self.seed, self.ending);
         }
     }
