@@ -1,4 +1,4 @@
-//! Starts fifty nodes at once. Shared by the test and the `many_nodes` benchmark.
+//! Starts fifty nodes at once. For the `many_nodes` benchmark.
 
 use rumord::node::Node;
 use rumord::protocol::Config;

@@ -1,25 +1,18 @@
-//! Fifty nodes in one process.
-//!
-//! The test counts the sockets of its process, so it has a binary of its own.
+//! Fifty nodes that start at once.
 
-mod cluster;
-
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use rumord::internals::protocol::{Direction, Transport};
 use rumord::internals::wire::MessageKind;
-use rumord::node::Node;
-use support::usage;
+use rumord::node::{Node, TestNetwork};
+use support::BOUND;
 use tokio::runtime::Handle;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
-use cluster::{NODES, soon};
-
-/// Limits on the work of converging, at about twice what nodes on an overloaded core need. Probes are
-/// not counted, because their number grows with the elapsed time.
-const TABLES_MAX: usize = 3 * NODES;
-const NEWS_MAX: usize = 140 * NODES;
+const NODES: usize = 50;
+/// Limits on the work of converging, at about twice what it needs.
+const TABLES_MAX: usize = 2 * NODES;
+const NEWS_MAX: usize = 40 * NODES;
 
 fn sent(nodes: &[Node], kind: MessageKind, transport: Transport) -> usize {
     let label = (Direction::Sent, kind, transport);
@@ -27,34 +20,37 @@ fn sent(nodes: &[Node], kind: MessageKind, transport: Transport) -> usize {
     nodes.iter().map(count).sum()
 }
 
-async fn until(what: &str, holds: impl Fn() -> bool) {
-    let poll = async {
-        while !holds() {
-            sleep(Duration::from_millis(5)).await;
-        }
-    };
-    soon(what, poll).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
-async fn fifty_nodes_converge_in_one_process() {
-    let sockets = usage::open_sockets();
-    let nodes = cluster::start().await;
-    let snapshot = soon("all agree", nodes[0].wait_converged()).await.unwrap();
+#[tokio::test(start_paused = true)]
+async fn fifty_nodes_converge_with_bounded_work() {
+    let network = TestNetwork::new(1);
+    let mut nodes = Vec::new();
+    for number in 0..NODES {
+        let builder = network.node(&format!("n{number}")).join(["n0"]);
+        nodes.push(builder.spawn().await.unwrap());
+    }
+    for node in &nodes {
+        timeout(BOUND, node.wait_for(NODES)).await.unwrap().unwrap();
+    }
+    let snapshot = timeout(BOUND, nodes[0].wait_converged())
+        .await
+        .unwrap()
+        .unwrap();
     assert_eq!(snapshot.agreement.agree, NODES);
-    // A node starved of CPU may have refuted a suspicion in the meantime.
-    let tables = || BTreeSet::from_iter(nodes.iter().map(|node| node.snapshot().fingerprint));
-    until("all hold one table", || tables().len() == 1).await;
+    assert!(
+        nodes
+            .iter()
+            .all(|node| node.snapshot().fingerprint == snapshot.fingerprint)
+    );
+
     let tables = sent(&nodes, MessageKind::Table, Transport::Stream);
     assert!((NODES - 1..TABLES_MAX).contains(&tables), "{tables} tables");
     let news = sent(&nodes, MessageKind::News, Transport::Datagram);
     assert!((1..NEWS_MAX).contains(&news), "{news} gossip datagrams");
 
     for node in &nodes {
-        soon("the node stops", node.stop()).await;
+        node.stop().await;
     }
-    let metrics = Handle::current().metrics();
-    until("no task is left", || metrics.num_alive_tasks() == 0).await;
-    assert_eq!(usage::open_sockets(), sockets, "a socket is left");
+    // The network still has packets to deliver.
+    sleep(Duration::from_secs(1)).await;
+    assert_eq!(Handle::current().metrics().num_alive_tasks(), 0);
 }
