@@ -13,3 +13,6 @@ mod restart;
 mod services;
 mod storage;
 mod zones;
+
+/// For tests that stop or kill a member, and need it to be no more than suspect for the rest of the test.
+const NO_DEATHS: &str = "--pause-tolerance=5m";

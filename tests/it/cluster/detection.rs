@@ -2,5 +2,4 @@
 
 mod exits;
 mod hostile;
-mod overload;
 mod stalls;

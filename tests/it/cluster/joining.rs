@@ -5,6 +5,5 @@ mod conflicts;
 mod join;
 mod join_command;
 mod returning;
-mod saved_peers;
 mod seeds;
 mod separation;

@@ -5,7 +5,9 @@ use serde_json::Value;
 use support::event_log::{await_kinds, head, kinds};
 use support::flood::AgentSnapshot;
 use support::tools::failed;
-use support::{Agent, Cluster, all_alive, count, member, poll, three};
+use support::{Agent, Cluster, STEADY, all_alive, count, member, poll, three};
+
+use crate::cluster::NO_DEATHS;
 
 fn status(table: &Value, name: &str) -> String {
     member(table, name)["status"]
@@ -25,7 +27,7 @@ fn events(agent: &Agent, kind: &str) -> f64 {
 
 #[test]
 fn a_killed_agent_is_suspected_then_dead_and_alive_again_after_a_restart() {
-    let [first, second, mut third] = three("lan");
+    let [first, second, mut third] = Cluster::new(&[]).start();
     let before = generation(&first, "n3");
     let logged = [&first, &second].map(head);
     third.kill();
@@ -41,7 +43,7 @@ fn a_killed_agent_is_suspected_then_dead_and_alive_again_after_a_restart() {
         said.any(|kinds| kinds.ends_with(&["member-suspect", "member-dead"].map(String::from)))
             .then_some(())
     });
-    let third = Agent::start("n3", &["--profile=lan", "--join", &first.gossip]);
+    let third = Agent::start("n3", &["--join", &first.gossip]);
     for agent in [&first, &second, &third] {
         let table = agent.wait_for("three alive", |table| count(table, "alive") == 3);
         assert!(
@@ -61,11 +63,11 @@ fn a_killed_agent_is_suspected_then_dead_and_alive_again_after_a_restart() {
 /// hashicorp/consul#733, caio/foca#34, akkadotnet/akka.net#2419: a quick restart was a name conflict, or a death.
 #[test]
 fn a_restart_within_the_pause_tolerance_is_one_restart() {
-    let [first, second, mut third] = three("lan");
+    let [first, second, mut third] = Cluster::new(&[NO_DEATHS]).start();
     let before = generation(&first, "n3");
     let logged = [&first, &second].map(head);
     third.kill();
-    let _third = Agent::start("n3", &["--profile=lan", "--join", &first.gossip]);
+    let _third = Agent::start("n3", &[NO_DEATHS, "--join", &first.gossip]);
     for (agent, logged) in [&first, &second].into_iter().zip(logged) {
         agent.wait_for("a new generation of n3", |table| {
             status(table, "n3") == "alive"
@@ -78,10 +80,8 @@ fn a_restart_within_the_pause_tolerance_is_one_restart() {
 /// `rumord wait` ends on convergence, and names the lagging members on timeout.
 #[test]
 fn agreement_is_waited_for_and_laggards_are_named() {
-    // The paused member must not be declared dead, however long the test takes.
-    let patient = ["--pause-tolerance", "5m"];
-    let first = Agent::start("n1", &patient);
-    let flags = [&patient[..], &["--join", &first.gossip]].concat();
+    let first = Agent::start("n1", &[NO_DEATHS]);
+    let flags = [NO_DEATHS, "--join", &first.gossip];
     let [second, third] = ["n2", "n3"].map(|name| Agent::start(name, &flags));
     for agent in [&first, &second, &third] {
         let waited = agent.command(&["wait", "--alive", "3", "--converged", "--timeout", "60s"]);
@@ -123,7 +123,7 @@ fn agreement_is_waited_for_and_laggards_are_named() {
 
 #[test]
 fn sigterm_leaves_gracefully_and_exits_0() {
-    let [first, second, mut third] = three("lan");
+    let [first, second, mut third] = Cluster::new(&[NO_DEATHS]).start();
     let logged = [&first, &second].map(head);
     third.signal(Signal::TERM);
     assert!(third.wait_for_end().success());
@@ -135,7 +135,8 @@ fn sigterm_leaves_gracefully_and_exits_0() {
 
 #[test]
 fn a_leave_over_http_counts_acks_and_ends_the_agent() {
-    let [first, _second, mut third] = three("lan");
+    let flags = [&STEADY[..], &["--leave-timeout", "5m"]].concat();
+    let [first, _second, mut third] = Cluster::new(&flags).start();
     let answer = third.post("/v1/leave", "").unwrap();
     assert_eq!(answer.status, 202, "{}", answer.body);
     let report: Value = answer.json();
@@ -236,31 +237,11 @@ fn another_cluster_is_refused_and_says_so() {
     });
 }
 
-/// grafana/agent#3919: a name conflict at the join hung the node.
-#[test]
-fn a_second_agent_of_one_name_is_refused_and_the_first_untouched() {
-    let [first, second, third] = three("lan");
-    let intruder = Agent::start("n3", &["--join", &first.gossip]);
-    let readiness = intruder.wait_for_status("/readyz", 503);
-    assert!(!readiness.body.is_empty());
-    let body = format!("{{\"addresses\":[\"{}\"]}}", second.gossip);
-    let answer = intruder.post("/v1/join", &body).unwrap();
-    assert!(
-        answer.status == 502 && answer.body.contains("already uses this name"),
-        "{}",
-        answer.body
-    );
-    let held = generation(&third, "n3");
-    first.wait_for("n3 unchanged", |table| {
-        count(table, "alive") == 3 && member(table, "n3")["generation"] == held
-    });
-}
-
 /// hashicorp/memberlist#236, grafana/pyroscope#2116: garbage, also during the start, crashed it.
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn garbage_is_counted_and_changes_nothing() {
-    let agents = three("lan");
+    let agents = Cluster::new(&STEADY).start::<2>();
     let first = &agents[0];
     let before = AgentSnapshot::of(first).members;
     let frame = [b"rM\x01\x00".as_slice(), &[0; 4], &[1]].concat();

@@ -96,7 +96,7 @@ fn settings_that_need_a_restart_are_logged() {
     node.reload(changed);
     let named = "cluster leave_timeout probe_period";
     node.wait_for_log("need a restart");
-    assert!(node.log().contains(named), "{}", node.log());
+    node.wait_for_log(named);
     node.reload(changed);
     let twice = || (node.log().matches(named).count() == 2).then_some(());
     poll("the second warning", twice);

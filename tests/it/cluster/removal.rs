@@ -3,4 +3,3 @@
 mod departure;
 mod ephemeral;
 mod forget;
-mod retention;

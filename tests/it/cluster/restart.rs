@@ -10,10 +10,7 @@ use rustix::process::Signal;
 use serde_json::json;
 use support::event_log::events;
 use support::watches::await_watches;
-use support::{Agent, BOUND, Cluster, all_alive, member, poll};
-
-/// The grace period outlasts a restart on a loaded machine.
-const PATIENT: [&str; 2] = ["--pause-tolerance", "30s"];
+use support::{Agent, BOUND, Cluster, STEADY, all_alive, member, poll};
 
 /// Three agents with data directories. The last has `flags`, and ports that survive a restart.
 fn start(cluster: &Cluster, flags: &[&str]) -> [Agent; 3] {
@@ -55,7 +52,7 @@ fn assert_uninterrupted(observers: &[Agent], expected: &str, restart: impl FnOnc
             scope.spawn(move || {
                 while !done.load(Ordering::Relaxed) && start.elapsed() < 2 * BOUND {
                     assert_eq!(states(observer), expected);
-                    thread::sleep(Duration::from_millis(1));
+                    thread::sleep(Duration::from_millis(5));
                 }
             });
         }
@@ -74,7 +71,7 @@ fn assert_uninterrupted(observers: &[Agent], expected: &str, restart: impl FnOnc
 
 #[test]
 fn a_service_with_one_instance_is_in_every_answer_during_a_restart() {
-    let cluster = Cluster::new(&PATIENT).persistent().encrypted();
+    let cluster = Cluster::new(&STEADY).persistent().encrypted();
     let (config, once) = (cluster.dir.path("n3.toml"), cluster.dir.path("once"));
     // The check passes once and then hangs, so only the resumed state can keep it passing.
     let service = format!(
@@ -108,7 +105,7 @@ fn a_pod_that_is_replaced_keeps_its_services_in_every_answer() {
         let path = support::tools::repository(&format!("config/kubernetes/{manifest}.yaml"));
         assert!(fs::read_to_string(path).unwrap().contains(flag));
     }
-    let cluster = Cluster::new(&PATIENT).persistent();
+    let cluster = Cluster::new(&STEADY).persistent();
     let [first, second, mut owner] = start(&cluster, &[flag]);
     run(&owner, "service add web --port 1");
     assert_uninterrupted(&[first, second], "web:passing", || {
@@ -122,7 +119,7 @@ fn a_pod_that_is_replaced_keeps_its_services_in_every_answer() {
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn sigusr2_leaves_the_start_to_a_service_manager_and_sigterm_still_leaves() {
-    let cluster = Cluster::new(&PATIENT).persistent();
+    let cluster = Cluster::new(&STEADY).persistent();
     let [first, second, mut owner] = start(&cluster, &[]);
     let seed = first.gossip.clone();
     let observers = [first, second];

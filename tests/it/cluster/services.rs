@@ -7,10 +7,14 @@ mod updates;
 
 use std::fs;
 use std::net::TcpListener;
+use std::thread;
+use std::time::{Duration, Instant};
 
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use support::{Agent, Dir, member, own_address, poll, unstartable};
+
+use crate::cluster::NO_DEATHS;
 
 fn get(agent: &Agent, path: &str) -> Value {
     serde_json::from_str(&agent.wait_for_status(path, 200).body).unwrap()
@@ -193,6 +197,20 @@ fn a_ttl_expires_and_deregisters_but_renewals_are_not_gossiped() {
     assert_eq!(indexes[0], indexes[1]);
 }
 
+/// Consul's API shares this timer, but allows no delay below a minute.
+#[test]
+fn registering_again_restarts_the_time_until_deregistration() {
+    let agent = Agent::start("n1", &[]);
+    let service = json!({"port": 1, "checks": [{"ttl": "1h", "deregister_after": "2s"}]});
+    assert_eq!(put(&agent, "services/web", &service).0, 201);
+    thread::sleep(Duration::from_secs(1));
+
+    let again = Instant::now();
+    assert!(put(&agent, "services/web", &service).0 < 300);
+    wait_for_states(&agent, "");
+    assert!(again.elapsed() >= Duration::from_secs(2));
+}
+
 #[test]
 fn a_refused_registration_names_the_cause_and_changes_nothing() {
     let dir = Dir::new();
@@ -274,12 +292,7 @@ fn a_reload_keeps_check_states_and_registrations_made_over_http() {
 
 #[test]
 fn suspects_are_a_fallback_unless_the_setting_keeps_them() {
-    let start = |name, flags: &[&str]| {
-        Agent::start(
-            name,
-            &[&["--profile=local", "--pause-tolerance=5m"], flags].concat(),
-        )
-    };
+    let start = |name, flags: &[&str]| Agent::start(name, &[&[NO_DEATHS], flags].concat());
     let paused = start("n1", &["--service=web=1,db=2"]);
     let default = start("n2", &["--service=web=1", "--join", &paused.gossip]);
     let keeping = start("n3", &["--keep-suspects=on", "--join", &paused.gossip]);

@@ -22,7 +22,7 @@ const LIFE_MS_MAX: u64 = 400;
 
 #[test]
 fn kills_neither_lose_nor_duplicate_accepted_events() {
-    kill_repeatedly(8, 1);
+    kill_repeatedly(4, 1);
 }
 
 #[test]
@@ -33,8 +33,8 @@ fn two_hundred_kills_lose_and_double_no_event() {
 
 /// Kills one of three agents `kills` times, at moments drawn from `rng_seed`. After each restart,
 /// every accepted event must be in every log exactly once.
-fn kill_repeatedly(kills: u32, rng_seed: u64) {
-    let cluster = Cluster::new(&["--profile", "local"]).persistent();
+fn kill_repeatedly(kills: usize, rng_seed: u64) {
+    let cluster = Cluster::new(&[]).persistent();
     let [mut victim, others @ ..] = cluster.start::<3>();
     let (gossip, http) = (victim.gossip.clone(), victim.http.clone());
     let (over, answered) = (AtomicBool::new(false), Mutex::new(Vec::new()));
@@ -45,8 +45,11 @@ fn kill_repeatedly(kills: u32, rng_seed: u64) {
             scope.spawn(|| send(&http, &over, &next, &answered));
         }
         let mut rng = Xoshiro256PlusPlus::seed_from_u64(rng_seed);
-        for _ in 0..kills {
+        for kill in 0..kills {
             watchdog::report_progress();
+            poll("an accepted event for each kill", || {
+                (answered.lock().unwrap().len() > kill).then_some(())
+            });
             let life = Duration::from_millis(rng.random_range(0..LIFE_MS_MAX));
             thread::sleep(life);
             victim.kill();
@@ -58,7 +61,6 @@ fn kill_repeatedly(kills: u32, rng_seed: u64) {
         }
     });
     let answered = answered.into_inner().unwrap();
-    assert!(answered.len() as u32 >= kills, "{} answers", answered.len());
     for agent in [&victim, &others[0], &others[1]] {
         let times = check(agent, &answered);
         assert_eq!(

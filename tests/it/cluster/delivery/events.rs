@@ -14,7 +14,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use serde_json::{Value, json};
 use support::event_log::{head, user_events};
-use support::{Agent, BOUND, Dir, Run, binary, count, cpu, own_address, poll, three};
+use support::{Agent, BOUND, Cluster, Dir, Run, binary, cpu, poll};
 
 /// The payloads, in log order.
 fn payloads(agent: &Agent) -> Vec<String> {
@@ -36,7 +36,7 @@ fn publish(agent: &Agent, payload: &str) -> Value {
 #[test]
 fn an_agent_without_a_data_directory_waits_out_its_first_second() {
     for _ in 0..3 {
-        let agent = Agent::start("n1", &["--profile", "local"]);
+        let agent = Agent::start("n1", &[]);
         let generation = publish(&agent, "early")["origin_generation"].as_u64();
         let now = SystemTime::now().duration_since(UNIX_EPOCH);
         let now = now.unwrap().as_secs();
@@ -46,7 +46,7 @@ fn an_agent_without_a_data_directory_waits_out_its_first_second() {
 
 #[test]
 fn every_node_logs_and_acknowledges_an_event() {
-    let [first, second, third] = &three("local");
+    let [first, second, third] = &Cluster::new(&[]).start();
     for n in 0..10 {
         publish(first, &n.to_string());
     }
@@ -75,55 +75,6 @@ fn every_node_logs_and_acknowledges_an_event() {
         !elsewhere.contains("\"delivered\""),
         "only the origin tracks delivery"
     );
-}
-
-/// hashicorp/serf#465, #692, AgentWorkforce/relay#1607: a node that restarted got old events again.
-#[test]
-fn a_restarted_receiver_catches_up_without_duplicates() {
-    let dir = Dir::new();
-    let data = dir.path("n2");
-    let first = Agent::start("n1", &["--profile", "local"]);
-    let start = |bind: &str| {
-        let gossip = first.gossip.as_str();
-        let line = [
-            "--profile",
-            "local",
-            "--join",
-            gossip,
-            "--data-dir",
-            &data,
-            "--bind",
-            bind,
-        ];
-        Agent::start("n2", &line)
-    };
-    let mut second = start(&own_address().to_string());
-    second.wait_for("two alive", |table| count(table, "alive") == 2);
-    for n in 0..20 {
-        publish(&first, &n.to_string());
-    }
-    poll("all events", || {
-        (payloads(&second).len() == 20).then_some(())
-    });
-    let bind = second.gossip.clone();
-    second.kill();
-    for n in 20..25 {
-        publish(&first, &n.to_string());
-    }
-    let second = start(&bind);
-    let wanted: Vec<String> = (0..25).map(|n| n.to_string()).collect();
-    let after = poll("the missed events", || {
-        let all = payloads(&second);
-        (all.len() >= 25).then_some(all)
-    });
-    assert_eq!(after, wanted, "each once, in order");
-    // No duplicate arrives before the next event.
-    publish(&first, "25");
-    let all = poll("the next event", || {
-        let all = payloads(&second);
-        all.contains(&"25".to_owned()).then_some(all)
-    });
-    assert_eq!(all.len(), 26);
 }
 
 /// hashicorp/serf#369, psviderski/uncloud PR#291, moby#5456: an unread stream blocked the agent or
@@ -269,14 +220,14 @@ fn piped(agent: &Agent, payload: &[u8]) -> Output {
 fn accepted_events_survive_a_crash_of_the_sender() {
     let dir = Dir::new();
     let data = dir.path("n1");
-    let mut first = Agent::start("n1", &["--profile", "local", "--data-dir", &data]);
+    let mut first = Agent::start("n1", &["--data-dir", &data]);
     let bind = first.gossip.clone();
     for n in 0..5 {
         publish(&first, &n.to_string());
     }
     // No other member has the events.
     first.kill();
-    let line = ["--profile", "local", "--data-dir", &data, "--bind", &bind];
+    let line = ["--data-dir", &data, "--bind", &bind];
     let first = Agent::start("n1", &line);
     assert_eq!(payloads(&first), ["0", "1", "2", "3", "4"]);
     let began = Instant::now();

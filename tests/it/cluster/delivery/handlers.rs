@@ -90,12 +90,9 @@ fn calls(agent: &Agent) -> Vec<Value> {
 }
 
 fn send(agent: &Agent, name: &str, payload: &str) {
-    let sent = agent.command(&["event", name, payload]);
-    assert!(
-        sent.status.success(),
-        "{}",
-        String::from_utf8_lossy(&sent.stderr)
-    );
+    let body = json!({ "name": name, "payload": payload }).to_string();
+    let answer = agent.post("/v1/events", &body).unwrap();
+    assert_eq!(answer.status, 201, "{answer:?}");
 }
 
 #[test]
@@ -286,7 +283,7 @@ fn stuck_handlers_block_neither_other_targets_nor_the_agent() {
              command = [\"sh\", \"-c\", \"echo $RUMORD_EVENT_NAME $RUMORD_EVENT_PAYLOAD >> {output}\"]\n"
         ),
     );
-    let agent = Agent::start("n1", &["--config", &config, "--profile", "local"]);
+    let agent = Agent::start("n1", &["--config", &config]);
     for number in 0..30 {
         send(&agent, "tick", &number.to_string());
     }
@@ -295,7 +292,7 @@ fn stuck_handlers_block_neither_other_targets_nor_the_agent() {
         let text = std::fs::read_to_string(&output).unwrap_or_default();
         (text == expected).then_some(())
     });
-    let other = Agent::start("n2", &["--profile", "local", "--join", &agent.gossip]);
+    let other = Agent::start("n2", &["--join", &agent.gossip]);
     other.wait_for("two alive", |table| table["counts"]["alive"] == 2);
     agent.wait_for("two alive", |table| table["counts"]["alive"] == 2);
     let waiting = calls(&agent);

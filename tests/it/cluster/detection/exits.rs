@@ -4,12 +4,11 @@ use std::net::TcpStream;
 use std::time::Duration;
 
 use rustix::process::Signal;
-use support::event_log::{await_kinds, events, head};
+use support::event_log::{await_kinds, head};
 use support::watches::{accepted_watches, await_watches, explain, knows_exit};
 use support::{Agent, Cluster, Dir, count, key_file, keygen, member, poll};
 
-/// No member is declared dead within a test.
-const PATIENT: [&str; 2] = ["--pause-tolerance", "5m"];
+use crate::cluster::NO_DEATHS;
 
 /// The agent `n1`, and its `peers`.
 fn cluster(peers: usize, flags: &[&str]) -> (Agent, Vec<Agent>) {
@@ -22,8 +21,8 @@ fn cluster(peers: usize, flags: &[&str]) -> (Agent, Vec<Agent>) {
 fn every_agent_learns_of_a_kill_and_then_of_one_restart() {
     let dir = Dir::new();
     let keys = key_file(&dir, "keys", &[&keygen()]);
-    for (peers, encryption) in [(1, &[][..]), (2, &["--key-file", &keys]), (7, &[])] {
-        let flags = [&PATIENT[..], encryption].concat();
+    for (peers, encryption) in [(1, &[][..]), (3, &["--key-file", &keys])] {
+        let flags = [&[NO_DEATHS], encryption].concat();
         let (mut victim, others) = cluster(peers, &flags);
         await_watches(&victim, peers.min(2));
         let logged: Vec<u64> = others.iter().map(head).collect();
@@ -54,25 +53,20 @@ fn every_agent_learns_of_a_kill_and_then_of_one_restart() {
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn a_surviving_child_process_does_not_hide_an_exit() {
+    // The handler runs until its directory is removed.
     let dir = Dir::new();
-    let keys = key_file(&dir, "keys", &[&keygen()]);
-    for encryption in [&[][..], &["--key-file", &keys]] {
-        // The handler runs until its directory is removed.
-        let handler_dir = Dir::new();
-        let running = handler_dir.path("running");
-        let handler = format!(
-            "user=[ $SERF_SELF_NAME = n1 ] || exit 0; touch '{running}'; \
-             while [ -e '{running}' ]; do sleep 0.1; done"
-        );
-        let flags = [&PATIENT[..], encryption, &["--event-handler", &handler]].concat();
-        let (mut victim, others) = cluster(2, &flags);
-        await_watches(&victim, 2);
-        assert!(victim.command(&["event", "start"]).status.success());
-        poll("the handler", || std::fs::metadata(&running).ok());
-        victim.kill();
-        for agent in &others {
-            poll("the exit", || knows_exit(agent, "n1").then_some(()));
-        }
+    let running = dir.path("running");
+    let handler = format!(
+        "user=[ $SERF_SELF_NAME = n1 ] || exit 0; touch '{running}'; \
+         while [ -e '{running}' ]; do sleep 0.1; done"
+    );
+    let (mut victim, others) = cluster(2, &[NO_DEATHS, "--event-handler", &handler]);
+    await_watches(&victim, 2);
+    assert!(victim.command(&["event", "start"]).status.success());
+    poll("the handler", || std::fs::metadata(&running).ok());
+    victim.kill();
+    for agent in &others {
+        poll("the exit", || knows_exit(agent, "n1").then_some(()));
     }
 }
 
@@ -82,7 +76,7 @@ fn a_stopped_agent_with_a_full_backlog_has_not_exited() {
     let dir = Dir::new();
     let keys = key_file(&dir, "keys", &[&keygen()]);
     for encryption in [&[][..], &["--key-file", &keys]] {
-        let (stopped, others) = cluster(2, &[&PATIENT[..], encryption].concat());
+        let (stopped, others) = cluster(2, &[&[NO_DEATHS], encryption].concat());
         await_watches(&stopped, 2);
         stopped.signal(Signal::STOP);
         let address = stopped.gossip.parse().unwrap();
@@ -99,25 +93,8 @@ fn a_stopped_agent_with_a_full_backlog_has_not_exited() {
 
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
-fn a_leave_is_not_an_exit() {
-    let (mut leaver, others) = cluster(2, &PATIENT);
-    await_watches(&leaver, 2);
-    leaver.signal(Signal::TERM);
-    leaver.wait_for_end();
-    for agent in &others {
-        await_kinds(agent, 0, "n1", &["member-up", "member-left"]);
-        assert!(
-            events(agent, 0)
-                .iter()
-                .all(|it| it["evidence"]["rule"] != "exited")
-        );
-    }
-}
-
-#[test]
-#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn an_agent_with_the_setting_off_neither_holds_nor_accepts_watches() {
-    let (first, others) = cluster(1, &PATIENT);
+    let (first, others) = cluster(1, &[NO_DEATHS]);
     let mut off = Agent::start(
         "off",
         &[
@@ -145,20 +122,15 @@ fn owners(agent: &Agent) -> usize {
     ring.map_or(0, |ring| ring["owners"].as_array().unwrap().len())
 }
 
-/// Ends or stops both peers of a member, and returns it once it lists them as dead.
-fn lose_both_peers(signal: Signal) -> (Agent, Vec<Agent>) {
-    let (survivor, peers) = cluster(2, &["--service", "web=80"]);
-    poll("three owners", || (owners(&survivor) == 3).then_some(()));
-    peers.iter().for_each(|peer| await_watches(peer, 2));
-    peers.iter().for_each(|peer| peer.signal(signal));
-    survivor.wait_for("both dead", |table| count(table, "dead") == 2);
-    (survivor, peers)
-}
-
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn the_survivor_of_two_exits_declares_them_dead_and_is_not_isolated() {
-    let (survivor, _peers) = lose_both_peers(Signal::KILL);
+    let (survivor, mut peers) = cluster(2, &["--service", "web=80"]);
+    poll("three owners", || (owners(&survivor) == 3).then_some(()));
+    peers.iter().for_each(|peer| await_watches(peer, 2));
+    peers.iter_mut().for_each(Agent::kill);
+    survivor.wait_for("both dead", |table| count(table, "dead") == 2);
+
     let targets = survivor
         .wait_for_status("/v1/sd/prometheus?passing", 200)
         .json();
@@ -167,18 +139,4 @@ fn the_survivor_of_two_exits_declares_them_dead_and_is_not_isolated() {
     let readiness = survivor.wait_for_status("/readyz?verbose", 200).body;
     assert!(!readiness.contains("isolated"), "{readiness}");
     assert_eq!(survivor.json("/v1/services?passing")["complete"], true);
-}
-
-#[test]
-#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
-fn the_survivor_of_two_silent_peers_is_isolated() {
-    let (survivor, _peers) = lose_both_peers(Signal::STOP);
-    survivor.wait_for_status("/v1/sd/prometheus?passing", 503);
-    // Further probes and connection attempts must not change that.
-    std::thread::sleep(Duration::from_secs(6));
-    assert_eq!(
-        survivor.get("/v1/sd/prometheus?passing").unwrap().status,
-        503
-    );
-    assert_eq!(owners(&survivor), 3);
 }

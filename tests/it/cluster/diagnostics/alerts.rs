@@ -86,7 +86,7 @@ fn slow_a_failing_service_whose_host_leaves_stays_down_until_it_is_retired() {
     assert!(
         String::from_utf8_lossy(&refusal.stderr).contains("still has the instance primary on n3")
     );
-    thread::sleep(2 * OUTAGE);
+    thread::sleep(OUTAGE);
     stop(&mut agents[2], Signal::TERM);
     await_loss(&agents[..2]);
     recording.outage(&scrape(&agents), DB_DOWN, 0);

@@ -109,7 +109,7 @@ fn changes_name_their_client_and_leave_the_event_log_as_it_was() {
 
 #[test]
 fn filters_select_by_time_member_and_service() {
-    let cluster = Cluster::new(&["--profile", "local"]);
+    let cluster = Cluster::new(&[]);
     let [n1, n2, n3] = cluster.start();
     clean(&n3.command(&["service", "add", "db", "--port", "1"]));
     let shows = |flags: &str, text| history(&n1, flags).contains(text);

@@ -5,6 +5,8 @@ use std::fs;
 use rustix::process::Signal;
 use support::{Agent, Dir, Starting, count, poll};
 
+use crate::cluster::NO_DEATHS;
+
 pub(crate) fn start_logging_to(log: &str, arguments: &[&str]) -> Agent {
     let wrapper = ["sh", "-c", "exec \"$@\" 2>\"$0\"", log];
     let arguments = [&["--log-format", "text", "--log-level", "info"], arguments].concat();
@@ -48,6 +50,7 @@ fn forced_shutdown_logs_no_errors() {
                 &silent.gossip,
                 "--leave-timeout",
                 "10m",
+                NO_DEATHS,
                 "--dns",
                 "127.0.0.1:0",
             ],

@@ -4,12 +4,13 @@ use std::time::Duration;
 use std::{fs, thread};
 
 use rustix::process::Signal;
-use serde_json::json;
+use serde_json::{Value, json};
 use support::problems::{await_problem, failed_checks, has_problem, history, lasting};
 use support::tools::clean;
 use support::{Agent, Cluster, Dir, all_alive, member, poll};
 
 use super::logging::start_logging_to;
+use crate::cluster::NO_DEATHS;
 
 fn run(agent: &Agent, line: &str) {
     clean(&agent.command_line(line));
@@ -242,17 +243,18 @@ fn a_frozen_agent_says_so_and_repeated_pauses_are_a_problem() {
     assert!(failed_checks(&n1).contains("n2 is flapping"));
     assert_eq!(n1.metric("rumord_problems", &["member-crashing"]), 0.0);
     await_problem(&n2, "agent-stalling", "");
-    assert!(history(&n2, "--kind agent-stalled").contains("n2 was stalled for"));
-    assert!(
-        fs::read_to_string(dir.path("log"))
-            .unwrap()
-            .contains("this agent was stalled for")
-    );
+    poll("the note", || {
+        history(&n2, "--kind agent-stalled").find("n2 was stalled for")
+    });
+    poll("the log line", || {
+        let log = fs::read_to_string(dir.path("log")).ok()?;
+        log.find("this agent was stalled for")
+    });
 }
 
 #[test]
 fn repeated_crashes_are_a_problem_on_both_sides() {
-    let cluster = Cluster::new(&[]).persistent();
+    let cluster = Cluster::new(&[NO_DEATHS]).persistent();
     let mut agents: [_; 2] = cluster.start();
     for _ in 0..5 {
         agents[1].kill();
@@ -314,7 +316,8 @@ fn an_ephemeral_member_reports_its_own_crashes() {
 
 #[test]
 fn members_that_flap_together_are_one_problem_until_their_maintenance() {
-    let agents: [_; 4] = Cluster::new(&["--profile", "local"]).start();
+    let flags = ["--profile", "local", "--pause-tolerance-factor-max", "1"];
+    let agents: [_; 4] = Cluster::new(&flags).start();
     let (n1, paused) = (&agents[0], &agents[2..]);
     for _ in 0..3 {
         paused.iter().for_each(|it| it.signal(Signal::STOP));
@@ -333,12 +336,13 @@ fn members_that_flap_together_are_one_problem_until_their_maintenance() {
             .any(|it| it["members"].to_string().contains("n4"))
     };
     poll("the pauses to be excused", || {
-        run(&agents[3], "maintenance on --for 3s");
-        for is_over in [false, true] {
-            n1.wait_for("maintenance", |it| {
-                member(it, "n4")["maintenance"].is_null() == is_over
-            });
-        }
+        let is_over = |table: &Value| member(table, "n4")["maintenance"].is_null();
+        run(&agents[3], "maintenance on --for 1h");
+        n1.wait_for("the window", |table| !is_over(table));
+        // The agent excuses pauses in a periodic review, which leaves no trace during the window.
+        thread::sleep(Duration::from_secs(2));
+        run(&agents[3], "maintenance off");
+        n1.wait_for("the end of the window", is_over);
         (!blames_n4()).then_some(())
     });
 }

@@ -4,10 +4,11 @@ use std::thread;
 use std::time::Duration;
 
 use rustix::process::Signal;
-use serde_json::Value;
+use serde_json::{Value, json};
 use support::tools::clean;
 use support::{Agent, Dir, all_alive, member, poll};
 
+use crate::cluster::NO_DEATHS;
 use crate::cluster::storage::store::await_saved_peers;
 
 fn own(agent: &Agent) -> Value {
@@ -127,7 +128,7 @@ fn a_member_that_has_moved_takes_its_name_along_at_once() {
     // The old address refuses connections, or is silent.
     for end in [Signal::KILL, Signal::STOP] {
         let dir = Dir::new();
-        let (old, peers) = start_three(&dir, &["--pause-tolerance", "5m"]);
+        let (old, peers) = start_three(&dir, &[NO_DEATHS]);
         let copy = clone_disk(&old, &dir);
         old.signal(end);
         let moved = start_on(&copy, &["--join", &peers[0].gossip]);
@@ -151,6 +152,8 @@ fn a_taken_name_is_reported_by_both_and_the_join_ends() {
         + &String::from_utf8_lossy(&joined.stdout);
     assert!(said.contains("already uses this name"), "{said}");
     assert_names_both(&said, &first, &intruder);
+    let body = json!({ "addresses": [&first.gossip] }).to_string();
+    assert_eq!(intruder.post("/v1/join", &body).unwrap().status, 502);
     assert_eq!(first.get("/readyz").unwrap().status, 200);
     let conflicts = first.metric("rumord_events_total", &["kind=\"conflict\""]);
     assert_eq!(conflicts, 1.0, "once a minute at most");

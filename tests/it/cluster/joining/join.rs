@@ -1,12 +1,10 @@
 //! `rumord join` tries all addresses concurrently and reports each in bounded time.
 
+use std::io::{self, ErrorKind};
 use std::net::TcpListener;
-use std::time::{Duration, Instant};
+use std::thread;
 
-use support::{Agent, NOBODY, Run, binary, count};
-
-/// Each address times out after ten seconds, so three sequential attempts would exceed this.
-const PATIENCE: Duration = Duration::from_secs(25);
+use support::{Agent, NOBODY, Run, accept, binary, count};
 
 /// `rumord join`: exit code, and the outcome printed for each address.
 fn join(agent: &Agent, addresses: &[&str]) -> (Option<i32>, Vec<(String, String)>) {
@@ -29,12 +27,10 @@ fn join(agent: &Agent, addresses: &[&str]) -> (Option<i32>, Vec<(String, String)
 fn unreachable_addresses_do_not_hide_a_working_one() {
     let good = Agent::start("n1", &[]);
     let agent = Agent::start("n2", &[]);
-    // The kernel accepts connections, but nothing responds.
-    let silent = [(); 3].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
-    let silent = silent
+    let listeners = [(); 3].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
+    let silent = listeners
         .each_ref()
         .map(|listener| listener.local_addr().unwrap().to_string());
-    let started = Instant::now();
     let all = [
         NOBODY,
         &silent[0],
@@ -43,10 +39,18 @@ fn unreachable_addresses_do_not_hide_a_working_one() {
         &good.gossip,
         NOBODY,
     ];
-    let (code, rows) = join(&agent, &all);
-    let took = started.elapsed();
+    let (code, rows) = thread::scope(|scope| {
+        let command = scope.spawn(|| join(&agent, &all));
+        let streams = listeners.each_ref().map(accept);
+        // Sequential attempts would have closed each connection before opening the next.
+        for mut stream in &streams {
+            stream.set_nonblocking(true).unwrap();
+            let read = io::copy(&mut stream, &mut io::sink());
+            assert_eq!(read.map_err(|it| it.kind()), Err(ErrorKind::WouldBlock));
+        }
+        command.join().unwrap()
+    });
     assert_eq!(code, Some(0), "{rows:?}");
-    assert!(took < PATIENCE, "the attempts were sequential: {took:?}");
     let outcome = |address: &str| {
         let row = rows.iter().find(|(shown, _)| shown == address);
         row.map(|(_, outcome)| outcome.as_str())

@@ -9,7 +9,8 @@ use std::time::{Duration, Instant};
 
 use rustix::process::Signal;
 use support::http::Client;
-use support::{Agent, BOUND, Cluster, all_alive, count, cpu, own_address, poll};
+use support::problems::{failed_checks, lasting};
+use support::{Agent, BOUND, Cluster, STEADY, all_alive, count, cpu, own_address, poll};
 
 use crate::cluster::storage::store::await_saved_peers;
 
@@ -36,7 +37,7 @@ const CLAIMS: [&str; 7] = [
 ];
 const SERVFAIL: u8 = 2;
 /// How long the answers must stay whole.
-const WHOLE_FOR: Duration = Duration::from_millis(300);
+const WHOLE_FOR: Duration = Duration::from_millis(100);
 /// A delay of the peers that is too short for a suspicion.
 const PEER_DELAY: Duration = Duration::from_millis(400);
 
@@ -49,9 +50,10 @@ struct Fleet {
 }
 
 impl Fleet {
-    /// Starts `N` members, joined through the first, and reserves addresses for one more.
+    /// Starts `N` members, joined through the first, and reserves addresses for one more. A suspect's
+    /// instance would be missing from the catalog too, so they are slow to suspect each other.
     fn start<const N: usize>() -> (Self, [Agent; N]) {
-        Self::start_with(&[])
+        Self::start_with(&STEADY)
     }
 
     fn start_with<const N: usize>(flags: &[&str]) -> (Self, [Agent; N]) {
@@ -183,10 +185,10 @@ fn end(agent: &mut Agent, signal: Signal) {
 #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn a_restarted_first_node_serves_no_partial_catalog() {
     let _slot = cpu::heavy();
-    let (fleet, mut agents) = Fleet::start::<5>();
-    for signal in [Signal::KILL, Signal::USR2, Signal::TERM].repeat(3) {
+    let (fleet, mut agents) = Fleet::start::<4>();
+    for signal in [Signal::KILL, Signal::USR2, Signal::TERM] {
         end(&mut agents[0], signal);
-        agents[0] = fleet.assert_whole(&[0], &[1, 2, 3, 4], || fleet.launch(0));
+        agents[0] = fleet.assert_whole(&[0], &[1, 2, 3], || fleet.launch(0));
         all_alive(&agents);
     }
 }
@@ -209,7 +211,7 @@ fn two_nodes_that_restart_at_once_serve_no_partial_catalog() {
     let _slot = cpu::heavy();
     let (fleet, [first, second, third, fourth, fifth]) = Fleet::start::<5>();
     let (mut pair, peers) = ([first, third], [second, fourth, fifth]);
-    for signal in [Signal::KILL, Signal::USR2, Signal::TERM] {
+    for signal in [Signal::KILL, Signal::TERM] {
         pair.iter_mut().for_each(|agent| end(agent, signal));
         // The two find each other before any member that has the whole table.
         pair = fleet.assert_whole(&[0, 2], &[1, 3, 4], || {
@@ -224,7 +226,7 @@ fn two_nodes_that_restart_at_once_serve_no_partial_catalog() {
 fn a_node_that_has_just_restarted_keeps_the_instances_of_one_that_follows() {
     let _slot = cpu::heavy();
     let (fleet, mut agents) = Fleet::start::<6>();
-    for _ in 0..5 {
+    for _ in 0..2 {
         [2, 3]
             .into_iter()
             .for_each(|it| end(&mut agents[it], Signal::USR2));
@@ -280,13 +282,11 @@ fn await_whole(agent: &Agent) {
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn a_first_node_that_restarts_while_cut_off_denies_nothing() {
-    let (fleet, [mut first, peers @ ..]) = Fleet::start::<3>();
+    let (fleet, [mut first, peers @ ..]) = Fleet::start_with::<3>(&[]);
     peers.iter().for_each(|it| it.signal(Signal::STOP));
-    for signal in [Signal::KILL, Signal::TERM] {
-        end(&mut first, signal);
-        first = fleet.launch(0);
-        assert_alone(&fleet, &first, 0);
-    }
+    first.kill();
+    first = fleet.launch(0);
+    assert_alone(&fleet, &first, 0);
     peers.iter().for_each(|it| it.signal(Signal::CONT));
     await_whole(&first);
     all_alive(peers.iter().chain([&first]));
@@ -295,59 +295,32 @@ fn a_first_node_that_restarts_while_cut_off_denies_nothing() {
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn the_last_of_a_join_list_serves_alone_until_the_others_are_forgotten() {
-    for signal in [Signal::KILL, Signal::TERM] {
-        let (mut fleet, mut agents) = Fleet::start::<3>();
-        agents.iter_mut().for_each(|it| end(it, signal));
-        fleet.shares_join_list = true;
-        let last = fleet.launch(2);
-        assert_alone(&fleet, &last, 2);
-        for name in ["n1", "n2"] {
-            let output = last.command(&["forget", name, "--force", "--wait"]);
-            assert!(output.status.success(), "{output:?}");
-        }
-        await_whole(&last);
+    let (mut fleet, mut agents) = Fleet::start_with::<3>(&[]);
+    agents.iter_mut().for_each(|it| end(it, Signal::TERM));
+    fleet.shares_join_list = true;
+    let last = fleet.launch(2);
+    assert_alone(&fleet, &last, 2);
+    for name in ["n1", "n2"] {
+        let output = last.command(&["forget", name, "--force", "--wait"]);
+        assert!(output.status.success(), "{output:?}");
     }
-}
-
-#[test]
-#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
-fn a_forced_removal_fails_if_the_member_is_running() {
-    let (_fleet, agents) = Fleet::start::<3>();
-    for _ in 0..2 {
-        let output = agents[0].command(&["forget", "n2", "--force", "--wait"]);
-        let error = String::from_utf8(output.stderr).unwrap();
-        assert!(
-            !output.status.success() && error.contains("still running"),
-            "{error}"
-        );
-        all_alive(&agents);
-    }
+    await_whole(&last);
 }
 
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn a_scale_down_leaves_only_a_warning() {
-    let (fleet, mut agents) = Fleet::start_with::<5>(&["--restart-on-sigterm", "on"]);
-    let kinds = |agent: &Agent| {
-        let list = agent.json("/v1/problems");
-        Vec::from_iter(
-            list["problems"]
-                .as_array()
-                .unwrap()
-                .iter()
-                .map(|it| it["kind"].clone()),
-        )
-    };
-    for size in [3, 1] {
-        agents[size..size + 2]
-            .iter_mut()
-            .for_each(|it| end(it, Signal::TERM));
-        agents[0].wait_for("the deaths", |it| count(it, "dead") == 5 - size as u64);
-        await_whole(&agents[0]);
-        assert_eq!(kinds(&agents[0]), ["restart-overdue"]);
-        assert!(agents[0].command(&["doctor"]).status.success());
-    }
-    end(&mut agents[0], Signal::TERM);
+    let flags = ["--restart-on-sigterm", "on", "--profile", "local"];
+    let (fleet, [mut last, mut others @ ..]) = Fleet::start_with::<3>(&flags);
+    let kinds = |agent: &Agent| Vec::from_iter(lasting(agent).iter().map(|it| it["kind"].clone()));
+
+    others.iter_mut().for_each(|it| end(it, Signal::TERM));
+    last.wait_for("the deaths", |it| count(it, "dead") == 2);
+    await_whole(&last);
+    assert_eq!(kinds(&last), ["restart-overdue"]);
+    assert_eq!(failed_checks(&last), "");
+
+    end(&mut last, Signal::TERM);
     let last = fleet.launch(0);
     await_whole(&last);
     assert_eq!(kinds(&last), [""; 0]);

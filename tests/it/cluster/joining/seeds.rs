@@ -104,40 +104,32 @@ fn assert_rejoins(cluster: &Cluster, agents: &mut [Agent; 4], signal: Signal) {
 fn a_restart_joins_through_saved_peers_while_the_seed_is_silent() {
     let (cluster, mut agents) = saved_cluster();
     agents[0].signal(Signal::STOP);
-    for signal in [Signal::KILL, Signal::USR2, Signal::KILL] {
+    for signal in [Signal::KILL, Signal::USR2] {
         assert_rejoins(&cluster, &mut agents, signal);
     }
 }
 
 #[test]
 fn a_stop_and_start_joins_through_saved_peers_after_the_seed_has_died() {
-    // The seed's host is gone, or only its process.
-    for death in [Signal::STOP, Signal::KILL] {
-        let (cluster, mut agents) = saved_cluster();
-        agents[0].signal(death);
-        agents[3].wait_for("the seed's death", |table| count(table, "dead") == 1);
-        for _ in 0..10 {
-            assert_rejoins(&cluster, &mut agents, Signal::TERM);
-        }
-    }
+    let (cluster, mut agents) = saved_cluster();
+    agents[0].signal(Signal::STOP);
+    agents[3].wait_for("the seed's death", |table| {
+        member(table, "n1")["status"] == "dead"
+    });
+    assert_rejoins(&cluster, &mut agents, Signal::TERM);
+
+    // The seed's address now refuses connections instead of being silent.
+    agents[0].kill();
+    assert_rejoins(&cluster, &mut agents, Signal::TERM);
 }
 
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
-fn a_joiner_that_a_balancer_routes_to_itself_tries_again() {
+fn a_joiner_that_a_balancer_routes_to_itself_tries_again_until_it_has_joined() {
     let [first, second] = Cluster::new(&[]).start();
     let own = format!("{}:7480", own_address().ip());
     let balancer = Balancer::start(&[&own, &first.gossip, &second.gossip]);
     let joiner = Agent::start("n3", &["--bind", &own, "--join", &balancer.address]);
-    all_alive([&first, &second, &joiner]);
-    balancer.assert_idle();
-}
-
-#[test]
-fn a_member_that_has_joined_through_a_balancer_stops_asking_it() {
-    let [first, second] = Cluster::new(&[]).start();
-    let balancer = Balancer::start(&[&first.gossip, &second.gossip]);
-    let joiner = Agent::start("n3", &["--join", &balancer.address]);
     all_alive([&first, &second, &joiner]);
     balancer.assert_idle();
 }

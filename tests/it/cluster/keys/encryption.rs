@@ -11,6 +11,8 @@ use support::{
     Agent, Cluster, Dir, all_alive, count, key_file, keygen, member, own_address, poll, unstartable,
 };
 
+use crate::cluster::NO_DEATHS;
+
 fn info(agent: &Agent) -> Value {
     agent.json("/v1/self")
 }
@@ -103,8 +105,8 @@ fn a_wrong_key_is_named_on_both_sides_and_the_right_one_joins() {
 fn plaintext_and_encrypted_agents_report_each_other() {
     let dir = Dir::new();
     let file = key_file(&dir, "keys", &[&keygen()]);
-    let n1 = Agent::start("n1", &["--profile", "local", "--key-file", &file]);
-    let n2 = Agent::start("n2", &["--profile", "local", "--join", &n1.gossip]);
+    let n1 = Agent::start("n1", &["--key-file", &file]);
+    let n2 = Agent::start("n2", &["--join", &n1.gossip]);
     assert_eq!(stranger(&n1, &n2.gossip)["reason"], "plain");
     assert_eq!(stranger(&n2, &n1.gossip)["reason"], "no-key");
     assert_eq!(info(&n2)["sealing"]["mode"], "off");
@@ -123,7 +125,7 @@ fn the_keys_of_a_running_cluster_are_rotated() {
     let dir = Dir::new();
     let (old, new) = (keygen(), keygen());
     let file = key_file(&dir, "keys", &[&old]);
-    let cluster = Cluster::within(dir.clone(), &["--key-file", &file]);
+    let cluster = Cluster::within(dir.clone(), &["--key-file", &file, NO_DEATHS]);
     let mut agents = cluster.persistent().start_many(3);
     let old_id = primary(&agents[0]);
     assert_eq!(info(&agents[0])["sealing"]["source"], "key-file");
@@ -269,11 +271,19 @@ fn sealing_is_switched_on_in_three_steps() {
     let dir = Dir::new();
     let file = key_file(&dir, "keys", &[&keygen()]);
     let start = |name: &str, data: &str, bind: &str, join: &str, more: &[&str]| {
-        let flags = ["--data-dir", data, "--bind", bind, "--join", join];
+        let flags = [
+            NO_DEATHS,
+            "--data-dir",
+            data,
+            "--bind",
+            bind,
+            "--join",
+            join,
+        ];
         Agent::start(name, &[&flags[..], more].concat())
     };
     let (data1, data2) = (dir.path("n1"), dir.path("n2"));
-    let n1 = Agent::start("n1", &["--data-dir", &data1]);
+    let n1 = Agent::start("n1", &[NO_DEATHS, "--data-dir", &data1]);
     let address1 = n1.gossip.clone();
     let n2 = start("n2", &data2, &own_address().to_string(), &address1, &[]);
     let address2 = n2.gossip.clone();

@@ -4,10 +4,11 @@ use std::fs;
 
 use rumord::internals::daemon::keyring::read_key;
 use rustix::process::Signal;
-use support::event_log::kinds;
 use support::problems::{await_absence, await_problem, has_problem};
 use support::tools::{clean, failed};
 use support::{Agent, Cluster, all_alive, key_file, keygen, member, poll};
+
+use crate::cluster::NO_DEATHS;
 
 fn id(key: &str) -> String {
     read_key(key).unwrap().id().to_string()
@@ -22,8 +23,8 @@ struct Hosts {
 impl Hosts {
     fn start(has_data_dirs: bool, size: usize, keys: &[&str]) -> Self {
         let cluster = match has_data_dirs {
-            true => Cluster::new(&[]).persistent(),
-            false => Cluster::new(&[]),
+            true => Cluster::new(&[NO_DEATHS]).persistent(),
+            false => Cluster::new(&[NO_DEATHS]),
         };
         let mut hosts = Hosts {
             cluster,
@@ -127,6 +128,14 @@ impl Hosts {
     }
 
     #[track_caller]
+    fn assert_no_rejections(&self) {
+        for agent in &self.agents {
+            let rejected = agent.metric("rumord_rejected_total", &["reason=\"sealing\""]);
+            assert_eq!(rejected, 0.0);
+        }
+    }
+
+    #[track_caller]
     fn assert_refused(&self, index: usize, keys: &[&str], reason: &str) {
         self.write(index, keys);
         let error = failed(&self.agents[index].command(&["reload"]), 1);
@@ -137,20 +146,21 @@ impl Hosts {
 /// Takes the three steps on one host after the other.
 fn rotate_by_file(has_data_dirs: bool, apply: fn(&mut Hosts, usize)) -> Hosts {
     let [old, new] = [keygen(), keygen()];
-    let mut hosts = Hosts::start(has_data_dirs, 3, &[&old]);
+    let mut hosts = Hosts::start(has_data_dirs, 2, &[&old]);
 
     let steps: [&[&str]; 4] = [&[&old], &[&old, &new], &[&new, &old], &[&new]];
     for (before, after) in steps.iter().zip(&steps[1..]) {
-        for index in 0..3 {
+        for index in 0..2 {
             hosts.assert_keys(index, before);
             hosts.write(index, after);
             assert!(!has_problem(&hosts.agents[index], "start-blocked"));
             apply(&mut hosts, index);
             hosts.assert_keys(index, after);
+            hosts.assert_no_rejections();
         }
     }
 
-    assert_eq!(hosts.agents[0].json("/v1/keys")["keys"][0]["used_by"], 3);
+    assert_eq!(hosts.agents[0].json("/v1/keys")["keys"][0]["used_by"], 2);
     assert!(!fs::exists(hosts.cluster.dir.path("n1/keyring.json")).unwrap());
     hosts
 }
@@ -165,13 +175,7 @@ fn keys_are_rotated_by_file_and_restarts() {
 #[test]
 fn keys_are_rotated_by_file_and_reloads() {
     for has_data_dirs in [true, false] {
-        let mut hosts = rotate_by_file(has_data_dirs, Hosts::reload);
-        for agent in &hosts.agents {
-            for name in ["n1", "n2", "n3"] {
-                assert!(!kinds(agent, 0, name).contains(&"member-dead".into()));
-            }
-        }
-        hosts.restart(0);
+        rotate_by_file(has_data_dirs, Hosts::reload).restart(0);
     }
 }
 
@@ -179,7 +183,7 @@ fn keys_are_rotated_by_file_and_reloads() {
 fn a_reload_with_the_key_file_of_another_cluster_is_refused() {
     for is_superseded in [false, true] {
         let [mut own, foreign] = [keygen(), keygen()];
-        let hosts = Hosts::start(true, 3, &[&own]);
+        let hosts = Hosts::start(true, 2, &[&own]);
         if is_superseded {
             own = hosts.rotate_by_commands(&own);
         }

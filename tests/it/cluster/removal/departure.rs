@@ -5,6 +5,7 @@ use support::problems::await_problem;
 use support::tools::clean;
 use support::{Agent, Cluster, all_alive, member, poll};
 
+use crate::cluster::NO_DEATHS;
 use crate::cluster::diagnostics::logging::start_logging_to;
 
 /// The number of healthy instances of `service`, if the agent answers without an error.
@@ -21,7 +22,7 @@ fn await_healthy(agent: &Agent, service: &str, count: usize) {
 
 #[test]
 fn a_handover_withdraws_only_a_leaver_and_loses_no_registration() {
-    let patient = ["--leave-timeout", "5m", "--pause-tolerance", "5m"];
+    let patient = ["--leave-timeout", "5m", NO_DEATHS];
     let cluster = Cluster::new(&patient).persistent();
     let mut agents: [_; 3] = cluster.start();
     clean(&agents[0].command_line("service add web --port 80 --persist"));
@@ -51,7 +52,7 @@ fn a_handover_withdraws_only_a_leaver_and_loses_no_registration() {
 
 #[test]
 fn lists_of_all_services_wait_for_the_slowest_restart() {
-    let cluster = Cluster::new(&["--pause-tolerance", "5m"]).persistent();
+    let cluster = Cluster::new(&[NO_DEATHS]).persistent();
     let mut agents: [_; 3] = cluster.start();
     clean(&agents[0].command_line("service add web --port 80 --persist"));
     for agent in &mut agents {

@@ -6,20 +6,21 @@ use support::{Agent, Cluster, all_alive, binary, member};
 #[test]
 fn a_dead_or_departed_ephemeral_member_is_forgotten() {
     let cluster = Cluster::new(&["--profile", "local"]);
-    let [n1, n2, n3] = cluster.start();
+    let [n1, n2, mut n3] = cluster.start();
     let spot = ["--ephemeral", "2s", "--join", &n1.gossip];
     let (mut n4, n5) = (cluster.launch(3, &spot), cluster.launch(4, &spot));
-    let mut n6 = cluster.launch(5, &spot[2..]);
-    all_alive([&n1, &n2, &n3, &n4, &n5, &n6]);
-    n6.kill();
-    n1.wait_for("n6 dead", |table| member(table, "n6")["status"] == "dead");
+    all_alive([&n1, &n2, &n3, &n4, &n5]);
+    n3.kill();
+    for agent in [&n1, &n2] {
+        agent.wait_for("n3 dead", |table| member(table, "n3")["status"] == "dead");
+    }
     n4.kill();
     n5.signal(Signal::TERM);
-    for agent in [&n1, &n2, &n3] {
+    for agent in [&n1, &n2] {
         let table = agent.wait_for("n4 and n5 forgotten", |table| {
             member(table, "n4").is_null() && member(table, "n5").is_null()
         });
-        assert_eq!(member(&table, "n6")["status"], "dead");
+        assert_eq!(member(&table, "n3")["status"], "dead");
     }
 }
 

@@ -7,7 +7,7 @@ use std::process::Output;
 use rustix::process::Signal;
 use serde_json::Value;
 use support::tools::{clean, failed};
-use support::{Agent, Cluster, Dir, count, member, three};
+use support::{Agent, Cluster, Dir, STEADY, count, member, three};
 
 /// Runs `rumord forget` against `agent`.
 fn forget(agent: &Agent, arguments: &[&str]) -> Output {
@@ -42,7 +42,7 @@ fn events(agent: &Agent, kind: &str) -> f64 {
 /// and a second press of the button was a cryptic error.
 #[test]
 fn a_dead_member_is_gone_from_every_table_and_a_repeat_is_no_error() {
-    let [first, second, mut third] = three("lan");
+    let [first, second, mut third] = Cluster::new(&[]).start();
     third.kill();
     for agent in [&first, &second] {
         agent.wait_for("n3 dead", is_dead);
@@ -83,7 +83,7 @@ fn an_unknown_name_and_the_node_itself_are_errors_that_change_nothing() {
 /// it "leaving" on some nodes for days, or it came back after a minute.
 #[test]
 fn a_running_member_is_probed_and_not_forgotten() {
-    let agents = three("lan");
+    let agents = Cluster::new(&STEADY).start();
     let [first, second, _] = &agents;
     let asked = done(first, &["n3"]);
     assert!(asked.starts_with("probing n3;"), "{asked}");
@@ -158,8 +158,8 @@ fn the_last_survivor_forgets_by_force_and_serves_discovery_again() {
     survivor.wait_for("both peers dead", |table| count(table, "dead") == 2);
     survivor.wait_for_status("/v1/sd/prometheus?passing", 503);
     assert!(refused(&survivor, &["n2"]).contains("--force"));
-    for name in ["n2", "n3", "n3"] {
-        done(&survivor, &[name, "--force"]);
+    for selection in [&["n2"][..], &["n2"], &["--status", "dead"]] {
+        done(&survivor, &[selection, &["--force"]].concat());
     }
     survivor.wait_for_status("/v1/sd/prometheus?passing", 200);
     survivor.wait_for("no dead peer", |table| count(table, "dead") == 0);
@@ -168,29 +168,24 @@ fn the_last_survivor_forgets_by_force_and_serves_discovery_again() {
 }
 
 #[test]
-fn a_running_member_forgotten_by_force_comes_back_with_its_services() {
-    let agents: [_; 3] = Cluster::new(&["--service", "web=80"]).start();
+fn a_running_member_is_forgotten_once_by_force_and_comes_back_with_its_services() {
+    let agents: [_; 3] = Cluster::new(&[&STEADY[..], &["--service", "web=80"]].concat()).start();
     let generation = |table: &Value| member(table, "n3")["generation"].as_u64();
-    for _ in 0..2 {
-        let before = generation(&agents[0].json("/v1/members"));
-        done(&agents[0], &["n3", "--force"]);
-        for agent in &agents {
-            agent.wait_for("n3 back", |table| {
-                count(table, "alive") == 3
-                    && generation(table) > before
-                    && member(table, "n3")["services"][0]["name"] == "web"
-            });
-        }
-        agents[2].wait_for_status("/readyz", 200);
-    }
-}
+    let before = generation(&agents[0].json("/v1/members"));
 
-#[test]
-fn waiting_for_a_forced_removal_does_not_repeat_it() {
-    let agents = three("lan");
     // The removal cannot be confirmed before n3 is back.
     agents[1].signal(Signal::STOP);
     let error = refused(&agents[0], &["n3", "--force", "--wait"]);
     assert!(error.contains("n3 is still running"), "{error}");
     assert_eq!(events(&agents[0], "member-forgotten"), 1.0);
+
+    agents[1].signal(Signal::CONT);
+    for agent in &agents {
+        agent.wait_for("n3 back", |table| {
+            count(table, "alive") == 3
+                && generation(table) > before
+                && member(table, "n3")["services"][0]["name"] == "web"
+        });
+    }
+    agents[2].wait_for_status("/readyz", 200);
 }

@@ -7,6 +7,7 @@ use serde_json::json;
 use support::{Agent, Cluster, Dir, Starting, disk, poll};
 
 use super::{get, put, run, states, wait_for_states};
+use crate::cluster::NO_DEATHS;
 
 /// The window makes the instances critical.
 const EVERYTHING: &str = r#"db:critical web:critical {"rack":"7","zone":"a"} "deploy""#;
@@ -71,7 +72,7 @@ fn a_crash_does_not_undo_their_removal() {
 
 #[test]
 fn a_leave_that_is_cut_short_ends_them() {
-    let patient = ["--leave-timeout", "5m", "--pause-tolerance", "5m"];
+    let patient = ["--leave-timeout", "5m", NO_DEATHS];
     let cluster = Cluster::new(&patient).persistent();
     let [mut agent, silent] = cluster.start();
     run(&agent, "service add web --port 1");

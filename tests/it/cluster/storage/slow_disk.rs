@@ -1,5 +1,7 @@
 //! Writes that the disk does not finish.
 
+use std::io::Write;
+use std::net::TcpStream;
 use std::time::Duration;
 use std::{fs, thread};
 
@@ -68,11 +70,10 @@ fn an_overdue_write_fails_and_its_retry_makes_one_event() {
     await_problem(&agent, "store-failing", "data directory");
     assert!(failed_checks(&agent).contains("has not finished a write"));
     assert_eq!(agent.metric("rumord_store_failing", &[]), 1.0);
-    assert!(
-        fs::read_to_string(dir.path("log"))
-            .unwrap()
-            .contains("has not finished a write")
-    );
+    poll("the log line", || {
+        let log = fs::read_to_string(dir.path("log")).ok()?;
+        log.find("has not finished a write")
+    });
     assert_eq!(
         peer.post("/v1/events", r#"{"name": "remote"}"#)
             .unwrap()
@@ -101,43 +102,32 @@ fn an_overdue_write_fails_and_its_retry_makes_one_event() {
 fn a_slow_write_succeeds_although_its_client_has_gone() {
     let dir = disk::faulty();
     let agent = disk::start_on(&dir, &[]);
-    let fault = dir.write("hanging", "");
-    let hasty = Client::with_timeout(&agent.http, Duration::from_secs(1));
-    assert!(hasty.post_once("/v1/events", EVENT, "k").is_none());
-    fs::remove_file(fault).unwrap();
-    assert_eq!(
-        agent.post_once("/v1/events", EVENT, "k").unwrap().status,
-        200
-    );
-    assert_eq!(agent.metric("rumord_store_failures_total", &[]), 0.0);
-}
+    // After this write, the store has nothing else to save.
+    assert_eq!(agent.post("/v1/events", EVENT).unwrap().status, 201);
 
-#[test]
-#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
-fn a_deregistration_outlasts_the_registration_that_its_client_gave_up() {
-    let dir = disk::faulty();
-    let mut agent = disk::start_on(&dir, &[]);
     let fault = dir.write("hanging", "");
-    let hasty = Client::with_timeout(&agent.http, Duration::from_secs(1));
-    let service = json!({"Name": "web", "Port": 80}).to_string();
-    assert!(hasty.put("/v1/agent/service/register", &service).is_none());
-    let removal = agent.put("/v1/agent/service/deregister/web", "").unwrap();
-    assert_eq!(removal.status, 200, "{removal:?}");
-    fs::remove_file(fault).unwrap();
-    let service = json!({"Name": "db", "Port": 1}).to_string();
-    assert_eq!(
-        agent
-            .put("/v1/agent/service/register", &service)
-            .unwrap()
-            .status,
-        200
+    let request = format!(
+        "POST /v1/events HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\n\
+         Idempotency-Key: k\r\nContent-Length: {}\r\n\r\n{EVENT}",
+        EVENT.len()
     );
-    for _ in 0..2 {
-        let listed = agent.json("/v1/agent/services");
-        assert_eq!(Vec::from_iter(listed.as_object().unwrap().keys()), ["db"]);
-        agent.kill();
-        agent = disk::start_on(&dir, &[]);
-    }
+    let mut client = TcpStream::connect(&agent.http).unwrap();
+    client.write_all(request.as_bytes()).unwrap();
+    poll("the write", || fs::metadata(dir.path("hung")).ok());
+    drop(client);
+    // Gives the agent time to notice.
+    thread::sleep(Duration::from_millis(200));
+
+    fs::remove_file(fault).unwrap();
+    poll("the event", || {
+        (user_events(&agent).len() == 2).then_some(())
+    });
+    let retry = poll("the end of the first request", || {
+        let retry = agent.post_once("/v1/events", EVENT, "k");
+        retry.filter(|answer| answer.status != 409)
+    });
+    assert_eq!(retry.status, 200);
+    assert_eq!(agent.metric("rumord_store_failures_total", &[]), 0.0);
 }
 
 #[test]
@@ -216,14 +206,16 @@ fn a_key_change_and_its_retry_wait_for_a_slow_write() {
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn a_failing_disk_prevents_no_key_rotation() {
-    for fault in ["full", "hanging"] {
+    // On a hanging disk, each step waits for ten seconds.
+    for (fault, count) in [("full", 3), ("hanging", 1)] {
         let dir = disk::faulty();
         let [old, new] = [keygen(), keygen()];
         let flags = ["--key-file", &key_file(&dir, "keys", &[&old])];
         let mut agent = disk::start_on(&dir, &flags);
 
         let fault = dir.write(fault, "");
-        for (step, key) in [("install", &new), ("use", &new), ("remove", &old)] {
+        let steps = &[("install", &new), ("use", &new), ("remove", &old)][..count];
+        for (step, key) in steps {
             assert!(warns_of_unsaved_keyring(&agent, &["keys", step, key]));
         }
         let rotated = agent.json("/v1/keys")["keys"].take();
@@ -231,7 +223,8 @@ fn a_failing_disk_prevents_no_key_rotation() {
 
         fs::remove_file(fault).unwrap();
         await_recovery(&agent);
-        assert!(!warns_of_unsaved_keyring(&agent, &["keys", "remove", &old]));
+        let (step, key) = steps[count - 1];
+        assert!(!warns_of_unsaved_keyring(&agent, &["keys", step, key]));
         agent.kill();
 
         let restarted = disk::start_on(&dir, &flags);

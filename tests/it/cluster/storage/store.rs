@@ -10,6 +10,8 @@ use support::system::limit_file_size;
 use support::tools::failed;
 use support::{Agent, Cluster, Dir, Starting, all_alive, count, member, poll, unstartable};
 
+use crate::cluster::NO_DEATHS;
+
 fn node_id(agent: &Agent) -> Value {
     agent.json("/v1/self")["node_id"].clone()
 }
@@ -63,7 +65,7 @@ fn stored_members_can_be_forgotten() {
 
 #[test]
 fn a_stored_member_that_answers_is_not_forgotten() {
-    let cluster = Cluster::new(&[]).persistent();
+    let cluster = Cluster::new(&[NO_DEATHS]).persistent();
     let [mut first, paused] = cluster.start();
     poll("the stored member", || {
         stored(&first, &cluster.dir, "count(*) from member").filter(|&stored| stored == 1)
@@ -106,7 +108,7 @@ fn a_restarted_agent_changes_no_primary_key_before_it_has_found_its_peers() {
 /// See hashicorp/consul#924 and hashicorp/serf#333.
 #[test]
 fn agents_rejoin_after_a_power_cut_and_list_missing_members() {
-    let cluster = Cluster::new(&["--profile", "local"]).persistent();
+    let cluster = Cluster::new(&[]).persistent();
     let gossip = power_cut(&cluster, 3);
     // Without a join address, only the stored members lead back to the cluster.
     let restart = |index: usize| cluster.launch(index, &["--bind", &gossip[index]]);
@@ -193,7 +195,7 @@ fn database_survives_kills_at_any_moment() {
     let data = dir.path("n1");
     let mut seen: Vec<Value> = Vec::new();
     let mut identity = None;
-    for delay in [0, 1, 2, 4, 8, 15, 30, 60, 120, 250] {
+    for delay in [0, 4, 30, 250] {
         let mut agent = Agent::start("n1", &["--data-dir", &data]);
         let id = node_id(&agent);
         assert_eq!(

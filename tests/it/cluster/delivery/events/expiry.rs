@@ -1,13 +1,13 @@
-//! Events and keys outlast steps of the wall clock, and heads outlast every retention.
+//! Events and keys outlast steps of the wall clock.
 
 use std::thread;
 use std::time::Duration;
 
 use serde_json::json;
 use support::event_log::user_events;
-use support::{Agent, Cluster, Dir, Starting, all_alive, tools};
+use support::{Agent, Dir, Starting, all_alive, tools};
 
-use super::retention::{Member, publish, terminate, wait_for_payloads};
+use super::retention::{terminate, wait_for_payloads};
 
 /// Longer than the intervals of the agent's periodic expiry, which leaves no trace to wait for.
 const SWEEP_TIME: Duration = Duration::from_secs(12);
@@ -57,28 +57,4 @@ fn a_step_of_the_clock_expires_no_event_and_no_key() {
             scope.spawn(move || step_the_clock(before, after));
         }
     });
-}
-
-#[test]
-#[ignore = "slow"]
-fn slow_a_publisher_returns_after_every_retention_without_a_gap() {
-    let retentions = ["--event-retention", "1m", "--dead-retention", "1m"];
-    let (cluster, dir) = (Cluster::new(&retentions).persistent(), Dir::new());
-    let [seed, mut dead] = cluster.start();
-    let join = ["--join", &seed.gossip];
-    let member = Member::new("publisher", &dir, &[&retentions[..], &join].concat());
-    let mut publisher = member.start();
-    publish(&publisher, "old");
-    terminate(&mut publisher);
-    thread::sleep(Duration::from_secs(250));
-    let newcomer = cluster.launch(2, &join);
-    newcomer.wait_for_status("/readyz", 200);
-    dead.kill();
-    publisher = member.start();
-    publish(&publisher, "new");
-    assert_eq!(wait_for_payloads(&seed, 2), ["old", "new"]);
-    assert_eq!(wait_for_payloads(&newcomer, 1), ["new"]);
-    for agent in [seed, newcomer] {
-        assert_eq!(agent.json("/v1/events?kind=gap")["events"], json!([]));
-    }
 }

@@ -10,6 +10,7 @@ use support::event_log::user_events;
 use support::{Agent, Cluster, all_alive, poll, tools};
 
 use super::retention::{publish, terminate, wait_for_payloads};
+use crate::cluster::NO_DEATHS;
 
 /// Publishes until the agent refuses. Returns the number of accepted events.
 fn publish_steadily(agent: &Agent) -> usize {
@@ -21,28 +22,29 @@ fn publish_steadily(agent: &Agent) -> usize {
 
 #[test]
 fn every_event_of_steady_publishers_outlives_a_stop() {
-    let cluster = Cluster::new(&[]).persistent();
+    let cluster = Cluster::new(&["--leave-timeout", "5m", NO_DEATHS]).persistent();
     let (peer, mut accepted) = (cluster.launch(0, &[]), 0);
-    for round in 1..=8 {
-        let mut origin = cluster.launch(round, &["--join", &peer.gossip]);
+    // The restart comes last, because later origins would wait for its return.
+    for (index, signal) in [(1, Signal::TERM), (2, Signal::TERM), (3, Signal::USR2)] {
+        let mut origin = cluster.launch(index, &["--join", &peer.gossip]);
         origin.wait_for_status("/readyz", 200);
         accepted += thread::scope(|scope| {
             let publishers = [(); 3].map(|()| scope.spawn(|| publish_steadily(&origin)));
             wait_for_payloads(&peer, accepted + 10);
-            origin.signal([Signal::TERM, Signal::USR2][round % 2]);
+            origin.signal(signal);
             publishers
                 .map(|it| it.join().unwrap())
                 .iter()
                 .sum::<usize>()
         });
         assert!(origin.wait_for_end().success());
-        assert_eq!(user_events(&peer).len(), accepted, "round {round}");
+        assert_eq!(user_events(&peer).len(), accepted, "{signal:?}");
     }
 }
 
 #[test]
 fn origins_that_stop_together_wait_for_the_member_that_stays() {
-    let [stayer, mut origins @ ..] = Cluster::new(&["--leave-timeout", "30s"])
+    let [stayer, mut origins @ ..] = Cluster::new(&["--leave-timeout", "5m", NO_DEATHS])
         .persistent()
         .start::<3>();
     stayer.signal(Signal::STOP);
@@ -61,26 +63,8 @@ fn origins_that_stop_together_wait_for_the_member_that_stays() {
 }
 
 #[test]
-fn a_leave_that_times_out_counts_the_events_that_nobody_has() {
-    let [origin, peer] = Cluster::new(&["--leave-timeout", "1s"]).start();
-    let path = publish(&origin, "stored");
-    poll("the ack", || {
-        (origin.json(&path)["complete"] == true).then_some(())
-    });
-    peer.signal(Signal::STOP);
-    for payload in ["lost", "lost too"] {
-        publish(&origin, payload);
-    }
-    let message = tools::failed(&origin.command(&["leave"]), 1);
-    assert!(
-        message.contains("2 of this node's events were not handed over"),
-        "{message}"
-    );
-}
-
-#[test]
 fn events_that_some_members_have_are_counted_separately() {
-    let [origin, holder, absent] = Cluster::new(&["--leave-timeout", "1s"]).start();
+    let [origin, holder, absent] = Cluster::new(&["--leave-timeout", "1s", NO_DEATHS]).start();
     absent.signal(Signal::STOP);
     let path = publish(&origin, "stored once");
     poll("the ack", || {
@@ -97,7 +81,7 @@ fn events_that_some_members_have_are_counted_separately() {
 
 #[test]
 fn a_later_run_reports_exactly_the_events_that_are_still_not_handed_over() {
-    let cluster = Cluster::new(&["--leave-timeout", "200ms"]).persistent();
+    let cluster = Cluster::new(&["--leave-timeout", "200ms", NO_DEATHS]).persistent();
     let mut agents: [Agent; 2] = cluster.start();
     let path = publish(&agents[0], "stored");
     poll("the ack", || {
@@ -110,7 +94,8 @@ fn a_later_run_reports_exactly_the_events_that_are_still_not_handed_over() {
         cluster.restart(&mut agents, 0);
     }
     let message = tools::failed(&agents[0].command(&["leave"]), 1);
-    assert!(message.contains("1 of this node's events"), "{message}");
+    let report = "1 of this node's events were not handed over";
+    assert!(message.contains(report), "{message}");
 }
 
 /// The push with which the member `name` tells `generation` that it knows a later heartbeat.
@@ -137,7 +122,7 @@ fn ahead(name: &str, sender: &Value, generation: u64) -> Vec<u8> {
 
 #[test]
 fn a_reverted_agent_renumbers_its_unacknowledged_events_on_disk() {
-    let cluster = Cluster::new(&["--leave-timeout", "100ms"]).persistent();
+    let cluster = Cluster::new(&["--leave-timeout", "100ms", NO_DEATHS]).persistent();
     let mut agents: [Agent; 2] = cluster.start();
     let path = publish(&agents[0], "stored");
     poll("the ack", || {

@@ -8,7 +8,7 @@ use rustix::process::Signal;
 use serde_json::{Value, json};
 use support::catch_up::{for_each_entry, publish_many};
 use support::event_log::{self, head, user_events};
-use support::{Agent, BOUND, Dir, catch_up, count, cpu, own_address, poll, three};
+use support::{Agent, BOUND, Cluster, Dir, catch_up, count, cpu, own_address, poll};
 
 /// Starts and restarts one member with a data directory and a fixed address.
 pub(super) struct Member {
@@ -92,6 +92,7 @@ fn first_sse_event(agent: &Agent, query: &str, cursor: u64) -> String {
     kind.unwrap()
 }
 
+/// hashicorp/serf#465, #692, AgentWorkforce/relay#1607: a node that restarted got old events again.
 #[test]
 fn events_from_eight_generations_arrive_in_order() {
     let dir = Dir::new();
@@ -209,21 +210,21 @@ fn expired_events_are_reported_as_a_gap() {
 
 #[test]
 fn a_cursor_or_index_from_another_node_is_recognised() {
-    let agents = three("lan");
+    let agents = Cluster::new(&[]).start::<2>();
     let cursors = agents.each_ref().map(head);
     publish_many(&agents[0], 10, 1);
     let indexes = agents.each_ref().map(|agent| {
         wait_for_payloads(agent, 10);
         get(agent, "/v1/members")["index"].clone()
     });
-    for (a, agent) in agents.iter().enumerate() {
-        assert_eq!(first_sse_event(agent, "kind=user", cursors[a]), "user");
-        for b in (0..3).filter(|&b| b != a) {
-            assert_eq!(first_sse_event(agent, "kind=user", cursors[b]), "reset");
-            let table = get(agent, &format!("/v1/members?index={}&wait=10m", indexes[b]));
-            assert_eq!(count(&table, "dead"), 0);
-            assert_ne!(table["index"], indexes[b]);
-        }
+    for (own, other) in [(0, 1), (1, 0)] {
+        let agent = &agents[own];
+        assert_eq!(first_sse_event(agent, "kind=user", cursors[own]), "user");
+        assert_eq!(first_sse_event(agent, "kind=user", cursors[other]), "reset");
+        let path = format!("/v1/members?index={}&wait=10m", indexes[other]);
+        let table = get(agent, &path);
+        assert_eq!(count(&table, "dead"), 0);
+        assert_ne!(table["index"], indexes[other]);
     }
 }
 
@@ -251,30 +252,6 @@ fn busy_config(dir: &Dir) -> String {
     let path = dir.path("busy.toml");
     std::fs::write(&path, text).unwrap();
     path
-}
-
-#[test]
-fn health_changes_do_not_push_out_events_that_an_absent_member_needs() {
-    let _turn = cpu::heavy();
-    let dir = Dir::new();
-    let config = busy_config(&dir);
-    let n1 = Member::new(
-        "n1",
-        &dir,
-        &["--event-retention-size", "1MiB", "--config", &config],
-    );
-    let mut sender = n1.start();
-    let n2 = Member::new("n2", &dir, &["--join", &sender.gossip]);
-    let mut receiver = n2.start();
-    publish(&sender, "first");
-    wait_for_payloads(&receiver, 1);
-    terminate(&mut receiver);
-    publish(&sender, "missed");
-    flood_with_health_changes(&sender);
-    publish(&sender, "last");
-    sender.kill();
-    let (_sender, receiver) = (n1.start(), n2.start());
-    assert_eq!(wait_for_payloads(&receiver, 3), ["first", "missed", "last"]);
 }
 
 #[test]

@@ -9,10 +9,10 @@ use support::{Agent, Dir, Starting, all_alive, own_address, poll, tools};
 
 use super::retention::{Member, publish, terminate, wait_for_payloads};
 
-/// Publishes an event and lets it age. Ages omit transit time, which is long on a busy machine.
+/// Publishes an event and lets it age. Ages omit transit time, which includes any stall of the receiver.
 fn publish_old(origin: &Agent) {
     publish(origin, "old");
-    std::thread::sleep(Duration::from_millis(500));
+    std::thread::sleep(Duration::from_secs(5));
 }
 
 /// The payloads in the log, after one more from `origin`. Its earlier events would precede that one.
@@ -93,22 +93,20 @@ fn a_restart_just_after_meeting_an_origin_brings_none_of_its_old_events() {
 
 #[test]
 fn a_member_whose_seed_is_behind_skips_the_events_that_the_seed_fetches() {
-    for restarts in [false, true] {
-        let (dir, seed, origin) = (Dir::new(), Agent::start("n1", &[]), Agent::start("n2", &[]));
-        publish_old(&origin);
-        let stored = Member::new("n3", &dir, &["--join", &seed.gossip]);
-        let mut member = stored.start();
-        all_alive([&seed, &member]);
-        if restarts {
-            terminate(&mut member);
-            member = stored.start();
-            all_alive([&seed, &member]);
-        }
-        assert!(seed.command(&["join", &origin.gossip]).status.success());
-        all_alive([&seed, &origin, &member]);
-        publish(&origin, "new");
-        assert_eq!(wait_for_payloads(&seed, 2), ["old", "new"]);
-        assert_eq!(wait_for_payloads(&member, 1), ["new"]);
+    let (dir, seed, origin) = (Dir::new(), Agent::start("n1", &[]), Agent::start("n2", &[]));
+    publish_old(&origin);
+    let [steady, restarting] =
+        ["n3", "n4"].map(|name| Member::new(name, &dir, &["--join", &seed.gossip]));
+    terminate(&mut restarting.start());
+    let members = [restarting.start(), steady.start()];
+    all_alive(members.iter().chain([&seed]));
+
+    assert!(seed.command(&["join", &origin.gossip]).status.success());
+    all_alive(members.iter().chain([&seed, &origin]));
+    publish(&origin, "new");
+    assert_eq!(wait_for_payloads(&seed, 2), ["old", "new"]);
+    for member in &members {
+        assert_eq!(wait_for_payloads(member, 1), ["new"]);
     }
 }
 

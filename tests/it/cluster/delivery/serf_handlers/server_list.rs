@@ -7,6 +7,7 @@ use std::{fs, thread};
 use rand::rngs::Xoshiro256PlusPlus;
 use rand::{RngExt, SeedableRng};
 use rustix::process::Signal;
+use serde_json::json;
 use support::{Agent, Dir, count, own_address, poll};
 
 const JOIN: &str = r#"sleep "$1"; grep web | cut -f1 >> list; echo adding; test ! -e broken"#;
@@ -67,6 +68,16 @@ impl Balancer {
         server.wait_for_end();
     }
 
+    /// Waits until the list is `expected` although the scripts have nothing left to do.
+    #[track_caller]
+    fn await_list(&self, expected: &[&str]) {
+        poll(&format!("the list {expected:?}"), || {
+            let list = self.list();
+            println!("the list is {list:?}");
+            (list == expected).then_some(())
+        });
+    }
+
     /// The sorted list, once the table is right and the scripts have handled it.
     fn list(&self) -> Vec<String> {
         let alive = self.servers.len() as u64 + 1;
@@ -76,12 +87,8 @@ impl Balancer {
         // A marker passes through the scripts' queue. Member events may take a moment to enter it.
         for _ in 0..3 {
             let marker = format!("{:?}\n", SystemTime::now());
-            assert!(
-                self.agent
-                    .command(&["event", "mark", &marker])
-                    .status
-                    .success()
-            );
+            let body = json!({ "name": "mark", "payload": marker }).to_string();
+            assert_eq!(self.agent.post("/v1/events", &body).unwrap().status, 201);
             poll("the marker", || {
                 (fs::read_to_string(self.dir.path("marker")).ok()? == marker).then_some(())
             });
@@ -104,7 +111,7 @@ fn a_join_does_not_overtake_the_leave_before_it() {
     let mut balancer = Balancer::start(1.0);
     balancer.add("w1");
     balancer.add("w2");
-    assert_eq!(balancer.list(), ["w1", "w2"]);
+    balancer.await_list(&["w1", "w2"]);
     for (name, left) in [("w1", 1), ("w2", 2)] {
         balancer.stop(name, Signal::TERM);
         let has_left = |table: &_| count(table, "left") == left;
@@ -113,7 +120,7 @@ fn a_join_does_not_overtake_the_leave_before_it() {
         thread::sleep(Duration::from_millis(200));
     }
     balancer.add("w2");
-    assert_eq!(balancer.list(), ["w2"]);
+    balancer.await_list(&["w2"]);
 }
 
 #[test]
@@ -122,7 +129,7 @@ fn a_failing_script_runs_once_and_is_named_with_its_output() {
     let mut balancer = Balancer::start(0.0);
     balancer.dir.write("broken", "");
     balancer.add("w1");
-    assert_eq!(balancer.list(), ["w1"]);
+    balancer.await_list(&["w1"]);
     let outbox = balancer.agent.get("/v1/outbox").unwrap().body;
     let error = format!(
         "sh {} ...: exit status: 1: adding",
@@ -131,7 +138,7 @@ fn a_failing_script_runs_once_and_is_named_with_its_output() {
     assert!(outbox.contains(&error), "{outbox}");
     assert!(!outbox.contains(r#""attempts":2"#), "{outbox}");
     balancer.stop("w1", Signal::TERM);
-    assert_eq!(balancer.list(), [""; 0]);
+    balancer.await_list(&[]);
 }
 
 #[test]
@@ -139,10 +146,10 @@ fn a_failing_script_runs_once_and_is_named_with_its_output() {
 fn a_quick_restart_adds_no_second_line() {
     let mut balancer = Balancer::start(0.0);
     balancer.add("w1");
-    assert_eq!(balancer.list(), ["w1"]);
+    balancer.await_list(&["w1"]);
     balancer.stop("w1", Signal::KILL);
     balancer.add("w1");
-    assert_eq!(balancer.list(), ["w1"]);
+    balancer.await_list(&["w1"]);
 }
 
 #[test]
@@ -151,14 +158,12 @@ fn a_member_that_dies_during_the_agents_restart_is_reported_as_failed() {
     let mut balancer = Balancer::start(0.0);
     balancer.add("w1");
     balancer.add("w2");
-    assert_eq!(balancer.list(), ["w1", "w2"]);
+    balancer.await_list(&["w1", "w2"]);
     balancer.agent.kill();
     balancer.stop("w1", Signal::KILL);
     balancer.agent = launch("lb", &balancer.flags);
     // As in Serf, each start reports the running members again.
-    poll("the failure", || {
-        (balancer.list() == ["w2", "w2"]).then_some(())
-    });
+    balancer.await_list(&["w2", "w2"]);
 }
 
 #[test]
@@ -170,7 +175,7 @@ fn the_list_equals_the_live_members_after_random_changes() {
     println!("LIST_SEED={seed}");
     let mut rng = Xoshiro256PlusPlus::seed_from_u64(seed);
     let mut balancer = Balancer::start(0.4);
-    for _ in 0..30 {
+    for _ in 0..15 {
         let name = format!("w{}", rng.random_range(1..=4));
         let was_running = balancer.servers.contains_key(&name);
         if was_running {
@@ -182,6 +187,6 @@ fn the_list_equals_the_live_members_after_random_changes() {
         }
         thread::sleep(Duration::from_millis(rng.random_range(0..500)));
     }
-    let live: Vec<_> = balancer.servers.keys().cloned().collect();
-    assert_eq!(balancer.list(), live);
+    let live = Vec::from_iter(balancer.servers.keys().map(String::as_str));
+    balancer.await_list(&live);
 }

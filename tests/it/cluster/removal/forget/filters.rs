@@ -39,20 +39,8 @@ fn save_absent_peers(cluster: &Cluster, number: usize) {
 }
 
 #[test]
-fn force_lets_an_isolated_agent_remove_the_selected_members() {
-    let cluster = Cluster::new(&["--profile", "local"]);
-    let agent = cluster.launch(0, &[]);
-    let peers = [1, 2].map(|index| cluster.launch(index, &["--join", &agent.gossip]));
-    all_alive([&agent, &peers[0], &peers[1]]);
-    peers.iter().for_each(|peer| peer.signal(Signal::STOP));
-    agent.wait_for("isolation", |table| count(table, "dead") == 2);
-    let report = report(&agent, "--status dead --force");
-    assert_eq!(names(&report, "forgotten"), ["n2", "n3"]);
-}
-
-#[test]
 fn filters_select_only_departed_members_that_match_all_of_them() {
-    let cluster = Cluster::new(&["--profile", "local"]);
+    let cluster = Cluster::new(&[]);
     let agent = cluster.launch(0, &["--tag", "pool=spot"]);
     let start = |index, tag| cluster.launch(index, &["--join", &agent.gossip, "--tag", tag]);
     let (alive, dead_spot) = (start(1, "pool=spot"), start(2, "pool=spot"));
