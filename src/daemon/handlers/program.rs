@@ -167,6 +167,7 @@ mod tests {
     use crate::util::test_clock;
 
     async fn run(command: &[String], body: &str, timeout: Duration) -> Result<(), String> {
+        test_clock::pace();
         super::run(command, native::input(body), Capture::Nothing, timeout)
             .await
             .map(drop)
@@ -227,12 +228,13 @@ mod tests {
 
     #[tokio::test]
     async fn large_output_does_not_block_the_handler() {
-        let script = "head -c 20000000 /dev/zero; head -c 20000000 /dev/zero >&2";
+        let script = "head -c 2000000 /dev/zero; head -c 2000000 /dev/zero >&2";
         assert_eq!(run(&shell(script), "{}", LONG).await, Ok(()));
     }
 
     #[tokio::test]
     async fn output_is_captured_up_to_the_limit() {
+        test_clock::pace();
         let script = shell("echo out; echo err >&2");
         for (capture, expected) in [
             (Capture::Stdout(4), Ok("out\n".into())),

@@ -142,6 +142,7 @@ fn parse(output: &str) -> Result<Vec<String>, Failure> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::util::test_clock;
 
     const LIMIT: Duration = Duration::from_secs(60);
 
@@ -172,6 +173,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_failure_has_its_cause_and_not_the_command() {
+        test_clock::pace();
         for (command, cause, detail) in [
             (
                 "echo 10.0.0.1; seq 9999 >&2; echo denied >&2; exit 3",
@@ -195,6 +197,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_background_process_does_not_delay_the_result() {
+        test_clock::pace();
         let found = addresses("sleep 100 & echo 10.0.0.1; echo noise >&2", LIMIT).await;
         assert_eq!(found.unwrap(), ["10.0.0.1"]);
     }
@@ -206,7 +209,7 @@ mod tests {
         let started = dir.path("started");
         let command = format!("sleep 1000 & echo $! >&2; touch {started}; wait");
         // The clock stands still during a blocking task, so the timeout begins once the child runs.
-        crate::util::test_clock::pace();
+        test_clock::pace();
         tokio::task::spawn_blocking(move || {
             support::poll("the start", || std::fs::metadata(&started).ok())
         });
