@@ -34,18 +34,17 @@ pub struct Agent {
 /// An address with no listener.
 pub const NOBODY: &str = "127.0.0.1:1";
 
-/// With these flags, a member that stalls for 4 s is not suspected, and none dies within a test. On a busy
-/// machine, the suspicion of a failed member may take minutes.
+/// With these flags, a member that stalls for 4 s is not suspected, and none dies within a test. A failed
+/// member may never be suspected either.
 pub const STEADY: [&str; 3] = ["--phi-suspect=50", "--phi-dead=50", "--pause-tolerance=5m"];
 
-/// With these settings, a silent member is suspect after 2 s instead of 0.8, and dead after 7 s instead of 6.
-/// Both take longer on a busy machine, where a miss adds as little as 0.3 to phi. With much higher thresholds,
-/// a verdict could then outlast [`BOUND`].
+/// These settings delay a suspicion, and do so most on a busy machine, where a miss adds little to phi. The
+/// thresholds stay below 12, because one observer may add only 6, and two survivors must reach a verdict.
 const PATIENT: [(&str, &str); 4] = [
     ("RUMORD_ACK_TIMEOUT", "250ms"),
     ("RUMORD_RELAY_TIMEOUT", "500ms"),
-    ("RUMORD_PHI_SUSPECT", "20"),
-    ("RUMORD_PHI_DEAD", "20"),
+    ("RUMORD_PHI_SUSPECT", "11"),
+    ("RUMORD_PHI_DEAD", "11"),
 ];
 /// The settings with which a test chooses its own timing. `--profile=lan` selects the defaults.
 const TIMING: [&str; 3] = ["profile", "probe_period", "ack_timeout"];

@@ -7,7 +7,7 @@
 //! - Conditions time out after 60 s, and commands after 10 minutes. A watchdog fails the run if no test
 //!   that uses fixtures starts or ends for 30 minutes (`RUMORD_TEST_WATCHDOG_SECONDS`).
 //! - A debug build of the tests gives its agents on loopback patient failure detection: a stall of 5 s kills
-//!   nobody, but one of 2 s may raise a suspicion. [`STEADY`] is for tests that need no verdict and tolerate none.
+//!   nobody, but one of 1 s may raise a suspicion. [`STEADY`] is for tests that need no verdict and tolerate none.
 //!   A profile or a probe setting turns this off, so a test of failure detection passes `--profile=lan`. Give it
 //!   to all members, because `rumord doctor` compares their thresholds.
 //! - Those agents also try no instance of a missing member, unless they have `--doubt-timeout`. A test in
