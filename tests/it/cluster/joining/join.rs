@@ -1,10 +1,9 @@
 //! `rumord join` tries all addresses concurrently and reports each in bounded time.
 
-use std::io::{self, ErrorKind};
 use std::net::TcpListener;
 use std::thread;
 
-use support::{Agent, NOBODY, Run, accept, binary, count};
+use support::{Agent, NOBODY, Run, binary, count};
 
 /// `rumord join`: exit code, and the outcome printed for each address.
 fn join(agent: &Agent, addresses: &[&str]) -> (Option<i32>, Vec<(String, String)>) {
@@ -27,6 +26,7 @@ fn join(agent: &Agent, addresses: &[&str]) -> (Option<i32>, Vec<(String, String)
 fn unreachable_addresses_do_not_hide_a_working_one() {
     let good = Agent::start("n1", &[]);
     let agent = Agent::start("n2", &[]);
+    // The kernel accepts connections, but nothing responds.
     let listeners = [(); 3].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
     let silent = listeners
         .each_ref()
@@ -41,13 +41,9 @@ fn unreachable_addresses_do_not_hide_a_working_one() {
     ];
     let (code, rows) = thread::scope(|scope| {
         let command = scope.spawn(|| join(&agent, &all));
-        let streams = listeners.each_ref().map(accept);
-        // Sequential attempts would have closed each connection before opening the next.
-        for mut stream in &streams {
-            stream.set_nonblocking(true).unwrap();
-            let read = io::copy(&mut stream, &mut io::sink());
-            assert_eq!(read.map_err(|it| it.kind()), Err(ErrorKind::WouldBlock));
-        }
+        // Sequential attempts would reach the working address last.
+        agent.wait_for("both alive", |table| count(table, "alive") == 2);
+        assert!(!command.is_finished(), "the attempts were sequential");
         command.join().unwrap()
     });
     assert_eq!(code, Some(0), "{rows:?}");
@@ -61,7 +57,6 @@ fn unreachable_addresses_do_not_hide_a_working_one() {
         assert_eq!(outcome(address), Some("unreachable"));
     }
     assert_eq!(rows.len(), 5, "one row for each address: {rows:?}");
-    agent.wait_for("both alive", |table| count(table, "alive") == 2);
 }
 
 /// If no address answers, the command fails and gives each reason.

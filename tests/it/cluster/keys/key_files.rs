@@ -127,12 +127,13 @@ impl Hosts {
         (0..self.agents.len()).for_each(|index| self.assert_keys(index, keys));
     }
 
+    /// Asserts that every member answers the one at `index`, and holds its primary key.
     #[track_caller]
-    fn assert_no_rejections(&self) {
-        for agent in &self.agents {
-            let rejected = agent.metric("rumord_rejected_total", &["reason=\"sealing\""]);
-            assert_eq!(rejected, 0.0);
-        }
+    fn assert_understood(&self, index: usize) {
+        let ring = self.agents[index].json("/v1/keys");
+        let mut keys = ring["keys"].as_array().unwrap().iter();
+        let primary = keys.find(|key| key["primary"] == true).unwrap();
+        assert_eq!(primary["held_by"], self.agents.len(), "{ring}");
     }
 
     #[track_caller]
@@ -156,7 +157,7 @@ fn rotate_by_file(has_data_dirs: bool, apply: fn(&mut Hosts, usize)) -> Hosts {
             assert!(!has_problem(&hosts.agents[index], "start-blocked"));
             apply(&mut hosts, index);
             hosts.assert_keys(index, after);
-            hosts.assert_no_rejections();
+            hosts.assert_understood(index);
         }
     }
 
