@@ -214,7 +214,7 @@ impl Wrapper<'_> {
             .map_err(not_started)?;
 
         // Without a witness, the command may get a signal twice.
-        let witness = Witness::start().ok();
+        let witness = Witness::start(grant.lease.ttl).ok();
         let report = self.check_signal().and_then(|()| {
             link.send(&Instruction::Start(holder.identity.clone(), grant));
             let message = "the guard process died, so the command was killed";

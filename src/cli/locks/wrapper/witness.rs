@@ -15,7 +15,10 @@ use std::time::Duration;
 use super::link::OWN_PROGRAM;
 use super::signals;
 
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
+/// The bounds of the wait for an answer, which is otherwise a quarter of the TTL. Renewals do not reach
+/// the guard meanwhile.
+const ANSWER_TIMEOUT_MIN: Duration = Duration::from_secs(2);
+const ANSWER_TIMEOUT_MAX: Duration = Duration::from_secs(10);
 
 /// A set of signal numbers.
 #[derive(Clone, Copy, Default)]
@@ -35,9 +38,10 @@ pub(super) struct Witness {
 
 impl Witness {
     /// Returns once the process records signals.
-    pub(super) fn start() -> io::Result<Self> {
+    pub(super) fn start(ttl: Duration) -> io::Result<Self> {
         let (socket, other) = UnixStream::pair()?;
-        socket.set_read_timeout(Some(ANSWER_TIMEOUT))?;
+        let timeout = (ttl / 4).clamp(ANSWER_TIMEOUT_MIN, ANSWER_TIMEOUT_MAX);
+        socket.set_read_timeout(Some(timeout))?;
         // The name differs, so that signalling `rumord` by name does not look like a group signal.
         let process = Command::new(OWN_PROGRAM)
             .arg0("signal-witness")

@@ -37,8 +37,8 @@ use crate::daemon::os::listen::{includes, tcp_listeners};
 use crate::node::is_of_this_host;
 use crate::system::files::own_user;
 
-/// Maximum wait of a command.
-const TIMEOUT: Duration = Duration::from_secs(2);
+/// Maximum wait of a command. It goes on without the token, so a slow agent would seem to refuse its own user.
+const TIMEOUT: Duration = Duration::from_secs(10);
 const TOKEN_BYTES_MAX: u64 = 256;
 
 /// Binds a socket for each of the present `addresses`, and returns the task that serves them and follows changes.
