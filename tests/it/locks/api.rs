@@ -5,7 +5,7 @@ use std::fs;
 use serde_json::{Value, json};
 use support::locks::{Api, await_role, voters};
 use support::tools::failed;
-use support::{Agent, Cluster, Dir, Run, binary, member, poll};
+use support::{Agent, Dir, Run, binary, member, poll};
 
 use super::start_group;
 
@@ -25,9 +25,18 @@ fn await_output(agent: &Agent, command: &str, expected: &str) {
     });
 }
 
+/// Waits until a claim is refused for this cause. It must not be granted meanwhile.
+fn await_refusal(agent: &Agent, cause: &str) {
+    poll(cause, || {
+        let answer = agent.post(LOCK, &claim(SECOND).to_string())?;
+        assert_eq!(answer.status, 503, "{}", answer.body);
+        answer.body.contains(cause).then_some(())
+    });
+}
+
 #[test]
 fn any_agent_grants_renews_and_releases() {
-    let (_, agents) = start_group();
+    let (_slot, _, agents) = start_group();
     let agent = &agents[3];
     let (api, other) = (Api::new(&agent.http), Api::new(&agents[0].http));
     let (status, grant) = api.send("POST", LOCK, &claim(FIRST));
@@ -92,7 +101,7 @@ fn any_agent_grants_renews_and_releases() {
 
 #[test]
 fn a_lock_survives_a_lost_quorum_and_a_damaged_voter() {
-    let (cluster, mut agents) = start_group();
+    let (_slot, cluster, mut agents) = start_group();
     let api = Api::new(&agents[3].http);
     let token = api.send("POST", LOCK, &claim(FIRST)).1["token"].clone();
     let quorum_is = |agent: &Agent, value| {
@@ -103,12 +112,7 @@ fn a_lock_survives_a_lost_quorum_and_a_damaged_voter() {
     agents[..3].iter().for_each(|agent| quorum_is(agent, 1.0));
     agents[..2].iter_mut().for_each(Agent::kill);
     let agent = &agents[3];
-    let refused = agent.post(LOCK, &claim(SECOND).to_string()).unwrap();
-    assert!(
-        refused.status == 503 && refused.body.contains("no quorum"),
-        "{}",
-        refused.body
-    );
+    await_refusal(agent, "no quorum");
     api.get("/v1/members");
     quorum_is(&agents[2], 0.0);
     await_output(agent, "voters", "no quorum");
@@ -134,9 +138,7 @@ fn a_lock_survives_a_lost_quorum_and_a_damaged_voter() {
 #[test]
 fn rebuilt_voters_form_no_new_group_while_a_holders_agent_runs() {
     const INIT: [&str; 4] = ["init", "n1", "n2", "n3"];
-    let cluster = Cluster::new(&[]).voters(3);
-    let mut agents = cluster.start::<4>();
-    voters(&agents[0], &INIT);
+    let (_slot, cluster, mut agents) = start_group();
     let api = Api::new(&agents[3].http);
     assert_eq!(api.send("POST", LOCK, &claim(FIRST)).0, 200);
     let group = api.get("/v1/voters")["group"].clone();
@@ -158,23 +160,23 @@ fn rebuilt_voters_form_no_new_group_while_a_holders_agent_runs() {
     }
     await_attribute(&agents[0]);
 
+    poll("the gauge", || {
+        (agents[0].metric("rumord_lock_group_missing", &[]) == 1.0).then_some(())
+    });
+    await_output(&agents[3], "doctor", "no running voter has the data");
+
     let group = group.as_str().unwrap();
     let refusal = poll("the voters to be known", || {
         let error = failed(&agents[0].command_line("voters init n1 n2 n3"), 1);
-        (!error.contains("is not a running member")).then_some(error)
+        error.contains("n4 has used").then_some(error)
     });
-    assert!(refusal.contains("n4 has used"), "{refusal}");
     assert!(
         refusal.contains(&format!("--replaces {group}")),
         "{refusal}"
     );
 
     voters(&agents[0], &[&INIT[..], &["--replaces", group]].concat());
-    poll("the wait for the old leases", || {
-        let answer = agents[3].post(LOCK, &claim(SECOND).to_string())?;
-        assert_eq!(answer.status, 503, "{}", answer.body);
-        answer.body.contains("waiting five minutes").then_some(())
-    });
+    await_refusal(&agents[3], "waiting five minutes");
 }
 
 #[test]

@@ -1,21 +1,19 @@
-//! `rumord lock` and its guard.
+//! `rumord lock` with real agents.
 
 use rustix::process::{Signal, kill_process};
 use serde_json::Value;
 use support::locks::{Api, Wrapper};
-use support::poll;
 use support::system::is_running;
+use support::tools::failed;
+use support::{binary, poll};
 
 use super::start_group;
 
-/// Ignores SIGTERM, has a child, and prints the ids of the guard and both processes.
-const STUBBORN: &str = "trap '' TERM; sleep 120 & echo $PPID $$ $!; wait";
-
 #[test]
-fn commands_take_turns_and_keep_their_input_signals_and_status() {
-    let (cluster, mut agents) = start_group();
+fn commands_take_turns_across_a_restart_and_keep_their_input_signals_and_status() {
+    let (_slot, cluster, mut agents) = start_group();
     let http = agents[3].http.clone();
-    let flags = ["job", "--ttl", "1m"];
+    let flags = ["job", "--ttl", "5m"];
     let mut first = Wrapper::start(
         &http,
         &flags,
@@ -36,7 +34,14 @@ fn commands_take_turns_and_keep_their_input_signals_and_status() {
     assert_eq!(cancelled.exit_code(), Some(143));
 
     agents[3].kill();
+    for flags in [&[][..], &["--wait", "300ms", "-E", "9"]] {
+        let words = [&["lock", "job", "--http", &http], flags, &["--", "true"]].concat();
+        assert!(failed(&binary::run(&words, &[]), 75).contains("cannot reach an agent"));
+    }
+    let mut patient = Wrapper::start(&http, &["other", "--ttl", "5m", "--wait", "2m"], "exit 8");
+    patient.await_message("waiting: cannot reach an agent");
     cluster.restart(&mut agents, 3);
+    assert_eq!(patient.exit_code(), Some(8));
     assert_eq!(
         Api::new(&http).get("/v1/locks/job")["token"].as_u64(),
         token.parse().ok()
@@ -58,28 +63,4 @@ fn commands_take_turns_and_keep_their_input_signals_and_status() {
     kill_process(pids[1], Signal::TERM).unwrap();
     assert_eq!(parent.exit_code(), Some(0));
     assert_eq!(Api::new(&http).get("/v1/locks/job"), Value::Null);
-}
-
-#[test]
-fn no_process_outlives_a_killed_or_stopped_wrapper_or_a_killed_guard() {
-    let (_, agents) = start_group();
-    let http = &agents[3].http;
-    let mut wrappers =
-        ["a", "b", "c"].map(|name| Wrapper::start(http, &[name, "--ttl", "8s"], STUBBORN));
-    let pids = wrappers.each_mut().map(Wrapper::pids);
-    poll("a renewal", || {
-        let lock = Api::new(http).get("/v1/locks/c");
-        (lock["revision"] != lock["token"]).then_some(())
-    });
-    wrappers[0].signal(Signal::KILL);
-    wrappers[1].signal(Signal::STOP);
-    kill_process(pids[2][0], Signal::KILL).unwrap();
-    poll("the end of all processes", || {
-        (!pids.iter().flatten().any(is_running)).then_some(())
-    });
-    wrappers[1].signal(Signal::CONT);
-    assert_eq!(
-        wrappers.each_mut().map(Wrapper::exit_code),
-        [None, Some(69), Some(69)]
-    );
 }

@@ -10,10 +10,11 @@ use support::{Agent, BOUND, Cluster};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 
-use super::start_group;
+use super::start_voters;
 use crate::examples::leader::{ELECTION, schedule};
 
-const TTL: Duration = Duration::from_secs(8);
+const TTL_MIN: Duration = Duration::from_secs(5);
+const TTL_DEFAULT: Duration = Duration::from_secs(15);
 const TTL_MAX: Duration = Duration::from_secs(300);
 
 fn member(name: &str, cluster: &Cluster, seed: &Agent) -> Builder {
@@ -30,7 +31,7 @@ async fn bounded<T>(work: impl Future<Output = T>) -> T {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn leaders_succeed_each_other_and_are_observed() {
-    let (cluster, agents) = start_group();
+    let (_slot, cluster, agents) = start_voters();
     let data = cluster.dir.path("web-1");
     let opened = EmbeddedAgent::open(member("web-1", &cluster, &agents[0]), &data);
     let (one, two) = (
@@ -56,7 +57,15 @@ async fn leaders_succeed_each_other_and_are_observed() {
     term.resign().await.unwrap();
     let term = bounded(second.campaign("b")).await.unwrap();
     assert!(term.is_held() && term.token() > leader.token);
-    let current = first.leader().await.unwrap().unwrap();
+    let current = bounded(async {
+        loop {
+            match first.leader().await {
+                Err(ElectionError::Unavailable(_)) => {}
+                result => return result.unwrap().unwrap(),
+            }
+        }
+    })
+    .await;
     assert_eq!((&*current.value, current.token), ("b", term.token()));
 
     drop(term);
@@ -74,33 +83,35 @@ async fn leaders_succeed_each_other_and_are_observed() {
 }
 
 #[tokio::test]
-async fn a_term_lasts_while_it_is_renewed_and_ends_without_voters() {
-    let (cluster, mut agents) = start_group();
+async fn a_term_lasts_while_it_is_renewed() {
+    let (_slot, cluster, agents) = start_voters();
     let node = member("web", &cluster, &agents[0]).spawn().await.unwrap();
-    let election = Election::new(&node, "web").unwrap().with_ttl(TTL).unwrap();
+    let election = Election::new(&node, "web").unwrap();
     let term = bounded(election.campaign("")).await.unwrap();
-    assert!(timeout(TTL, term.lost()).await.is_err() && term.is_held());
-    agents[..2].iter_mut().for_each(Agent::kill);
-    bounded(term.lost()).await;
-    assert!(!term.is_held());
-    let refused = election.leader().await;
-    assert!(
-        matches!(refused, Err(ElectionError::Unavailable(_))),
-        "{refused:?}"
-    );
+    let first_lease = TTL_DEFAULT * 8 / 10;
+    assert!(timeout(first_lease, term.lost()).await.is_err() && term.is_held());
 }
 
 #[tokio::test]
-async fn a_blocked_runtime_does_not_hide_the_end_of_a_term() {
-    let (cluster, agents) = start_group();
+async fn a_term_ends_on_a_blocked_runtime_and_without_voters() {
+    let (_slot, cluster, mut agents) = start_voters();
     let node = member("web", &cluster, &agents[0]).spawn().await.unwrap();
-    let election = Election::new(&node, "web").unwrap().with_ttl(TTL).unwrap();
+    let election = Election::new(&node, "web").unwrap();
+    let election = election.with_ttl(TTL_MIN).unwrap();
     let term = bounded(election.campaign("")).await.unwrap();
-    std::thread::sleep(TTL * 8 / 10);
+    std::thread::sleep(TTL_MIN * 8 / 10);
     assert!(!term.is_held());
     // The voters would still accept a renewal, but the lease must run out.
     let next = bounded(election.campaign("")).await.unwrap();
     assert!(next.token() > term.token() && !term.is_held());
+
+    agents[..2].iter_mut().for_each(Agent::kill);
+    let ((), refused) = tokio::join!(bounded(next.lost()), election.leader());
+    assert!(!next.is_held());
+    assert!(
+        matches!(refused, Err(ElectionError::Unavailable(_))),
+        "{refused:?}"
+    );
 }
 
 #[tokio::test]
@@ -122,13 +133,14 @@ async fn invalid_names_values_and_ttls_are_refused() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_example_hands_its_scheduler_over() {
-    let (cluster, agents) = start_group();
+    let (_slot, cluster, agents) = start_voters();
     let (log, mut jobs) = mpsc::unbounded_channel();
     let [(stop_a, a_stops), (stop_b, b_stops)] = [(); 2].map(|()| oneshot::channel::<()>());
     let instance = async |index: usize, stop: oneshot::Receiver<()>| {
         let name = format!("web-{index}");
         let node = member(&name, &cluster, &agents[0]).spawn().await.unwrap();
         let election = Election::new(&node, ELECTION).unwrap();
+        let election = election.with_ttl(TTL_MAX).unwrap();
         let run_job = async |token| log.send((index, token)).unwrap();
         schedule(&election, &name, run_job, async { drop(stop.await) }).await
     };

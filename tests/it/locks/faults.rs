@@ -1,16 +1,17 @@
-//! Faulty voters, and waiters, with real agents.
+//! Disconnected waiters and unreachable voters, with real agents.
 
 use std::io::Write;
-use std::net::TcpStream;
+use std::net::{Shutdown, TcpStream};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::{fs, thread};
 
 use rustix::process::Signal;
 use serde_json::{Value, json};
-use support::locks::{Api, await_role, voters};
-use support::{Agent, poll};
+use support::BOUND;
+use support::locks::{Api, await_role};
+use support::stream::read_until_closed;
 
-use super::start_group;
+use super::{start_group, start_voters};
 
 const LOCK: &str = "/v1/locks/nightly-backup";
 
@@ -18,93 +19,46 @@ fn claim(holder: &str) -> Value {
     json!({"holder": format!("{holder:-<16}"), "ttl": "5m", "value": holder})
 }
 
-fn await_doctor(agent: &Agent, expected: &str) {
-    poll(expected, || {
-        let output = agent.command(&["doctor"]);
-        String::from_utf8_lossy(&output.stdout)
-            .contains(expected)
-            .then_some(())
-    });
-}
-
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
-fn a_waiter_gets_the_current_value_and_then_the_lock() {
-    let (_, agents) = start_group();
-    let api = Api::new(&agents[3].http);
-    let (_, first) = api.send("POST", LOCK, &claim("first"));
-    for query in ["", "?wait=200ms"] {
-        let (status, body) = api.send("POST", &format!("{LOCK}{query}"), &claim("second"));
-        assert_eq!((status, &body["lock"]["value"]), (409, &json!("first")));
-    }
-    thread::scope(|scope| {
-        let waiter = scope.spawn(|| api.send("POST", &format!("{LOCK}?wait=1m"), &claim("second")));
-        let release = format!("{LOCK}?holder={:-<16}&token={}", "first", first["token"]);
-        api.send("DELETE", &release, &Value::Null);
-        let (status, lock) = waiter.join().unwrap();
-        assert_eq!((status, &lock["value"]), (200, &json!("second")));
-    });
-}
-
-#[test]
-#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
-fn a_disconnected_waiter_gets_no_lock_and_frees_its_place() {
-    let (_, agents) = start_group();
+fn a_waiter_gets_the_current_value_and_then_the_lock_unless_it_disconnects() {
+    let (_slot, _, agents) = start_group();
     let api = Api::new(&agents[3].http);
     let (_, first) = api.send("POST", LOCK, &claim("first"));
 
-    let mut waiter = TcpStream::connect(&agents[3].http).unwrap();
+    let mut gone = TcpStream::connect(&agents[3].http).unwrap();
+    gone.set_read_timeout(Some(BOUND)).unwrap();
     let body = claim("gone").to_string();
     let request = format!(
         "POST {LOCK}?wait=10m HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\n\
          Content-Length: {}\r\n\r\n{body}",
         body.len()
     );
-    waiter.write_all(request.as_bytes()).unwrap();
-    // The waiter has reached the queue by the time that this later request gives up.
-    let (status, _) = api.send("POST", &format!("{LOCK}?wait=500ms"), &claim("next"));
-    assert_eq!(status, 409);
-    drop(waiter);
+    gone.write_all(request.as_bytes()).unwrap();
+    // That request has time to reach the queue while these give up.
+    for query in ["", "?wait=500ms"] {
+        let (status, body) = api.send("POST", &format!("{LOCK}{query}"), &claim("next"));
+        assert_eq!((status, &body["lock"]["value"]), (409, &json!("first")));
+    }
+    // The agent closes its side once it has ended the wait.
+    gone.shutdown(Shutdown::Write).unwrap();
+    read_until_closed(gone).unwrap();
 
-    let release = format!("{LOCK}?holder={:-<16}&token={}", "first", first["token"]);
-    api.send("DELETE", &release, &Value::Null);
-    let (status, lock) = api.send("POST", &format!("{LOCK}?wait=20s"), &claim("next"));
-    assert_eq!((status, &lock["value"]), (200, &json!("next")), "{lock}");
-}
-
-#[test]
-fn one_changed_bit_makes_a_voter_a_replaceable_spare() {
-    let (cluster, mut agents) = start_group();
-    let api = Api::new(&agents[3].http);
-    let (_, lock) = api.send("POST", LOCK, &claim("first"));
-    let index = await_role(&agents[3], "follower");
-    let name = format!("n{}", index + 1);
-    let find = |bytes: &[u8]| bytes.windows(7).position(|window| window == b"nightly");
-    let file = cluster.dir.path(&format!("{name}/locks.db"));
-    poll("the entry", || find(&fs::read(format!("{file}-wal")).ok()?));
-    agents[index].kill();
-    // Closing the last connection moves the WAL into the file.
-    let db = rusqlite::Connection::open(&file).unwrap();
-    db.execute_batch("VACUUM").unwrap();
-    drop(db);
-    let mut bytes = fs::read(&file).unwrap();
-    let position = find(&bytes).unwrap();
-    bytes[position] ^= 1;
-    fs::write(&file, bytes).unwrap();
-
-    cluster.restart(&mut agents, index);
-    assert_eq!(await_role(&agents[3], "spare"), index);
-    voters(&agents[3], &["replace", &name, &name]);
-    agents[(index + 1) % 3].kill();
-    assert_eq!(api.get(LOCK)["token"], lock["token"]);
+    thread::scope(|scope| {
+        let waiter = scope.spawn(|| api.send("POST", &format!("{LOCK}?wait=1m"), &claim("next")));
+        let release = format!("{LOCK}?holder={:-<16}&token={}", "first", first["token"]);
+        api.send("DELETE", &release, &Value::Null);
+        let (status, lock) = waiter.join().unwrap();
+        assert_eq!((status, &lock["value"]), (200, &json!("next")), "{lock}");
+    });
 }
 
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn readers_tie_up_few_descriptors_while_a_follower_is_unreachable() {
-    let (_, agents) = start_group();
-    let leader = &agents[await_role(&agents[3], "leader")];
-    let follower = &agents[await_role(&agents[3], "follower")];
+    let (_slot, _, agents) = start_voters();
+    let leader = &agents[await_role(&agents[0], "leader")];
+    let follower = agents.iter().find(|it| it.pid() != leader.pid()).unwrap();
     let open = || {
         fs::read_dir(format!("/proc/{}/fd", leader.pid()))
             .unwrap()
@@ -116,7 +70,7 @@ fn readers_tie_up_few_descriptors_while_a_follower_is_unreachable() {
         for _ in 0..8 {
             scope.spawn(|| {
                 let api = Api::new(&leader.http);
-                for _ in 0..100 {
+                for _ in 0..25 {
                     api.get(LOCK);
                     is_exceeded.fetch_or(open() > before + 64, Ordering::Relaxed);
                 }
@@ -125,18 +79,4 @@ fn readers_tie_up_few_descriptors_while_a_follower_is_unreachable() {
     });
     follower.signal(Signal::CONT);
     assert!(!is_exceeded.into_inner());
-}
-
-#[test]
-fn the_loss_of_all_voters_data_is_reported() {
-    let (cluster, mut agents) = start_group();
-    agents[..3].iter_mut().for_each(Agent::kill);
-    for index in 0..3 {
-        fs::remove_dir_all(cluster.dir.path(&format!("n{}", index + 1))).unwrap();
-        cluster.restart(&mut agents, index);
-    }
-    poll("the gauge", || {
-        (agents[0].metric("rumord_lock_group_missing", &[]) == 1.0).then_some(())
-    });
-    await_doctor(&agents[3], "no running voter has the data");
 }

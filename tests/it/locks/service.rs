@@ -9,7 +9,8 @@ use support::locks::{Api, Wrapper};
 use support::tools::{clean, failed};
 use support::{Agent, Lines, Process, binary, poll};
 
-use super::start_group;
+use super::processes::await_detached;
+use super::{start_group, start_voters};
 
 const LOCK: &str = "/v1/locks/db";
 const HOLDER: &str = "first-holder-0123456789";
@@ -33,6 +34,16 @@ fn await_offered(agent: &Agent, members: &[&str]) {
 
 fn is_registered(agent: &Agent) -> bool {
     agent.get("/v1/self/services/db").unwrap().status == 200
+}
+
+/// Uses blocking reads, because every read takes a round of messages between the voters.
+fn await_free(api: &Api, name: &str) {
+    let mut query = String::new();
+    poll("the end of the lease", || {
+        let lock = api.get(&format!("/v1/locks/{name}{query}"));
+        query = format!("?token={}&wait=5s", lock["token"]);
+        lock.is_null().then_some(())
+    });
 }
 
 fn hold(agent: &Agent, flags: &str, script: &str) -> Wrapper {
@@ -61,7 +72,7 @@ fn notes(agent: &Agent, filter: &str) -> Vec<String> {
 
 #[test]
 fn the_name_and_the_watches_follow_the_holder() {
-    let (_, agents) = start_group();
+    let (_slot, _, agents) = start_group();
     let mut watches = ["db --watch --json", "db --watch -- cat", "--watch --json"].map(|flags| {
         let mut command = binary::command();
         command
@@ -79,7 +90,7 @@ fn the_name_and_the_watches_follow_the_holder() {
     };
     await_holder(Value::Null);
 
-    let mut first = hold(&agents[3], "--ttl 1m --tag role=primary", RUN);
+    let mut first = hold(&agents[3], "--ttl 5m --tag role=primary", RUN);
     first.line();
     await_offered(&agents[0], &["n4"]);
     await_holder(json!("n4"));
@@ -87,7 +98,7 @@ fn the_name_and_the_watches_follow_the_holder() {
         agents[3].json("/v1/self/services/db")["tags"]["role"],
         "primary"
     );
-    let mut second = hold(&agents[1], "--ttl 1m --check-ttl 1h", RUN);
+    let mut second = hold(&agents[1], "--ttl 5m --check-ttl 1h", RUN);
     second.await_message("waiting");
     assert!(!is_registered(&agents[1]));
 
@@ -110,11 +121,11 @@ fn the_name_and_the_watches_follow_the_holder() {
 
 #[test]
 fn a_paused_or_killed_holder_is_withdrawn_before_its_lease_ends() {
-    let (_, agents) = start_group();
+    let (_slot, _, agents) = start_voters();
     thread::scope(|scope| {
         for (agent, signal, lock) in [
-            (&agents[3], Signal::STOP, "a"),
-            (&agents[2], Signal::KILL, "b"),
+            (&agents[2], Signal::STOP, "a"),
+            (&agents[1], Signal::KILL, "b"),
         ] {
             scope.spawn(move || {
                 let flags = [lock, "--service", "db=5432", "--ttl", "10s"];
@@ -123,12 +134,7 @@ fn a_paused_or_killed_holder_is_withdrawn_before_its_lease_ends() {
                 assert!(is_registered(agent));
                 holder.signal(signal);
 
-                let api = Api::new(&agent.http);
-                poll("the end of the lease", || {
-                    api.get(&format!("/v1/locks/{lock}"))
-                        .is_null()
-                        .then_some(())
-                });
+                await_free(&Api::new(&agent.http), lock);
                 assert!(!is_registered(agent));
                 poll("the note", || {
                     (notes(agent, "") == ["acquired", "lost"]).then_some(())
@@ -147,7 +153,7 @@ fn a_paused_or_killed_holder_is_withdrawn_before_its_lease_ends() {
 /// No renewal is due within the test.
 #[test]
 fn the_instance_ends_with_its_agent_and_returns_with_it() {
-    let (cluster, mut agents) = start_group();
+    let (_slot, cluster, mut agents) = start_group();
     let mut holder = hold(&agents[3], "--ttl 5m", RUN);
     holder.line();
     await_offered(&agents[0], &["n4"]);
@@ -190,7 +196,7 @@ fn the_instance_ends_with_its_agent_and_returns_with_it() {
 
 #[test]
 fn only_the_holder_changes_the_instance_and_it_replaces_no_other() {
-    let (_, agents) = start_group();
+    let (_slot, _, agents) = start_group();
     let (agent, api) = (&agents[3], Api::new(&agents[3].http));
     let service = json!({"name": "db", "port": 5432});
     let (_, lock) = api.send(
@@ -216,10 +222,11 @@ fn only_the_holder_changes_the_instance_and_it_replaces_no_other() {
     ] {
         assert!(failed(&agent.command_line(line), 1).contains("belongs to the holder"));
     }
-    let version = &agent.json("/v1/services?service=db")["index"];
+    let version = || agent.json("/v1/members/n4")["version"].as_u64().unwrap();
+    let before = version();
     assert_eq!(renew(&service).0, 200);
     assert!(is_registered(agent));
-    assert_eq!(&agent.json("/v1/services?service=db")["index"], version);
+    assert_eq!(version(), before);
     assert_eq!(notes(agent, ""), ["acquired"]);
 
     renew(&Value::Null);
@@ -257,79 +264,83 @@ fn only_the_holder_changes_the_instance_and_it_replaces_no_other() {
 
 #[test]
 fn descendants_keep_the_instance_and_a_minimum_hold_does_not() {
-    let (_, agents) = start_group();
+    let (_slot, _, agents) = start_voters();
     let script = "exec 3<&0; (read line <&3) & echo started";
-    let mut holder = hold(&agents[3], "--ttl 5m --min-hold 5m", script);
+    let mut holder = hold(&agents[2], "--ttl 5m --min-hold 5m", script);
     holder.await_message("until its descendants");
-    assert!(is_registered(&agents[3]));
+    assert!(is_registered(&agents[2]));
 
     holder.write_line("");
     poll("the withdrawal", || {
-        (!is_registered(&agents[3])).then_some(())
+        (!is_registered(&agents[2])).then_some(())
     });
-    assert!(!Api::new(&agents[3].http).get(LOCK).is_null());
+    assert!(!Api::new(&agents[2].http).get(LOCK).is_null());
 }
 
 #[test]
 fn a_member_that_is_out_of_traffic_leaves_the_lock_to_others() {
-    let (_, agents) = start_group();
-    clean(&agents[3].command_line("maintenance on --for 1h"));
-    agents[2]
+    let (_slot, _, agents) = start_voters();
+    clean(&agents[2].command_line("maintenance on --for 1h"));
+    agents[1]
         .put("/v1/agent/maintenance?enable=true", "")
         .unwrap();
-    let mut waiters = [3, 2].map(|index| hold(&agents[index], "", RUN));
+    let mut waiters = [2, 1].map(|index| hold(&agents[index], "--ttl 5m", RUN));
     for waiter in &mut waiters {
         waiter.await_message("in maintenance");
     }
     assert_eq!(
-        Wrapper::start(&agents[3].http, &["db"], "true").exit_code(),
+        Wrapper::start(&agents[2].http, &["db", "--ttl", "5m"], "true").exit_code(),
         Some(0)
     );
 
-    clean(&agents[3].command_line("maintenance off"));
+    clean(&agents[2].command_line("maintenance off"));
     waiters[0].line();
-    await_offered(&agents[0], &["n4"]);
+    await_offered(&agents[0], &["n3"]);
 }
 
 #[test]
 fn a_suspended_job_loses_its_lock_only_if_it_has_a_service() {
-    let (_, agents) = start_group();
+    let (_slot, _, agents) = start_voters();
     let api = Api::new(&agents[0].http);
-    let mut jobs = [
-        &["plain", "--ttl", "10s"][..],
+    // The first renewal of `plain` is due after 8 s, and may be 24 s late.
+    let [(mut plain, plain_group), (mut db, db_group)] = [
+        &["plain", "--ttl", "40s"][..],
         &["db", "--ttl", "10s", "--service", "db=1"],
     ]
     .map(|flags| {
-        let mut job = Wrapper::start_by(&["setsid"], &agents[3].http, flags, RUN);
-        job.line();
-        let group = Pid::from_raw(job.process.id().cast_signed()).unwrap();
+        let script = "echo $PPID; read line";
+        let mut job = Wrapper::start_by(&["setsid"], &agents[2].http, flags, script);
+        await_detached(job.pids()[0]);
+        let group = Pid::from_child(&job.process);
         kill_process_group(group, Signal::STOP).unwrap();
         (job, group)
     });
 
-    poll("the end of the lease", || {
-        api.get(LOCK).is_null().then_some(())
-    });
-    assert!(!api.get("/v1/locks/plain").is_null());
-    for (_, group) in &jobs {
-        kill_process_group(*group, Signal::CONT).unwrap();
+    let revision = || api.get("/v1/locks/plain")["revision"].as_u64();
+    let suspended = revision();
+    await_free(&api, "db");
+    poll("a renewal", || (revision() > suspended).then_some(()));
+
+    for group in [plain_group, db_group] {
+        kill_process_group(group, Signal::CONT).unwrap();
     }
-    assert_eq!(jobs[1].0.exit_code(), Some(69));
+    plain.write_line("");
+    assert_eq!([plain.exit_code(), db.exit_code()], [Some(0), Some(69)]);
 }
 
 #[test]
 fn a_reload_neither_replaces_nor_removes_the_instance() {
-    let (cluster, agents) = start_group();
+    let (_slot, cluster, agents) = start_voters();
     let configured = "services = ['db=1']";
-    let file = cluster.dir.write("n5.toml", configured);
-    let agent = cluster.launch(4, &["--config", &file, "--join", &agents[0].gossip]);
+    let file = cluster.dir.write("n4.toml", configured);
+    let agent = cluster.launch(3, &["--config", &file, "--join", &agents[0].gossip]);
     clean(&agent.command_line("service remove db"));
     let mut holder = hold(&agent, "--ttl 5m", RUN);
     holder.line();
 
-    cluster.dir.write("n5.toml", "services = ['db=2']");
+    cluster.dir.write("n4.toml", "services = ['db=2']");
     assert!(failed(&agent.command_line("reload"), 1).contains("belongs to the holder"));
-    cluster.dir.write("n5.toml", "tags = ['a']");
+    cluster.dir.write("n4.toml", "tags = ['a']");
     clean(&agent.command_line("reload"));
     assert_eq!(agent.json("/v1/self/services/db")["port"], 5432);
 }

@@ -6,9 +6,9 @@ use std::time::Duration;
 use support::terminal::Terminal;
 use support::{Dir, binary, poll, tools};
 
-use super::start_group;
+use super::start_voters;
 
-const TTL: Duration = Duration::from_secs(8);
+const TTL: Duration = Duration::from_secs(10);
 const JOB: &str = "echo started >>log; read line; echo \"read $line\" >>log; exit 3\n";
 const LOOP: &str = "for i in 1 2; do $LOCK sh job; done; echo survived >>log\n";
 /// Answers SIGTSTP with SIGSTOP.
@@ -79,8 +79,8 @@ fn compare_with_flock(session: Session) {
     tools::require("flock");
     run_session(session, "flock file", Duration::ZERO);
 
-    let (_, agents) = start_group();
-    let (program, http, ttl) = (binary::path(), &agents[3].http, TTL.as_secs());
+    let (_slot, _, agents) = start_voters();
+    let (program, http, ttl) = (binary::path(), &agents[2].http, TTL.as_secs());
     run_session(
         session,
         &format!("{program} lock job --http {http} --ttl {ttl}s --"),
