@@ -1,5 +1,6 @@
 //! The result of `rumord config import` keeps each restriction, or refuses to start.
 
+use rumord::internals::daemon::settings::check_text;
 use support::tools::clean;
 use support::{Dir, binary, unstartable};
 
@@ -113,8 +114,7 @@ fn a_restriction_without_an_equivalent_stops_the_agent_until_its_line_is_deleted
 fn assert_undecided(option: &str, name: &str, original: &str) {
     let (text, notes) = import(&[(name, original)]);
     assert!(notes.contains("will not start"), "{original}: {notes}");
-    let dir = Dir::new();
-    let error = unstartable(&["--config", &dir.write("rumord.toml", &text)]);
+    let error = check_text(&text).expect_err(original).to_string();
     assert!(
         error.contains(&format!(") {option}: ")),
         "{original}: {error}"
@@ -266,9 +266,12 @@ fn listeners_keep_their_addresses_and_rules() {
 }
 
 #[test]
-fn an_undecided_address_stays_on_loopback() {
+fn an_undecided_address_stops_the_agent_and_stays_on_loopback() {
     let text = convert(r#"bind_addr = "{{ GetPrivateIP }}""#);
     assert!(text.contains("bind = \"127.0.0.1\""), "{text}");
+    let dir = Dir::new();
+    let error = unstartable(&["--config", &dir.write("rumord.toml", &text)]);
+    assert!(error.contains(") bind_addr: "), "{error}");
 }
 
 #[test]
@@ -300,7 +303,6 @@ fn serfs_password_protects_reads_too() {
 }
 
 #[test]
-#[ignore = "needs consul"]
 fn a_replaced_definition_is_named_with_both_files() {
     let files = [
         ("a.hcl", r#"service { name = "web" port = 81 }"#),

@@ -1,12 +1,10 @@
 //! `rumord dev`: from one command to a live page.
 
 use std::fs;
-use std::os::unix::fs::PermissionsExt;
-use std::path::Path;
 use std::process::Stdio;
 
 use rustix::process::Signal;
-use support::{Dir, Lines, Process, binary, http, poll};
+use support::{Dir, Lines, Process, binary, http, poll, recipes};
 
 const OPENER: &str = if cfg!(target_os = "macos") {
     "open"
@@ -14,33 +12,25 @@ const OPENER: &str = if cfg!(target_os = "macos") {
     "xdg-open"
 };
 
-/// Installs a fake [`OPENER`] in `dir` that records its argument.
-fn write_opener(dir: &Path) {
-    let path = dir.join(OPENER);
-    let script = "#!/bin/sh\nprintf %s \"$1\" > \"$0.new\" && mv \"$0.new\" \"$0.opened\"\n";
-    fs::write(&path, script).unwrap();
-    fs::set_permissions(&path, fs::Permissions::from_mode(0o755)).unwrap();
-}
+/// A fake [`OPENER`] that records its argument.
+const RECORDER: &str = "#!/bin/sh\nprintf %s \"$1\" > \"$0.new\" && mv \"$0.new\" \"$0.opened\"\n";
 
 #[test]
 fn one_command_starts_a_cluster_and_opens_its_page() {
     let dir = Dir::new();
-    let folder = dir.path("path");
-    let folder = Path::new(&folder);
-    fs::create_dir_all(folder).unwrap();
-    write_opener(folder);
+    let opener = recipes::install(&dir, OPENER, RECORDER);
     let path = std::env::var("PATH").unwrap_or_default();
     let mut command = binary::command();
     command
         .args(["dev", "--nodes", "2", "--http", "127.0.0.1:0", "--open"])
-        .env("PATH", format!("{}:{path}", folder.display()))
+        .env("PATH", format!("{}:{path}", dir.path("")))
         .stdout(Stdio::piped());
     let mut cluster = Process::spawn_logged("dev", &mut command);
     let mut lines = Lines::of(&mut cluster.stdout);
     let page = lines.find_map(|line| line.strip_prefix("see it live: ").map(str::to_owned));
     let page = page.expect("the output must name the page");
 
-    let opened = folder.join(format!("{OPENER}.opened"));
+    let opened = format!("{opener}.opened");
     let opened = poll("a browser", || fs::read_to_string(&opened).ok());
     assert_eq!(opened, page);
     let mut answer = http::config()
@@ -122,7 +112,8 @@ fn voters_are_set_up_and_their_data_is_removed() {
         .split(' ')
         .find(|word| word.starts_with("http"))
         .unwrap();
-    let mut wrapper = support::locks::Wrapper::start(url, &["demo"], "echo $RUMORD_LOCK_NAME");
+    let flags = ["demo", "--ttl", "5m"];
+    let mut wrapper = support::locks::Wrapper::start(url, &flags, "echo $RUMORD_LOCK_NAME");
     assert_eq!(wrapper.line(), "demo");
     assert_eq!(wrapper.exit_code(), Some(0));
 

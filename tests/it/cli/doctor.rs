@@ -3,8 +3,10 @@
 
 use rustix::process::Signal;
 use serde_json::Value;
-use support::problems::failed_checks;
-use support::{Agent, Cluster, Dir, Starting, all_alive, key_file, keygen, member, poll, tools};
+use support::problems::{failed_checks, is_about_stalls};
+use support::{
+    Agent, Cluster, Dir, STEADY, Starting, all_alive, key_file, keygen, member, poll, tools,
+};
 
 /// Runs `doctor`. Returns the exit code and the report.
 fn doctor(agent: &Agent) -> (Option<i32>, Value) {
@@ -40,26 +42,42 @@ fn await_found(agent: &Agent, expected: [&str; 3]) -> String {
     })
 }
 
-/// Waits until `doctor` passes, and returns the report.
+/// Waits until `doctor` passes, and returns the report. The stalls of a busy machine do not count,
+/// because they are reported for up to 30 minutes.
 fn await_well(agent: &Agent) -> Value {
     poll("a passing report", || {
         let (code, report) = doctor(agent);
-        (code == Some(0)).then_some(report)
+        let failures = failures(&report);
+        let is_ok = failures.is_empty();
+        assert_eq!(
+            (code == Some(0), &report["ok"]),
+            (is_ok, &is_ok.into()),
+            "{report:#}"
+        );
+
+        let mut causes = failures.iter().map(|failure| &*failure[2]);
+        let is_of_load = |cause| ["agent-stalling", "member-flapping"].contains(&cause);
+        causes.all(is_of_load).then_some(report)
     })
 }
 
 #[test]
 fn a_healthy_cluster_passes_every_check() {
-    let [n1, n2, n3] = Cluster::new(&[]).start();
+    let [n1, n2, n3] = Cluster::new(&STEADY).start();
     for agent in [&n1, &n2, &n3] {
-        assert_eq!(await_well(agent)["ok"], true);
+        await_well(agent);
     }
-    let output = poll("a passing report", || {
+    let text = poll("a passing report", || {
         let output = n1.command(&["doctor"]);
-        output.status.success().then_some(output)
+        assert_eq!(
+            output.status.success(),
+            output.stderr.is_empty(),
+            "{output:?}"
+        );
+        let text = String::from_utf8(output.stdout).unwrap();
+        let mut failed = text.lines().filter(|line| line.starts_with("FAIL"));
+        failed.all(is_about_stalls).then_some(text)
     });
-    let text = String::from_utf8_lossy(&output.stdout);
-    assert!(output.stderr.is_empty(), "{output:?}");
     for (line, n) in text.lines().filter(|line| line.contains("path")).zip(2..) {
         let words = ["both ways", "bytes pass", &format!("n{n}")];
         assert!(words.iter().all(|word| line.contains(word)), "{line}");
@@ -107,7 +125,7 @@ fn a_wrong_key_takes_one_line_whose_remedy_works() {
     let start = |name: &str, key: &str, flags: &[&str]| {
         let keys = key_file(&dir, &format!("{name}.keys"), &[key]);
         let own = ["--key-file", &keys, "--data-dir", &dir.path(name)];
-        Agent::start(name, &[&own, flags].concat())
+        Agent::start(name, &[&own, &STEADY[..], flags].concat())
     };
     let n1 = start("n1", &right, &[]);
     let n2 = start("n2", &right, &["--join", &n1.gossip]);
@@ -128,7 +146,7 @@ fn a_wrong_key_takes_one_line_whose_remedy_works() {
     }
     let output = n3.command(&["doctor"]);
     let text = String::from_utf8_lossy(&output.stdout);
-    let first = text.lines().next().unwrap();
+    let first = text.lines().find(|it| !is_about_stalls(it)).unwrap();
     assert!(
         first.contains("correct the key file on this host and restart"),
         "{text}"
@@ -136,8 +154,9 @@ fn a_wrong_key_takes_one_line_whose_remedy_works() {
     for blame in ["partition", "MTU", "Builder", "keys install", "rumord join"] {
         assert!(!text.contains(blame), "{blame} in {text}");
     }
+    let faults = 1 + text.lines().filter(|it| is_about_stalls(it)).count();
     assert!(
-        tools::failed(&output, 1).contains("found 1 fault;"),
+        tools::failed(&output, 1).contains(&format!("found {faults} fault")),
         "{text}"
     );
 
@@ -209,7 +228,8 @@ fn an_outage_follows_from_a_death_only_if_no_other_host_has_the_service() {
     }
 
     drop(n2);
-    await_found(&n1, ["member", "n2", "dead"]);
+    let said = await_found(&n1, ["member", "n2", "dead"]);
+    assert!(said.contains("dead since"), "{said}");
     let failed = failed_checks(&n1);
     assert!(
         failed.contains("web has no healthy") && !failed.contains("db has"),
@@ -251,14 +271,6 @@ fn a_paused_member_is_named() {
     await_found(&n1, ["member", "n2", "suspect"]);
     n2.signal(Signal::CONT);
     await_well(&n1);
-}
-
-#[test]
-fn a_dead_member_is_named() {
-    let [n1, n2] = two("2s");
-    drop(n2);
-    let said = await_found(&n1, ["member", "n2", "dead"]);
-    assert!(said.contains("dead since"), "{said}");
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 use support::event_log::events;
-use support::{Agent, member, poll, three};
+use support::{Agent, Cluster, member, poll};
 
 fn explain(agent: &Agent, name: &str) -> Value {
     let answer = agent.get(&format!("/v1/members/{name}/explain"));
@@ -65,7 +65,7 @@ fn assert_complete(evidence: &Value, died: &str) {
 /// with no record of the reporter, the failed transport, or the local node's health.
 #[test]
 fn a_death_is_explained_on_every_survivor_in_its_events_and_by_the_command() {
-    let [first, second, mut third] = three("local");
+    let [first, second, mut third] = Cluster::new(&[]).start();
     let alive = poll("n2 alive and not suspected", || {
         let explained = explain(&first, "n2");
         (explained["status"] == "alive" && explained["case"].is_null()).then_some(explained)

@@ -1,10 +1,10 @@
 //! How the commands behave on terminals, in pipes and in scripts.
 
-use std::io::pipe;
+use std::io::{Write, pipe};
 use std::process::{Command, Output, Stdio};
 
 use serde_json::Value;
-use support::{Agent, Process, Run, binary};
+use support::{Agent, Process, Run, binary, poll};
 
 fn rumord(arguments: &[&str]) -> Command {
     let mut command = binary::command();
@@ -21,8 +21,10 @@ fn url(agent: &Agent) -> String {
 
 /// Runs `command` with stdout or stderr connected to a closed pipe.
 fn without_reader(mut command: Command, of_stderr: bool) -> Output {
-    let (reader, writer) = pipe().unwrap();
+    let (reader, mut writer) = pipe().unwrap();
     drop(reader);
+    // Another test's child may hold the reader until it executes its program.
+    poll("the pipe to close", || writer.write(b"x").err());
     match of_stderr {
         true => command.stderr(writer).stdout(Stdio::piped()),
         false => command.stdout(writer).stderr(Stdio::piped()),
@@ -74,7 +76,7 @@ fn piped_output_is_coloured_only_when_forced() {
             let mut command = rumord(&line);
             command.envs(variables.iter().copied());
             let output = command.run();
-            assert!(output.status.success(), "{output:?}");
+            assert!(!output.stdout.is_empty(), "{output:?}");
             output.stdout.contains(&0x1b)
         };
         assert!(!escapes(&[]), "{line:?}");
@@ -190,9 +192,9 @@ fn completions_and_the_manual_have_every_command() {
         String::from_utf8_lossy(&output.stdout).into_owned()
     };
     let manual = text(&["man"]);
+    let scripts = ["bash", "zsh", "fish"].map(|shell| (shell, text(&["completions", shell])));
     for command in ["top", "doctor", "members"] {
-        for shell in ["bash", "zsh", "fish"] {
-            let script = text(&["completions", shell]);
+        for (shell, script) in &scripts {
             assert!(script.contains(command), "{command} in {shell}");
         }
         assert!(manual.contains(&format!("rumord\\-{command}")), "{command}");

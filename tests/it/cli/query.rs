@@ -3,6 +3,7 @@
 use std::process::Stdio;
 
 use rumord::node::Node;
+use rumord::protocol::Config;
 use serde_json::{Value, json};
 use support::{Agent, Lines, Process, binary, count, own_address, poll};
 use tokio::runtime::Runtime;
@@ -15,6 +16,8 @@ fn join_nodes(runtime: &Runtime, agent: &Agent) -> [Node; 2] {
         let builder = Node::builder()
             .name(name)
             .bind(own_address())
+            // Its pause tolerance outlasts a stall of the machine.
+            .config(Config::wan())
             .tag("role", name)
             .service(name, 80);
         runtime

@@ -1,11 +1,11 @@
 //! `rumord rtt` and nearest-first ordering against real agents.
 
 use serde_json::Value;
-use support::{poll, three};
+use support::{Agent, Cluster, STEADY, poll};
 
 #[test]
 fn round_trips_are_estimated_between_any_two_members() {
-    let [agent, _n2, _n3] = three("lan");
+    let [agent, _n2, _n3] = Cluster::new(&STEADY).start();
     let json = |arguments: &[&str]| {
         let output = agent.command(&[arguments, &["--format=json"]].concat());
         serde_json::from_slice::<Value>(&output.stdout).ok()
@@ -33,11 +33,11 @@ fn round_trips_are_estimated_between_any_two_members() {
     let unknown = agent.command(&["rtt", "n2", "nobody"]);
     assert_eq!(unknown.status.code(), Some(1));
     assert!(String::from_utf8_lossy(&unknown.stderr).contains("nobody"));
+
+    assert_consul_coordinates_are_selected_and_sorted(&agent);
 }
 
-#[test]
-fn consul_coordinates_are_selected_and_sorted() {
-    let [agent, _n2, _n3] = three("lan");
+fn assert_consul_coordinates_are_selected_and_sorted(agent: &Agent) {
     let nodes = |target: &str| {
         let list = agent.json(&format!("/v1/coordinate/{target}"));
         let entries = list.as_array().unwrap().iter();

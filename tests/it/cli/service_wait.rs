@@ -5,7 +5,7 @@ use std::thread;
 use rustix::process::Signal;
 use serde_json::Value;
 use support::tools::{clean, failed};
-use support::{Agent, Cluster, NOBODY, count};
+use support::{Agent, Cluster, NOBODY, STEADY, member};
 
 fn run(agent: &Agent, line: &str) -> String {
     clean(&agent.command_line(line))
@@ -21,7 +21,7 @@ fn times_out(agent: &Agent, flags: &str, words: &str) {
 
 #[test]
 fn only_selected_healthy_instances_count_and_a_timeout_names_the_others() {
-    let [n1, n2] = Cluster::new(&[]).start();
+    let [n1, n2] = Cluster::new(&STEADY).start();
     run(&n1, "wait --converged");
     times_out(
         &n1,
@@ -72,7 +72,9 @@ fn an_instance_on_a_suspect_member_does_not_count_although_discovery_offers_it()
         run(&n2, "service add web --port 1");
         run(&n1, "wait --service web");
         n2.signal(Signal::STOP);
-        n1.wait_for("the suspicion", |table| count(table, "suspect") == 1);
+        n1.wait_for("the suspicion", |table| {
+            member(table, "n2")["status"] == "suspect"
+        });
         assert_eq!(n1.json("/v1/services?passing")["instances"][0]["port"], 1);
         times_out(&n1, "", "web on n2: the member is suspect");
         n2.signal(Signal::CONT);
@@ -88,7 +90,14 @@ fn an_agent_that_has_not_joined_does_not_open_the_gate() {
 
 #[test]
 fn the_checkpoint_is_taken_after_the_count_is_reached() {
-    let [n1, n2] = Cluster::new(&["--pause-tolerance=5m"]).start();
+    // The wait would not include a suspect member, so no probe may fail while n2 is paused.
+    let flags = [
+        "--pause-tolerance=5m",
+        "--probe-period=1m",
+        "--ack-timeout=15s",
+        "--relay-timeout=15s",
+    ];
+    let [n1, n2] = Cluster::new(&flags).start();
     run(&n1, "wait --converged");
     thread::scope(|scope| {
         let gate = scope.spawn(|| run(&n1, "wait --service web --converged --timeout 60s"));

@@ -8,7 +8,7 @@ use rustix::process::Signal;
 use serde_json::{Value, json};
 use socket2::{Domain, Socket, Type};
 use support::tools::{clean, failed};
-use support::{Agent, Cluster, Dir, Lines, Process, all_alive, binary};
+use support::{Agent, Cluster, Dir, Lines, Process, STEADY, all_alive, binary};
 
 /// A watch of `web`, whose command runs in a directory of its own.
 struct Watch {
@@ -91,7 +91,7 @@ fn only_a_change_of_the_list_is_printed() {
 
 #[test]
 fn tags_and_nearby_select_instances() {
-    let [n1, n2] = Cluster::new(&[]).start();
+    let [n1, n2] = Cluster::new(&STEADY).start();
     run(&n1, "tags set zone=a");
     run(&n1, "service add web --port 1 --tag v=1");
     run(&n2, "service add web --port 2 --tag v=2");
@@ -276,13 +276,16 @@ fn a_missing_program_is_an_error() {
 
 #[test]
 fn a_seed_that_restarts_without_its_peers_yields_no_empty_list() {
-    let cluster = Cluster::new(&[]);
-    let [mut n1, n2, _n3] = cluster.start();
+    /// The time for which the watch holds back the removals of a restarted agent.
+    const HOLD: Duration = Duration::from_secs(5);
+
+    let [mut n1, n2, _n3] = Cluster::new(&[]).start();
     run(&n2, "service add web --port 1");
     run(&n1, "wait --service web");
     let mut watch = Watch::start(&n1, &[]);
     assert_eq!(watch.ports(), [1]);
     n1.kill();
+    let restarted = Instant::now();
     let n1 = Agent::start("n1", &["--bind", &n1.gossip, "--http", &n1.http]);
     watch.expect_message("reconnected");
     run(&n1, &format!("join {}", n2.gossip));
@@ -290,7 +293,7 @@ fn a_seed_that_restarts_without_its_peers_yields_no_empty_list() {
 
     // The old list is repeated if the agent has refused a lookup while it joined.
     let mut ports = watch.ports();
-    while ports == [1] {
+    while ports == [1] || ports.is_empty() && restarted.elapsed() >= HOLD {
         ports = watch.ports();
     }
     assert_eq!(ports, [2]);

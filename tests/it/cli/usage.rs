@@ -39,9 +39,9 @@ fn every_client_command_reports_an_unreachable_agent() {
     ] {
         let output = binary::run(&[command, vec!["--http", &url]].concat(), &[]);
         assert_fails(&output, 69, &[NOBODY, "rumord agent", "--http"]);
-        let output = binary::run(&["members"], &[("RUMORD_HTTP", &url)]);
-        assert_fails(&output, 69, &[NOBODY]);
     }
+    let output = binary::run(&["members"], &[("RUMORD_HTTP", &url)]);
+    assert_fails(&output, 69, &[NOBODY]);
 }
 
 #[test]

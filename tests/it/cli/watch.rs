@@ -2,11 +2,11 @@
 
 use std::process::Stdio;
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use serde_json::Value;
-use support::event_log::{await_kinds, events, head};
-use support::{Agent, Dir, Lines, Process, binary, count, member, own_address};
+use support::event_log::{await_kinds, events, head, kinds};
+use support::{Agent, Dir, Lines, Process, binary, count, member, own_address, poll};
 
 /// weaveworks/mesh#13, akkadotnet/akka.net#2419: a quick restart was an update, or two events.
 #[test]
@@ -72,15 +72,17 @@ fn rejoining_after_a_leave_is_one_event() {
     let second = Agent::start("n2", &[&join[..], &["--bind", &bind]].concat());
     second.wait_for("two alive", |table| count(table, "alive") == 2);
     first.wait_for("two alive", |table| count(table, "alive") == 2);
-    await_kinds(&first, before, "n2", &["member-up"]);
+    poll("the event", || kinds(&first, before, "n2").pop());
+
     // Wait longer than it would take to declare the old generation dead.
-    let start = Instant::now();
-    while start.elapsed() < Duration::from_secs(6) {
-        let late = events(&first, before).into_iter();
-        let mut late = late.filter(|event| event["generation"].as_u64() == earlier);
-        assert_eq!(late.next(), None, "an event of the old generation");
-        thread::sleep(Duration::from_millis(100));
-    }
+    thread::sleep(Duration::from_secs(6));
+    let mut late = events(&first, before).into_iter();
+    let old = late.find(|event| event["generation"].as_u64() == earlier);
+    assert_eq!(old, None, "an event of the old generation");
+    // A busy machine can raise a suspicion of the new generation at any time.
+    let kinds = kinds(&first, before, "n2").into_iter();
+    let kinds = Vec::from_iter(kinds.take_while(|kind| kind != "member-suspect"));
+    assert_eq!(kinds, ["member-up"]);
 }
 
 /// A running `rumord watch` and its output.

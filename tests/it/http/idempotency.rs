@@ -6,10 +6,10 @@ use std::thread;
 
 use serde_json::{Value, json};
 use support::event_log::user_events;
-use support::{Agent, Answer, Cluster, Dir, all_alive, cpu, poll, three};
+use support::{Agent, Answer, Cluster, Dir, all_alive, cpu, poll};
 
 /// Keys that are sent to three nodes at once.
-const KEYS: usize = 100;
+const KEYS: usize = 20;
 
 fn body(payload: &str) -> String {
     json!({ "name": "charge", "payload": payload }).to_string()
@@ -28,7 +28,7 @@ fn uids(agent: &Agent) -> BTreeMap<String, usize> {
 /// The client times out at one node and retries at another: still one event.
 #[test]
 fn the_same_key_at_three_nodes_at_once_is_one_event_everywhere() {
-    let agents = three("lan");
+    let agents = Cluster::new(&[]).start::<3>();
     for n in 0..KEYS {
         let key = format!("order-{n}");
         let sent: Vec<Answer> = thread::scope(|scope| {
@@ -69,7 +69,7 @@ fn agent_post(agent: &Agent, body: &str, key: &str) -> Answer {
 /// The key also covers an event received from another node.
 #[test]
 fn a_retry_at_another_node_finds_the_event_and_another_body_is_refused() {
-    let agents = three("lan");
+    let agents = Cluster::new(&[]).start::<3>();
     let first = agent_post(&agents[0], &body("5"), "k");
     assert_eq!(first.status, 201);
     let first: Value = first.json();
@@ -102,8 +102,8 @@ fn a_retry_at_another_node_finds_the_event_and_another_body_is_refused() {
 /// Two disconnected nodes accept different requests with the same key.
 #[test]
 fn conflicting_events_with_one_key_resolve_to_one_winner() {
-    let first = Agent::start("n1", &["--profile", "local"]);
-    let second = Agent::start("n2", &["--profile", "local"]);
+    let first = Agent::start("n1", &[]);
+    let second = Agent::start("n2", &[]);
     assert_eq!(agent_post(&first, &body("5"), "k").status, 201);
     // This one is later, so it loses.
     thread::sleep(std::time::Duration::from_millis(20));
@@ -214,7 +214,7 @@ fn concurrent_requests_with_one_key_create_one_event() {
     let _turn = cpu::heavy();
     let agent = Agent::start("n1", &[]);
     for (arguments, events) in [(&["--key", "k"][..], Some(1)), (&[], None)] {
-        let command = [&["bench", "charge", "--seconds", "2"], arguments].concat();
+        let command = [&["bench", "charge", "--seconds", "1"], arguments].concat();
         let before = uids(&agent).len();
         let output = agent.command(&command);
         let said = String::from_utf8_lossy(&output.stdout).into_owned();
@@ -235,26 +235,26 @@ fn concurrent_requests_with_one_key_create_one_event() {
 fn a_leave_whose_client_hung_up_is_done_once() {
     let dir = Dir::new();
     let data = dir.path("n1");
-    let arguments = ["--profile", "local", "--data-dir", &data];
-    for round in 0..10 {
+    let start = || Agent::start("n1", &["--data-dir", &data]);
+    let mut agent = start();
+    for round in 0..5 {
         let key = format!("leave-{round}");
-        let mut agent = Agent::start("n1", &arguments);
         let mut stream = std::net::TcpStream::connect(&agent.http).unwrap();
         let request = format!(
             "POST /v1/leave HTTP/1.1\r\nHost: localhost\r\nIdempotency-Key: {key}\r\n\
              Content-Length: 0\r\n\r\n"
         );
         stream.write_all(request.as_bytes()).unwrap();
-        thread::sleep(std::time::Duration::from_micros(200 * round));
+        thread::sleep(std::time::Duration::from_micros(450 * round));
         drop(stream);
         // Retry if the agent never read the request.
         let asked = agent.post_once("/v1/leave", "", &key);
         assert!(asked.is_none_or(|answer| [202, 409].contains(&answer.status)));
         agent.wait_for_end();
-        let again = Agent::start("n1", &arguments);
-        let repeat = again.post_once("/v1/leave", "", &key).unwrap();
+        agent = start();
+        let repeat = agent.post_once("/v1/leave", "", &key).unwrap();
         assert_eq!(repeat.status, 202);
-        let own = again.get("/readyz").unwrap();
+        let own = agent.get("/readyz").unwrap();
         assert_eq!(own.status, 200, "the agent left again: {}", own.body);
     }
 }

@@ -9,7 +9,7 @@ use std::net::TcpStream;
 use std::time::Duration;
 
 use support::tools::{clean, require, run};
-use support::{Agent, BOUND, count, cpu};
+use support::{Agent, BOUND, count, cpu, poll};
 
 /// Number of random requests, none of which may create a series.
 const REQUESTS: usize = 10_000;
@@ -236,8 +236,8 @@ fn each_health_event_is_counted_once() {
     for line in ["service disable web", "service enable web"] {
         assert!(agent.command_line(line).status.success());
     }
-    assert_eq!(
-        agent.metric("rumord_events_total", &["service-health"]),
-        2.0
-    );
+    let counted = poll("both events", || {
+        Some(agent.metric("rumord_events_total", &["service-health"])).filter(|&it| it >= 2.0)
+    });
+    assert_eq!(counted, 2.0);
 }

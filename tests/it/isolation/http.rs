@@ -259,7 +259,7 @@ fn assert_unharmed(agent: &Agent, load: impl FnOnce() + Send) {
 }
 
 fn pair() -> [Agent; 2] {
-    Cluster::new(&["--profile=lan"]).start()
+    Cluster::new(&[]).start()
 }
 
 #[test]

@@ -15,12 +15,12 @@ fn a_node_with_its_own_thread_answers_while_the_runtime_is_blocked() {
     let node = runtime.block_on(builder.spawn()).unwrap();
 
     let address = node.snapshot().node.bound.to_string();
-    let peer = Agent::start("peer", &["--profile", "local", "--join", &address]);
+    let peer = Agent::start("peer", &["--probe-period=200ms", "--join", &address]);
     peer.wait_for("the embedded node", |table| count(table, "alive") == 2);
     poll("twenty acks", || {
         (peer.metric("rumord_probe_rtt_seconds_count", &[]) >= 20.0).then_some(())
     });
-    assert_eq!(count(&peer.members(0).unwrap(), "alive"), 2);
+    peer.wait_for("both alive", |table| count(table, "alive") == 2);
 
     runtime.block_on(node.leave()).unwrap();
     peer.wait_for("the leave", |table| count(table, "left") == 1);

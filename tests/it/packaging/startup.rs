@@ -57,13 +57,16 @@ fn a_voter_uses_the_default_data_directory_and_retries_its_database() {
     let obstacle = dir.path("data/locks.db");
     std::fs::create_dir_all(&obstacle).unwrap();
     let variable = format!("RUMORD_DEFAULT_DATA_DIR={}", dir.path("data"));
-    let agent = support::Starting::spawn_by(&["env", &variable], "n1", &["--voter"]).ready();
+    let agent =
+        support::Starting::spawn_by(&["env", &variable], "n1", &["--voter", "--profile=wan"])
+            .ready();
     std::fs::remove_dir(&obstacle).unwrap();
     let _others = ["n2", "n3"].map(|name| {
         Agent::start(
             name,
             &[
                 "--voter",
+                "--profile=wan",
                 "--data-dir",
                 &dir.path(name),
                 "--join",
@@ -72,10 +75,8 @@ fn a_voter_uses_the_default_data_directory_and_retries_its_database() {
         )
     });
     support::locks::voters(&agent, &["init", "n1", "n2", "n3"]);
-    clean(&binary::run(
-        &["lock", "job", "--http", &agent.http, "--", "true"],
-        &[],
-    ));
+    let mut job = support::locks::Wrapper::start(&agent.http, &["job", "--ttl", "5m"], "true");
+    assert_eq!(job.exit_code(), Some(0));
 }
 
 /// Runs `config check` on a host whose unit is the shipped one with `drop_in`.

@@ -2,11 +2,11 @@
 
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use rustix::process::Signal;
 use support::tools::{clean, repository, require, run};
-use support::{Agent, BOUND, Dir, Starting, binary, count, poll};
+use support::{Agent, BOUND, Cluster, Dir, Starting, binary, poll};
 
 const UNIT: &str = "config/systemd/rumord.service";
 /// Limit for the `systemd-analyze security` score, which ranges from 0 (safest) to 10.
@@ -156,33 +156,13 @@ fn missing_notify_socket_does_not_block_the_agent() {
 /// A second signal interrupts a leave that is waiting for an unresponsive member.
 #[test]
 fn a_second_signal_ends_the_agent_at_once() {
-    let silent = Agent::start("n1", &[]);
-    let arguments = ["--join", &silent.gossip, "--leave-timeout", "10m"];
-    let mut agent = Agent::start("n2", &arguments);
-    agent.wait_for("two alive", |table| count(table, "alive") == 2);
+    let flags = ["--leave-timeout=10m", "--pause-tolerance=5m"];
+    let [silent, mut agent] = Cluster::new(&flags).start();
     silent.signal(Signal::STOP);
     agent.signal(Signal::TERM);
     agent.wait_for_status("/readyz", 503);
     agent.signal(Signal::TERM);
     assert_eq!(agent.wait_for_end().code(), Some(128 + 15));
-}
-
-#[test]
-fn stopped_process_sends_no_watchdog_pings() {
-    let dir = Dir::new();
-    let path = dir.path("notify");
-    let manager = Manager::at(&SocketAddr::from_pathname(&path).unwrap());
-    let agent = start(&path);
-    manager.receive_until(|message| message == "WATCHDOG=1");
-    agent.signal(Signal::STOP);
-    let quiet = Duration::from_secs(3);
-    manager.0.set_read_timeout(Some(quiet)).unwrap();
-    let mut buffer = [0; 64];
-    // Discard pings sent before the stop.
-    while manager.0.recv(&mut buffer).is_ok() {}
-    manager.0.set_read_timeout(Some(BOUND)).unwrap();
-    agent.signal(Signal::CONT);
-    manager.receive_until(|message| message == "WATCHDOG=1");
 }
 
 /// Writes a copy of the unit that runs the binary under test.

@@ -16,13 +16,14 @@ mod registration;
 mod watches;
 
 use serde_json::Value;
-use support::{Agent, all_alive, own_address, tools};
+use support::{Agent, STEADY, all_alive, own_address, tools};
 
 /// Two agents: one to register with, and one to discover through.
 fn pair() -> [Agent; 2] {
-    let first = Agent::start("n1", &[]);
+    let first = Agent::start("n1", &STEADY);
     let dns = own_address().to_string();
-    let second = Agent::start("n2", &["--join", &first.gossip, "--dns", &dns]);
+    let flags = ["--join", &first.gossip, "--dns", &dns];
+    let second = Agent::start("n2", &[&flags[..], &STEADY].concat());
     let agents = [first, second];
     all_alive(&agents);
     agents[1].wait_for_status("/v1/catalog/nodes", 200);

@@ -45,7 +45,7 @@ fn an_isolated_agent_returns_errors_until_it_reaches_a_peer() {
 
 #[test]
 fn lookups_offer_the_instances_in_doubt_but_monitoring_does_not() {
-    let cluster = Cluster::new(&["--profile=local"]);
+    let cluster = Cluster::new(&[]);
     let agent = cluster.launch(0, &["--tag=zone=a", "--doubt-timeout=1h"]);
     let far = cluster.launch(1, &["--join", &agent.gossip, "--tag=zone=b"]);
     let near =
@@ -188,32 +188,38 @@ fn an_open_port_vouches_only_for_its_own_instance() {
     assert_eq!(offered, [tcp.port()]);
 }
 
+/// Starts an agent with this `--doubt-timeout`, and four peers with an instance each.
+fn five_members(timeout: &str) -> (Agent, [Agent; 4], [Backend; 4]) {
+    let cluster = Cluster::new(&["--profile=local"]);
+    let agent = cluster.launch(0, &["--doubt-timeout", timeout]);
+    let peers = [1, 2, 3, 4].map(|index| cluster.launch(index, &["--join", &agent.gossip]));
+    let backends = peers.each_ref().map(|peer| Backend::add(peer, "web"));
+    all_alive(peers.iter().chain([&agent]));
+    clean(&agent.command_line("wait --service web --healthy 4"));
+    (agent, peers, backends)
+}
+
 #[test]
-fn only_the_loss_of_a_majority_opens_connections_unless_they_are_turned_off() {
-    for timeout in ["1h", "0s"] {
-        let cluster = Cluster::new(&["--profile=local"]);
-        let agent = cluster.launch(0, &["--doubt-timeout", timeout]);
-        let flags = ["--join", &agent.gossip];
-        let peers = [1, 2, 3, 4].map(|index| cluster.launch(index, &flags));
-        let backends = peers.each_ref().map(|peer| Backend::add(peer, "web"));
-        all_alive(peers.iter().chain([&agent]));
-        clean(&agent.command_line("wait --service web --healthy 4"));
+fn only_the_loss_of_a_majority_opens_connections() {
+    let (agent, peers, backends) = five_members("1h");
+    peers[0].signal(Signal::STOP);
+    agent.wait_for("one death", |table| count(table, "dead") == 1);
+    assert!(!backends.iter().any(Backend::accept));
 
-        peers[0].signal(Signal::STOP);
-        agent.wait_for("one death", |table| count(table, "dead") == 1);
-        assert!(!backends.iter().any(Backend::accept));
-
-        peers[1..3]
-            .iter()
-            .for_each(|peer| peer.signal(Signal::STOP));
-        agent.wait_for("three deaths", |table| count(table, "dead") == 3);
-        for backend in &backends[..3] {
-            match timeout {
-                "0s" => assert!(!backend.accept()),
-                _ => poll("a connection", || backend.accept().then_some(())),
-            }
-        }
+    peers[1..3]
+        .iter()
+        .for_each(|peer| peer.signal(Signal::STOP));
+    for backend in &backends[..3] {
+        poll("a connection", || backend.accept().then_some(()));
     }
+}
+
+#[test]
+fn a_doubt_timeout_of_zero_opens_no_connection() {
+    let (agent, peers, backends) = five_members("0s");
+    peers[..3].iter().for_each(|peer| peer.signal(Signal::STOP));
+    agent.wait_for("three deaths", |table| count(table, "dead") == 3);
+    assert!(!backends.iter().any(Backend::accept));
 }
 
 #[test]

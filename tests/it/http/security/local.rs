@@ -6,6 +6,7 @@ use std::time::{Duration, SystemTime};
 
 use rcgen::{CertificateParams, ExtendedKeyUsagePurpose};
 use rustix::process::Signal;
+use support::problems::is_about_stalls;
 use support::tools::{self, clean};
 use support::{Agent, Dir, Run, binary};
 
@@ -96,10 +97,10 @@ fn an_expiry_is_reported_until_the_certificate_is_renewed() {
             agent.signal(Signal::HUP);
         }
         support::poll("a passing doctor", || {
-            program(&["doctor", "--config", &config], &[])
-                .status
-                .success()
-                .then_some(())
+            let output = program(&["doctor", "--config", &config], &[]);
+            let text = String::from_utf8(output.stdout).unwrap();
+            let mut failed = text.lines().filter(|line| line.starts_with("FAIL"));
+            (!text.is_empty() && failed.all(is_about_stalls)).then_some(())
         });
         assert_eq!(reports(), [false; 2], "{words}");
     }

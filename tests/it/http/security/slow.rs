@@ -4,10 +4,10 @@ use std::io::Write;
 use std::net::TcpStream;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use support::stream::text_until_closed;
-use support::{Agent, BOUND, SetOnDrop, Starting};
+use support::{Agent, BOUND, SetOnDrop, Starting, poll};
 
 /// Incomplete headers.
 const HEAD: &[u8] = b"GET /livez HTTP/1.1\r\nHost: localhost\r\nX-Padding: ";
@@ -20,9 +20,8 @@ fn connect(agent: &Agent) -> TcpStream {
     TcpStream::connect_timeout(&address, BOUND).unwrap()
 }
 
-/// Times one request on a new connection.
-fn live(agent: &Agent) -> Duration {
-    let begun = Instant::now();
+/// Asserts that a request on a new connection is answered.
+fn live(agent: &Agent) {
     let mut stream = connect(agent);
     stream.set_read_timeout(Some(BOUND)).unwrap();
     stream
@@ -30,25 +29,14 @@ fn live(agent: &Agent) -> Duration {
         .unwrap();
     let answer = text_until_closed(stream);
     assert!(answer.starts_with("HTTP/1.1 200 "), "{answer:?}");
-    begun.elapsed()
 }
 
-/// Times a series of requests and prints the slowest.
-fn measure(agent: &Agent, what: &str, count: usize) {
-    let mut taken: Vec<Duration> = (0..count)
-        .map(|_| {
-            thread::sleep(Duration::from_millis(5));
-            live(agent)
-        })
-        .collect();
-    taken.sort();
-    let at = |share: usize| taken[(count - 1) * share / 100];
-    println!(
-        "{what}: {count} /livez, p50 {:?}, p99 {:?}, worst {:?}",
-        at(50),
-        at(99),
-        at(100)
-    );
+/// Sends requests for long enough that every slow client trickles a byte.
+fn stays_live(agent: &Agent) {
+    for _ in 0..50 {
+        thread::sleep(Duration::from_millis(25));
+        live(agent);
+    }
 }
 
 /// Trickles a byte a second on many connections while `work` runs, reopening evicted ones.
@@ -80,12 +68,10 @@ fn beside_slow(agent: &Agent, start: &[u8], count: usize, work: impl FnOnce()) {
 }
 
 #[test]
-fn slow_clients_delay_nobody() {
+fn trickling_clients_block_nobody() {
     let agent = Agent::start("n1", &[]);
-    beside_slow(&agent, HEAD, 500, || measure(&agent, "500 slow heads", 400));
-    beside_slow(&agent, BODY, 600, || {
-        measure(&agent, "600 slow bodies", 200)
-    });
+    beside_slow(&agent, HEAD, 500, || stays_live(&agent));
+    beside_slow(&agent, BODY, 600, || stays_live(&agent));
 }
 
 /// Unfinished requests must not exhaust the connection limit (gd-arnold/tiny-nginx#3,
@@ -100,11 +86,12 @@ fn incomplete_requests_do_not_hold_slots() {
             stream
         })
         .collect();
-    measure(&agent, "2000 half-open heads", 200);
-    let cut = agent.metric("rumord_http_refused_total", &["slow"]);
-    assert!(cut >= 1400.0, "{cut} were cut");
+    poll("all but 600 to be cut", || {
+        live(&agent);
+        (agent.metric("rumord_http_refused_total", &["slow"]) >= 1400.0).then_some(())
+    });
     drop(half);
-    measure(&agent, "after them", 20);
+    live(&agent);
 }
 
 /// Idle connections can be evicted, but blocking queries cannot.

@@ -51,7 +51,10 @@ fn write_commands_need_a_token() {
     // Reads need none.
     let output = program(&["members", "--http", &url], &[]);
     assert!(output.status.success(), "{output:?}");
-    assert_eq!(agent.metric("rumord_events_total", &["user"]), 3.0);
+    let counted = poll("the events", || {
+        Some(agent.metric("rumord_events_total", &["user"])).filter(|&it| it >= 3.0)
+    });
+    assert_eq!(counted, 3.0);
     assert_eq!(
         agent.metric("rumord_http_refused_total", &["no-token"]),
         1.0

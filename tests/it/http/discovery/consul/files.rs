@@ -1,6 +1,7 @@
 //! Definition files give the same services and checks in Consul and in rumord.
 
 use serde_json::{Value, json};
+use support::problems::{failed_checks, problems};
 use support::tools::{clean, failed, require};
 use support::{Agent, Dir, binary};
 
@@ -198,9 +199,11 @@ fn an_instance_is_not_offered_while_all_of_its_checks_are_skipped() {
     clean(&agent.command(&["reload"]));
     assert_eq!(offered(), json!(["api", "flag", "twice", "typo"]));
     // A service that was failing when its definition was removed stays down until it is retired.
-    let problems = support::problems::problems(&agent);
-    for service in problems.iter().filter_map(|it| it["service"].as_str()) {
+    for service in problems(&agent)
+        .iter()
+        .filter_map(|it| it["service"].as_str())
+    {
         clean(&agent.command(&["service", "retire", service]));
     }
-    clean(&agent.command(&["doctor"]));
+    assert_eq!(failed_checks(&agent), "");
 }

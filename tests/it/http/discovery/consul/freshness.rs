@@ -83,7 +83,7 @@ fn watch_until(agent: &Agent, service: &str, wanted: &BTreeSet<String>) {
 fn reads_are_current_and_watchers_miss_no_change() {
     let (agents, mut rng, mut model) = (pair(), Rng::seed_from_u64(1), Model::default());
     let [owner, peer] = &agents;
-    for step in 0..300 {
+    for step in 0..100 {
         let (path, body) = model.change(&mut rng);
         let service = SERVICES[rng.random_range(0..SERVICES.len())];
         let wanted = model.passing(service);

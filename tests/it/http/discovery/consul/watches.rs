@@ -6,7 +6,7 @@ use std::net::TcpStream;
 
 use serde_json::{Value, json};
 use support::tools::require;
-use support::{Agent, BOUND, Dir, Starting, cpu, poll};
+use support::{Agent, BOUND, Cluster, Dir, Starting, cpu, poll};
 
 use super::{get, pair, put};
 use crate::http::discovery::programs::Program;
@@ -66,9 +66,8 @@ fn await_passing(agent: &Agent, name: &str, count: usize) {
 
 #[test]
 fn a_watcher_follows_a_service_from_its_registration_to_its_members_death() {
-    let [mut owner, reader] = pair();
-    let _witness = Agent::start("n3", &["--join", &reader.gossip]);
-    reader.wait_for("the third member", |table| table["counts"]["alive"] == 3);
+    let [mut owner, reader, _witness] = Cluster::new(&[]).start();
+    reader.wait_for_status("/v1/catalog/nodes", 200);
     let mut index = Query::send(&reader, "web", 0).returns(0);
     let mut after = |change: &dyn Fn(), instances| {
         let query = Query::send(&reader, "web", index);
