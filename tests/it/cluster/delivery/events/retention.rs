@@ -97,7 +97,9 @@ fn first_sse_event(agent: &Agent, query: &str, cursor: u64) -> String {
 fn events_from_eight_generations_arrive_in_order() {
     let dir = Dir::new();
     let seed = Member::new("n3", &dir, &[]).start();
-    let [n1, n2] = ["n1", "n2"].map(|name| Member::new(name, &dir, &["--join", &seed.gossip]));
+    // Each leave waits out its timeout for the killed receiver.
+    let flags = ["--join", &seed.gossip, "--leave-timeout", "500ms"];
+    let [n1, n2] = ["n1", "n2"].map(|name| Member::new(name, &dir, &flags));
     let (mut sender, mut receiver) = (n1.start(), n2.start());
     publish(&sender, "0");
     wait_for_payloads(&receiver, 1);
