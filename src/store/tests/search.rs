@@ -2,6 +2,8 @@
 
 use std::time::SystemTime;
 
+use support::release::Release;
+
 use super::events::draft;
 use super::history::{block_on, reopen};
 use super::keeping::Fed;
@@ -10,6 +12,7 @@ use super::*;
 use crate::json::tests::death;
 use crate::member::EventName;
 use crate::node::{LogEntry, Logged, Reset};
+use crate::store::tables::span_rows;
 
 const ENTRIES: u64 = 40_000;
 const CHUNK: usize = 1024;
@@ -162,4 +165,27 @@ fn a_search_skips_no_gap() {
     assert_eq!(examine(&fed, start, &search).1, 1, "of no concern");
     search.stops_at_trimmed = true;
     assert_eq!(examine(&fed, start, &search).1, 2, "the trimmed entry");
+}
+
+/// The first span of `n24` has user events, and the health events of its service `db`.
+#[test]
+fn the_spans_of_every_release_have_the_same_terms() {
+    for release in Release::V0_10.and_later() {
+        let recorded = fs::read(release.fixture("data-n24/rumord.db")).expect("recorded");
+        let dir = TestDir::holding(&recorded);
+        let connection = dir.connect();
+        let oldest = event_rows::oldest_id(&connection).expect("readable");
+        let after = oldest.expect("there") - 1;
+        let is_skipped = |term| {
+            let read = span_rows::NextRead { after, limit: 1 };
+            let read = span_rows::narrow(&connection, read, &having(term));
+            read.expect("readable").after > after
+        };
+
+        assert!(!is_skipped(Term::kind("user")));
+        assert!(!is_skipped(Term::member("n24")));
+        assert!(!is_skipped(Term::event("flush")));
+        assert!(!is_skipped(Term::service("db")));
+        assert!(is_skipped(Term::event("unknown")));
+    }
 }

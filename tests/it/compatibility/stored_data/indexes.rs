@@ -14,9 +14,9 @@ fn log_entries(results: &Value) -> Value {
     Value::from_iter(all.filter(|entry| entry["id"].is_u64()).cloned())
 }
 
-/// A search skips a span whose stored hashes it does not recognise.
+/// The agent has these entries in memory, so the unit tests of the store check the spans' hashes.
 #[test]
-fn searches_find_the_entries_in_summarised_spans() {
+fn searches_find_the_same_entries() {
     for release in Release::V0_10.and_later() {
         let dir = copy(release);
         let agent = start_as("n24", &dir, &[], &[]);

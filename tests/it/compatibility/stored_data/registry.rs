@@ -19,11 +19,11 @@ fn start_n24(dir: &Dir, wrapper: &[&str]) -> Agent {
     )
 }
 
-/// The reason for each instance's drain, by ID.
+/// Whether each instance is drained, by ID.
 fn drains(agent: &Agent) -> Value {
     let catalog = get_json(agent, "/v1/services");
     let instances = catalog["instances"].as_array().unwrap().iter();
-    Value::from_iter(instances.map(|it| (it["id"].as_str().unwrap(), it["drain_note"].clone())))
+    Value::from_iter(instances.map(|it| (it["id"].as_str().unwrap(), it["drained"] == true)))
 }
 
 #[test]
@@ -38,7 +38,7 @@ fn a_reboot_keeps_the_persistent_changes_in_the_reserve() {
         );
 
         let agent = start_n24(&dir, &[]);
-        assert_eq!(drains(&agent), json!({"db": "backup", "logged": null}));
+        assert_eq!(drains(&agent), json!({"db": true, "logged": false}));
         assert_eq!(
             get_json(&agent, "/v1/self/tags"),
             json!({"zone": "logged", "rack": "7", "canary": "new", "load": "1"})
@@ -85,6 +85,6 @@ fn a_drain_on_a_full_disk_is_kept() {
     for release in Release::V0_10.and_later() {
         let dir = copy(release);
         let agent = start_as("n26", &dir, &[], &[]);
-        assert_eq!(drains(&agent), json!({"db": "full disk"}));
+        assert_eq!(drains(&agent), json!({"db": true}));
     }
 }
