@@ -10,6 +10,8 @@ pub(crate) mod single_flight;
 pub(crate) mod situation;
 #[deny(clippy::disallowed_methods, clippy::disallowed_types)]
 pub(crate) mod sorted;
+#[cfg(feature = "runtime")]
+pub(crate) mod task;
 #[cfg(all(test, feature = "runtime"))]
 pub(crate) mod test_clock;
 #[cfg(feature = "store")]

@@ -42,6 +42,7 @@ use crate::node::{Node, NodeConfig, StartError, Store};
 use crate::store::SqliteStore;
 use crate::telemetry;
 use crate::telemetry::{Metrics, Telemetry};
+use crate::util::task::{SpawnBoxed, spawn_boxed};
 
 /// Runs an agent until a signal, an HTTP request or the end of stdin makes it leave or restart. When
 /// `hangups` reports SIGHUP, the settings are reloaded with `reread`.
@@ -130,7 +131,7 @@ pub(crate) async fn run(
         leave_timeout: settings.leave_timeout,
         on_sigterm: OnSigterm::of(&settings),
     };
-    reloading.spawn(reloader.serve(settings, inbox));
+    reloading.spawn_boxed(reloader.serve(settings, inbox));
     let outcome = serving.until_shutdown(&node, &mut requests).await;
     locks.stop().await;
     outcome
@@ -145,7 +146,7 @@ async fn dedicate(node: &Node) {
 /// Starts at once, so that the first queries find their handlers.
 fn start_handlers(node: &Node, settings: &AgentConfig, store: &Arc<SqliteStore>) -> Callers {
     // The handlers take every query that no earlier responder accepts.
-    tokio::spawn(retirement::serve(node));
+    spawn_boxed(retirement::serve(node));
     Callers::start_on(node, &settings.recipients, store.clone())
 }
 
@@ -185,7 +186,7 @@ fn serve_sockets(
         http: bound.http.clone(),
     };
     let mut tasks = server.start(settings);
-    tasks.spawn(admin_socket::start(
+    tasks.spawn_boxed(admin_socket::start(
         bound.http.clone(),
         Arc::clone(credentials),
     ));
@@ -202,10 +203,10 @@ fn start_background(
 ) -> (History, JoinSet<()>) {
     let mut tasks = JoinSet::new();
     let (history, recording) = History::start(node, store, metrics, Arc::clone(credentials));
-    tasks.spawn(recording);
-    tasks.spawn(Arc::clone(views).follow(node.clone()));
-    tasks.spawn(telemetry::upkeep(Arc::clone(metrics)));
-    tasks.spawn(telemetry::measure_convergence(
+    tasks.spawn_boxed(recording);
+    tasks.spawn_boxed(Arc::clone(views).follow(node.clone()));
+    tasks.spawn_boxed(telemetry::upkeep(Arc::clone(metrics)));
+    tasks.spawn_boxed(telemetry::measure_convergence(
         node.converged(),
         Arc::clone(metrics),
     ));
@@ -226,7 +227,7 @@ impl Server {
         };
         Server {
             stop,
-            task: tokio::spawn(router::serve_agent(listeners, subsystems, shutdown)),
+            task: spawn_boxed(router::serve_agent(listeners, subsystems, shutdown)),
         }
     }
 
@@ -290,7 +291,7 @@ fn serve_dns(
         may_forward: Box::new(move |ip| networks.iter().any(|network| network.contains(ip))),
         http: bound.http.clone(),
     };
-    server.spawn(dns::serve(sockets, served, options));
+    server.spawn_boxed(dns::serve(sockets, served, options));
     (Some(server), unresolved)
 }
 
@@ -388,7 +389,7 @@ fn announce(
 
     supervisor.ready();
     let mut tasks = JoinSet::new();
-    tasks.spawn(supervisor::watch(Arc::clone(supervisor), node.clone()));
-    tasks.spawn(supervisor::report(Arc::clone(supervisor), node.clone()));
+    tasks.spawn_boxed(supervisor::watch(Arc::clone(supervisor), node.clone()));
+    tasks.spawn_boxed(supervisor::report(Arc::clone(supervisor), node.clone()));
     tasks
 }

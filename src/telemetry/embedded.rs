@@ -6,6 +6,7 @@ use super::{Metrics, measure_convergence, upkeep};
 use crate::api::HEALTH_KIND;
 use crate::node::{Builder, HealthEvent, Node, NodeConfig, Observer, SendFailures, StartError};
 use crate::protocol::Event;
+use crate::util::task::spawn_boxed;
 
 /// Updates the metrics, then calls the host program's observer.
 struct Metered {
@@ -55,7 +56,7 @@ impl Metrics {
         let node = prepared.start().await?;
         let converged = node.converged();
         let metrics = Arc::clone(self);
-        tokio::spawn(async move {
+        spawn_boxed(async move {
             tokio::select! {
                 () = measure_convergence(converged, Arc::clone(&metrics)) => {}
                 () = upkeep(metrics) => {}

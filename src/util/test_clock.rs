@@ -11,6 +11,8 @@ use std::time::Duration;
 
 use tokio::task::spawn_blocking;
 
+use crate::util::task::spawn_boxed;
+
 /// The real pause between two steps of the clock, and the length of a step.
 const STEP: Duration = Duration::from_millis(10);
 
@@ -31,7 +33,7 @@ pub(crate) fn pace() {
 
     // A paused clock stands still during a blocking task, and otherwise skips to the next timer.
     tokio::time::pause();
-    tokio::spawn(async move {
+    spawn_boxed(async move {
         let _paced = paced;
         while spawn_blocking(|| std::thread::sleep(STEP)).await.is_ok() {
             tokio::time::sleep(STEP).await;

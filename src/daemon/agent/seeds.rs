@@ -30,6 +30,7 @@ use self::schedule::{SOON, Schedule};
 use crate::api::{Problem, ProblemKind};
 use crate::daemon::settings::AgentConfig;
 use crate::node::{Node, Stopped};
+use crate::util::task::SpawnBoxed;
 
 /// The time limit of one run.
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -71,7 +72,7 @@ impl Follower {
         let problem = seeds.problem.subscribe();
         let mut task = JoinSet::new();
         let (sources, changes) = watch::channel(seeds.sources.clone());
-        task.spawn(seeds.follow(changes));
+        task.spawn_boxed(seeds.follow(changes));
         Follower {
             sources,
             problem,

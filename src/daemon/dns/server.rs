@@ -24,6 +24,7 @@ use super::framing;
 use crate::daemon::os::descriptors;
 use crate::daemon::os::listen::Endpoint;
 use crate::util::mutex::locked;
+use crate::util::task::SpawnBoxed;
 
 /// Maximum TCP connections on all addresses. Beyond this, the oldest is closed.
 const STREAMS_MAX: usize = 128;
@@ -83,8 +84,8 @@ pub(crate) async fn serve(
     let streams = Streams::default();
     let mut tasks = JoinSet::new();
     while let Some(Sockets { udp, tcp, address }) = sockets.recv().await {
-        tasks.spawn(serve_udp(udp, address, Arc::clone(&responder)));
-        tasks.spawn(serve_tcp(tcp, Arc::clone(&streams), Arc::clone(&responder)));
+        tasks.spawn_boxed(serve_udp(udp, address, Arc::clone(&responder)));
+        tasks.spawn_boxed(serve_tcp(tcp, Arc::clone(&streams), Arc::clone(&responder)));
     }
     tasks.join_all().await;
 }
@@ -147,7 +148,11 @@ async fn serve_tcp(listener: TcpListener, streams: Streams, responder: Arc<Respo
         {
             oldest.abort();
         }
-        streams.push_back(tasks.spawn(serve_connection(stream, peer, Arc::clone(&responder))));
+        streams.push_back(tasks.spawn_boxed(serve_connection(
+            stream,
+            peer,
+            Arc::clone(&responder),
+        )));
     }
 }
 

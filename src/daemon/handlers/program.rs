@@ -13,6 +13,7 @@ use tracing::Level;
 
 use super::failure::{EXCERPT_BYTES_MAX, with_excerpt};
 use crate::daemon::os::subprocess::Child;
+use crate::util::task::{SpawnBoxed, spawn_boxed};
 
 /// How long to wait for the rest of a handler's output after it has exited. Its background jobs can
 /// keep the pipe open indefinitely.
@@ -64,7 +65,7 @@ pub(super) async fn run(
     .map_err(|error| error.to_string())?;
     // Cancelled on return: the handler does not have to read its input.
     let mut writer = JoinSet::new();
-    writer.spawn(write_input(child.take_stdin(), input.stdin));
+    writer.spawn_boxed(write_input(child.take_stdin(), input.stdin));
 
     let summary = match tokio::time::timeout(timeout, child.wait()).await {
         Ok(Ok(status)) if status.success() => {
@@ -125,7 +126,7 @@ impl Tail {
         let mut reader = pipe::Receiver::from_owned_fd(reader.into())?;
         let (sender, bytes) = watch::channel(Vec::new());
         // Outlives the handler, so that its background jobs do not get SIGPIPE.
-        tokio::spawn(async move {
+        spawn_boxed(async move {
             let mut buffer = [0; 4096];
             while let Ok(read @ 1..) = reader.read(&mut buffer).await {
                 sender.send_modify(|bytes| {

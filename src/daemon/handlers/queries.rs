@@ -18,6 +18,7 @@ use super::{native, program, serf};
 use crate::member::QUERY_BYTES_MAX;
 use crate::node::{IncomingQuery, Node, Responder};
 use crate::store::outbox::{Action, QUERY_KIND, Subject, Target};
+use crate::util::task::SpawnBoxed;
 
 /// Maximum queries whose handlers are running. Further queries fail immediately.
 const RUNNING_MAX: usize = 32;
@@ -34,7 +35,7 @@ impl QueryHandlers {
     pub(super) fn start(node: &Node, targets: &[Target]) -> Self {
         let targets = Arc::new(ArcSwap::from_pointee(targets.to_vec()));
         let mut task = JoinSet::new();
-        task.spawn(serve(
+        task.spawn_boxed(serve(
             node.responder_matching(|_| true),
             node.clone(),
             Arc::clone(&targets),
@@ -75,7 +76,7 @@ async fn serve(mut responder: Responder, node: Node, targets: Targets) {
                 "handlers are still running for {RUNNING_MAX} queries; retry later"
             ));
         } else {
-            running.spawn(answer(query, matching, node.clone()));
+            running.spawn_boxed(answer(query, matching, node.clone()));
         }
     }
 }

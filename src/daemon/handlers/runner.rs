@@ -12,6 +12,7 @@ use super::queries::QueryHandlers;
 use super::serf_queue::SerfQueue;
 use crate::node::Node;
 use crate::store::outbox::{Calls, Outbox, Target};
+use crate::util::task::SpawnBoxed;
 
 /// A handler or webhook with all its settings.
 #[derive(Clone, Debug, PartialEq)]
@@ -110,7 +111,7 @@ impl Callers {
             let running = kept.unwrap_or_else(|| {
                 let outbox = self.agent.as_ref().map(|agent| Arc::clone(&agent.outbox));
                 let mut task = JoinSet::new();
-                task.spawn(worker.clone().serve(Arc::clone(&self.calls), outbox));
+                task.spawn_boxed(worker.clone().serve(Arc::clone(&self.calls), outbox));
                 (worker, task)
             });
             self.running.insert(name, running);

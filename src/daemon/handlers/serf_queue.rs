@@ -10,6 +10,7 @@ use super::delivery::{await_due, deliver};
 use super::serf::members;
 use crate::node::Node;
 use crate::store::outbox::{Outbox, Target};
+use crate::util::task::SpawnBoxed;
 
 /// The tasks of the Serf handlers. Dropping this kills the running script.
 pub(crate) struct SerfQueue {
@@ -21,12 +22,12 @@ impl SerfQueue {
     pub(crate) fn start(targets: Vec<Target>, node: &Node, outbox: &Arc<dyn Outbox>) -> Self {
         let (targets, current) = watch::channel(targets);
         let mut tasks = JoinSet::new();
-        tasks.spawn(members::watch(
+        tasks.spawn_boxed(members::watch(
             current.clone(),
             node.clone(),
             Arc::clone(outbox),
         ));
-        tasks.spawn(serve(current, node.clone(), Arc::clone(outbox)));
+        tasks.spawn_boxed(serve(current, node.clone(), Arc::clone(outbox)));
         SerfQueue {
             targets,
             _tasks: tasks,

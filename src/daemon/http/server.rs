@@ -31,6 +31,7 @@ use super::agent::Agent;
 use crate::daemon::credentials::identity::principal_of;
 use crate::node::Refusals;
 use crate::telemetry::counters::Refusal;
+use crate::util::task::SpawnBoxed;
 
 /// Maximum size of a request's headers. Also limits each connection's buffers.
 const HEAD_BYTES_MAX: usize = 32 * 1024;
@@ -82,7 +83,11 @@ pub(crate) async fn run(
             () = &mut shutdown => break,
         };
         if let Some(slot) = slot {
-            connections.spawn(Arc::clone(&server).serve_connection(stream, peer.into(), slot));
+            connections.spawn_boxed(Arc::clone(&server).serve_connection(
+                stream,
+                peer.into(),
+                slot,
+            ));
         } else {
             server.app.metrics.counter(Refusal::Share).increment(1);
         }

@@ -22,6 +22,7 @@ use crate::embedded::EmbeddedAgent;
 use crate::node::Node;
 use crate::store::SqliteStore;
 use crate::telemetry::Metrics;
+use crate::util::task::spawn_boxed;
 
 /// Maximum number of concurrent blocking queries.
 const BLOCKED_READS_MAX: usize = 4096;
@@ -122,7 +123,7 @@ fn follow(node: Node, views: Arc<Views>) -> watch::Receiver<()> {
     let mut changes = node.changes();
     let retirements = retirement::serve(&node);
 
-    tokio::spawn(async move {
+    spawn_boxed(async move {
         tokio::select! {
             () = retirements => {}
             () = views.follow(node) => {}

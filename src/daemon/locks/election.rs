@@ -39,6 +39,7 @@ pub use self::leadership::Leadership;
 use super::{Claim, Gateway, Lock, Service, lease};
 use crate::embedded::EmbeddedAgent;
 use crate::node::Node;
+use crate::util::task::spawn_boxed;
 
 /// The duration of one blocking read.
 const OBSERVE_WAIT: Duration = Duration::from_secs(60);
@@ -117,7 +118,7 @@ impl Election {
         let (sender, result) = oneshot::channel();
         let node = self.node.clone();
         // The task outlives this future, so that no request is abandoned.
-        tokio::spawn(async move {
+        spawn_boxed(async move {
             if let Some(won) = candidate.acquire(|| sender.is_closed()).await.transpose() {
                 let _ = sender.send(won.map(|grant| Leadership::start(node, candidate, grant)));
             }

@@ -25,6 +25,7 @@ use crate::node::Node;
 use crate::protocol::Config;
 use crate::telemetry::Metrics;
 use crate::telemetry::locks::LockGauges;
+use crate::util::task::SpawnBoxed;
 
 /// The first and the longest pause between attempts to start the voter.
 const RETRY_PAUSE_MIN: Duration = Duration::from_secs(1);
@@ -53,7 +54,7 @@ impl Service {
         let showing = Arc::clone(&gateway);
         service
             .tasks
-            .spawn(async move { showing.show_pinned_group().await });
+            .spawn_boxed(async move { showing.show_pinned_group().await });
         if !settings.voter {
             return service;
         }
@@ -66,7 +67,7 @@ impl Service {
         let node = node.clone();
         let metrics = Arc::clone(metrics);
         let started = Arc::clone(&service.voter);
-        service.tasks.spawn(async move {
+        service.tasks.spawn_boxed(async move {
             let mut pause = RETRY_PAUSE_MIN;
             let voter = loop {
                 match attempt {

@@ -28,6 +28,7 @@ use super::message::{Envelope, Reply, Request, Response, Status};
 use super::pin::GroupPin;
 use super::store::database::{Database, get, put};
 use super::transport::{Transport, call, duplicate_problem};
+use crate::util::task::SpawnBoxed;
 
 const GROUP_KEY: &str = "group";
 
@@ -198,8 +199,8 @@ impl Voter {
             let replica =
                 Replica::start(spec, database, transport, self.tuning, &mut tasks).await?;
             let replica = self.replica.get_or_init(|| Arc::new(replica));
-            tasks.spawn(expiry::run(Arc::clone(replica), self.tuning.wall_clock));
-            tasks.spawn(office::run(Arc::clone(replica)));
+            tasks.spawn_boxed(expiry::run(Arc::clone(replica), self.tuning.wall_clock));
+            tasks.spawn_boxed(office::run(Arc::clone(replica)));
         }
         Ok(())
     }

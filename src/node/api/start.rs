@@ -29,6 +29,7 @@ use crate::node::snapshot::rings::RingCache;
 use crate::node::snapshot::service_cache::ServiceCache;
 use crate::protocol;
 use crate::protocol::{Effects, Event, Identity, NodeError, Startup};
+use crate::util::task::spawn_boxed;
 use crate::wire::{ClusterTag, Sealer};
 
 impl NodeConfig {
@@ -41,7 +42,7 @@ impl NodeConfig {
         }
 
         let (node, event_loop) = assemble(self).await?;
-        tokio::spawn(event_loop);
+        spawn_boxed(event_loop);
         Ok(node)
     }
 }

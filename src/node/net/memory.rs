@@ -17,6 +17,7 @@ use tokio::time::{Instant, sleep};
 
 use super::connection::Connection;
 use crate::node::clock::TimeSource;
+use crate::util::task::spawn_boxed;
 use fabric::Fabric;
 use pipe::Pipe;
 
@@ -151,7 +152,7 @@ impl Socket {
         };
         let switch = Arc::clone(&self.switch);
         let datagram = (payload.to_vec(), self.address);
-        tokio::spawn(async move {
+        spawn_boxed(async move {
             sleep(delay).await;
             if let Some(port) = switch.ports().get(&to) {
                 // A full or closed socket loses the datagram.

@@ -14,6 +14,7 @@ use crate::node::net::stream::ExchangeFault;
 use crate::protocol::JoinOutcome;
 use crate::time::Instant;
 use crate::util::sorted::{SortedMap, SortedSet};
+use crate::util::task::SpawnBoxed;
 
 /// Intervals for re-resolving names without and with peers. DNS may be stale or incomplete
 /// at startup (prometheus/alertmanager#1449, grafana/mimir#10866).
@@ -221,7 +222,7 @@ impl Joins {
         let lookups = self.lookups.clone();
         let family = self.family;
         let host = self.host.clone();
-        self.tasks.spawn(async move {
+        self.tasks.spawn_boxed(async move {
             let found = match host {
                 Some(host) => resolve_in_memory(&address, &host),
                 None => resolve(&address, family).await,

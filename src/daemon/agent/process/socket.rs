@@ -26,6 +26,7 @@ use crate::daemon::credentials::{Credentials, Login};
 use crate::daemon::http::Reloads;
 use crate::daemon::settings::AgentConfig;
 use crate::system::files::own_user;
+use crate::util::task::SpawnBoxed;
 
 type Request = [u8; 7];
 
@@ -147,7 +148,7 @@ impl Server {
         let server = Arc::new(self);
         let mut tasks = JoinSet::new();
         for listener in named.into_iter().chain(default) {
-            tasks.spawn(Arc::clone(&server).serve(listener));
+            tasks.spawn_boxed(Arc::clone(&server).serve(listener));
         }
         tasks
     }
@@ -182,7 +183,7 @@ impl Server {
         loop {
             let stream = listener.accept().await;
             let server = Arc::clone(&self);
-            clients.spawn(async move {
+            clients.spawn_boxed(async move {
                 if let Err(error) = server.answer(stream).await {
                     tracing::warn!(%error, "cannot answer a request on the reload socket");
                 }

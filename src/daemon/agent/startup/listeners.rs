@@ -20,6 +20,7 @@ use crate::daemon::dns;
 use crate::daemon::os::listen::{Endpoint, includes};
 use crate::daemon::settings::{AgentConfig, ListenAddresses};
 use crate::node::AddressSpec;
+use crate::util::task::SpawnBoxed;
 
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -185,7 +186,7 @@ impl<S: Server> Binder<S> {
     fn keep_trying(mut self, tasks: &mut JoinSet<()>) -> watch::Receiver<Option<Problem>> {
         let (sender, receiver) = watch::channel(None);
         self.report(&sender, None);
-        tasks.spawn(async move {
+        tasks.spawn_boxed(async move {
             while !(self.missing.is_empty() && self.without_ipv4.is_empty()) {
                 tokio::time::sleep(RETRY_INTERVAL).await;
                 // Listing the interfaces is slow on a host with thousands of containers.

@@ -18,6 +18,7 @@ use super::exchange::TIMEOUT;
 use super::failover::Failover;
 use crate::daemon::dns::upstream::{Query, Response};
 use crate::util::mutex::locked;
+use crate::util::task::spawn_boxed;
 
 /// Maximum clients that wait for one lookup, so that one silent name leaves room for others.
 const WAITERS_MAX: usize = 256;
@@ -85,7 +86,7 @@ impl Lookups {
         let (sender, receiver) = watch::channel(None);
         let failover = Arc::clone(&self.failover);
         let asked = query.clone();
-        let task = tokio::spawn(async move {
+        let task = spawn_boxed(async move {
             let response = failover.ask(&asked).await.map(Arc::new);
             let mut expires = Instant::now();
             if response.is_none() && expires >= started + TIMEOUT / 2 {

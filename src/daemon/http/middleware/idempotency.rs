@@ -20,6 +20,7 @@ use crate::daemon::http::state::App;
 use crate::store::digest::fingerprint;
 use crate::store::{Answer, Keyed, Outcome, Token};
 use crate::telemetry::counters::KeyOutcome;
+use crate::util::task::spawn_boxed;
 
 /// The request header, and the response header that marks a replay.
 const KEY: &str = "idempotency-key";
@@ -102,7 +103,7 @@ pub(crate) async fn once(
         drop((working, charge));
         response
     };
-    let task = tokio::spawn(work);
+    let task = spawn_boxed(work);
     task.await.unwrap_or_else(|_| interrupted().into_response())
 }
 

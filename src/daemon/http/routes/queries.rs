@@ -35,6 +35,7 @@ use crate::member::{NameHash, Tags};
 use crate::node::{
     MemberView, Query, QueryError, QueryOutcome, QueryReplies, QueryReply, Selection,
 };
+use crate::util::task::spawn_boxed;
 use crate::util::value;
 
 /// Limits on tag filters: their number, and the size of each as text and when compiled.
@@ -133,7 +134,7 @@ pub(crate) async fn send(
     // With room for every chunk, unread replies wait here, where they are charged.
     let (chunks, body) = mpsc::channel(replies.pending().len() + 3);
     // The replies end when the node stops, so this does not delay a shutdown.
-    tokio::spawn(async move {
+    spawn_boxed(async move {
         // An error means that the client has gone.
         let _ = write(replies, framing, &app.budgets, chunks).await;
         drop(permit);

@@ -10,6 +10,7 @@ use super::candidate::Candidate;
 use super::error::{ElectionError, Outage};
 use crate::daemon::locks::lease::{Grant, Lease, RETRY_PAUSE, now};
 use crate::node::Node;
+use crate::util::task::spawn_boxed;
 
 /// Timers do not count the time in which the host is suspended, so the clock is also polled.
 const CLOCK_CHECK: Duration = Duration::from_millis(100);
@@ -32,7 +33,7 @@ impl Leadership {
     pub(super) fn start(node: Node, candidate: Candidate, grant: Grant) -> Self {
         let (published, lease) = watch::channel(Some(grant.lease));
         let (keep, mut dropped) = oneshot::channel();
-        let task = tokio::spawn(async move {
+        let task = spawn_boxed(async move {
             let is_lost = tokio::select! {
                 _ = &mut dropped => false,
                 () = renew(&candidate, grant, &published) => true,

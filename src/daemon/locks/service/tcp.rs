@@ -22,6 +22,7 @@ use crate::member::{Attribute, Status};
 use crate::node::{Channel, MemberView, Node};
 use crate::util::mutex::locked;
 use crate::util::single_flight::SingleFlight;
+use crate::util::task::{SpawnBoxed, spawn_boxed};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a client reuses an idle channel. The server waits twice as long.
@@ -118,7 +119,7 @@ impl Tcp {
                     continue;
                 };
                 let voter = Arc::clone(&voter);
-                tasks.spawn(async move {
+                tasks.spawn_boxed(async move {
                     if let Err(error) = serve(channel, &voter, slot.semaphore()).await {
                         tracing::debug!(%error, "inbound lock channel closed");
                     }
@@ -264,7 +265,7 @@ impl Transport for Tcp {
             let permit = destination.lane(&envelope.request).acquire_owned().await;
             // Raft abandons a call after one heartbeat. The task still returns the channel to the
             // pool, so that the retry on a slow link needs no new handshake.
-            let exchange = tokio::spawn(async move {
+            let exchange = spawn_boxed(async move {
                 let _held = (destination, permit);
                 self.exchange(address, envelope).await
             });

@@ -16,6 +16,7 @@ use super::replica::Replica;
 use crate::daemon::locks::group::VoterId;
 use crate::daemon::locks::message::status_of;
 use crate::daemon::locks::transport::{duplicates, send_probe};
+use crate::util::task::SpawnBoxed;
 
 const TICK: Duration = Duration::from_millis(100);
 const PROBE_INTERVAL: Duration = Duration::from_millis(700);
@@ -45,7 +46,7 @@ async fn watch_voters(replica: &Arc<Replica>) {
         let mut voters = replica.membership().voter_ids();
         if voters.remove(&replica.id) {
             for voter in voters.into_iter().filter(|voter| probing.insert(*voter)) {
-                probes.spawn(probe(Arc::clone(replica), voter));
+                probes.spawn_boxed(probe(Arc::clone(replica), voter));
             }
         }
         replica.database.retest_if_slow();

@@ -10,6 +10,7 @@ use super::rpc::Raft;
 use crate::daemon::locks::error::LockError;
 use crate::daemon::locks::format::Commands;
 use crate::daemon::locks::table::{Command, LOCKS_MAX, Outcome};
+use crate::util::task::SpawnBoxed;
 
 const BATCH_MAX: usize = 32;
 /// Enough to expire all locks at once and still accept requests.
@@ -22,7 +23,7 @@ pub(super) struct Proposals(mpsc::Sender<Proposal>);
 impl Proposals {
     pub(super) fn start(raft: Raft, limit: Duration, tasks: &mut JoinSet<()>) -> Self {
         let (sender, queue) = mpsc::channel(QUEUE_MAX);
-        tasks.spawn(propose(raft, limit, queue));
+        tasks.spawn_boxed(propose(raft, limit, queue));
         Proposals(sender)
     }
 

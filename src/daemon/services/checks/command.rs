@@ -20,6 +20,7 @@ use super::outcome::OUTPUT_BYTES_MAX;
 use crate::daemon::os::subprocess::{Child, Group};
 use crate::member::Health;
 use crate::util::mutex::locked;
+use crate::util::task::spawn_boxed;
 
 /// How long to wait for the rest of the output, as from a `tee`. A background job can keep the pipe open indefinitely.
 const DRAIN_TIMEOUT: Duration = Duration::from_millis(200);
@@ -101,6 +102,6 @@ fn keep_or_kill_jobs(command: &[String], child: Child, mut pipe: Receiver) {
     let discard = async move { tokio::io::copy(&mut pipe, &mut tokio::io::sink()).await };
     runs.push(Jobs {
         group: child.group(),
-        reader: tokio::spawn(discard),
+        reader: spawn_boxed(discard),
     });
 }

@@ -20,6 +20,7 @@ use crate::daemon::credentials::scope::Scopes;
 use crate::daemon::services::checks::{Certificates, Check, Outcome};
 use crate::member::{ServiceChange, ServiceInstance, ServiceSet, Tags};
 use crate::node::{Expected, MemberView, Node};
+use crate::util::task::spawn_boxed;
 
 /// Timeout for the writes before a restart and at shutdown.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(5);
@@ -59,7 +60,7 @@ impl Registry {
     ) -> Self {
         let (inbox, [additions, updates]) = Inbox::new([ADDITIONS_BYTES_MAX, UPDATES_BYTES_MAX]);
         let is_persistent = restored.files.is_some();
-        tokio::spawn(owner::run(restored, certificates, Box::new(publish), inbox));
+        spawn_boxed(owner::run(restored, certificates, Box::new(publish), inbox));
         Registry {
             is_persistent,
             additions,

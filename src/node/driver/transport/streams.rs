@@ -10,6 +10,7 @@ use tokio::task::{AbortHandle, JoinHandle, JoinSet};
 use crate::node::net::stream::{Reply, StreamInput, inbound, outbound, watch};
 use crate::node::net::tcp::{Dialer, Listener};
 use crate::protocol::{ExchangeId, StreamId};
+use crate::util::task::{SpawnBoxed, spawn_boxed};
 
 /// Capacity of the channel from the connection tasks.
 const INPUTS_MAX: usize = 256;
@@ -41,7 +42,7 @@ impl Streams {
         let (input_sender, inputs) = mpsc::channel(INPUTS_MAX);
         Streams {
             dialer: listener.dialer(),
-            acceptor: tokio::spawn(inbound::serve(listener, input_sender.clone())),
+            acceptor: spawn_boxed(inbound::serve(listener, input_sender.clone())),
             inputs,
             input_sender,
             replies: BTreeMap::new(),
@@ -134,7 +135,7 @@ impl Streams {
 
     fn spawn(&mut self, task: impl Future<Output = ()> + Send + 'static) -> AbortHandle {
         while self.outbound_tasks.try_join_next().is_some() {}
-        self.outbound_tasks.spawn(task)
+        self.outbound_tasks.spawn_boxed(task)
     }
 
     /// Closes the listener and all connections, and waits for their tasks.

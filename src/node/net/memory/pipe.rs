@@ -12,6 +12,7 @@ use tokio::time::sleep;
 
 use super::fabric::{Fabric, Link};
 use crate::node::net::connection::Connection;
+use crate::util::task::spawn_boxed;
 
 /// Maximum bytes in flight in each direction.
 const WINDOW_BYTES: usize = 64 * 1024;
@@ -50,7 +51,7 @@ pub(super) fn pair(fabric: Arc<Mutex<Fabric>>, (from, to): Link) -> [Pipe; 2] {
         let is_reset = Arc::clone(&is_reset);
         (Pipe { stream, is_reset }, wire)
     });
-    tokio::spawn(async move {
+    spawn_boxed(async move {
         let (mut near_reader, mut near_writer) = tokio::io::split(near);
         let (mut far_reader, mut far_writer) = tokio::io::split(far);
         let forth = carry(&fabric, (from, to), &mut near_reader, &mut far_writer);

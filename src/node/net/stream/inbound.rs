@@ -19,6 +19,7 @@ use crate::node::net::tcp::Listener;
 use crate::node::net::udp::canonical;
 use crate::protocol::{StreamId, TRANSFER_TIME_MAX};
 use crate::util::sorted::SortedMap;
+use crate::util::task::SpawnBoxed;
 
 /// Maximum concurrent connections.
 const STREAMS_MAX: usize = 256;
@@ -106,7 +107,7 @@ async fn accept(
                 next += 1;
                 let inputs = inputs.clone();
                 let incomplete = Arc::clone(&incomplete);
-                streams.spawn(async move {
+                streams.spawn_boxed(async move {
                     serve_stream(StreamId(next), stream, from, &inputs, &incomplete, permit).await;
                 });
             }

@@ -25,6 +25,7 @@ use crate::node::{Draft, Place, Readiness};
 use crate::store::digest::event_key;
 use crate::store::{Answer, Keyed, Outcome, Post, Verdict};
 use crate::telemetry::counters::KeyOutcome;
+use crate::util::task::spawn_boxed;
 
 /// `Retry-After` for a full backlog.
 const FULL_RETRY_SECONDS: u32 = 1;
@@ -79,7 +80,7 @@ pub(crate) async fn publish(
 
     // The store keeps the payload in its queue even if the client disconnects.
     let owner = app.clone();
-    let stored = tokio::spawn(async move {
+    let stored = spawn_boxed(async move {
         let _charge = charge;
         owner.store.post(post).await
     });

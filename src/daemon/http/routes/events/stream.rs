@@ -23,6 +23,7 @@ use crate::daemon::http::error::ApiError;
 use crate::daemon::http::render::{Content, Output, Render};
 use crate::daemon::http::state::App;
 use crate::node::{Page, Reset};
+use crate::util::task::spawn_boxed;
 
 /// Maximum entries and payload bytes per chunk, which bounds the memory that a stalled client
 /// holds.
@@ -62,7 +63,7 @@ pub(crate) fn serve(
     let budgets = &caller.app.budgets;
     let permits = [budgets.hold(streams)?, budgets.hold(&budgets.blocked)?];
     let (chunks, body) = mpsc::channel(1);
-    tokio::spawn(feed(caller, after, filter, chunks, permits));
+    spawn_boxed(feed(caller, after, filter, chunks, permits));
     let head = [
         (header::CONTENT_TYPE, "text/event-stream"),
         (header::CONNECTION, "close"),

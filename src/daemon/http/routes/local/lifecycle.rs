@@ -21,6 +21,7 @@ use crate::daemon::http::openapi::Operation;
 use crate::daemon::http::state::App;
 use crate::node::{JoinResult, LeaveReport, Snapshot, Stopped, refusal};
 use crate::protocol::{JoinOutcome, RefusalReason};
+use crate::util::task::spawn_boxed;
 
 /// Maximum addresses in one request.
 const ADDRESSES_MAX: usize = 64;
@@ -98,7 +99,7 @@ pub(crate) async fn leave_cluster(app: &Agent, audit: &Audit) -> Result<LeaveRep
 
     // The leave has a task of its own, because it must follow the write even if the client gives up.
     let agent = app.clone();
-    let leave = tokio::spawn(async move {
+    let leave = spawn_boxed(async move {
         // A node that has stopped for a restart refuses the leave, and keeps its state.
         if agent.node.stop_cause().is_none() {
             agent.registry.end_leases(&agent.node).await;

@@ -15,6 +15,7 @@ use crate::daemon::http::agent::Agent;
 use crate::daemon::locks::{Lock, lease};
 use crate::daemon::services::local_registry::{Definition, LeaseId, RegistryError};
 use crate::util::mutex::locked;
+use crate::util::task::spawn_boxed;
 
 /// The leases by their ID and the secret of their holder.
 #[derive(Clone, Default)]
@@ -50,7 +51,7 @@ impl Holdings {
                 progress,
             };
             let (all, watched) = (self.clone(), holding.clone());
-            tokio::spawn(async move {
+            spawn_boxed(async move {
                 watched.await_end().await;
                 locked(&all.0).remove(&key);
             });

@@ -18,6 +18,7 @@ use crate::daemon::services::checks::{
 };
 use crate::daemon::services::local_registry::state::{CheckTable, LocalCheck, State};
 use crate::member::Health;
+use crate::util::task::SpawnBoxed;
 
 /// The longest time for which one early run delays the next.
 const TURN: Duration = Duration::from_millis(250);
@@ -140,7 +141,9 @@ impl Runners {
         };
         let runner = Runner {
             early,
-            task: self.tasks.spawn(task.repeat(self.phase, check.status)),
+            task: self
+                .tasks
+                .spawn_boxed(task.repeat(self.phase, check.status)),
         };
         self.running.insert(id.to_owned(), runner);
     }
