@@ -36,7 +36,7 @@ const PATIENT: Timing = Timing {
 
 /// The default settings, for measurements on an idle machine.
 const DEFAULT: Timing = Timing {
-    settings: "",
+    settings: "profile = 'lan'",
     limits: Limits {
         brief: Duration::from_secs(3),
         pause_tolerance: Duration::from_secs(5),
