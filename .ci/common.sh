@@ -20,7 +20,7 @@ lint() {
     rustfmt --edition 2024 --check fuzz/fuzz_targets/*.rs
     step "clippy"
     # The workspace's features make Cargo compile SQLite once more, and Clippy never runs it.
-    cargo clippy --locked --workspace --all-targets --all-features \
+    cargo clippy --locked --workspace --all-targets --test browser --test netns --all-features \
         --config profile.dev.package.libsqlite3-sys.opt-level=0 -- -D warnings
 }
 

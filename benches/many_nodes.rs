@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use rustix::time::{ClockId, clock_gettime};
 
-#[path = "../tests/many_nodes/cluster.rs"]
+#[path = "many_nodes/cluster.rs"]
 mod cluster;
 
 #[tokio::main]

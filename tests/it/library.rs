@@ -8,6 +8,7 @@ mod examples;
 pub mod fixtures;
 mod lifecycle;
 mod local_member;
+mod many_nodes;
 mod nodes;
 mod notices;
 mod queries;

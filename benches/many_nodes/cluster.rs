@@ -1,4 +1,4 @@
-//! Starts fifty nodes at once. For the `many_nodes` benchmark.
+//! Starts fifty nodes at once.
 
 use rumord::node::Node;
 use rumord::protocol::Config;
