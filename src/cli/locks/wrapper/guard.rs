@@ -209,8 +209,7 @@ impl Guard {
             let is_with_command =
                 Some(process.group) == self.own_group && process.session == root.session;
             let is_addressed = TERMINATING.contains(&number) || is_in_job || is_with_command;
-            // A process that is younger than a signal to the group may be the command's cleanup.
-            is_addressed && !(to_group && (is_in_job || process.started >= sent))
+            is_addressed && (!to_group || process.has_missed_signal(root.group, sent))
         });
     }
 

@@ -37,6 +37,12 @@ impl Process {
         self.ignored_signals & (1 << (signal - 1)) != 0
     }
 
+    /// Whether a signal that went to `group` at the time `sent` must be passed on to this process. A younger
+    /// process may be the cleanup that the signal has started.
+    pub(super) fn has_missed_signal(&self, group: i32, sent: Duration) -> bool {
+        self.group != group && self.started < sent
+    }
+
     /// The name, in parentheses, can contain any bytes.
     fn parse(stat: &[u8]) -> Option<Self> {
         let stat = String::from_utf8_lossy(stat);
@@ -53,5 +59,21 @@ impl Process {
             started: Duration::from_millis(ticks.saturating_mul(CLOCK_TICK_MS)),
             ignored_signals: field(33)?.parse().ok()?,
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_an_older_process_of_another_group_has_missed_a_signal() {
+        let process = Process::own().unwrap();
+        let (own, other) = (process.group, process.group + 1);
+        let later = process.started + Duration::from_millis(CLOCK_TICK_MS);
+
+        assert!(process.has_missed_signal(other, later));
+        assert!(!process.has_missed_signal(own, later));
+        assert!(!process.has_missed_signal(other, process.started));
     }
 }

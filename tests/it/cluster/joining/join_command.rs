@@ -235,6 +235,8 @@ fn an_agent_that_finds_only_itself_founds_a_cluster_and_keeps_running_the_comman
     let agent = script.start("n1");
     script.set(&format!("echo {}", agent.gossip));
     agent.wait_for_status("/readyz", 200);
+    // At the pace of an agent with peers, these runs would outlast the wait.
+    script.await_runs(5);
     let other = Agent::start("n2", &[]);
     script.set(&format!("echo {} {}", agent.gossip, other.gossip));
     all_alive([&agent, &other]);

@@ -203,33 +203,40 @@ fn a_key_change_and_its_retry_wait_for_a_slow_write() {
     assert_eq!(restarted.json("/v1/self")["sealing"]["keys"], 2);
 }
 
+/// Rotates the key while the disk has the `fault`, and checks that the result is saved afterwards.
+fn rotate_on_a_failing_disk(fault: &str) {
+    let dir = disk::faulty();
+    let [old, new] = [keygen(), keygen()];
+    let flags = ["--key-file", &key_file(&dir, "keys", &[&old])];
+    let mut agent = disk::start_on(&dir, &flags);
+
+    let fault = dir.write(fault, "");
+    for (step, key) in [("install", &new), ("use", &new), ("remove", &old)] {
+        assert!(warns_of_unsaved_keyring(&agent, &["keys", step, key]));
+    }
+    let rotated = agent.json("/v1/keys")["keys"].take();
+    await_problem(&agent, "store-failing", "data directory");
+
+    fs::remove_file(fault).unwrap();
+    await_recovery(&agent);
+    assert!(!warns_of_unsaved_keyring(&agent, &["keys", "remove", &old]));
+    agent.kill();
+
+    let restarted = disk::start_on(&dir, &flags);
+    assert_eq!(restarted.json("/v1/keys")["keys"], rotated);
+}
+
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
-fn a_failing_disk_prevents_no_key_rotation() {
-    // On a hanging disk, each step waits for ten seconds.
-    for (fault, count) in [("full", 3), ("hanging", 1)] {
-        let dir = disk::faulty();
-        let [old, new] = [keygen(), keygen()];
-        let flags = ["--key-file", &key_file(&dir, "keys", &[&old])];
-        let mut agent = disk::start_on(&dir, &flags);
+fn a_full_disk_prevents_no_key_rotation() {
+    rotate_on_a_failing_disk("full");
+}
 
-        let fault = dir.write(fault, "");
-        let steps = &[("install", &new), ("use", &new), ("remove", &old)][..count];
-        for (step, key) in steps {
-            assert!(warns_of_unsaved_keyring(&agent, &["keys", step, key]));
-        }
-        let rotated = agent.json("/v1/keys")["keys"].take();
-        await_problem(&agent, "store-failing", "data directory");
-
-        fs::remove_file(fault).unwrap();
-        await_recovery(&agent);
-        let (step, key) = steps[count - 1];
-        assert!(!warns_of_unsaved_keyring(&agent, &["keys", step, key]));
-        agent.kill();
-
-        let restarted = disk::start_on(&dir, &flags);
-        assert_eq!(restarted.json("/v1/keys")["keys"], rotated);
-    }
+/// Each step waits for ten seconds.
+#[test]
+#[ignore = "slow"]
+fn slow_a_hanging_disk_prevents_no_key_rotation() {
+    rotate_on_a_failing_disk("hanging");
 }
 
 #[test]

@@ -7,7 +7,7 @@ use rumord::TestNetwork;
 use rumord::protocol::JoinOutcome;
 use support::problems::failed_checks;
 use support::{Agent, NOBODY, own_address, poll};
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 #[tokio::test(start_paused = true)]
 async fn a_program_reads_the_latest_outcome_of_each_address() {
@@ -38,6 +38,27 @@ async fn a_program_reads_the_latest_outcome_of_each_address() {
     sleep(Duration::from_secs(120)).await;
     let attempts = node.join_attempts().await.unwrap();
     std::assert_matches!(attempts[1].outcome, Some(Ok(JoinOutcome::Joined { .. })));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_join_waits_for_its_silent_addresses_concurrently() {
+    let network = TestNetwork::new(1);
+    let silent = ["s1", "s2", "s3"];
+    let mut others = Vec::new();
+    for name in silent.into_iter().chain(["seed"]) {
+        others.push(network.node(name).spawn().await.unwrap());
+    }
+    let node = network.node("new").spawn().await.unwrap();
+    network.partition(&silent, &["new"]);
+
+    let start = Instant::now();
+    let addresses = ["s1", "s2", "s3", "seed"].map(String::from);
+    let results = node.join(addresses.into()).await.unwrap();
+
+    // An attempt times out after ten seconds.
+    assert_eq!(start.elapsed().as_secs(), 10, "{results:?}");
+    assert_eq!(results.len(), 4);
+    assert_eq!(node.snapshot().members.len(), 2);
 }
 
 #[test]
