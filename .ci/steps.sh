@@ -5,7 +5,7 @@
 #   tools                  the installation of other programs, which begins with the run
 #   workflows, licences    the GitHub workflows and the dependencies
 #   tests                  the README's tests
-#   selection              the stored data of all releases, and the quick tests with namespaces, clients and a browser
+#   selection              the stored data of all releases, power cuts, and quick tests with namespaces, clients and a browser
 #   simulator              the simulator's quick tests, which use the idle time of the other steps
 #
 # --full adds:
