@@ -29,22 +29,49 @@ impl<S: Read + Write> Client<S> {
         self.0.get_mut().write_all(text.as_bytes()).unwrap();
     }
 
-    /// Reads the head of a success and returns its `Content-Length`.
-    fn head(&mut self) -> usize {
+    /// Reads the head of a response, and returns it with its `Content-Length`.
+    fn any_head(&mut self) -> (String, usize) {
         let mut head = String::new();
         while !head.ends_with("\r\n\r\n") {
             assert!(self.0.read_line(&mut head).unwrap() > 0, "{head:?}");
         }
-        assert!(head.starts_with("HTTP/1.1 200"), "{head}");
         let mut lines = head.lines();
         let length = lines.find_map(|line| line.strip_prefix("Content-Length: "));
-        length.expect(&head).parse().unwrap()
+        let length = length.expect(&head).parse().unwrap();
+        (head, length)
+    }
+
+    /// Reads the head of a success and returns its `Content-Length`.
+    fn head(&mut self) -> usize {
+        let (head, length) = self.any_head();
+        assert!(head.starts_with("HTTP/1.1 200"), "{head}");
+        length
+    }
+
+    fn text(&mut self, length: usize) -> String {
+        let mut text = vec![0; length];
+        self.0.read_exact(&mut text).unwrap();
+        String::from_utf8(text).unwrap()
     }
 
     fn body(&mut self) -> String {
-        let mut body = vec![0; self.head()];
-        self.0.read_exact(&mut body).unwrap();
-        String::from_utf8(body).unwrap()
+        let length = self.head();
+        self.text(length)
+    }
+
+    /// The body of the response to `request`, which has been sent. An agent that gets too little processor time
+    /// refuses the requests that have queued for three seconds, and tells their clients to ask again.
+    fn body_when_served(&mut self, request: &str) -> String {
+        poll("the agent serves the request", || {
+            let (head, length) = self.any_head();
+            let body = self.text(length);
+            if head.starts_with("HTTP/1.1 503") && head.contains("Retry-After") {
+                self.send(&[(request, "")]);
+                return None;
+            }
+            assert!(head.starts_with("HTTP/1.1 200"), "{head}");
+            Some(body)
+        })
     }
 
     fn call(&mut self, line: &str, body: &str) -> String {
@@ -101,7 +128,7 @@ fn kib_per_watcher<S: Read + Write>(agent: &Agent, count: u64, connect: impl Fn(
     let mut watchers = Vec::from_iter((0..count).map(block));
     Client::new(connect()).call("PUT /v1/self/tags", r#"{"v":"1"}"#);
     for watcher in &mut watchers {
-        assert!(watcher.body().contains(r#""v":"1""#));
+        assert!(watcher.body_when_served(&watch).contains(r#""v":"1""#));
     }
     let each = (agent.peak_kib() - before) / count;
     println!("a watcher takes {each} KiB");

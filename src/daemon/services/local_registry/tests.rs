@@ -132,6 +132,39 @@ async fn register(registry: &Registry, origins: &[Origin]) -> Vec<bool> {
 }
 
 #[tokio::test(start_paused = true)]
+async fn saved_and_transient_check_definitions_share_a_budget() {
+    let host = Host::new();
+    let registry = host.start();
+    let check = json!({"ttl": "1h", "body": "x".repeat(250_000)});
+    let register_large = async |number, origin| {
+        let large = Definition {
+            checks: vec![serde_json::from_value(check.clone()).unwrap()],
+            ..definition(number)
+        };
+        let options = Registration {
+            origin: Some(origin),
+            keep_checks: false,
+            precondition: Precondition::NONE,
+        };
+        registry.register(large, options).await.map(drop)
+    };
+
+    for number in 0..16 {
+        register_large(number, Origin::Persistent).await.unwrap();
+    }
+    for origin in [Origin::Persistent, Origin::Transient] {
+        let error = register_large(16, origin).await.unwrap_err().to_string();
+        assert!(error.contains("check definitions exceed"), "{error}");
+    }
+
+    // A replacement needs no room, and a removal makes some.
+    register_large(0, Origin::Persistent).await.unwrap();
+    registry.deregister("s0", Precondition::NONE).await.unwrap();
+    register_large(16, Origin::Persistent).await.unwrap();
+    assert!(host.saved().instance("s16").is_some());
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_report_publishes_one_instance_and_is_durable_without_a_rewrite() {
     let host = Host::new();
     let registry = host.start_filled().await;

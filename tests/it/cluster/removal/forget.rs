@@ -158,7 +158,8 @@ fn the_last_survivor_forgets_by_force_and_serves_discovery_again() {
     survivor.wait_for("both peers dead", |table| count(table, "dead") == 2);
     survivor.wait_for_status("/v1/sd/prometheus?passing", 503);
     assert!(refused(&survivor, &["n2"]).contains("--force"));
-    for selection in [&["n2"][..], &["n2"], &["--status", "dead"]] {
+    // The filter comes first. In a cluster of two, n3 is suspect again until it gets an ordinary verdict.
+    for selection in [&["--status", "dead", "--name", "n2"][..], &["n3"], &["n3"]] {
         done(&survivor, &[selection, &["--force"]].concat());
     }
     survivor.wait_for_status("/v1/sd/prometheus?passing", 200);
