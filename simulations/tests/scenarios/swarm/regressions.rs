@@ -69,6 +69,7 @@ fn the_known_faults_are_still_open() {
             "reverted-leaver-counts-as-delivered",
             "reported-deliveries-are-true",
         ),
+        ("twice-reverted-origin-misses-its-event", "the-core-agrees"),
     ] {
         let file = format!("{TESTS}/known-faults/{name}.script");
         let script: Script = fs::read_to_string(&file).unwrap().parse().unwrap();
