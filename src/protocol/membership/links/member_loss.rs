@@ -346,6 +346,24 @@ mod tests {
         None
     }
 
+    #[test]
+    fn an_outage_counts_as_one_round_but_scattered_failures_all_count() {
+        let failures = 3 * RELAYS as u32;
+        for (are_scattered, counted) in [(false, RELAYS), (true, 3 * RELAYS)] {
+            let mut test = test();
+            test.answered(ProbeSeq(0), at(0));
+            for step in 1..=failures {
+                test.failed(ProbeSeq(2 * step), who(1), at(2 * step));
+                if are_scattered || step == failures {
+                    test.answered(ProbeSeq(2 * step + 1), at(2 * step + 1));
+                }
+            }
+
+            test.settle(at(2 * failures + 1) + MATURITY);
+            assert_eq!(test.failures, counted);
+        }
+    }
+
     /// Exact values by summing the binomial distribution in rational numbers.
     #[test]
     fn phi_is_the_binomial_tail() {
