@@ -222,11 +222,10 @@ fn only_the_holder_changes_the_instance_and_it_replaces_no_other() {
     ] {
         assert!(failed(&agent.command_line(line), 1).contains("belongs to the holder"));
     }
-    let version = || agent.json("/v1/members/n4")["version"].as_u64().unwrap();
-    let before = version();
+    let metadata = agent.etag("/v1/self");
     assert_eq!(renew(&service).0, 200);
     assert!(is_registered(agent));
-    assert_eq!(version(), before);
+    assert_eq!(agent.etag("/v1/self"), metadata);
     assert_eq!(notes(agent, ""), ["acquired"]);
 
     renew(&Value::Null);

@@ -238,6 +238,14 @@ impl Agent {
         self.get(path).expect(path).json()
     }
 
+    /// The `ETag` of `GET path`, which must be answered.
+    pub fn etag(&self, path: &str) -> String {
+        let client = crate::http::config().build().new_agent();
+        let answer = client.get(format!("http://{}{path}", self.http)).call();
+        let answer = answer.expect(path);
+        answer.headers()["etag"].to_str().expect("ASCII").to_owned()
+    }
+
     /// `POST path` with a JSON body.
     pub fn post(&self, path: &str, body: &str) -> Option<Answer> {
         self.client().post(path, body)

@@ -9,15 +9,6 @@ use super::{get, put, run, states};
 const WEB: &str = "/v1/self/services/web";
 const TAGS: &str = "/v1/self/tags";
 
-fn etag(agent: &Agent, path: &str) -> String {
-    let client = support::http::config().build().new_agent();
-    let answer = client.get(format!("http://{}{path}", agent.http)).call();
-    answer.expect("an answer").headers()["etag"]
-        .to_str()
-        .expect("ASCII")
-        .to_owned()
-}
-
 fn put_if(agent: &Agent, path: &str, etag: &str, body: &Value) -> u16 {
     let (headers, body) = ([JSON, ("If-Match", etag)], body.to_string());
     let answer = agent.client().send("PUT", path, &headers, Some(&body));
@@ -45,7 +36,7 @@ fn an_etag_covers_its_resource_and_nothing_else() {
     let cluster = Cluster::new(&[]).persistent();
     let agent = &cluster.launch(0, &[]);
     run(agent, "service add web --port 1 --check-ttl 1h --persist");
-    let [web, tags, whole] = &[WEB, TAGS, "/v1/self"].map(|path| etag(agent, path));
+    let [web, tags, whole] = &[WEB, TAGS, "/v1/self"].map(|path| agent.etag(path));
     run(agent, "service add db --port 2");
     run(agent, "service report web passing");
     assert_eq!(put_if(agent, TAGS, whole, &json!({})), 412);
@@ -60,7 +51,7 @@ fn an_etag_covers_its_resource_and_nothing_else() {
     assert_eq!(statuses, [200, 412, 412]);
     for path in [WEB, TAGS] {
         assert_eq!(
-            put_if(agent, path, &etag(agent, "/v1/self"), &json!({"port": 3})),
+            put_if(agent, path, &agent.etag("/v1/self"), &json!({"port": 3})),
             200
         );
     }
@@ -77,10 +68,10 @@ fn sending_back_the_body_of_a_get_changes_nothing() {
     });
     let answer = agent.put("/v1/agent/service/register", &service.to_string());
     assert_eq!(answer.unwrap().status, 200);
-    let (before, tag) = (get(&agent, "/v1/agent/services"), etag(&agent, WEB));
+    let (before, tag) = (get(&agent, "/v1/agent/services"), agent.etag(WEB));
     let mut body = get(&agent, WEB);
     assert_eq!(put_if(&agent, WEB, &tag, &body), 200);
-    assert_eq!(etag(&agent, WEB), tag);
+    assert_eq!(agent.etag(WEB), tag);
     agent.kill();
     let agent = cluster.launch(0, &[]);
     assert_eq!(get(&agent, "/v1/agent/services"), before);
@@ -94,9 +85,9 @@ fn sending_back_the_body_of_a_get_changes_nothing() {
 #[test]
 fn a_configured_instance_keeps_its_spelling_and_origin_when_it_is_sent_back() {
     let agent = Agent::start("n1", &["--service", "WEB=80"]);
-    let before = etag(&agent, WEB);
+    let before = agent.etag(WEB);
     assert_eq!(put_if(&agent, WEB, &before, &get(&agent, WEB)), 200);
-    assert_eq!(etag(&agent, WEB), before);
+    assert_eq!(agent.etag(WEB), before);
 }
 
 #[test]
