@@ -83,6 +83,26 @@ fn a_leave_completes_with_the_last_ack() {
 }
 
 #[test]
+fn a_leave_that_times_out_counts_only_its_acks() {
+    let cx = &mut context(0, 3);
+    let mut lifecycle = Lifecycle::new(cx);
+    let mut piggyback = Piggyback::new(cx);
+    let mut prober = Prober::new(cx);
+
+    let timeout = cx.config.pause_tolerance;
+    lifecycle.depart(cx, &mut piggyback, &mut prober, Departure::Leave, timeout);
+    lifecycle.on_leave_ack(cx, &mut piggyback, &mut prober, member(1), Departure::Leave);
+    cx.now = cx.now + timeout;
+    lifecycle.on_leave_round(cx, &mut piggyback, &mut prober);
+
+    let completed = Event::LeaveCompleted {
+        acknowledged: 1,
+        expected: 2,
+    };
+    assert_eq!(cx.take_events(), [completed]);
+}
+
+#[test]
 fn only_the_holder_of_a_name_announces_a_leave() {
     for (run_state, pings) in [(RunState::Ready, 2), (RunState::Silent, 0)] {
         let cx = &mut context(0, 3);
