@@ -34,6 +34,17 @@ fn contested(cx: &mut Context) -> (Lifecycle, Piggyback, Prober) {
     (lifecycle, piggyback, prober)
 }
 
+/// Starts a leave that times out after the pause tolerance.
+fn leaving(cx: &mut Context) -> (Lifecycle, Piggyback, Prober) {
+    let mut lifecycle = Lifecycle::new(cx);
+    let mut piggyback = Piggyback::new(cx);
+    let mut prober = Prober::new(cx);
+
+    let timeout = cx.config.pause_tolerance;
+    lifecycle.depart(cx, &mut piggyback, &mut prober, Departure::Leave, timeout);
+    (lifecycle, piggyback, prober)
+}
+
 #[test]
 fn a_contested_name_is_released_after_the_pause_tolerance() {
     let cx = &mut context(0, 2);
@@ -56,12 +67,7 @@ fn a_reset_answers_a_waiting_joiner() {
 #[test]
 fn a_leave_completes_with_the_last_ack() {
     let cx = &mut context(0, 3);
-    let mut lifecycle = Lifecycle::new(cx);
-    let mut piggyback = Piggyback::new(cx);
-    let mut prober = Prober::new(cx);
-
-    let timeout = cx.config.pause_tolerance;
-    lifecycle.depart(cx, &mut piggyback, &mut prober, Departure::Leave, timeout);
+    let (mut lifecycle, mut piggyback, mut prober) = leaving(cx);
 
     // The repeated ack must not count twice.
     for peer in [1, 1, 2] {
@@ -85,14 +91,9 @@ fn a_leave_completes_with_the_last_ack() {
 #[test]
 fn a_leave_that_times_out_counts_only_its_acks() {
     let cx = &mut context(0, 3);
-    let mut lifecycle = Lifecycle::new(cx);
-    let mut piggyback = Piggyback::new(cx);
-    let mut prober = Prober::new(cx);
-
-    let timeout = cx.config.pause_tolerance;
-    lifecycle.depart(cx, &mut piggyback, &mut prober, Departure::Leave, timeout);
+    let (mut lifecycle, mut piggyback, mut prober) = leaving(cx);
     lifecycle.on_leave_ack(cx, &mut piggyback, &mut prober, member(1), Departure::Leave);
-    cx.now = cx.now + timeout;
+    cx.now = cx.now + cx.config.pause_tolerance;
     lifecycle.on_leave_round(cx, &mut piggyback, &mut prober);
 
     let completed = Event::LeaveCompleted {
@@ -106,12 +107,9 @@ fn a_leave_that_times_out_counts_only_its_acks() {
 fn only_the_holder_of_a_name_announces_a_leave() {
     for (run_state, pings) in [(RunState::Ready, 2), (RunState::Silent, 0)] {
         let cx = &mut context(0, 3);
-        let mut piggyback = Piggyback::new(cx);
-        let mut prober = Prober::new(cx);
         cx.run_state = run_state;
 
-        let timeout = cx.config.pause_tolerance;
-        Lifecycle::new(cx).depart(cx, &mut piggyback, &mut prober, Departure::Leave, timeout);
+        leaving(cx);
         assert_eq!(cx.take_messages().len(), pings);
         assert_eq!(
             cx.own_claim().status.is_active(),

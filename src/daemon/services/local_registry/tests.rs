@@ -104,6 +104,14 @@ fn definition(number: usize) -> Definition {
     }
 }
 
+fn unconditional(origin: Origin) -> Registration {
+    Registration {
+        origin: Some(origin),
+        keep_checks: false,
+        precondition: Precondition::NONE,
+    }
+}
+
 fn failure() -> Outcome {
     Outcome {
         status: Health::Critical,
@@ -116,13 +124,10 @@ async fn register(registry: &Registry, origins: &[Origin]) -> Vec<bool> {
     let (mut tasks, mut results) = (Vec::new(), Vec::new());
     for (number, &origin) in origins.iter().enumerate() {
         let registry = registry.clone();
-        let options = Registration {
-            origin: Some(origin),
-            keep_checks: false,
-            precondition: Precondition::NONE,
-        };
         tasks.push(tokio::spawn(async move {
-            registry.register(definition(number), options).await
+            registry
+                .register(definition(number), unconditional(origin))
+                .await
         }));
     }
     for task in tasks {
@@ -141,12 +146,10 @@ async fn saved_and_transient_check_definitions_share_a_budget() {
             checks: vec![serde_json::from_value(check.clone()).unwrap()],
             ..definition(number)
         };
-        let options = Registration {
-            origin: Some(origin),
-            keep_checks: false,
-            precondition: Precondition::NONE,
-        };
-        registry.register(large, options).await.map(drop)
+        registry
+            .register(large, unconditional(origin))
+            .await
+            .map(drop)
     };
 
     for number in 0..16 {
