@@ -373,7 +373,9 @@ mod tests {
             "thresholds": thresholds, "generation": 1, "incarnation": 0,
             "verdict": {"status": "dead", "generation": 1, "time": AT, "evidence": evidence},
             "probes": [{"kind": "asked-for", "observer": "n1", "asked_by": "n2", "sent": AT,
-                        "outcome": "missed", "rtt_ms": null}],
+                        "outcome": "missed", "rtt_ms": null},
+                       {"kind": "relayed", "observer": "n4", "sent": AT, "outcome": "nacked",
+                        "rtt_ms": null}],
             "phi_history": [{"time": AT, "phi": 6.0, "parts": parts, "late_phi": 0.0,
                              "witnesses": 3, "heartbeat_phi": 0.4}],
             "accusers": [], "refutations": [],
@@ -396,7 +398,8 @@ mod tests {
             "local health: degraded (1/8), probe loss 2.0 %",
             "ISOLATED",
             "n\\u{1b}2      2.0  3      1.0 %",
-            "udp    n1 for n2",
+            "udp       n1 for n2",
+            "indirect  n4         2026-11-30T15:20:04.512Z  nacked",
             "10.0 from 3",
         ] {
             assert!(text.contains(part), "{part} in\n{text}");
