@@ -23,6 +23,28 @@ pub fn relocate(recipe: &str, from: &str, to: &str) -> String {
     recipe.replace(from, to)
 }
 
+/// The configuration that a program's Debian package installs at `path`, without its comments. The
+/// `changes` must [`relocate`] all files that the program writes.
+pub fn packaged(path: &str, changes: &[(&str, &str)]) -> String {
+    let text = fs::read_to_string(path)
+        .unwrap_or_else(|error| panic!("cannot read the packaged {path}: {error}"));
+    let lines = text
+        .split_inclusive('\n')
+        .filter(|line| !line.trim_start().starts_with('#'));
+    let mut text = String::from_iter(lines);
+
+    let unchanged = changes
+        .iter()
+        .fold(text.clone(), |text, (from, _)| text.replace(from, ""));
+    for real in ["/var/", "/run/"] {
+        assert!(!unchanged.contains(real), "{path} still uses {real}");
+    }
+    for (from, to) in changes {
+        text = relocate(&text, from, to);
+    }
+    text
+}
+
 /// The command line of a systemd unit.
 pub fn exec_start(unit: &str) -> &str {
     let line = unit
