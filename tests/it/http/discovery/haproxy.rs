@@ -1,4 +1,4 @@
-//! HAProxy with the configuration in docs/recipes/clients.md.
+//! HAProxy with Debian's configuration, and the addition in docs/recipes/clients.md.
 
 use std::collections::BTreeMap;
 use std::io::{Read, Write};
@@ -7,7 +7,7 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use support::http::Client;
-use support::recipes::{blocks, relocate};
+use support::recipes::{blocks, packaged, relocate};
 use support::tools::{clean, require};
 use support::{BOUND, Cluster, Dir, own_address, poll};
 
@@ -30,12 +30,21 @@ impl Haproxy {
         Self::start_with(&blocks("clients", "haproxy")[0], dns)
     }
 
-    /// Adds only what the test needs to look inside.
+    /// Appends `recipe` to the packaged configuration, without the settings that need root.
     fn start_with(recipe: &str, dns: &str) -> Self {
         let (dir, front) = (Dir::new(), free());
         let recipe = relocate(&relocate(recipe, "127.0.0.1:8600", dns), "*:80", &front);
-        let global = format!("global\nmaxconn 100\nstats socket {}\n", dir.path("socket"));
-        let file = dir.write("haproxy.cfg", &(global + &recipe));
+        let existing = packaged(
+            "/etc/haproxy/haproxy.cfg",
+            &[
+                ("/dev/log", "stderr"),
+                ("chroot /var/lib/haproxy", "maxconn 100"),
+                ("/run/haproxy/admin.sock", &dir.path("socket")),
+                ("user haproxy", ""),
+                ("group haproxy", ""),
+            ],
+        );
+        let file = dir.write("haproxy.cfg", &(existing + &recipe));
         let arguments = ["-db", "-f", &file].map(str::to_owned);
         Haproxy {
             program: Program::start(&require("haproxy"), &arguments, &dir),
@@ -136,10 +145,17 @@ fn all_of_130_instances_become_servers() {
 
 #[test]
 #[ignore = "needs haproxy"]
-fn four_instances_on_one_host_share_the_calls() {
+fn four_instances_on_one_host_share_the_calls_of_an_existing_frontend() {
     let agent = Agent::start("n1", &["--dns", "127.0.0.1:0"]);
     let backends = ["a", "b", "c", "d"].map(|id| add_backend(&agent, id, ""));
-    let mut haproxy = Haproxy::start(&agent.dns);
+    let recipe = relocate(&blocks("clients", "haproxy")[0], "timeout client 1m", "");
+    let recipe = relocate(
+        &relocate(&recipe, "bind *:80", ""),
+        "listen web",
+        "backend web",
+    );
+    let frontend = "frontend site\nbind *:80\ndefault_backend web\n";
+    let mut haproxy = Haproxy::start_with(&format!("{frontend}{recipe}"), &agent.dns);
     haproxy.await_servers(addresses(&backends));
 
     assert_eq!(Vec::from_iter(haproxy.call(40).into_values()), [10; 4]);

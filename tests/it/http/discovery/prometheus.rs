@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 use support::http::Client;
-use support::recipes::{blocks, relocate};
+use support::recipes::{blocks, packaged, relocate};
 use support::tools::{clean, require};
 use support::{Agent, Dir, member, poll};
 
@@ -70,7 +70,7 @@ fn targets_come_and_go_with_members_and_are_up() {
     wait("the dead instance is removed", endpoints(&agents));
 }
 
-/// The health label of each target, by member.
+/// The health label of each target of the job `web`, by member.
 fn health_labels(prometheus: &Client) -> Option<BTreeMap<String, String>> {
     let answer = prometheus.json("/api/v1/targets")?;
     let entry = |target: &Value| {
@@ -79,7 +79,8 @@ fn health_labels(prometheus: &Client) -> Option<BTreeMap<String, String>> {
         Some((member.to_owned(), health.to_owned()))
     };
     let targets = answer["data"]["activeTargets"].as_array()?;
-    targets.iter().map(entry).collect()
+    let web = targets.iter().filter(|it| it["labels"]["job"] == "web");
+    web.map(entry).collect()
 }
 
 #[test]
@@ -94,8 +95,18 @@ fn the_recipe_keeps_unhealthy_targets_and_reports_a_dead_host_as_down() {
         &agents[0].http,
     );
     let job = relocate(&job, "10s", "1s");
-    let settings = format!("global: {{scrape_interval: 1s, scrape_timeout: 1s}}\n{job}");
     let address = free();
+    // Prometheus itself stands in for Alertmanager and the node exporter.
+    let existing = packaged(
+        "/etc/prometheus/prometheus.yml",
+        &[
+            ("15s", "1s"),
+            ("localhost:9090", &address),
+            ("localhost:9093", &address),
+            ("localhost:9100", &address),
+        ],
+    );
+    let settings = existing + &job;
     let arguments = [
         format!("--config.file={}", dir.write("prometheus.yml", &settings)),
         format!("--storage.tsdb.path={}", dir.path("data")),
@@ -129,6 +140,11 @@ fn the_recipe_keeps_unhealthy_targets_and_reports_a_dead_host_as_down() {
         let answer = client.json("/api/v1/query?query=up%3D%3D0")?;
         let down = answer["data"]["result"].as_array()?;
         (down.len() == 1 && down[0]["metric"]["member"] == "n5").then_some(())
+    });
+
+    poll("the packaged jobs", || {
+        let up = scraped(&client.json("/api/v1/targets")?);
+        (up.iter().filter(|it| **it == address).count() == 2).then_some(())
     });
 
     let healthy = agents[0].json("/v1/sd/prometheus?service=web&passing");

@@ -7,4 +7,4 @@ mod nginx;
 mod setting;
 mod upstreams;
 
-use support::recipes::{blocks, exec_start, install, relocate, shell};
+use support::recipes::{blocks, exec_start, install, packaged, relocate, shell};
