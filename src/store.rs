@@ -95,6 +95,8 @@ pub struct SqliteStore {
     /// The time at which each restored user event was stored.
     stored_at: Vec<clock::Reading>,
     stamps: Mutex<Stamps>,
+    /// The id of the newest delivery that an earlier run has queued.
+    last_earlier_call: u64,
     /// The origins of the events of earlier runs, and when the last of each was stored.
     origins: Vec<(NodeName, clock::Reading)>,
     requests: Option<SyncSender<Request>>,
@@ -208,6 +210,7 @@ impl SqliteStore {
         let origins = event_rows::read_origins(&connection)?;
         restored.handed_over = handover_row::read(&connection)?;
         let stamps = Mutex::new(Stamps::read(&connection, &restored.events)?);
+        let last_earlier_call = tables::call_rows::last_id(&connection)?;
 
         let (requests, received) = sync_channel(REQUESTS_MAX);
         let marks = Marks::of(&restored.marks);
@@ -226,6 +229,7 @@ impl SqliteStore {
             restored: Mutex::new(restored),
             stored_at: Vec::new(),
             stamps,
+            last_earlier_call,
             origins,
             requests: Some(requests),
             writer: Some(thread),

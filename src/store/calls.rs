@@ -55,6 +55,10 @@ impl Calls for SqliteStore {
         self.job(move |transaction, _| call_heads::next(transaction, &target, now))
     }
 
+    fn predates_start(&self, id: u64) -> bool {
+        id <= self.last_earlier_call
+    }
+
     fn settle_call(&self, id: u64, settled: Settled) -> oneshot::Receiver<()> {
         self.job(move |transaction, _| call_rows::settle(transaction, id, &settled))
     }

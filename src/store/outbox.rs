@@ -48,6 +48,8 @@ pub enum Settled {
     Done,
     /// The attempt failed and will be retried.
     Retry {
+        /// The number of the attempt, from 1.
+        attempt: u32,
         /// The time of the next attempt.
         at: SystemTime,
         /// The reason for the failure.
@@ -55,6 +57,8 @@ pub enum Settled {
     },
     /// The attempt failed, and only an operator can retry it.
     Parked {
+        /// The number of the attempt, from 1.
+        attempt: u32,
         /// The reason for the failure.
         error: String,
     },
@@ -106,6 +110,8 @@ pub trait Calls: Send + Sync + 'static {
     /// Returns the oldest delivery that is due for `target` at `now`, or how long to wait. A
     /// delivery waits for earlier pending ones with the same event name, or about the same member.
     fn next_call(&self, target: &str, now: SystemTime) -> oneshot::Receiver<NextCall>;
+    /// Whether the delivery was queued before the agent's start.
+    fn predates_start(&self, id: u64) -> bool;
     /// Records the result of an attempt, and replies once it is durable.
     fn settle_call(&self, id: u64, settled: Settled) -> oneshot::Receiver<()>;
     /// Lists up to `limit` deliveries after the cursor, parked ones first.

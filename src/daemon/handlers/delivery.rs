@@ -12,6 +12,7 @@ use crate::store::outbox::{Action, Call, Calls, NextCall, Settled, Target};
 
 /// Delay before retrying after a store error.
 const STORE_PAUSE: Duration = Duration::from_secs(1);
+const INTERRUPTED: &str = "the agent stopped during the delivery";
 
 /// Returns the `next` delivery if it is due, and otherwise waits until it is worth asking again.
 /// `next` is `None` after a store error.
@@ -31,13 +32,31 @@ pub(super) async fn await_due(
     None
 }
 
+/// Performs `call`. `is_first` says that its task has not performed another one.
 pub(super) async fn deliver(
     target: &Target,
     keys: Option<&SigningKeys>,
     node: Option<&Node>,
     call: &Call,
+    is_first: bool,
     calls: &dyn Calls,
 ) {
+    // The last run may have ended during this delivery, and even because of it, as when a handler restarts
+    // the agent. Such an attempt records no result, so it is counted in advance.
+    if is_first && calls.predates_start(call.id) {
+        let interrupted = Failure::retryable(INTERRUPTED);
+        if call.attempts >= target.attempts {
+            return settle(target, call, Err(interrupted), calls).await;
+        }
+
+        let counted = Settled::Retry {
+            attempt: call.attempts + 1,
+            at: SystemTime::now(),
+            error: interrupted.error,
+        };
+        record(call, counted, calls).await;
+    }
+
     let result = attempt(target, keys, node, call).await;
     settle(target, call, result, calls).await;
 }
@@ -67,13 +86,17 @@ async fn settle(target: &Target, call: &Call, result: Result<(), Failure>, calls
         }
         Err(failure) => (after_failure(target, call, &failure), failure.retry_after()),
     };
-    // Until the result is stored, the same delivery would be due again immediately.
-    while calls.settle_call(call.id, settled.clone()).await.is_err() {
-        tokio::time::sleep(STORE_PAUSE).await;
-    }
+    record(call, settled, calls).await;
     // `Retry-After` applies to the receiver, so later deliveries wait as well.
     if let Some(pause) = pause {
         tokio::time::sleep(pause).await;
+    }
+}
+
+/// Insists, because the same delivery is due again until its result is stored.
+async fn record(call: &Call, settled: Settled, calls: &dyn Calls) {
+    while calls.settle_call(call.id, settled.clone()).await.is_err() {
+        tokio::time::sleep(STORE_PAUSE).await;
     }
 }
 
@@ -133,6 +156,7 @@ fn after_failure(target: &Target, call: &Call, failure: &Failure) -> Settled {
             let retry_in = backoff.max(failure.retry_after().unwrap_or_default());
             tracing::info!(name, event, attempts, ?retry_in, error, "delivery failed");
             Settled::Retry {
+                attempt: attempts,
                 at: SystemTime::now() + retry_in,
                 error,
             }
@@ -147,7 +171,10 @@ fn after_failure(target: &Target, call: &Call, failure: &Failure) -> Settled {
                 "delivery failed and was parked; retry it with `rumord outbox redrive {}`",
                 call.id
             );
-            Settled::Parked { error }
+            Settled::Parked {
+                attempt: attempts,
+                error,
+            }
         }
     }
 }

@@ -139,6 +139,7 @@ impl Recipient {
     async fn serve(self, calls: Arc<dyn Calls>, outbox: Option<Arc<dyn Outbox>>) {
         let name = &self.target.name;
         let mut changed = calls.calls_changed();
+        let mut is_first = true;
         loop {
             changed.mark_unchanged();
             let now = SystemTime::now();
@@ -152,7 +153,8 @@ impl Recipient {
             };
             if let Some(call) = await_due(next.ok(), &mut changed).await {
                 let keys = self.keys.as_ref();
-                deliver(&self.target, keys, None, &call, calls.as_ref()).await;
+                deliver(&self.target, keys, None, &call, is_first, calls.as_ref()).await;
+                is_first = false;
             }
         }
     }
@@ -175,6 +177,8 @@ mod tests {
         due: Mutex<Vec<(String, Call)>>,
         settled: Mutex<Vec<(u64, Settled)>>,
         changed: watch::Sender<u64>,
+        /// The id of the newest delivery from before the start.
+        last_earlier: u64,
     }
 
     impl Calls for Memory {
@@ -185,6 +189,10 @@ mod tests {
             let next = place.map_or(NextCall::Later, |place| NextCall::Now(due.remove(place).1));
             reply.send(next).expect("it waits");
             answer
+        }
+
+        fn predates_start(&self, id: u64) -> bool {
+            id <= self.last_earlier
         }
 
         fn settle_call(&self, id: u64, settled: Settled) -> oneshot::Receiver<()> {
@@ -249,6 +257,7 @@ mod tests {
             ]),
             settled: Mutex::default(),
             changed: watch::channel(0).0,
+            last_earlier: 0,
         });
         let targets = [
             target("slow", "sleep 1000", 2),
@@ -270,6 +279,52 @@ mod tests {
         std::assert_matches!(settled[3], (5, Settled::Parked { .. }));
     }
 
+    /// The results that a target with two attempts records for `due`, of which the first two predate the start.
+    async fn results_after_a_start(script: &str, due: &[Call], count: u64) -> Vec<String> {
+        let calls = Arc::new(Memory {
+            due: Mutex::new(due.iter().map(|call| ("a".into(), call.clone())).collect()),
+            settled: Mutex::default(),
+            changed: watch::channel(0).0,
+            last_earlier: 2,
+        });
+        let _tasks = Callers::start(&[target("a", script, 2)], calls.clone());
+        let mut changed = calls.calls_changed();
+        let all = changed.wait_for(|&settled| settled >= count);
+        tokio::time::timeout(support::BOUND, all)
+            .await
+            .unwrap()
+            .unwrap();
+
+        let settled = calls.settled.lock().unwrap();
+        let describe = |(id, settled): &(u64, Settled)| match settled {
+            Settled::Done => format!("{id} done"),
+            Settled::Retry { attempt, .. } => format!("{id} failed attempt {attempt}"),
+            Settled::Parked { attempt, .. } => format!("{id} parked after {attempt}"),
+        };
+        settled.iter().map(describe).collect()
+    }
+
+    #[tokio::test]
+    async fn only_a_delivery_that_a_stop_may_have_interrupted_is_counted_in_advance() {
+        let backlog = [call(1, 0), call(2, 0), call(3, 0)];
+        assert_eq!(
+            results_after_a_start("true", &backlog, 4).await,
+            ["1 failed attempt 1", "1 done", "2 done", "3 done"]
+        );
+        assert_eq!(
+            results_after_a_start("true", &[call(3, 0)], 1).await,
+            ["3 done"]
+        );
+        assert_eq!(
+            results_after_a_start("false", &[call(1, 0)], 2).await,
+            ["1 failed attempt 1"; 2]
+        );
+        assert_eq!(
+            results_after_a_start("true", &[call(1, 2), call(2, 0)], 2).await,
+            ["1 parked after 3", "2 done"]
+        );
+    }
+
     #[tokio::test]
     async fn replacing_targets_leaves_unchanged_ones_running() {
         let calls = Arc::new(Memory {
@@ -279,6 +334,7 @@ mod tests {
             ]),
             settled: Mutex::default(),
             changed: watch::channel(0).0,
+            last_earlier: 0,
         });
         let stays = target("stays", "sleep 1000", 2);
         let shared: Arc<dyn Calls> = calls.clone();

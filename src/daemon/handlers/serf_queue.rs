@@ -42,6 +42,7 @@ impl SerfQueue {
 
 async fn serve(mut current: watch::Receiver<Vec<Target>>, node: Node, outbox: Arc<dyn Outbox>) {
     let mut changed = outbox.calls_changed();
+    let mut is_first = true;
     while current.has_changed().is_ok() {
         let targets = current.borrow_and_update().clone();
         let names = targets.iter().map(|target| target.name.clone()).collect();
@@ -55,9 +56,10 @@ async fn serve(mut current: watch::Receiver<Vec<Target>>, node: Node, outbox: Ar
         if let Some((call, target)) = call.zip(position.and_then(|at| targets.get(at))) {
             let replaced = async { drop(current.wait_for(|all| !all.contains(target)).await) };
             tokio::select! {
-                () = deliver(target, None, Some(&node), &call, outbox.as_ref()) => {}
+                () = deliver(target, None, Some(&node), &call, is_first, outbox.as_ref()) => {}
                 () = replaced => {}
             }
+            is_first = false;
         }
     }
 }

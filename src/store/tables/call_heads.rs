@@ -107,6 +107,7 @@ mod tests {
 
     fn fail(transaction: &Transaction<'_>, id: u64) {
         let retry = Settled::Retry {
+            attempt: 1,
             at: now() + RETRY_IN,
             error: "busy".into(),
         };
@@ -167,7 +168,7 @@ mod tests {
         };
 
         let error = "gone".into();
-        call_rows::settle(&transaction, 1, &Settled::Parked { error }).unwrap();
+        call_rows::settle(&transaction, 1, &Settled::Parked { attempt: 1, error }).unwrap();
         assert_eq!(first(), Some(2));
         fail(&transaction, 2);
         assert_eq!(first(), None);

@@ -109,7 +109,14 @@ pub(crate) fn call(row: &Row<'_>) -> rusqlite::Result<Call> {
     })
 }
 
-/// Records the result of an attempt. Repeating this after an in-doubt commit counts no further one.
+/// The id of the newest delivery, or 0 if there is none.
+pub(crate) fn last_id(connection: &Connection) -> rusqlite::Result<u64> {
+    let query = "select coalesce(max(id), 0) from call";
+    connection.query_row(query, [], |row| unsigned(row, 0))
+}
+
+/// Records the result of an attempt. A further result of the same attempt is not counted again. An attempt that
+/// was running during a redrive counts as the first.
 pub(crate) fn settle(
     transaction: &Transaction<'_>,
     id: u64,
@@ -118,15 +125,13 @@ pub(crate) fn settle(
     let id = id.cast_signed();
     match settled {
         Settled::Done => transaction.execute("delete from call where id = ?1", [id]),
-        Settled::Retry { at, error } => transaction.execute(
-            "update call set attempts = attempts + 1, due_ms = ?2, error = ?3
-             where id = ?1 and (due_ms, error) is not (?2, ?3)",
-            params![id, millis(*at), error],
+        Settled::Retry { attempt, at, error } => transaction.execute(
+            "update call set attempts = min(attempts + 1, ?2), due_ms = ?3, error = ?4 where id = ?1",
+            params![id, attempt, millis(*at), error],
         ),
-        Settled::Parked { error } => transaction.execute(
-            "update call set attempts = attempts + 1, parked = 1, error = ?2
-             where id = ?1 and (parked, error) is not (1, ?2)",
-            params![id, error],
+        Settled::Parked { attempt, error } => transaction.execute(
+            "update call set attempts = min(attempts + 1, ?2), parked = 1, error = ?3 where id = ?1",
+            params![id, attempt, error],
         ),
     }?;
     Ok(())
@@ -364,6 +369,7 @@ pub(crate) mod tests {
         fill(&transaction, "b", 7..8);
         assert_eq!(due(&transaction, now()), Some(7));
         let retry = Settled::Retry {
+            attempt: 1,
             at: now() + 5 * SECOND,
             error: "busy".into(),
         };
@@ -374,9 +380,12 @@ pub(crate) mod tests {
         assert_eq!(later, NextCall::At(now() + 5 * SECOND));
         assert_eq!(due(&transaction, now() + 5 * SECOND), Some(7));
         let parked = Settled::Parked {
+            attempt: 2,
             error: "gone".into(),
         };
-        settle(&transaction, 1, &parked).expect("valid");
+        for _ in 0..2 {
+            settle(&transaction, 1, &parked).expect("valid");
+        }
         assert_eq!(
             next(&transaction, "a", now()).expect("valid"),
             NextCall::Later
@@ -396,6 +405,7 @@ pub(crate) mod tests {
         let transaction = connection.transaction().expect("valid");
         fill(&transaction, "a", 7..8);
         let parked = Settled::Parked {
+            attempt: 1,
             error: "gone".into(),
         };
         settle(&transaction, 1, &parked).expect("valid");
@@ -415,6 +425,7 @@ pub(crate) mod tests {
         let transaction = connection.transaction().expect("valid");
         fill(&transaction, "a", 1..8);
         let parked = Settled::Parked {
+            attempt: 1,
             error: "gone".into(),
         };
         for id in [2, 5, 7] {
@@ -453,9 +464,14 @@ pub(crate) mod tests {
             }
             let error = String::from("gone");
             let parked = Settled::Parked {
+                attempt: 1,
                 error: error.clone(),
             };
-            let retry = Settled::Retry { at: now(), error };
+            let retry = Settled::Retry {
+                attempt: 1,
+                at: now(),
+                error,
+            };
             for (id, settled) in [
                 (1, &retry),
                 (2, &retry),

@@ -496,3 +496,46 @@ fn shell_handler_reads_a_line_and_leaves_a_background_job() {
     });
     assert_eq!(event["payload"], "v1");
 }
+
+#[test]
+fn a_delivery_that_keeps_restarting_the_agent_is_parked_and_later_ones_follow() {
+    for format in ["json", "serf"] {
+        let dir = Dir::new();
+        let (log, turn) = (dir.path("log"), dir.path("turn"));
+        // The handler kills the agent at each `restart`, and at the first `once`.
+        let script = format!(
+            "word=$(grep -Eo 'restart|once|later' | head -n 1); echo $word >>{log}; \
+             [ $word = restart ] || [ $word = once -a $(grep -c once {log}) = 1 ] || exit 0; rm {turn}; kill -9 $PPID"
+        );
+        let text = format!(
+            "[[handler]]\nname = 'h'\nformat = '{format}'\nkinds = 'user'\nattempts = 1\n\
+             command = ['sh', '-c', \"while [ ! -e {turn} ]; do sleep 0.1; done; {script}\"]\n"
+        );
+        let flags = [
+            "--config",
+            &configured(&dir, &text),
+            "--data-dir",
+            &dir.path("data"),
+        ];
+        let mut agent = Agent::start("n1", &flags);
+        for payload in ["restart", "once", "later"] {
+            send(&agent, "deploy", payload);
+        }
+
+        // A handler waits for its turn, because an agent that is killed early never reports its addresses.
+        for _ in 0..3 {
+            dir.write("turn", "");
+            agent.wait_for_end();
+            agent = Agent::start("n1", &flags);
+        }
+        dir.write("turn", "");
+        poll("only the parked delivery", || {
+            (calls(&agent).len() == 1).then_some(())
+        });
+        let runs = std::fs::read_to_string(&log).unwrap();
+        assert_eq!(runs, "restart\nrestart\nonce\nonce\nlater\n", "{format}");
+        let parked = &calls(&agent)[0];
+        assert_eq!(parked["error"], "the agent stopped during the delivery");
+        assert_eq!(parked["attempts"], 2);
+    }
+}
