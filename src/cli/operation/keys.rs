@@ -38,7 +38,7 @@ pub(crate) enum Command {
     /// Make an installed key the primary key, which encrypts messages
     Use(NameArguments),
     /// Remove a key from all members
-    Remove(NameArguments),
+    Remove(RemoveArguments),
 }
 
 /// Arguments of `rumord keys list`.
@@ -78,6 +78,16 @@ pub(crate) struct NameArguments {
     format: ListFormat,
 }
 
+/// Arguments of `rumord keys remove`.
+#[derive(Args, Debug)]
+pub(crate) struct RemoveArguments {
+    #[command(flatten)]
+    named: NameArguments,
+    /// Remove the key even if that locks out members that are not running
+    #[arg(long)]
+    force: bool,
+}
+
 /// Applies the change, if any, and prints the keyring.
 pub(crate) fn run(command: &Command) -> Result<(), Failure> {
     let (ring, format) = match command {
@@ -89,10 +99,12 @@ pub(crate) fn run(command: &Command) -> Result<(), Failure> {
             let key = read_argument(&arguments.key)?;
             read_key(&key).map_err(usage)?;
             let client = arguments.target.as_admin().client()?;
-            (change(&client, "install", &key)?, arguments.format)
+            (change(&client, "install", &key, false)?, arguments.format)
         }
-        Command::Use(arguments) => (change_named(arguments, "use")?, arguments.format),
-        Command::Remove(arguments) => (change_named(arguments, "remove")?, arguments.format),
+        Command::Use(arguments) => (change_named(arguments, "use", false)?, arguments.format),
+        Command::Remove(RemoveArguments { named, force }) => {
+            (change_named(named, "remove", *force)?, named.format)
+        }
     };
     let keyring: Keys = read(&ring)?;
     show(format, &ring, |_| text(&keyring))?;
@@ -138,15 +150,24 @@ pub(crate) fn generate() -> Result<(), Failure> {
     print(&format!("{}\n", *key_text(&key)))
 }
 
-fn change_named(arguments: &NameArguments, op: &str) -> Result<Value, Failure> {
+fn change_named(arguments: &NameArguments, op: &str, force: bool) -> Result<Value, Failure> {
     let key = read_argument(&arguments.key)?;
     // Send only the ID, never the secret.
     let id = key_name(&key).map_err(usage)?;
-    change(&arguments.target.as_admin().client()?, op, &id.to_string())
+    change(
+        &arguments.target.as_admin().client()?,
+        op,
+        &id.to_string(),
+        force,
+    )
 }
 
-fn change(client: &Client, op: &str, key: &str) -> Result<Value, Failure> {
-    let answer = client.send(Request::post(PATH, &json!({ "op": op, "key": key }), WAIT))?;
+fn change(client: &Client, op: &str, key: &str, force: bool) -> Result<Value, Failure> {
+    let mut body = json!({ "op": op, "key": key });
+    if force {
+        body["force"] = true.into();
+    }
+    let answer = client.send(Request::post(PATH, &body, WAIT))?;
     Ok(answer.done()?.body)
 }
 

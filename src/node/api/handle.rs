@@ -123,6 +123,7 @@ pub struct Node {
     /// The runtime of the node's task.
     pub(super) runtime: tokio::runtime::Handle,
     pub(super) rings: RingCache,
+    pub(super) primary_users: Arc<std::sync::Mutex<super::keys::PrimaryUsers>>,
     pub(super) sampling: Sampling,
     pub(super) changes: watch::Receiver<u64>,
     pub(super) published: watch::Receiver<Option<StopCause>>,

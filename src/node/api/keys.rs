@@ -10,6 +10,8 @@
 //!
 //! Before that change, a node may replace its own keys with those of an edited key file, under the same checks.
 
+mod absent;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,12 +19,14 @@ use thiserror::Error;
 use tokio::sync::oneshot;
 use tokio::sync::oneshot::error::TryRecvError;
 
+pub(super) use self::absent::PrimaryUsers;
 use super::handle::Node;
 use crate::member::{KeyId, Keyring, KeyringChange, KeyringError, NodeName};
 use crate::node::driver::Driver;
 use crate::node::error::Stopped;
 use crate::node::snapshot::Readiness;
 use crate::protocol::{KeyringReport, KeysHeld};
+use crate::util::mutex::locked;
 use crate::wire::SealingMode;
 
 /// Maximum time for which a key change waits for the local store.
@@ -67,6 +71,18 @@ pub enum KeysError {
         /// The key.
         key: KeyId,
         /// The members that encrypt with the key, sorted. It is empty if this node's key may be wrong.
+        members: Vec<NodeName>,
+    },
+    /// Members that are not running may have only the key that is to be removed.
+    #[error(
+        "removing key {key} could lock out members that are not running: {}; wait for their return, \
+         run `rumord forget` for those that are gone, or pass --force",
+        names(.members)
+    )]
+    Absent {
+        /// The key.
+        key: KeyId,
+        /// Those members, sorted.
         members: Vec<NodeName>,
     },
     /// Some members did not report their keys.
@@ -152,11 +168,13 @@ impl Node {
         if self.snapshot().node.sealing.mode.is_none() {
             return Err(KeysError::Unsealed);
         }
-        Ok(self.request(Driver::poll_keyrings).await?)
+        let report = self.request(Driver::poll_keyrings).await?;
+        locked(&self.primary_users).note(&report);
+        Ok(report)
     }
 
     /// Changes the keyring on all alive members and lists their keys afterwards. Idempotent. A key
-    /// becomes primary only when all alive members have it, and is removed only when none encrypts
+    /// becomes primary only when all alive members have it, and is removed only when no member may encrypt
     /// with it, so members can always decrypt each other's messages.
     ///
     /// Waits up to ten seconds for this node's store to save the keyring. The change also takes effect
@@ -166,22 +184,26 @@ impl Node {
     /// The keyring is unchanged.
     #[doc(hidden)]
     pub async fn change_keys(&self, change: KeyringChange) -> Result<KeyringReport, KeysError> {
-        let report = self.distribute_key_change(change).await?;
+        let report = self.distribute_key_change(change, false).await?;
         self.wait_for_saved_keyring().await;
         Ok(report)
     }
 
-    /// Like [`change_keys`](Self::change_keys), but does not wait for a slow store.
+    /// Like [`change_keys`](Self::change_keys), but does not wait for a slow store. With `force`, it may lock out
+    /// members that are not running.
     pub(crate) async fn distribute_key_change(
         &self,
         change: KeyringChange,
+        force: bool,
     ) -> Result<KeyringReport, KeysError> {
         let has_joined = self.snapshot().node.readiness == Readiness::Ready;
         let before = self.keys().await?;
         check(&change, &before, has_joined)?;
         check_first_change(&change, &before)?;
-        if let KeyringChange::Install(key) = &change {
-            self.check_rejected_peers(key.id(), &before).await?;
+        match change {
+            KeyringChange::Install(ref key) => self.check_rejected_peers(key.id(), &before).await?,
+            KeyringChange::Remove(key) if !force => self.check_absent_members(key, &before.ring)?,
+            KeyringChange::Remove(_) | KeyringChange::Use(_) => {}
         }
 
         let changed = self.call(move |driver| driver.change_keyring(&change));
@@ -190,6 +212,11 @@ impl Node {
         } else {
             Ok(before)
         }
+    }
+
+    fn check_absent_members(&self, key: KeyId, ring: &Keyring) -> Result<(), KeysError> {
+        let members = locked(&self.primary_users).at_risk(key, ring, &self.snapshot().members);
+        members.is_empty().ok_or(KeysError::Absent { key, members })
     }
 
     /// Fails if installing `key` could switch the cluster to a wrong key of the members in `report`.

@@ -91,6 +91,7 @@ async fn assemble(
         interests: publisher.interests().clone(),
         runtime: tokio::runtime::Handle::current(),
         rings: RingCache::default(),
+        primary_users: Arc::default(),
         sampling: publisher.sampling().clone(),
         changes: publisher.changes(),
         published: publisher.published(),

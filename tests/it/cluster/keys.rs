@@ -1,5 +1,6 @@
 //! Gossip keys.
 
+mod absent;
 mod encryption;
 mod key_files;
 mod no_key;

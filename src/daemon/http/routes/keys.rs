@@ -53,6 +53,9 @@ pub(crate) struct KeysBody {
     /// A 32-byte key in base64. `use` and `remove` also accept the key's id.
     #[schema(value_type = String)]
     key: Zeroizing<String>,
+    /// Lets `remove` lock out members that are not running.
+    #[serde(default)]
+    force: bool,
 }
 
 schemas! {
@@ -90,7 +93,7 @@ pub(crate) async fn change(
     };
 
     // The record precedes the wait, which ends if the client disconnects.
-    let report = app.node.distribute_key_change(change).await?;
+    let report = app.node.distribute_key_change(change, body.force).await?;
     audit.record(&detail);
 
     let is_saved = app.node.wait_for_saved_keyring().await;
@@ -163,6 +166,7 @@ impl From<KeysError> for ApiError {
             KeysError::Unsealed
             | KeysError::Ring(_)
             | KeysError::Lacking { .. }
+            | KeysError::Absent { .. }
             | KeysError::Unshared { .. }
             | KeysError::InUse { .. } => StatusCode::CONFLICT,
         };

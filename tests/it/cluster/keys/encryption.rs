@@ -253,7 +253,7 @@ fn a_member_that_was_away_gets_the_new_key() {
     clean(&n1.command(&["keys", "install", &third]));
     clean(&n1.command(&["keys", "use", &third]));
     for id in ids {
-        clean(&n1.command(&["keys", "remove", &id]));
+        clean(&n1.command(&["keys", "remove", &id, "--force"]));
     }
     let at = [&flags[..], &["--bind", &address]].concat();
     let n2 = Agent::start("n2", &at);

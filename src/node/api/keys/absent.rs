@@ -1,0 +1,59 @@
+//! Keeps the removal of a key from locking out a member that is not running.
+//!
+//! Such a member catches up at its return, but only while the cluster accepts its primary key. This node knows that key
+//! only for the members that have answered one of its polls.
+
+use std::collections::BTreeSet;
+
+use crate::member::{KeyId, Keyring, NodeName, Stamp};
+use crate::node::snapshot::MemberView;
+use crate::protocol::KeyringReport;
+
+/// The members that have reported using the present primary key.
+#[derive(Default)]
+pub(crate) struct PrimaryUsers {
+    /// That key, and the change that has made it primary.
+    primary: Option<(KeyId, Stamp)>,
+    members: BTreeSet<NodeName>,
+}
+
+impl PrimaryUsers {
+    pub(super) fn note(&mut self, report: &KeyringReport) {
+        let primary = report.ring.primary();
+        if self.primary.replace(primary) != Some(primary) {
+            self.members.clear();
+        }
+
+        for (name, held) in &report.held {
+            if held.primary == report.ring.primary_id() {
+                self.members.insert(name.clone());
+            } else {
+                self.members.remove(name);
+            }
+        }
+    }
+
+    /// The `members` that are not running and may depend on `key`. The latest report must have had this `ring`.
+    pub(super) fn at_risk(
+        &self,
+        key: KeyId,
+        ring: &Keyring,
+        members: &[MemberView],
+    ) -> Vec<NodeName> {
+        // A key that was installed after the last switch has never been in use.
+        let (_, switched_at) = ring.primary();
+        let mut entries = ring.entries();
+        if !entries.any(|(id, entry)| id == key && entry.key.is_some() && entry.at <= switched_at) {
+            return Vec::new();
+        }
+
+        let absent = members
+            .iter()
+            .filter(|member| !member.status.is_active() && !member.is_ephemeral());
+        let names = absent.map(|member| &member.name);
+        names
+            .filter(|name| !self.members.contains(name))
+            .cloned()
+            .collect()
+    }
+}
