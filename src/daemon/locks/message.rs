@@ -82,12 +82,19 @@ pub(super) enum RaftRequest {
     Vote {
         vote: VoteData,
         last: Option<LogIdData>,
+        /// The vote of the leader that has named the candidate as its successor.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        predecessor: Option<VoteData>,
     },
     Append {
         vote: VoteData,
         previous: Option<LogIdData>,
         entries: Vec<EntryData>,
         committed: Option<LogIdData>,
+        /// Transfers the leadership. Such a request has no entries, so it is a heartbeat for a voter that
+        /// ignores this field.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        successor: Option<Successor>,
     },
     Snapshot {
         vote: VoteData,
@@ -96,6 +103,13 @@ pub(super) enum RaftRequest {
         chunk: Vec<u8>,
         done: bool,
     },
+}
+
+/// The voter that should campaign as soon as its log has reached `last`.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct Successor {
+    pub(super) voter: VoterId,
+    pub(super) last: Option<LogIdData>,
 }
 
 pub(super) type Reply = Result<Response, LockError>;

@@ -81,7 +81,7 @@ impl Gateway {
 
     async fn change(&self, request: Request) -> Result<(), LockError> {
         self.forward(request, SETUP_TIMEOUT).await?;
-        // A leader that has removed itself still leads briefly, and then the others need an election.
+        // A leader that had no voter to hand over to has removed itself, and still leads briefly.
         let group = self.group().await?;
         let deadline = Instant::now() + SETUP_TIMEOUT;
         while Instant::now() < deadline {

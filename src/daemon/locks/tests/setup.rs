@@ -1,5 +1,7 @@
 //! Forming, changing and replacing a group.
 
+use std::cell::Cell;
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::{advance, timeout};
@@ -7,7 +9,7 @@ use tokio::time::{advance, timeout};
 use super::client::{Client, claim};
 use super::world::{World, names, pause};
 use crate::daemon::locks::message::{Envelope, Request};
-use crate::daemon::locks::{GroupState, LockError, Role};
+use crate::daemon::locks::{GroupState, LockError, Outcome, Role};
 use crate::util::mutex::locked;
 
 #[tokio::test(start_paused = true)]
@@ -261,4 +263,50 @@ async fn a_voter_that_knows_no_group_mentions_replacing_one() {
             .unwrap()
             .contains("if locks were used before, add --replaces")
     );
+}
+
+/// Four clients write without a pause while the leader is replaced. Returns the longest write.
+async fn replace_the_leader_under_load(world: &Arc<World>) -> Duration {
+    let old = format!("n{}", world.leader(3).await);
+    let is_replaced = Cell::new(false);
+    let write = async |host: usize| {
+        let (gateway, mut longest) = (world.gateway(host), Duration::ZERO);
+        while !is_replaced.get() {
+            let began = world.now();
+            let outcome = gateway.write(claim(&format!("lock{host}"), 1)).await;
+            std::assert_matches!(outcome, Ok(Outcome::Granted(_)));
+            longest = longest.max(world.now() - began);
+        }
+        longest
+    };
+    let replace = async {
+        world.gateway(3).replace(&old, "n3").await.unwrap();
+        pause(500).await;
+        is_replaced.set(true);
+    };
+    let (a, b, c, d, ()) = tokio::join!(write(0), write(1), write(2), write(3), replace);
+    a.max(b).max(c).max(d)
+}
+
+#[tokio::test(start_paused = true)]
+async fn replacing_the_leader_fails_no_write_and_waits_for_no_election_timeout() {
+    for seed in 0..6 {
+        let world = World::with_group(seed, 3).await;
+        let longest = replace_the_leader_under_load(&world).await;
+        assert!(longest < Duration::from_millis(750), "{seed}: {longest:?}");
+        for host in 0..4 {
+            world.kill(host).await;
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_leader_is_replaced_although_the_others_ignore_the_transfer() {
+    let world = World::with_group(0, 3).await;
+    *locked(&world.ignores_transfers) = true;
+    let (gateway, old) = (world.gateway(3), world.leader(3).await);
+
+    gateway.replace(&format!("n{old}"), "n3").await.unwrap();
+    assert_eq!(gateway.overview().await.voters[old].role, Role::Spare);
+    Client::new(&world, 3, "a").acquire(1).await;
 }

@@ -69,6 +69,8 @@ pub(super) struct World {
     /// Pairs of hosts of which the first can send neither requests nor replies to the second.
     pub(super) cut: Mutex<BTreeSet<(usize, usize)>>,
     pub(super) timing: Mutex<Timing>,
+    /// Whether a transfer of the leadership arrives as a plain heartbeat.
+    pub(super) ignores_transfers: Mutex<bool>,
     pub(super) history: History,
     /// Revisions whose expiry is in the history.
     pub(super) expiries: Mutex<BTreeSet<u64>>,
@@ -108,6 +110,7 @@ impl World {
             loss: Mutex::default(),
             blocked: Mutex::default(),
             cut: Mutex::default(),
+            ignores_transfers: Mutex::default(),
             timing: Mutex::new(Timing::LAN),
             history: History::default(),
             expiries: Mutex::default(),
@@ -452,8 +455,11 @@ impl Transport for Link {
         locked(&self.world.timing).clone()
     }
 
-    fn send(self: Arc<Self>, envelope: Envelope) -> PendingReply {
+    fn send(self: Arc<Self>, mut envelope: Envelope) -> PendingReply {
         let world = &self.world;
+        if let Request::Raft(RaftRequest::Append { successor, .. }) = &mut envelope.request {
+            successor.take_if(|_| *locked(&world.ignores_transfers));
+        }
         world.inspect(&envelope.request);
         if matches!(envelope.request, Request::Raft(_)) && world.random(100) < *locked(&world.loss)
         {

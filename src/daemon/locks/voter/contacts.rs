@@ -178,6 +178,11 @@ impl Contacts {
         }
     }
 
+    /// Whether `voter` has answered its latest probe.
+    pub(super) fn has_answered(&self, voter: VoterId) -> bool {
+        self.answers.contains_key(&voter)
+    }
+
     fn answered(&self, voter: VoterId, condition: impl Fn(&Answer) -> bool) -> bool {
         self.answers.get(&voter).is_some_and(condition)
     }

@@ -1,7 +1,7 @@
 //! Probes the other voters, and decides whether this one may campaign and lead.
 //!
-//! The messages between voters include no pre-vote and no transfer of leadership. The election timer
-//! is therefore enabled only while a majority lacks a leader, and a leader resigns by falling silent.
+//! The messages between voters include no pre-vote. The election timer is therefore enabled only while
+//! a majority lacks a leader. An impaired leader resigns by falling silent.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

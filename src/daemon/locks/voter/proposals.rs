@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use openraft::errors::{ClientWriteError, RaftError};
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
@@ -16,7 +17,8 @@ const BATCH_MAX: usize = 32;
 /// Enough to expire all locks at once and still accept requests.
 const QUEUE_MAX: usize = 2 * LOCKS_MAX;
 
-type Proposal = (Command, oneshot::Sender<Outcome>);
+type Proposed = Result<Outcome, LockError>;
+type Proposal = (Command, oneshot::Sender<Proposed>);
 
 pub(super) struct Proposals(mpsc::Sender<Proposal>);
 
@@ -28,7 +30,10 @@ impl Proposals {
     }
 
     /// Queues a command. If the receiver fails, the outcome is unknown.
-    pub(super) fn submit(&self, command: Command) -> Result<oneshot::Receiver<Outcome>, LockError> {
+    pub(super) fn submit(
+        &self,
+        command: Command,
+    ) -> Result<oneshot::Receiver<Proposed>, LockError> {
         let (reply, outcome) = oneshot::channel();
         self.0
             .try_send((command, reply))
@@ -47,11 +52,20 @@ async fn propose(raft: Raft, limit: Duration, mut queue: mpsc::Receiver<Proposal
         if commands.is_empty() {
             continue;
         }
-        // No error proves that the entry is lost: a later leader may still commit a copy of it.
-        if let Ok(Ok(written)) = timeout(limit, raft.client_write(Commands(commands))).await {
-            for (reply, outcome) in replies.into_iter().zip(written.data) {
-                let _ = reply.send(outcome);
+        match timeout(limit, raft.client_write(Commands(commands))).await {
+            Ok(Ok(written)) => {
+                for (reply, outcome) in replies.into_iter().zip(written.data) {
+                    let _ = reply.send(Ok(outcome));
+                }
             }
+            // Only this error means that nothing was appended.
+            Ok(Err(RaftError::APIError(ClientWriteError::ForwardToLeader(_)))) => {
+                for reply in replies {
+                    let _ = reply.send(Err(LockError::NotExecuted));
+                }
+            }
+            // A later leader may still commit a copy of the entry.
+            Ok(Err(_)) | Err(_) => {}
         }
     }
 }

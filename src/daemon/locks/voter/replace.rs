@@ -1,6 +1,7 @@
 //! Changes the voters by joint consensus. Every step can be repeated after an interruption.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::Ordering;
 
 use openraft::ChangeMembers;
 use openraft::rt::WatchReceiver;
@@ -73,8 +74,40 @@ async fn reach(
             catch_up(replica, id, name).await?;
         }
     }
+
+    // A leader whose transfer fails may win the election itself, and would fail again.
+    if let Some(successor) = successor(replica, current, &voters)
+        && !replica.has_named_successor.swap(true, Ordering::Relaxed)
+    {
+        // The gateway repeats the request there.
+        let transfer = replica.raft.trigger().transfer_leader(successor).await;
+        transfer.map_err(|_| LockError::OutcomeUnknown)?;
+        return Err(LockError::NotExecuted);
+    }
     change(replica, ChangeMembers::ReplaceAllVoters(voters)).await?;
     Ok(Response::Done)
+}
+
+/// The most current voter that stays, if this leader does not. A leader that removes itself never learns the outcome
+/// of its last entries, so it hands over first.
+fn successor(
+    replica: &Replica,
+    current: &RaftMembership,
+    goal: &BTreeSet<VoterId>,
+) -> Option<VoterId> {
+    if goal.contains(&replica.id) {
+        return None;
+    }
+    let progress = replica
+        .raft
+        .metrics()
+        .borrow_watched()
+        .replication
+        .clone()?;
+    let staying = current.voter_ids().filter(|id| goal.contains(id));
+    staying
+        .filter(|&id| replica.contacts().has_answered(id))
+        .max_by_key(|id| progress.get(id))
 }
 
 /// Finishes an interrupted change, and returns the committed membership.

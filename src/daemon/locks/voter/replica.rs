@@ -1,5 +1,6 @@
 //! A running member of the Raft group, with linearizable reads and writes.
 
+use std::sync::atomic::AtomicBool;
 use std::sync::{self, Arc, MutexGuard};
 use std::time::{Duration, SystemTime};
 
@@ -96,6 +97,8 @@ pub(super) struct Replica {
     pub(super) queues: Queues,
     /// Held while the voters are being changed.
     pub(super) changing: Mutex<()>,
+    /// Whether this voter has tried to transfer its leadership.
+    pub(super) has_named_successor: AtomicBool,
     timing: Timing,
     contacts: Arc<sync::Mutex<Contacts>>,
     /// The commit index that a majority has confirmed.
@@ -145,6 +148,7 @@ impl Replica {
             database,
             machine,
             changing: Mutex::default(),
+            has_named_successor: AtomicBool::new(false),
             waiters: Semaphore::new(tuning.blocked_max),
         })
     }
@@ -251,8 +255,8 @@ impl Replica {
 
     async fn propose(&self, command: Command) -> Result<Outcome, LockError> {
         match self.proposals.submit(command)?.await {
-            Ok(Outcome::Closed) => Err(self.closed()),
-            Ok(outcome) => Ok(outcome),
+            Ok(Ok(Outcome::Closed)) => Err(self.closed()),
+            Ok(proposed) => proposed,
             Err(_) => Err(LockError::OutcomeUnknown),
         }
     }

@@ -9,7 +9,8 @@ use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError
 use openraft::network::RPCOption;
 use openraft::network::v2::RaftNetworkV2;
 use openraft::raft::{
-    AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderRequest,
+    TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::rt::WatchReceiver;
 use tokio::time::{sleep, timeout};
@@ -19,7 +20,7 @@ use super::snapshots::{Download, Progress, chunks};
 use crate::daemon::locks::error::LockError;
 use crate::daemon::locks::format::{Snapshot, Types, Vote};
 use crate::daemon::locks::group::{GroupId, VoterId};
-use crate::daemon::locks::message::{RaftRequest, RaftResponse, Request, Response};
+use crate::daemon::locks::message::{RaftRequest, RaftResponse, Request, Response, Successor};
 use crate::daemon::locks::store::machine::Machine;
 use crate::daemon::locks::transport::{Transport, call};
 use crate::util::mutex::locked;
@@ -90,6 +91,7 @@ impl RaftNetworkV2<Types> for Client {
         let request = RaftRequest::Vote {
             vote: rpc.vote.into(),
             last: rpc.last_log_id.map(Into::into),
+            predecessor: rpc.leadership_transfer_from.map(Into::into),
         };
         match self.call(request, &option).await {
             Some(RaftResponse::Voted {
@@ -116,6 +118,7 @@ impl RaftNetworkV2<Types> for Client {
             previous: previous.map(Into::into),
             entries: rpc.entries.into_iter().map(Into::into).collect(),
             committed: rpc.leader_commit.map(Into::into),
+            successor: None,
         };
         match self.call(request, &option).await {
             Some(RaftResponse::Appended) => Ok(Ok(last)),
@@ -126,6 +129,25 @@ impl RaftNetworkV2<Types> for Client {
             Some(RaftResponse::HigherVote(vote)) => Ok(Err(AppendError::HigherVote(vote.into()))),
             _ => Err(unanswered().into()),
         }
+    }
+
+    async fn transfer_leader(
+        &mut self,
+        rpc: TransferLeaderRequest<Types>,
+        option: RPCOption,
+    ) -> Result<TransferLeaderResponse<Types>, RPCError<Types>> {
+        let request = RaftRequest::Append {
+            vote: (*rpc.from_leader()).into(),
+            previous: None,
+            entries: Vec::new(),
+            committed: None,
+            successor: Some(Successor {
+                voter: *rpc.to_node_id(),
+                last: rpc.last_log_id().copied().map(Into::into),
+            }),
+        };
+        let response = self.call(request, &option).await;
+        response.map(|_| Ok(())).ok_or_else(|| unanswered().into())
     }
 
     async fn full_snapshot(
@@ -167,8 +189,16 @@ pub(super) async fn serve(
     }
 
     let response = match request {
-        RaftRequest::Vote { vote, last } => {
-            let rpc = VoteRequest::new(vote.into(), last.map(Into::into));
+        RaftRequest::Vote {
+            vote,
+            last,
+            predecessor,
+        } => {
+            let rpc = VoteRequest {
+                vote: vote.into(),
+                last_log_id: last.map(Into::into),
+                leadership_transfer_from: predecessor.map(Into::into),
+            };
             let response = raft.vote(rpc).await.map_err(stopped)?;
             RaftResponse::Voted {
                 vote: response.vote.into(),
@@ -178,9 +208,20 @@ pub(super) async fn serve(
         }
         RaftRequest::Append {
             vote,
+            successor: Some(Successor { voter, last }),
+            ..
+        } => {
+            let rpc = TransferLeaderRequest::new(vote.into(), voter, last.map(Into::into));
+            // A refusal leaves the choice to an ordinary election.
+            let _ = raft.handle_transfer_leader(rpc).await.map_err(stopped)?;
+            RaftResponse::Appended
+        }
+        RaftRequest::Append {
+            vote,
             previous,
             entries,
             committed,
+            successor: None,
         } => {
             let rpc = AppendEntriesRequest::<Types> {
                 vote: vote.into(),
