@@ -84,6 +84,7 @@ impl Subsystems {
         }
 
         events.restore_ages(cx, &saved.ages.events);
+        events.restore_wall_clock_ages(cx, &saved.ages);
         events.restore_peer_ages(cx, &saved.ages.peers);
         let age = if saved.has_known_others {
             saved.ages.member

@@ -79,7 +79,7 @@ impl UserEvents {
             return;
         }
         if let Some(ages) = ages {
-            self.apply_ages(cx, ages);
+            self.apply_ages(cx, events.sender.member, ages);
         }
 
         // Handle the acknowledgement requests before the events. They may reveal an earlier series

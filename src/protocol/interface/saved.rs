@@ -88,6 +88,10 @@ pub struct StoredAges {
     pub member: Option<Duration>,
     /// At-least-once events, each with the time since it was stored.
     pub events: Vec<(EventRef, Duration)>,
+    /// The same for the events of an earlier boot, whose age only the wall clock tells.
+    pub wall_clock_events: Vec<(EventRef, Duration)>,
+    /// The time since the last run has published its last event, or less, by the wall clock.
+    pub wall_clock_downtime: Option<Duration>,
     /// Stored members, each with the time since it was first stored under its node id.
     pub peers: Vec<(NodeName, Duration)>,
 }

@@ -1,8 +1,9 @@
-//! Measures ages across restarts without the wall clock.
+//! Measures ages across restarts.
 //!
 //! A stamp is the host's uptime plus an offset derived from its boot id. It therefore yields an age
 //! only within the same boot. Rows written before 0.4.0 have no stamp,
-//! and thus only the local wall-clock time.
+//! and thus only the local wall-clock time. The core gets the wall-clock ages of an earlier boot's events separately,
+//! because it trusts them less.
 
 use std::sync::LazyLock;
 use std::time::{Duration, SystemTime};
@@ -100,7 +101,10 @@ fn start_of(log: &[LogEntry]) -> Option<SystemTime> {
 #[derive(Default)]
 pub(crate) struct Stamps {
     first_start: Option<Recorded>,
-    events: Vec<(EventRef, Recorded)>,
+    /// The events, newest first, each with its wall-clock time too.
+    events: Vec<(EventRef, Recorded, SystemTime)>,
+    /// The wall-clock time of the last periodic write.
+    last_seen: Option<SystemTime>,
     peers: Vec<(String, i64)>,
 }
 
@@ -123,10 +127,12 @@ impl Stamps {
             Ok((
                 event,
                 stamp.map_or(Recorded::WallClock(stored), Recorded::Stamp),
+                stored,
             ))
         })?;
-        let stamp: Option<i64> =
-            connection.query_row("select first_start from node", [], |row| row.get(0))?;
+        let query = "select first_start, nullif(seen_ms, 0) from node";
+        let (stamp, last_seen): (Option<i64>, Option<i64>) =
+            connection.query_row(query, [], |row| row.try_into())?;
         let logged = || start_of(log).map(Recorded::WallClock);
         let mut peers = connection
             .prepare("select name, stamp from member_stamp join member using (name, node_id)")?;
@@ -134,19 +140,30 @@ impl Stamps {
         Ok(Stamps {
             peers: peers.collect::<rusqlite::Result<_>>()?,
             events: events.collect::<rusqlite::Result<_>>()?,
+            last_seen: last_seen.map(super::columns::time),
             first_start: stamp.map(Recorded::Stamp).or_else(logged),
         })
     }
 
     pub(crate) fn into_ages(self) -> StoredAges {
-        let oldest_first = self.events.into_iter().rev();
-        let events = oldest_first.filter_map(|(event, stored)| Some((event, stored.age()?)));
         let peer = |(name, stamp): (String, i64)| name.parse().ok().zip(age(stamp));
-        StoredAges {
+        let times = self.events.iter().map(|&(.., time)| time);
+        let last_write = times.chain(self.last_seen).max();
+        let mut ages = StoredAges {
             peers: self.peers.into_iter().filter_map(peer).collect(),
-            events: events.collect(),
             member: self.first_start.and_then(Recorded::age),
+            wall_clock_downtime: last_write.and_then(|time| time.elapsed().ok()),
+            ..StoredAges::default()
+        };
+
+        for (event, recorded, time) in self.events.into_iter().rev() {
+            match (recorded.age(), time.elapsed()) {
+                (Some(age), _) => ages.events.push((event, age)),
+                (None, Ok(age)) => ages.wall_clock_events.push((event, age)),
+                (None, Err(_)) => {}
+            }
         }
+        ages
     }
 }
 
@@ -158,7 +175,7 @@ mod tests {
     fn a_member_keeps_its_stamp_until_its_node_id_changes_or_the_host_reboots() {
         let mut connection = Connection::open_in_memory().unwrap();
         let store = connection.transaction().unwrap();
-        let tables = "create table node (id); insert into node values (1);
+        let tables = "create table node (seen_ms); insert into node values (1);
             create table user_event (origin, generation, sequence, kept_ms, log_id, delivery);
             create table member (name, node_id);
             insert into member values ('kept', 1), ('new', 1), ('rebooted', 1), ('replaced', 2)";

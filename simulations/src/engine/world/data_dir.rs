@@ -27,9 +27,11 @@ impl World {
         let mut saved = self.saved_by(writer);
         let mut store = process.store.clone();
 
-        // Another address means another host. Its clock cannot tell how old the stored data is, so
+        // Another address means another host. Only its wall clock can tell how old the stored data is, so
         // the ages of the peers and of the member are unknown, and events count as stored just now.
+        saved.ages.wall_clock_downtime = process.ended_at.map(|ended| self.now.since(ended));
         if address != AddressChoice::Kept {
+            saved.ages.wall_clock_events = store.ages(now_ms);
             saved.ages.peers.clear();
             store.has_lost_age = true;
             store.stored_ms.values_mut().for_each(|at| *at = now_ms);

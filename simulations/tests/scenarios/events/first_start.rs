@@ -1,9 +1,10 @@
 //! A member without a seed gets the events since its first start, and no earlier ones.
 
 use rumord::member::{Delivery, EventRef};
-use rumord_sim::{ProcessId, Restart, Start, TransportFilter, World};
+use rumord::protocol::Config;
+use rumord_sim::{AddressChoice, ProcessId, Restart, Start, TransportFilter, World};
 
-use crate::support::{seconds, settled};
+use crate::support::{configured, seconds, settled};
 
 fn publish(world: &mut World, origin: ProcessId) -> EventRef {
     let event = world.publish(origin, Delivery::AtLeastOnce, vec![vec![7]])[0];
@@ -104,4 +105,58 @@ fn a_young_member_whose_clock_stood_still_gets_what_it_missed() {
         world.run_for(seconds(60.0));
         assert_eq!(received(&world, resumed), (vec![missed], 0), "{pause} s");
     }
+}
+
+fn reboot(world: &mut World, host: ProcessId, seed: ProcessId) -> ProcessId {
+    let restart = Restart {
+        address: AddressChoice::Fresh,
+        ..Restart::default()
+    };
+    world.restart_through(host, restart, vec![world.address(seed)])
+}
+
+#[test]
+fn a_host_that_returns_after_the_retention_gives_a_new_member_no_old_event_and_no_gap() {
+    for has_expired_at_origin in [false, true] {
+        let config = Config {
+            event_retention: seconds(60.0),
+            dead_retention: seconds(60.0),
+            ..Config::lan()
+        };
+        let (mut world, nodes) = configured(config, 3);
+        publish(&mut world, nodes[0]);
+        world.run_for(seconds(if has_expired_at_origin { 120.0 } else { 1.0 }));
+        // The other holder of the event is away for as long.
+        world.crash(nodes[0]);
+        world.crash(nodes[1]);
+        world.run_for(seconds(300.0));
+        world.crash(nodes[2]);
+        let seed = world.start(Start::named("seed"));
+        world.run_for(seconds(5.0));
+
+        let member = world.start(Start::named("new").joining([world.address(seed)]));
+        world.run_for(seconds(5.0));
+        let latest = publish(&mut world, seed);
+        for host in [nodes[0], nodes[1]] {
+            reboot(&mut world, host, seed);
+        }
+        world.run_for(seconds(60.0));
+        assert_eq!(received(&world, member), (vec![latest], 0));
+    }
+}
+
+#[test]
+fn a_rebooted_host_gives_its_events_to_a_member_that_a_partition_had_hidden() {
+    let (mut world, nodes) = settled(1, 2);
+    let rules = world.partition(&nodes[..1]);
+    let member = world.start(Start::named("new").joining([world.address(nodes[1])]));
+    world.run_for(seconds(5.0));
+    let owed = publish(&mut world, nodes[0]);
+    world.crash(nodes[0]);
+    rules.into_iter().for_each(|rule| world.remove_rule(rule));
+    world.run_for(seconds(300.0));
+
+    reboot(&mut world, nodes[0], nodes[1]);
+    world.run_for(seconds(60.0));
+    assert_eq!(received(&world, member), (vec![owed], 0));
 }

@@ -220,7 +220,7 @@ impl UserEvents {
             self.sequencer
                 .note_renumbering(Series::new(member, generation));
         }
-        self.apply_ages(cx, ages);
+        self.apply_ages(cx, member, ages);
     }
 
     /// Handles one frame of events in the reply to a fetch.

@@ -7,6 +7,7 @@
 //! is itself new or behind, and a node that joins because others contact it has no seed at all. Fetch
 //! replies and retries therefore state the [ages](crate::protocol::events::series::ages) of their events, and a member skips an
 //! event only if it is known to be older than the member. An event without an age is delivered.
+//! A sender that has rebooted relies on its [wall clock](wall_clock).
 //!
 //! A virtual machine's clock stands still while it is paused, so a member may be older than it
 //! thinks. Three rules keep it from skipping events that it is owed:
@@ -25,6 +26,8 @@
 //! if its generation is lower than that of the last node with its name. Outside Linux and macOS,
 //! every restart counts as a reboot.
 
+mod wall_clock;
+
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -33,13 +36,13 @@ use crate::member::{Generation, NameHash, NodeId, NodeName, Remembered};
 use crate::protocol::context::Context;
 use crate::protocol::events::UserEvents;
 use crate::protocol::events::receive::{is_local, may_exist};
-use crate::protocol::events::series::ages::Moment;
+use crate::protocol::events::series::ages::{Ages, Moment};
 use crate::protocol::events::series::{SEQUENCE_MAX, Series};
 use crate::protocol::interface::effects::Event;
 use crate::protocol::table::MEMBERS_MAX;
 use crate::time::Instant;
 use crate::util::situation;
-use crate::wire::{EventAges, EventSamples, EventSpan, Sender, SeriesAges};
+use crate::wire::{EVENT_AGES_MAX, EventAges, EventSamples, EventSpan, Sender, SeriesAges};
 
 /// Two monotonic clocks are assumed to differ in rate by at most one part in this many.
 const DRIFT_PARTS: u64 = 1000;
@@ -56,6 +59,8 @@ pub struct FirstStarts {
     peers: BTreeMap<NameHash, KnownPeer>,
     /// The time at which the members of an earlier run were restored.
     remembered_at: Option<Moment>,
+    /// The ages of the events of earlier runs, by the [wall clock](wall_clock).
+    wall_clock_ages: BTreeMap<Series, Ages>,
 }
 
 /// A lower bound on the age of one member, and the generation that first answered this node.
@@ -90,6 +95,12 @@ impl FirstStarts {
     /// Drops what is known about `member`.
     pub fn forget(&mut self, member: NameHash) {
         self.peers.remove(&member);
+    }
+
+    /// Whether an earlier run knew `member`, or may have.
+    fn is_remembered(&self, member: NameHash) -> bool {
+        let both = self.peers.get(&member).zip(self.remembered_at);
+        both.is_some_and(|(peer, restored)| peer.since <= restored)
     }
 }
 
@@ -161,8 +172,7 @@ impl UserEvents {
     /// already knew the member.
     pub(crate) fn last_before_meeting(&self, series: Series, member: NameHash) -> Option<u64> {
         let peer = self.first_starts.peers.get(&member)?;
-        let remembered_at = self.first_starts.remembered_at;
-        if remembered_at.is_some_and(|restored| peer.since <= restored) {
+        if self.first_starts.is_remembered(member) {
             return None;
         }
         self.sequencer.ages(series)?.last_before(peer.since)
@@ -178,10 +188,13 @@ impl UserEvents {
         let peer = self.first_starts.peers.get(&member);
         let series = spans.iter().filter_map(|span| {
             let ages = self.sequencer.ages(Series::of_span(span))?;
+            let mut ages = ages.covering(span.first, span.last, cx.now);
+            ages.extend(self.first_starts.wall_clock_ages_for(member, span, cx.now));
+            ages.truncate(EVENT_AGES_MAX);
             Some(SeriesAges {
                 origin: self.origin_name(cx, span.origin)?,
                 generation: span.generation,
-                ages: ages.covering(span.first, span.last, cx.now).into(),
+                ages: ages.into(),
             })
         });
         EventAges {
@@ -192,8 +205,8 @@ impl UserEvents {
         }
     }
 
-    /// Records ages from a peer, and skips the events that precede the first start.
-    pub(crate) fn apply_ages(&mut self, cx: &mut Context, stated: &EventAges) {
+    /// Records the ages that `sender` has stated, and skips the events that precede the first start.
+    pub(crate) fn apply_ages(&mut self, cx: &mut Context, sender: NameHash, stated: &EventAges) {
         // This member is at least as old as the peer has known it, whatever its own clock says.
         if let Some((node_id, age_ms)) = stated.recipient
             && node_id == cx.local.node_id
@@ -219,16 +232,30 @@ impl UserEvents {
                 let age = Duration::from_millis(age_ms);
                 self.sequencer.note_age(&series.event(upto), age, cx.now);
             }
-            self.skip_before_start(cx, &series_ages.origin, series);
+
+            let by_wall_clock = self
+                .first_starts
+                .wall_clock_ages_in(series_ages, sender, cx.now);
+            let known = self
+                .sequencer
+                .ages(series)
+                .into_iter()
+                .chain([&by_wall_clock]);
+            let earlier = known.filter_map(|ages| self.last_before_start(cx, series, ages));
+            if let Some(upto) = earlier.max() {
+                self.skip_before_start(cx, &series_ages.origin, series, upto);
+            }
         }
     }
 
-    /// Skips the events of `series` that precede the first start, and all earlier series, without
-    /// reporting them as lost.
-    fn skip_before_start(&mut self, cx: &mut Context, origin: &NodeName, series: Series) {
-        let Some(upto) = self.last_before_start(cx, series) else {
-            return;
-        };
+    /// Skips the events of `series` up to `upto`, and all earlier series, without reporting them as lost.
+    fn skip_before_start(
+        &mut self,
+        cx: &mut Context,
+        origin: &NodeName,
+        series: Series,
+        upto: u64,
+    ) {
         // A cached event was delivered, and every event after a delivered one is owed.
         let has_delivered = self.cache.first_of(series).is_some();
         if has_delivered || upto <= self.sequencer.head(series) {
@@ -245,9 +272,9 @@ impl UserEvents {
         self.answer_ack_requests(cx);
     }
 
-    /// The last event of `series` that is known to precede the first start. `None` also if the whole
+    /// The last event of `series` that `ages` place before the first start. `None` also if the whole
     /// series is owed, whatever its ages say.
-    fn last_before_start(&self, cx: &Context, series: Series) -> Option<u64> {
+    fn last_before_start(&self, cx: &Context, series: Series, ages: &Ages) -> Option<u64> {
         let owed_after = self.first_starts.owed_after.get(&series.origin);
         let origin = self.first_starts.peers.get(&series.origin);
         let is_owed = owed_after.is_some_and(|&generation| generation < series.generation)
@@ -256,7 +283,6 @@ impl UserEvents {
         let own_age_ms = self.first_starts.local?.age_ms(cx.now);
         let own_age_max =
             Duration::from_millis(own_age_ms + own_age_ms / DRIFT_PARTS + ROUNDING_MS);
-        let ages = self.sequencer.ages(series)?;
         let last = ages.last_before(Moment::before(cx.now, own_age_max))?;
 
         situation::note_if("owed-events-seem-older-than-the-member", || is_owed);
@@ -276,7 +302,9 @@ impl UserEvents {
         self.sequencer
             .started_after(series)
             .map(|generation| Series::new(series.origin, generation))
-            .any(|later| may_exist(cx, later) && self.last_before_start(cx, later).is_some())
+            .filter(|&later| may_exist(cx, later))
+            .find_map(|later| self.last_before_start(cx, later, self.sequencer.ages(later)?))
+            .is_some()
     }
 }
 
@@ -327,7 +355,7 @@ mod tests {
             samples: EventSamples::default(),
             renumbered: None,
         };
-        state.apply_ages(cx, &stated);
+        state.apply_ages(cx, event(generation, 1).origin.hash(), &stated);
     }
 
     /// States the age of the origin's first event, and returns whether it is then delivered.
@@ -414,10 +442,7 @@ mod tests {
     fn no_event_is_skipped_after_an_earlier_one_was_delivered() {
         let (mut state, mut cx) = newcomer();
         state.accept(&mut cx, &event(CURRENT, 1), member(1));
-        state
-            .sequencer
-            .note_age(&series(CURRENT).event(2), Duration::from_secs(600), cx.now);
-        state.skip_before_start(&mut cx, &event(CURRENT, 1).origin, series(CURRENT));
+        state.skip_before_start(&mut cx, &event(CURRENT, 1).origin, series(CURRENT), 2);
         assert!(state.accept(&mut cx, &event(CURRENT, 2), member(1)));
     }
 
