@@ -149,6 +149,8 @@ pub(super) fn find(path: &Path) -> Result<Option<Found>, StoreError> {
             if !wal {
                 // A restored backup. SQLite would apply the previous database's WAL to it.
                 files::move_stale_wal(path).map_err(|error| failed(error.to_string()))?;
+                // It lacks the later entries on purpose. The watermark is absent on a new disk.
+                let _ = fs::remove_file(watermark_of(path));
             }
 
             // The check of a database that is not in the cache would read it page by page. It reports any error.
@@ -200,6 +202,11 @@ pub(super) fn find_without_writing(path: &Path) -> Option<Found> {
         check_integrity(&connection).ok()?;
         restore(connection).ok()
     })
+}
+
+/// The file with the id of the newest log entry in the database at `path`.
+pub(super) fn watermark_of(path: &Path) -> PathBuf {
+    path.with_extension("commits")
 }
 
 /// Opens the database without creating a WAL for it.

@@ -346,7 +346,7 @@ fn a_damaged_database_is_moved_aside_and_replaced() {
         );
         drop(store);
         let files = dir.files();
-        let [_lock, _database, aside] = &files[..] else {
+        let [_lock, _commits, _database, aside] = &files[..] else {
             panic!("{files:?}");
         };
         assert!(aside.starts_with("rumord.db.damaged-"), "{files:?}");

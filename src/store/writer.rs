@@ -10,6 +10,7 @@ mod disk;
 mod doubt;
 pub(super) mod inbox;
 mod journal;
+mod log_mark;
 mod members;
 mod parking;
 pub(super) mod retention;
@@ -29,6 +30,7 @@ use rusqlite::{Connection, TransactionBehavior};
 use self::batch::{Batch, BatchContext, Work};
 use self::inbox::{Inbox, Request, Shared};
 use self::journal::Journal;
+use self::log_mark::LogMark;
 use self::parking::Parking;
 use self::retention::Pruner;
 use self::task::{Task, TaskResult, Waiting};
@@ -89,6 +91,7 @@ pub(super) struct Writer {
     /// Whether the database has yet to record the start of this run.
     is_run_unrecorded: bool,
     open_files: OpenFiles,
+    log_mark: Option<LogMark>,
     /// The directory lock, if the original lock file was deleted.
     replacement_lock: Option<File>,
     identity: Identity,
@@ -142,6 +145,10 @@ impl Writer {
         Ok(Writer {
             lag_ms: shared.clock.now().lag_behind(seen),
             open_files: medium.open_files(),
+            log_mark: match &medium {
+                Medium::File(path) => LogMark::open(path, &connection, identity.node_id),
+                Medium::Memory => None,
+            },
             has_unsynced_wal: false,
             is_run_unrecorded: false,
             replacement_lock: None,

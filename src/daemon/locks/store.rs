@@ -13,6 +13,5 @@ pub(super) mod error;
 pub(super) mod log;
 pub(super) mod machine;
 mod speed;
-mod watermark;
 
 pub(crate) const FILE_NAME: &str = "locks.db";

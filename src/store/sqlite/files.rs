@@ -46,7 +46,8 @@ impl OpenFiles {
     }
 }
 
-/// Renames a damaged database and its WAL, and returns the new path.
+/// Renames a damaged database and its WAL, and returns the new path. The database goes first, because it would look
+/// intact without its WAL.
 pub(crate) fn move_aside(path: &Path) -> io::Result<PathBuf> {
     let moved = unused_name(path, "damaged");
     for (from, to) in all(path).into_iter().zip(all(&moved)) {

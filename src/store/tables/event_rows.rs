@@ -175,6 +175,15 @@ pub(crate) fn oldest_id(connection: &Connection) -> rusqlite::Result<Option<u64>
     Ok(oldest)
 }
 
+/// The id of the newest entry in the log, or 0 if it is empty.
+pub(crate) fn newest_id(connection: &Connection) -> rusqlite::Result<u64> {
+    let mut statement = connection.prepare_cached(
+        "select max(coalesce((select max(id) from event), 0),
+             coalesce((select max(log_id) from user_event where log_id is not null), 0))",
+    )?;
+    statement.query_row([], |row| unsigned(row, 0))
+}
+
 fn stored_at(row: &Row) -> rusqlite::Result<Reading> {
     Ok(Reading(row.get::<_, i64>(8)?.saturating_sub(row.get(10)?)))
 }

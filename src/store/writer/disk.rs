@@ -52,6 +52,11 @@ impl Writer {
         let _watched = self.shared.watchdog.watch();
         match self.ensure_writable().and_then(|()| work(self)) {
             Ok(result) => {
+                if let Some((mark, connection)) =
+                    self.log_mark.as_mut().zip(self.connection.as_ref())
+                {
+                    mark.follow(connection);
+                }
                 self.recovered();
                 Ok(result)
             }
@@ -243,6 +248,9 @@ impl Writer {
             rows::note_time(&transaction, writer.shared.clock, next)?;
             Ok(transaction.commit()?)
         });
+        if let Some(mark) = &mut self.log_mark {
+            mark.clear();
+        }
         self.disconnect();
     }
 }

@@ -13,7 +13,7 @@ use crate::api::{Problem, ProblemKind};
 const LISTED_FOR: Duration = Duration::from_hours(7 * 24);
 
 /// The files that can be discarded, each with what is lost then.
-const LOSSES: [(&str, &str); 4] = [
+const LOSSES: [(&str, &str); 5] = [
     (
         "rumord.db",
         "its stored events, idempotency keys and pending deliveries were lost, and at a start also the \
@@ -21,15 +21,19 @@ const LOSSES: [(&str, &str); 4] = [
     ),
     (
         "rumord.db-wal",
-        "its unreadable end was lost, which may have held the last stored events",
+        "its end was lost, which may have held the last stored events",
     ),
     (
         "services.json",
-        "its saved services, checks, drains and tags were lost",
+        "its saved services, checks, drains and tags may have been lost or altered",
     ),
     (
         "services.reserve",
         "the latest changes of its services, checks, drains and tags may have been lost",
+    ),
+    (
+        "locks.db",
+        "it cannot vote until `rumord voters replace` adds it again",
     ),
 ];
 
@@ -53,7 +57,7 @@ fn describe(path: &Path) -> Option<Problem> {
             format!("The agent has discarded a damaged {name}"),
             *loss,
             format!(
-                "check the disk, restore a backup if you need that data, and remove {}*",
+                "check the disk, restore what you need as the manual describes, and remove {}*",
                 path.display()
             ),
         )

@@ -4,7 +4,6 @@ use std::fs::OpenOptions;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 use std::sync::{Arc, Mutex, OnceLock, mpsc};
-use std::{fs, io};
 
 use rusqlite::Connection;
 use serde::Serialize;
@@ -16,11 +15,12 @@ use super::checksums;
 use super::checksums::STATE_ROWS;
 use super::error::DatabaseError;
 use super::speed::CommitTimer;
-use super::watermark::Watermark;
 use crate::daemon::locks::error::LockError;
 use crate::daemon::locks::group::VoterId;
 use crate::daemon::locks::message::DiskSpeed;
+use crate::store::sqlite::files::move_aside;
 use crate::store::sqlite::wal::{self, Unreadable};
+use crate::store::sqlite::watermark::Watermark;
 use crate::util::mutex::locked;
 
 const SCHEMA_VERSION: i64 = 1;
@@ -50,12 +50,12 @@ impl Database {
     /// Opens the file in `dir`. A missing or damaged file is replaced by one with `fresh_id`.
     pub(crate) fn open(dir: &Path, fresh_id: VoterId) -> Result<Self, DatabaseError> {
         let path = dir.join(FILE_NAME);
-        let watermark = Watermark::open(dir)?;
+        let watermark = Watermark::open(&dir.join("locks.commits"))?;
         let (mut connection, voter) = match connect(&path, fresh_id, &watermark) {
             Err(error) if error.is_damage() => {
                 tracing::error!(
                     %error,
-                    "moving locks.db to locks.db.damaged; this agent cannot vote until `rumord \
+                    "moving the damaged locks.db aside; this agent cannot vote until `rumord \
                      voters replace` adds it again"
                 );
                 move_aside(&path)?;
@@ -161,18 +161,6 @@ fn transact<T>(
 
 pub(crate) fn commits(db: &Connection) -> Result<u64, DatabaseError> {
     Ok(get(db, COMMITS_KEY)?.unwrap_or_default())
-}
-
-/// The database goes first, because it would look intact without its log.
-fn move_aside(path: &Path) -> io::Result<()> {
-    fs::rename(path, path.with_extension("db.damaged"))?;
-    match fs::rename(
-        path.with_extension("db-wal"),
-        path.with_extension("db.damaged-wal"),
-    ) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        outcome => outcome,
-    }
 }
 
 fn connect(

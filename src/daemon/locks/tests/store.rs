@@ -75,7 +75,12 @@ fn the_id_lasts_exactly_as_long_as_the_data() {
     bytes[4096..].fill(7);
     fs::write(&file, &bytes).unwrap();
     assert_eq!(open(4).unwrap(), 4);
-    assert!(dir.path().join("locks.db.damaged").exists());
+    let mut files = fs::read_dir(dir.path()).unwrap().flatten();
+    assert!(files.any(|file| {
+        file.file_name()
+            .to_string_lossy()
+            .starts_with("locks.db.damaged-")
+    }));
 }
 
 #[tokio::test]

@@ -344,3 +344,32 @@ fn the_backup_recipe_restores_a_lost_disk() {
     assert_eq!(agent.json("/v1/members/n1")["tags"]["role"], "db");
     assert_eq!(agent.json("/v1/self/services/web")["port"], 80);
 }
+
+#[test]
+fn a_write_ahead_log_that_has_lost_commits_is_reported() {
+    let damages: [fn(&mut Vec<u8>, usize); 3] = [
+        |_, _| (),
+        |log, intact| log.truncate(intact),
+        |log, intact| log[intact + 100] ^= 1,
+    ];
+    for (damage, is_damaged) in damages.into_iter().zip([false, true, true]) {
+        let data = Data::new();
+        let mut agent = data.start();
+        send(&agent, "v1");
+        let path = data.file("rumord.db-wal");
+        let intact = fs::read(&path).unwrap().len();
+        send(&agent, "v2");
+        agent.kill();
+
+        let mut log = fs::read(&path).unwrap();
+        damage(&mut log, intact);
+        fs::write(&path, log).unwrap();
+
+        let agent = data.start();
+        assert_eq!(payloads(&agent).len(), if is_damaged { 1 } else { 2 });
+        assert_eq!(data.has_file("damaged"), is_damaged);
+        if is_damaged {
+            await_problem(&agent, "data-discarded", "rumord.db-wal");
+        }
+    }
+}

@@ -1,55 +1,55 @@
 //! Detects a database that has lost commits. SQLite silently drops a missing or damaged WAL.
 //!
-//! `locks.commits` repeats the voter's id and its number of commits. It is written after a commit
+//! A small file repeats the id of the database's owner and a count of its progress. It is written after a commit
 //! and never synced, so it can lag behind an intact database, but it is never ahead of one.
 //!
 //! A voter commits nothing after an error, so it then *seals* the count by writing it twice. A sealed count
 //! does not lag.
+
+#![cfg_attr(not(feature = "locks"), allow(dead_code))]
 
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
-use crate::daemon::locks::group::VoterId;
-
-pub(super) struct Watermark(File);
+pub(crate) struct Watermark(File);
 
 impl Watermark {
-    pub(super) fn open(dir: &Path) -> io::Result<Self> {
+    pub(crate) fn open(path: &Path) -> io::Result<Self> {
         File::options()
             .read(true)
             .write(true)
             .create(true)
             .truncate(false)
-            .open(dir.join("locks.commits"))
+            .open(path)
             .map(Watermark)
     }
 
-    pub(super) fn is_ahead_of(&self, voter: VoterId, commits: u64) -> bool {
+    pub(crate) fn is_ahead_of(&self, owner: u64, commits: u64) -> bool {
         self.read()
-            .is_some_and(|[id, count]| id == voter && count > commits)
+            .is_some_and(|[id, count]| id == owner && count > commits)
     }
 
-    pub(super) fn is_sealed(&self) -> bool {
+    pub(crate) fn is_sealed(&self) -> bool {
         self.read()
             .is_some_and(|[_, count, copy]| count != 0 && copy == count)
     }
 
     /// Removes any seal from the disk. This must precede the next commit.
-    pub(super) fn reopen(&self, voter: VoterId, commits: u64) -> io::Result<()> {
-        self.write([voter, commits, 0])?;
+    pub(crate) fn reopen(&self, owner: u64, commits: u64) -> io::Result<()> {
+        self.write([owner, commits, 0])?;
         self.0.sync_all()
     }
 
     /// Ignores errors, which only make the mark lag.
-    pub(super) fn advance(&self, voter: VoterId, commits: u64) {
-        let _ = self.write([voter, commits, 0]);
+    pub(crate) fn advance(&self, owner: u64, commits: u64) {
+        let _ = self.write([owner, commits, 0]);
     }
 
     /// Ignores errors, because a missing seal is safe.
-    pub(super) fn seal(&self, voter: VoterId, commits: u64) {
-        let _ = self.write([voter, commits, commits]);
+    pub(crate) fn seal(&self, owner: u64, commits: u64) {
+        let _ = self.write([owner, commits, commits]);
     }
 
     fn read<const N: usize>(&self) -> Option<[u64; N]> {
