@@ -6,17 +6,19 @@
 //!
 //! The steps apply in this order, and each sees only what the previous ones have left:
 //!
-//! 1. An instance needs a [`Tier`], so no check may be critical, and its member must be running or in doubt.
-//! 2. Only the best tier is offered. Suspicion and doubt therefore never displace a confirmed instance.
-//! 3. An instance behind a faulty link comes last. It is left out only if its member allows that, and others can
+//! 1. Of the instances that one lock offers, only that of the [latest holder](leases) counts.
+//! 2. An instance needs a [`Tier`], so no check may be critical, and its member must be running or in doubt.
+//! 3. Only the best tier is offered. Suspicion and doubt therefore never displace a confirmed instance.
+//! 4. An instance behind a faulty link comes last. It is left out only if its member allows that, and others can
 //!    [replace](links) it.
-//! 4. A nearby lookup keeps the closest zone or region that has enough instances. Those behind a faulty link count
+//! 5. A nearby lookup keeps the closest zone or region that has enough instances. Those behind a faulty link count
 //!    only if there are no others.
 //!
 //! Monitoring counts healthy instances by [`Availability`](crate::member::Availability) instead, because a last resort
 //! must not hide an outage.
 
 mod doubt;
+mod leases;
 mod links;
 #[cfg(test)]
 mod tests;
@@ -27,7 +29,7 @@ use std::net::IpAddr;
 
 pub(crate) use self::doubt::Doubt;
 pub(crate) use self::tier::{MemberCondition, Tier};
-use crate::member::{Distance, Health, MarkEffect, Nearby};
+use crate::member::{Distance, Health, Lease, MarkEffect, Nearby};
 
 /// An instance that matches a lookup's filters.
 pub(crate) trait Candidate {
@@ -53,6 +55,9 @@ pub(crate) trait Candidate {
 
     /// `None` for a host name.
     fn ip(&self) -> Option<IpAddr>;
+
+    /// The lease under which it is offered, if any.
+    fn lease(&self) -> Option<Lease<'_>>;
 
     fn is_marked(&self) -> bool {
         self.mark().is_some()
@@ -97,6 +102,8 @@ pub(crate) enum Verdict {
 /// The step that has withheld an instance.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Reason {
+    /// Its lock has passed to a later holder.
+    Superseded,
     /// A check fails, or its member is dead or in maintenance.
     Unhealthy,
     /// This node is isolated, and has no evidence that the instance runs.
@@ -123,11 +130,14 @@ pub(crate) fn decide<T: Candidate>(
     knowledge: Knowledge,
     policy: Policy,
 ) -> Decision<T> {
-    let ranked = Vec::from_iter(
+    let mut ranked = Vec::from_iter(
         candidates
             .into_iter()
             .map(|candidate| (policy.tier_of(&candidate), candidate)),
     );
+    for position in leases::superseded(ranked.iter().map(|(_, candidate)| candidate)) {
+        ranked[position].0 = Err(Reason::Superseded);
+    }
     let best = ranked.iter().filter_map(|(tier, _)| tier.ok()).min();
 
     let judge = |(tier, candidate)| match tier {

@@ -33,6 +33,7 @@ pub use services::health::Health;
 pub(crate) use services::index::{IndexedInstance, ServiceIndex};
 pub(crate) use services::initial_metadata;
 pub use services::instance::{Check, ServiceError, ServiceInstance};
+pub(crate) use services::lease::Lease;
 pub(crate) use services::summary::serves;
 pub(crate) use site::nearby::Nearby;
 pub(crate) use site::{Distance, Site};

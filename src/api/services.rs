@@ -51,7 +51,7 @@ shared_with_followers! {
         #[schema(nullable = false)]
         pub(crate) drain_note: Option<String>,
         /// Whether discovery sends traffic to the instance, judging by its health. This ignores `avoided`.
-        /// It is false for an instance that the agent's own leave has withdrawn.
+        /// It is false for an instance that the agent's own leave has withdrawn, or whose lock has a later holder.
         pub(crate) routable: bool,
         /// Present if the instance was last known to be healthy, and can be offered for lack of others. The
         /// value is `unreachable` if this node has lost its member together with most of the cluster and

@@ -67,6 +67,10 @@ impl Candidate for &str {
     fn ip(&self) -> Option<IpAddr> {
         self.split(' ').find_map(|word| word.parse().ok())
     }
+
+    fn lease(&self) -> Option<Lease<'_>> {
+        Lease::among(self.split(' '))
+    }
 }
 
 fn has(words: &str, word: &str) -> bool {
@@ -90,6 +94,13 @@ const TRUTH_TABLE: &str = "
                    | alive, warning, critical                | Offered, Offered, Unhealthy
     only-passing   | alive, warning                          | Offered, Unhealthy
                    | maintenance, dead, left                 | Unhealthy, Unhealthy, Unhealthy
+
+                   | _lock:a@10, _lock:a@9                   | Offered, Superseded
+                   | _lock:a@1, _lock:a@2 critical           | Superseded, Unhealthy
+                   | _lock:a@1, _lock:a@2 suspect            | Superseded, Offered
+                   | _lock:a@1, _lock:a@2 dead               | Offered, Unhealthy
+                   | _lock:a@1, _lock:a@1                    | Offered, Offered
+                   | _lock:a@1, _lock:b@2, alive             | Offered, Offered, Offered
 
                    | warning, suspect                        | Offered, Outranked
                    | critical, suspect                       | Unhealthy, Offered

@@ -9,6 +9,7 @@ pub(super) mod entries;
 pub(super) mod health;
 pub(super) mod index;
 pub(super) mod instance;
+pub(super) mod lease;
 pub(super) mod summary;
 #[cfg(test)]
 mod tests;

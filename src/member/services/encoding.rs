@@ -9,7 +9,7 @@ use std::fmt::Write;
 use super::compression::{MARK, leading_number};
 use super::{ServiceSet, compression};
 use crate::member::{
-    CHECKS_MAX, Check, Health, INSTANCES_MAX, METADATA_ENTRIES_MAX, ServiceInstance,
+    CHECKS_MAX, Check, Health, INSTANCES_MAX, Lease, METADATA_ENTRIES_MAX, ServiceInstance,
 };
 
 /// Maximum gossiped output of one check.
@@ -264,6 +264,10 @@ impl<'a> InstanceRef<'a> {
     /// The keys and values, in turn.
     pub(crate) fn meta(self) -> Texts<'a> {
         Texts(self.meta)
+    }
+
+    pub(super) fn lease(self) -> Option<Lease<'a>> {
+        Lease::among(self.checks.iter().map(|check| check.id))
     }
 
     pub(crate) fn decode(self) -> ServiceInstance {

@@ -15,8 +15,8 @@ use std::sync::{Arc, OnceLock, Weak};
 use super::encoding::{InstanceRef, Reader, Texts, letter, read_states};
 use super::{compare_folded, compression, encoding};
 use crate::member::{
-    Attribute, CHECKS_MAX, ChangedKey, Check, Generation, Health, MaintenanceWindow, Metadata,
-    ServiceInstance, SharedTags,
+    Attribute, CHECKS_MAX, ChangedKey, Check, Generation, Health, Lease, MaintenanceWindow,
+    Metadata, ServiceInstance, SharedTags,
 };
 use crate::util::sorted::outer_join;
 
@@ -46,6 +46,8 @@ struct Slot {
     checks: u16,
     /// The worst state of the instance's own checks.
     health: Health,
+    /// Spares lookups from reading the checks of other instances.
+    has_lease: bool,
 }
 
 /// The values that are computed from the definitions on first use.
@@ -114,6 +116,7 @@ impl ServiceIndex {
             states: (states.len() - reader.states.len()) as u32,
             checks: reader.checks as u16,
             health: Health::Passing,
+            has_lease: false,
         };
 
         let mut slots = Vec::with_capacity(count + 1);
@@ -124,14 +127,17 @@ impl ServiceIndex {
             let start = slot(&reader);
             let rest = reader.fields.0;
             let unchanged = known.next_if(|old| old.is_defined_at_start_of(rest));
-            let states = match unchanged {
-                Some(old) => reader.skip_instance(old.definition().len(), old.checks().len())?,
+            let (states, has_lease) = match unchanged {
+                Some(old) => (
+                    reader.skip_instance(old.definition().len(), old.checks().len())?,
+                    old.has_lease(),
+                ),
                 None => {
                     let new = reader.instance()?;
                     let is_passed =
                         |old: &IndexedInstance<'_>| compare_folded(old.id(), new.id).is_le();
                     while known.next_if(is_passed).is_some() {}
-                    new.checks.states
+                    (new.checks.states, new.lease().is_some())
                 }
             };
 
@@ -144,7 +150,11 @@ impl ServiceIndex {
 
             let health =
                 read_states(states).fold(start.health, |worst, (status, _)| worst.max(status));
-            slots.push(Slot { health, ..start });
+            slots.push(Slot {
+                health,
+                has_lease,
+                ..start
+            });
         }
         slots.push(slot(&reader));
 
@@ -432,6 +442,15 @@ impl<'a> IndexedInstance<'a> {
         let ip = self.ip(member_ip)?;
         let port = self.get().port;
         (port != 0).then_some(SocketAddr::new(ip, port))
+    }
+
+    fn has_lease(self) -> bool {
+        self.index.slots[self.position].has_lease
+    }
+
+    /// See [`ServiceInstance::lease`].
+    pub(crate) fn lease(self) -> Option<Lease<'a>> {
+        self.has_lease().then(|| self.get().lease())?
     }
 
     /// The worst state of its checks and the node checks.

@@ -6,7 +6,7 @@ use thiserror::Error;
 
 use crate::member::metadata::is_wire_key;
 use crate::member::metadata::tags::{join_tag, split_tag};
-use crate::member::{Health, METADATA_ENTRIES_MAX, MetadataError, Service, Tags};
+use crate::member::{Health, Lease, METADATA_ENTRIES_MAX, MetadataError, Service, Tags};
 
 /// Maximum service instances per member.
 pub const INSTANCES_MAX: usize = 1024;
@@ -167,6 +167,11 @@ impl ServiceInstance {
             output: output.into(),
         });
         self
+    }
+
+    /// The lease under which it is offered, if any.
+    pub(crate) fn lease(&self) -> Option<Lease<'_>> {
+        Lease::among(self.checks.iter().map(|check| check.id.as_str()))
     }
 
     /// Whether this is an instance of the service `name`, ignoring case.

@@ -10,7 +10,7 @@ use super::service_cache::ServiceCache;
 use super::{MemberView, Snapshot, position};
 use crate::discovery::{Candidate, Decision, Knowledge, MemberCondition, Policy, Tier, decide};
 use crate::member::{
-    Distance, Generation, Health, IndexedInstance, LinkMark, MarkEffect, Metadata, NodeName,
+    Distance, Generation, Health, IndexedInstance, Lease, LinkMark, MarkEffect, Metadata, NodeName,
     ServiceInstance, ServiceSet, Site, TagMap,
 };
 
@@ -49,7 +49,7 @@ impl DiscoveredInstance {
     }
 }
 
-/// An instance that can receive traffic. Whether it does depends on the other candidates.
+/// An instance that [matters](matters) to a lookup. Whether it receives traffic depends on the other candidates.
 #[derive(Clone, Debug)]
 pub(crate) struct KnownInstance {
     pub(crate) found: DiscoveredInstance,
@@ -99,6 +99,10 @@ impl Candidate for KnownInstance {
         let address = self.found.instance.address.as_deref();
         ServiceInstance::ip_of(address, self.found.member_ip)
     }
+
+    fn lease(&self) -> Option<Lease<'_>> {
+        self.found.instance.lease()
+    }
 }
 
 /// The fields of a member that discovery reads, from a snapshot or a follower's view.
@@ -108,16 +112,25 @@ pub(crate) struct Provider<'a, T, F> {
     pub(crate) generation: Generation,
     pub(crate) state: MemberCondition<'a>,
     pub(crate) tags: &'a T,
-    /// Returns the member's instances of a service that have no critical check.
+    /// Returns the member's instances of a service that [matter](matters).
     pub(crate) serving: F,
 }
 
 /// Instances with their health.
 type Serving = Vec<(ServiceInstance, Health)>;
 
-/// The instances of the service `name` in `set` that have no critical check.
+/// Whether an instance can affect a lookup. One with a critical check gets no traffic, but its lease still
+/// supersedes that of a former holder.
+fn matters(health: Health, lease: Option<Lease<'_>>) -> bool {
+    health != Health::Critical || lease.is_some()
+}
+
+/// The instances of the service `name` in `set` that [matter](matters).
 pub(crate) fn serving(set: &ServiceSet, name: &str) -> Serving {
-    set.serving(name)
+    let instances = set.instances().iter();
+    instances
+        .filter(|instance| instance.is_named(name))
+        .filter(|instance| matters(set.health(instance), instance.lease()))
         .map(|instance| (instance.clone(), set.health(instance)))
         .collect()
 }
@@ -263,7 +276,8 @@ impl Snapshot {
             let decode = |instance: IndexedInstance<'_>| (instance.decode(), instance.health());
             cache
                 .read(member, metadata, None)
-                .serving(name)
+                .named(name)
+                .filter(|instance| matters(instance.health(), instance.lease()))
                 .map(decode)
                 .collect()
         })

@@ -77,7 +77,12 @@ fn entries<'a>(reading: &Reading<'a>, name: &str) -> Result<Vec<(Instance<'a>, b
     };
     let decision = decide(false);
     let verdicts = decision.verdicts.iter();
-    let avoided = verdicts.filter(|(_, verdict)| *verdict == Verdict::Withheld(Reason::FaultyLink));
+    let avoided = verdicts.filter(|(_, verdict)| {
+        matches!(
+            verdict,
+            Verdict::Withheld(Reason::FaultyLink | Reason::Superseded)
+        )
+    });
     let avoided = BTreeSet::from_iter(avoided.map(|(instance, _)| instance.key()));
     let best_passing = LazyCell::new(|| decide(true).tier);
 

@@ -474,6 +474,9 @@ impl<'a> CheckJson<'a> {
             Status::Alive if instance.is_marked() => {
                 ("_faulty_link", "Faulty Link", "its link is faulty")
             }
+            Status::Alive if instance.lease().is_some() => {
+                ("_former_holder", "Former Holder", Instance::SUPERSEDED)
+            }
             _ => ("_suspicion", "Suspicion", "suspected of being dead"),
         };
         let check = CheckJson {

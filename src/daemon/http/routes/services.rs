@@ -373,9 +373,10 @@ fn with_traffic<'a>(
     name: &str,
     mut listed: Vec<Instance<'a>>,
 ) -> Vec<(Instance<'a>, Traffic)> {
-    // Only a fallback or a marked instance depends on the others, which may be far more than the listed ones.
+    // Only a fallback, or an instance with a mark or a lease, depends on the others, which may be far more than the listed ones.
     let has_rivals = |instance: &Instance<'_>| {
         instance.is_marked()
+            || instance.lease().is_some()
             || instance.availability() == Availability::Fallback
             || instance.tier().is_some_and(|tier| tier != Tier::Confirmed)
     };
@@ -468,7 +469,8 @@ impl<'a> api::ServiceInstance<'a> {
             reason: instance.reason(traffic.verdict),
             drain_note: instance.drain_note(),
             last_resort: traffic.verdict == Verdict::LastResort,
-            routable: traffic.is_routable,
+            routable: traffic.is_routable
+                && traffic.verdict != Verdict::Withheld(Reason::Superseded),
             link_fault: host.member.link_fault().map(Cow::from),
             avoided: traffic.verdict == Verdict::Withheld(Reason::FaultyLink),
             doubt: match instance.tier() {

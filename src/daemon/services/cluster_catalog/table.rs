@@ -15,10 +15,10 @@ use super::directory::postings::Property;
 use super::directory::{Directory, Providers, Row};
 use super::{View, address};
 use crate::discovery;
-use crate::discovery::{Candidate, Decision, Doubt, Knowledge, Policy, Tier, Verdict};
+use crate::discovery::{Candidate, Decision, Doubt, Knowledge, Policy, Reason, Tier, Verdict};
 use crate::member::{
-    Availability, Check, Distance, Health, IndexedInstance, InstanceRef, MarkEffect, NameHash,
-    Status,
+    Availability, Check, Distance, Health, IndexedInstance, InstanceRef, Lease, MarkEffect,
+    NameHash, Status,
 };
 use crate::node::MemberView;
 
@@ -376,9 +376,15 @@ impl Candidate for Instance<'_> {
     fn ip(&self) -> Option<IpAddr> {
         self.indexed.ip(self.host.ip)
     }
+
+    fn lease(&self) -> Option<Lease<'_>> {
+        self.indexed.lease()
+    }
 }
 
 impl<'a> Instance<'a> {
+    pub(crate) const SUPERSEDED: &'static str = "its lock has passed to a later holder";
+
     pub(crate) fn key(&self) -> InstanceKey {
         (self.host.member.name.hash(), self.indexed.position)
     }
@@ -410,6 +416,7 @@ impl<'a> Instance<'a> {
         match self.host.status {
             _ if self.is_decided_by_check() => self.indexed.reason(),
             _ if self.host.is_in_maintenance() => "the member is in maintenance".into(),
+            _ if verdict == Verdict::Withheld(Reason::Superseded) => Self::SUPERSEDED.into(),
             Status::Alive => String::new(),
             Status::Dead if verdict == Verdict::LastResort => {
                 format!(
