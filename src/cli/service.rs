@@ -1,6 +1,7 @@
 //! `rumord service`: lists the cluster's service instances and manages those of this node.
 
 pub(super) mod add;
+mod checks;
 pub(super) mod discovery;
 pub(super) mod groups;
 pub(super) mod list;
@@ -35,6 +36,8 @@ pub(super) enum Command {
     /// List the cluster's service instances and why any are failing
     #[command(alias = "ls")]
     List(list::Arguments),
+    /// Show the latest output of this node's checks
+    Checks(checks::Arguments),
     /// Follow a service's healthy instances, and run a command when they change
     Watch(watch::Arguments),
     /// Register or replace a service instance
@@ -98,6 +101,7 @@ pub(super) fn run(command: &Command) -> Result<(), Failure> {
     match command {
         Command::Summary(arguments) => summary::run(arguments),
         Command::List(arguments) => list::run(arguments),
+        Command::Checks(arguments) => checks::run(arguments),
         Command::Watch(arguments) => watch::run(arguments),
         Command::Add(arguments) => add::run(arguments),
         Command::Remove(instance) => instance.change("removed", |client, path| {

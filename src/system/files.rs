@@ -3,7 +3,8 @@
 use std::fs::{File, OpenOptions, Permissions};
 use std::io::Write;
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt};
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::time::SystemTime;
 use std::{fs, io};
 
 /// The mode of a file that only its owner can access.
@@ -28,6 +29,15 @@ pub(crate) fn write_atomically(path: &Path, bytes: &[u8], mode: u32) -> io::Resu
     file.write_all(bytes)?;
     file.sync_all()?;
     rename_durably(staged.as_ref(), path)
+}
+
+/// Keeps the `bytes` of a damaged file as `PATH.damaged-SECONDS`, and returns that path. On a full disk, the file is
+/// linked instead.
+pub(crate) fn keep_damaged(path: &Path, bytes: &[u8]) -> io::Result<PathBuf> {
+    let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
+    let copy = path.with_added_extension(format!("damaged-{}", now.as_secs()));
+    write_atomically(&copy, bytes, PRIVATE).or_else(|_| fs::hard_link(path, &copy))?;
+    Ok(copy)
 }
 
 /// Renames a file within its directory, and syncs the directory.

@@ -136,12 +136,11 @@ pub fn another_host_reads_no_events_without_a_credential() {
             "/v1/agent/health/service/id/web",
             "/v1/agent/health/service/name/web",
         ] {
-            poll(path, || {
-                host.inside(|| local.get(path))?
-                    .body
-                    .contains(SECRET)
-                    .then_some(())
+            let own = poll(path, || {
+                Some(host.inside(|| local.get(path))?.body)
+                    .filter(|body| body.contains("http://db"))
             });
+            assert_eq!(own.contains(SECRET), anonymous == 200, "{path}: {own}");
             let body = neighbour.inside(|| remote.get(path)).unwrap().body;
             assert!(body.contains("http://db"), "{path}: {body}");
             assert_eq!(body.contains(SECRET), anonymous == 200, "{path}: {body}");

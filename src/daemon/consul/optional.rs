@@ -11,17 +11,19 @@
 //! it would skip anything new, so an instance that a client registers over HTTP must exist before the reload that adds
 //! its check.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 
 use regex::Regex;
 
 use super::definitions::file::{Content, Entry, service_label};
 use super::files;
+use crate::daemon::services::local_registry::{Definition, RegistryError, refuse_reserved};
 use crate::daemon::settings::skipped::WHOLE_FILE;
 use crate::daemon::settings::sources::RawSettings;
 use crate::daemon::settings::{SettingsError, validate};
 
-/// Maximum steps in the search for conflicting definitions. Beyond it, a group with a conflict is
+/// Maximum steps in the search for the definitions that do not fit. Beyond it, a group that has one is
 /// skipped as a whole, so that thousands of them do not delay a start.
 const SPLITS_MAX: usize = 128;
 
@@ -49,7 +51,7 @@ impl RawSettings {
             .retain(|(service, _)| service.as_ref().is_none_or(has_owner));
         self.add_by_halves(&services, &mut splits);
         self.definitions.checks = defined.checks;
-        self.drop_checks_of_skipped_services();
+        self.drop_checks_of_skipped_services(&mut others);
         self.add_by_halves(&others, &mut splits);
     }
 
@@ -59,7 +61,8 @@ impl RawSettings {
         self.skipped.messages().chain(external).collect()
     }
 
-    fn drop_checks_of_skipped_services(&mut self) {
+    /// Drops them from the definitions, and skips them among the checks that are `pending`.
+    fn drop_checks_of_skipped_services(&mut self, pending: &mut Vec<(&Path, Entry)>) {
         // This includes the services that a flag defines.
         let Ok(Ok(defined)) = self.apply().map(|applied| applied.all_definitions()) else {
             return;
@@ -70,7 +73,40 @@ impl RawSettings {
         };
         let orphans = checks.extract_if(.., |(id, _)| id.as_ref().is_some_and(is_skipped));
         let keys = Vec::from_iter(orphans.filter_map(|(id, _)| Some(id?.to_ascii_lowercase())));
+
+        let is_orphan =
+            |(_, entry): &mut (_, Entry)| entry.checks_of.as_ref().is_some_and(is_skipped);
+        for (path, entry) in Vec::from_iter(pending.extract_if(.., is_orphan)) {
+            let problem = "its service is skipped; correct that one";
+            let error = SettingsError::file(path.into(), problem);
+            self.skip(path, &entry.label, entry.checks_of.as_deref(), error);
+        }
         self.definitions.with_skipped_checks.extend(keys);
+    }
+
+    /// Adds a definition, unless the ID of one of its checks is reserved, or is `taken` by another service.
+    fn add_entry(
+        &mut self,
+        path: &Path,
+        entry: &Entry,
+        taken: &mut BTreeSet<String>,
+    ) -> Result<(), SettingsError> {
+        let invalid = |error: RegistryError| SettingsError::file(path.into(), &error.to_string());
+        if let Ok(Content::Check(check)) = &entry.content {
+            refuse_reserved(check.spec.id.as_deref().unwrap_or_default()).map_err(invalid)?;
+            return files::add(path, entry, self);
+        }
+
+        // The default IDs depend on that of the instance, which is final only now.
+        files::add(path, entry, self)?;
+        let services = &mut self.definitions.services;
+        let claimed = services
+            .last()
+            .map_or(Ok(()), |added| claim_check_ids(added, taken));
+        if claimed.is_err() {
+            services.pop();
+        }
+        claimed.map_err(invalid)
     }
 
     /// Validation encodes all definitions, so it runs for as many at once as possible.
@@ -81,8 +117,14 @@ impl RawSettings {
         let before = (self.definitions.clone(), self.last_definition.clone());
         let mut added = Vec::new();
         let mut refused = Vec::new();
+        let checks = self
+            .definitions
+            .services
+            .iter()
+            .flat_map(Definition::identified_checks);
+        let mut taken = checks.map(|(id, _)| id).collect();
         for &(path, ref entry) in entries {
-            match files::add(path, entry, self) {
+            match self.add_entry(path, entry, &mut taken) {
                 Ok(()) => added.push((path, entry)),
                 Err(error) => refused.push((path, entry, error)),
             }
@@ -170,4 +212,20 @@ impl RawSettings {
             .or_default()
             .push(error);
     }
+}
+
+/// Adds the IDs of the checks of `service` to `taken`, if it may have all of them.
+fn claim_check_ids(
+    service: &Definition,
+    taken: &mut BTreeSet<String>,
+) -> Result<(), RegistryError> {
+    let mut own = BTreeSet::new();
+    for (id, _) in service.identified_checks() {
+        refuse_reserved(&id)?;
+        if taken.contains(&id) || !own.insert(id.clone()) {
+            return Err(RegistryError::DuplicateCheck(id));
+        }
+    }
+    taken.extend(own);
+    Ok(())
 }

@@ -6,7 +6,7 @@
 //! In a check's gossiped and logged output, every URL keeps only its scheme, host and port. The same mask covers the
 //! path, credentials and query of the check's own URL, and of any `SCHEME://` URL among a command's arguments. The
 //! owner's `/v1/self/checks`, `/v1/agent/checks` and `/v1/agent/health` show the text before this step, but only to
-//! loopback clients while `http_reads` is `auto`.
+//! clients with a credential while `http_reads` is `auto`.
 
 use std::borrow::Cow;
 use std::collections::HashSet;

@@ -578,3 +578,42 @@ fn only_the_repeated_and_surplus_definitions_of_a_directory_are_skipped() {
     assert_eq!(config.definitions.checks.len(), 2048);
     assert_eq!(config.skipped.messages().count(), 6000 - 2048);
 }
+
+#[test]
+fn a_wrong_check_id_costs_only_its_own_service() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut text = String::new();
+    for number in 0..240 {
+        let id = match number % 18 {
+            5 => "c0".to_owned(),
+            11 => format!("_lock:db@{number}"),
+            17 => "_node_maintenance".to_owned(),
+            _ => format!("c{number}"),
+        };
+        text += &format!(
+            "service {{ name = \"s{number}\", port = 1, check {{ id = \"{id}\", ttl = \"1h\" }} }}\n\
+             check {{ id = \"extra{number}\", service_id = \"s{number}\", ttl = \"1h\" }}\n"
+        );
+    }
+    std::fs::write(dir.path().join("a.hcl"), text).unwrap();
+
+    let config = check_file(dir.path()).unwrap();
+    assert_eq!(config.definitions.services.len(), 200);
+    assert_eq!(config.definitions.checks.len(), 200);
+    assert_eq!(config.skipped.messages().count(), 2 * 40);
+}
+
+#[test]
+fn a_file_cannot_give_a_check_the_id_of_a_lease() {
+    let text = |id: &str| {
+        [
+            format!("[[service]]\nname = 'db'\nport = 1\ncheck = {{ id = '{id}', ttl = '1h' }}\n"),
+            format!("[[check]]\nname = '{id}'\nttl = '1h'\n"),
+        ]
+    };
+    for (reserved, ordinary) in text("_lock:db@1").into_iter().zip(text("lock:db@1")) {
+        let error = check_text_as(Path::new("x.toml"), &reserved).unwrap_err();
+        assert!(error.to_string().contains("is reserved"), "{error}");
+        check_text_as(Path::new("x.toml"), &ordinary).unwrap();
+    }
+}

@@ -2,6 +2,7 @@
 
 mod capacity;
 mod disk;
+mod renumbering;
 mod transient;
 mod updates;
 
@@ -215,7 +216,9 @@ fn registering_again_restarts_the_time_until_deregistration() {
 fn a_refused_registration_names_the_cause_and_changes_nothing() {
     let dir = Dir::new();
     let agent = Agent::start("n1", &["--service=web=80", "--data-dir", &dir.path("n1")]);
-    fs::create_dir(dir.path("n1/services.json.new")).unwrap();
+    poll("the end of the first save", || {
+        fs::create_dir(dir.path("n1/services.json.new")).ok()
+    });
     let named = json!({"id": "x", "ttl": "1s"});
     for (field, value, status, cause) in [
         ("address", json!("0.0.0.0"), 400, "address"),

@@ -5,13 +5,14 @@
 
 use std::sync::Arc;
 
-use axum::extract::{Query, Request};
+use axum::extract::Query;
+use axum::http::request::Parts;
 use axum::http::{StatusCode, header};
 use zeroize::Zeroizing;
 
 use super::idempotency::Principal;
 use crate::daemon::credentials::Credentials;
-use crate::daemon::credentials::scope::Scopes;
+use crate::daemon::credentials::scope::{Scope, Scopes};
 use crate::daemon::http::access::anonymous::{Restriction, Unlisted};
 use crate::daemon::http::error::ApiError;
 use crate::daemon::http::server::slots::ConnectionState;
@@ -38,11 +39,11 @@ impl Proof {
     /// Removes the headers with tokens, so that no handler can leak them. With `in_query`, the
     /// `token` parameter counts too.
     pub(super) fn take(
-        request: &mut Request,
+        request: &mut Parts,
         in_query: bool,
         network: Option<Result<Scopes, Unlisted>>,
     ) -> Self {
-        let mut lines = request.headers().get_all(header::AUTHORIZATION).iter();
+        let mut lines = request.headers.get_all(header::AUTHORIZATION).iter();
         let token = match (lines.next(), lines.next()) {
             (None, _) => consul_token(request, in_query),
             // Consul's clients may also send a password that is meant for a proxy.
@@ -52,9 +53,9 @@ impl Proof {
                 .or(Some(Vec::new())),
             (Some(_), Some(_)) => Some(Vec::new()),
         };
-        request.headers_mut().remove(header::AUTHORIZATION);
-        request.headers_mut().remove(CONSUL_TOKEN);
-        let state = request.extensions().get::<Arc<ConnectionState>>();
+        request.headers.remove(header::AUTHORIZATION);
+        request.headers.remove(CONSUL_TOKEN);
+        let state = request.extensions.get::<Arc<ConnectionState>>();
         Proof {
             token: token.map(Zeroizing::new),
             certified: state.and_then(|state| state.principal().map(str::to_owned)),
@@ -65,6 +66,13 @@ impl Proof {
     pub(super) fn is_admin(&self, credentials: &Credentials) -> bool {
         let both = credentials.admin.as_ref().zip(self.token.as_ref());
         both.is_some_and(|(admin, token)| admin.matches(token))
+    }
+
+    /// Whether it has a credential that allows all reads.
+    pub(super) fn may_read_all(&self, credentials: &Credentials) -> bool {
+        let verified = self.verify(credentials, Some(Restriction::Private));
+        self.is_admin(credentials)
+            || verified.is_ok_and(|(_, scopes)| scopes.require(Scope::Read).is_ok())
     }
 
     /// Identifies the client. Fails if required credentials are missing or invalid.
@@ -105,14 +113,14 @@ impl Proof {
 }
 
 /// The token in `X-Consul-Token`, or in the `token` parameter of older clients.
-fn consul_token(request: &Request, in_query: bool) -> Option<Vec<u8>> {
+fn consul_token(request: &Parts, in_query: bool) -> Option<Vec<u8>> {
     let parameter = || {
-        let uri = in_query.then(|| request.uri())?;
+        let uri = in_query.then_some(&request.uri)?;
         let Query(pairs) = Query::<Vec<(String, String)>>::try_from_uri(uri).ok()?;
         let (_, token) = pairs.into_iter().find(|(name, _)| name == "token")?;
         Some(token.into_bytes())
     };
-    let header = request.headers().get(CONSUL_TOKEN);
+    let header = request.headers.get(CONSUL_TOKEN);
     let header = header.filter(|value| !value.is_empty());
     let token = header
         .map(|value| value.as_bytes().to_vec())

@@ -23,6 +23,7 @@ use crate::daemon::http::access::anonymous::Restriction;
 use crate::daemon::http::agent::{Agent, AgentParts};
 use crate::daemon::http::caller::Revocation;
 use crate::daemon::http::error::ApiError;
+use crate::daemon::services::local_registry::Output;
 use crate::daemon::settings::HttpReads;
 use crate::member::ServiceSet;
 use crate::telemetry::counters::Refusal;
@@ -110,7 +111,7 @@ pub(crate) async fn authorize(
     State(required): State<Requirement>,
     Extension(peer): Extension<Arc<Peer>>,
     path: Result<Path<String>, PathRejection>,
-    mut request: Request,
+    request: Request,
     next: Next,
 ) -> Response {
     if required.is_read && required.app.access.reads == HttpReads::Auto && peer.is_local() {
@@ -124,12 +125,13 @@ pub(crate) async fn authorize(
     } else {
         required.app.access.anonymous.scopes_of(&peer, &request)
     };
+    let (mut parts, body) = request.into_parts();
     let claim = Claim {
-        proof: Proof::take(&mut request, required.token_in_query, network),
+        proof: Proof::take(&mut parts, required.token_in_query, network),
         lock: (required.scope == Scope::Locks).then_some(name),
         required,
     };
-    let result = claim.run(request, next).await;
+    let result = claim.run(Request::from_parts(parts, body), next).await;
     result.unwrap_or_else(|(refusal, error)| {
         metrics.counter(refusal).increment(1);
         error.into_response()
@@ -157,7 +159,7 @@ impl FromRequestParts<Agent> for Scoped {
     }
 }
 
-/// The local instances and checks. A check's full output may have secrets, so by default only local clients get it.
+/// The local instances and checks. A check's full output may have secrets, so by default it needs a credential.
 pub(crate) struct LocalChecks(pub(crate) Arc<ServiceSet>);
 
 impl FromRequestParts<Agent> for LocalChecks {
@@ -166,12 +168,15 @@ impl FromRequestParts<Agent> for LocalChecks {
     async fn from_request_parts(parts: &mut Parts, app: &Agent) -> Result<Self, ApiError> {
         let peer = parts.extensions.get::<Arc<Peer>>();
         let is_local = peer.is_some_and(|peer| peer.is_local());
-        let services = if is_local || app.access.reads != HttpReads::Auto {
-            app.registry.local().await?
-        } else {
-            app.registry.gossiped().await?
+        let output = match app.access.reads {
+            HttpReads::Open | HttpReads::Authenticated => Output::Latest,
+            HttpReads::Auto if Proof::take(parts, true, None).may_read_all(&app.credentials) => {
+                Output::Latest
+            }
+            HttpReads::Auto if is_local => Output::Masked,
+            HttpReads::Auto => Output::Gossiped,
         };
-        Ok(LocalChecks(services))
+        Ok(LocalChecks(app.registry.list(output).await?))
     }
 }
 

@@ -23,6 +23,8 @@ pub(crate) enum RegistryError {
     NotTtl(String),
     #[error("check ID {0:?} is already in use; choose another")]
     DuplicateCheck(String),
+    #[error("check ID {0:?} is reserved for the agent's own checks; choose another")]
+    ReservedCheck(String),
     #[error("{0:?} belongs to the holder of a lock; end that `rumord lock`, or use another ID")]
     Leased(String),
     #[error(

@@ -14,11 +14,11 @@ use super::owner::mailbox::{
 use super::saved::restore::Restored;
 use super::state::changes::Author;
 use super::state::window::Window;
-use super::state::{Departure, LEASE_PREFIX, Origin, Output, State};
+use super::state::{Departure, Origin, Output, State};
 use super::{keys, owner};
 use crate::daemon::credentials::scope::Scopes;
 use crate::daemon::services::checks::{Certificates, Check, Outcome};
-use crate::member::{ServiceChange, ServiceInstance, ServiceSet, Tags};
+use crate::member::{Lease, ServiceChange, ServiceInstance, ServiceSet, Tags};
 use crate::node::{Expected, MemberView, Node};
 use crate::util::task::spawn_boxed;
 
@@ -89,12 +89,8 @@ impl Registry {
         self.list(Output::Latest).await
     }
 
-    /// Like [`local`](Self::local), with only the output that other members get.
-    pub(crate) async fn gossiped(&self) -> Result<Arc<ServiceSet>, RegistryError> {
-        self.list(Output::Gossiped).await
-    }
-
-    async fn list(&self, output: Output) -> Result<Arc<ServiceSet>, RegistryError> {
+    /// The local instances and checks, with this form of their output.
+    pub(crate) async fn list(&self, output: Output) -> Result<Arc<ServiceSet>, RegistryError> {
         self.updates
             .ask(Some(0), |reply| Request::List(output, reply))
             .await
@@ -390,7 +386,7 @@ fn require_room(change: &'static str, written: Written) -> Result<(), RegistryEr
 
 /// Fails for the check of a lease, which clients must not change.
 fn refuse_lease_check(id: &str) -> Result<(), RegistryError> {
-    (!id.starts_with(LEASE_PREFIX)).ok_or_else(|| RegistryError::Leased(id.to_owned()))
+    (!id.starts_with(Lease::CHECK_PREFIX)).ok_or_else(|| RegistryError::Leased(id.to_owned()))
 }
 
 fn definition_bytes(Definition { instance, checks }: &Definition) -> usize {

@@ -15,10 +15,10 @@ use super::edit::Kind;
 use super::error::RegistryError;
 use super::handle::Registry;
 use super::keys;
-use super::state::{LEASE_PREFIX, Origin, State};
+use super::state::{Origin, State, refuse_reserved};
 use crate::daemon::credentials::scope::Scopes;
 use crate::daemon::services::checks::CheckSpec;
-use crate::member::Health;
+use crate::member::{Health, Lease};
 use crate::node::{Node, RegisterError, Stopped};
 
 /// The longest wait for the members to learn of a withdrawal.
@@ -33,13 +33,9 @@ pub(crate) struct LeaseId {
 
 impl LeaseId {
     fn check_id(&self) -> String {
-        format!("{}{}", check_prefix(&self.lock), self.token)
+        let LeaseId { ref lock, token } = *self;
+        Lease { lock, token }.check_id()
     }
-}
-
-/// A lock's name cannot contain `@`.
-fn check_prefix(lock: &str) -> String {
-    format!("{LEASE_PREFIX}{lock}@")
 }
 
 impl Registry {
@@ -149,17 +145,17 @@ impl State {
         definition: &Definition,
     ) -> Result<(), RegistryError> {
         self.may_register(scopes, definition)?;
+        let mut checks = definition.identified_checks();
+        checks.try_for_each(|(id, _)| refuse_reserved(&id))?;
         if self.refuses_leases {
             return Err(RegisterError::from(Stopped).into());
         }
 
         let key = definition.instance.id.to_ascii_lowercase();
-        let prefix = check_prefix(lock);
-        let is_own = self
-            .checks
-            .ids_of(&key)
-            .iter()
-            .any(|id| id.starts_with(&prefix));
+        let checks = self.checks.of(Some(&key)).into_iter();
+        let leased = checks.filter(|(_, check)| check.origin == Origin::Leased);
+        let lease = Lease::among(leased.map(|(id, _)| id.as_str()));
+        let is_own = lease.is_some_and(|lease| lease.lock == lock);
         (is_own || !self.instances.contains_key(&key))
             .ok_or_else(|| RegistryError::InstanceInUse(definition.instance.id.clone()))
     }
@@ -192,7 +188,7 @@ impl State {
             let check = spec
                 .validate()
                 .expect("a valid constant, and the name of a lock");
-            self.put_check(id.clone(), Some(instance), &check, Origin::Leased)?;
+            self.insert_check(id.clone(), Some(instance), &check, Origin::Leased)?;
         }
         self.checks.update(&id, |check| {
             check.expires = check.expires.max(Some(deadline))

@@ -15,6 +15,7 @@
 
 pub(super) mod change;
 pub(super) mod files;
+mod guard;
 mod legacy;
 mod overflow;
 mod reserve;
@@ -29,6 +30,7 @@ use tokio::time::Instant;
 
 use self::change::Change;
 use super::definition::Definition;
+use super::state::succession::{Configured, Moves};
 use super::state::tags::Overrides;
 use super::state::window::Window;
 use super::state::{Departure, LocalCheck, Origin, State, target_digest};
@@ -51,6 +53,9 @@ pub(crate) struct Saved {
     pub(super) reports: Reports,
     service_maintenance: BTreeMap<String, String>,
     node_maintenance: Option<String>,
+    /// The instances in the settings, to which drains and checks may refer.
+    #[serde(skip_serializing_if = "Configured::is_empty")]
+    configured: Configured,
     tags: Overrides,
     /// The configured values that persistent and transient tags override.
     overridden_tags: Overrides,
@@ -200,8 +205,28 @@ impl Saved {
         *self == other
     }
 
+    /// Gives drains and checks the new keys of their instances.
+    fn follow(&mut self, moves: &Moves) {
+        let new_key = |key: String| moves.get(&key).cloned().unwrap_or(Some(key));
+
+        let drains = std::mem::take(&mut self.service_maintenance).into_iter();
+        let drains = drains.filter_map(|(key, reason)| Some((new_key(key)?, reason)));
+        self.service_maintenance = drains.collect();
+
+        for checks in [&mut self.checks, &mut self.transient.checks] {
+            checks.retain(|_, check| {
+                let Some(key) = check.service.take() else {
+                    return true;
+                };
+                check.service = new_key(key);
+                check.service.is_some()
+            });
+        }
+    }
+
     /// Adds the saved entries to `state`. The settings take precedence for the IDs that they define.
     pub(super) fn restore(mut self, state: &mut State) {
+        self.follow(&self.configured.moves_to(&state.configured));
         let mut transient = self.transient.still_valid(state.boot.as_deref());
 
         let saved = [&self.instances, &transient.instances];
@@ -312,7 +337,7 @@ fn restore_checks(state: &mut State, checks: BTreeMap<String, SavedCheck>, origi
         if !state.may_restore_check(&id) {
             continue;
         }
-        if let Err(error) = state.put_check(id.clone(), service.as_deref(), &check.0, origin) {
+        if let Err(error) = state.insert_check(id.clone(), service.as_deref(), &check.0, origin) {
             tracing::warn!(%error, "skipped a saved health check");
         } else {
             // The initial status applied to the registration, and may be long out of date.

@@ -10,6 +10,7 @@ pub(super) mod changes;
 mod check_table;
 mod damping;
 mod shared_map;
+pub(super) mod succession;
 pub(super) mod tags;
 pub(super) mod window;
 
@@ -24,6 +25,7 @@ use tokio::time::Instant;
 pub(super) use self::check_table::CheckTable;
 use self::damping::Damper;
 use self::shared_map::SharedMap;
+use self::succession::{Configured, Moves};
 use self::tags::TagLayers;
 use self::window::Window;
 use super::definition::{Definition, Definitions, standalone_id};
@@ -31,13 +33,13 @@ use super::error::RegistryError;
 use crate::api::CheckState;
 use crate::daemon::services::checks::{Check, Kind, Outcome};
 use crate::member;
-use crate::member::{Health, ServiceChange, ServiceError, ServiceInstance, ServiceSet, Tags};
+use crate::member::{
+    Health, Lease, ServiceChange, ServiceError, ServiceInstance, ServiceSet, Tags,
+};
 use crate::store::digest::{self, Sum};
 
 pub(super) const NODE_MAINTENANCE: &str = "_node_maintenance";
 pub(super) const SERVICE_MAINTENANCE: &str = "_service_maintenance:";
-/// The start of the ID of a [lease's](super::leased) check.
-pub(super) const LEASE_PREFIX: &str = "_lock:";
 /// The budget for the definitions of all checks that are registered over the API.
 const DEFINITIONS_BYTES_MAX: usize = 4 << 20;
 
@@ -82,6 +84,8 @@ pub(crate) struct State {
     pub(super) refuses_leases: bool,
     /// The keys of saved instances that are not gossiped, because they do not fit.
     pub(super) withheld: Arc<BTreeSet<String>>,
+    /// The instances in the settings.
+    pub(super) configured: Arc<Configured>,
     /// The keys of the instances that are critical while they have no check.
     with_skipped_checks: Arc<BTreeSet<String>>,
     /// The checks that the settings add to instances which clients register, by the instance's key.
@@ -124,10 +128,19 @@ pub(crate) struct LocalCheck {
     damper: Damper,
 }
 
+/// The clients' changes to a configured instance that has a new key.
+struct Moved {
+    key: String,
+    maintenance: Option<String>,
+    checks: Vec<(String, LocalCheck)>,
+}
+
 /// The check output that a [`ServiceSet`] includes.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Output {
+pub(crate) enum Output {
     Latest,
+    /// The latest output without its secrets.
+    Masked,
     Gossiped,
 }
 
@@ -274,10 +287,18 @@ impl State {
         check: &Check,
         origin: Origin,
     ) -> Result<(), RegistryError> {
-        let is_reserved = id == NODE_MAINTENANCE || id.starts_with(SERVICE_MAINTENANCE);
-        if is_reserved {
-            return Err(RegistryError::DuplicateCheck(id));
-        }
+        refuse_reserved(&id)?;
+        self.insert_check(id, service, check, origin)
+    }
+
+    /// Like [`put_check`](Self::put_check), but the ID may be a reserved one.
+    pub(super) fn insert_check(
+        &mut self,
+        id: String,
+        service: Option<&str>,
+        check: &Check,
+        origin: Origin,
+    ) -> Result<(), RegistryError> {
         if let Some(service) = service {
             self.instance_mut(service)?;
         }
@@ -358,6 +379,10 @@ impl State {
         self.with_skipped_checks = Arc::new(new.with_skipped_checks.clone());
         self.external_checks = Arc::new(new.external_checks());
 
+        let configured = Configured::of(new);
+        let moved = self.detach(self.configured.moves_to(&configured));
+        self.configured = Arc::new(configured);
+
         let owners = new.check_owners();
         for (id, check) in self.checks.clone().iter() {
             if check.origin == Origin::Settings && owners.get(id) != Some(&check.service) {
@@ -399,6 +424,45 @@ impl State {
             let is_current = self.checks.contains_key(&id) && old_checks.get(&id) == Some(&entry);
             if !awaits_instance && !is_current {
                 self.put_check(id, service.as_deref(), check, Origin::Settings)?;
+            }
+        }
+        moved.into_iter().try_for_each(|moved| self.attach(moved))
+    }
+
+    /// Takes the clients' changes off the instances that lose their keys.
+    fn detach(&mut self, moves: Moves) -> Vec<Moved> {
+        let mut moved = Vec::new();
+        for (old, new) in moves {
+            let local = self.instance_mut(&old).ok();
+            let Some(local) = local.filter(|local| local.origin != Origin::Leased) else {
+                continue;
+            };
+            let maintenance = local.maintenance.take();
+
+            let checks = self.checks.of(Some(&old)).into_iter();
+            let added = checks.filter(|(_, check)| check.origin != Origin::Settings);
+            let checks = Vec::from_iter(added.map(|(id, check)| (id.clone(), check.clone())));
+            for (id, _) in &checks {
+                self.checks.remove(id);
+            }
+            moved.extend(new.map(|key| Moved {
+                key,
+                maintenance,
+                checks,
+            }));
+        }
+        moved
+    }
+
+    fn attach(&mut self, moved: Moved) -> Result<(), RegistryError> {
+        let local = self.instance_mut(&moved.key)?;
+        local.maintenance = moved.maintenance.or(local.maintenance.take());
+
+        for (id, check) in moved.checks {
+            // The settings take precedence for the IDs that they define.
+            if !self.checks.contains_key(&id) {
+                let service = Some(moved.key.clone());
+                self.checks.insert(id, LocalCheck { service, ..check });
             }
         }
         Ok(())
@@ -467,7 +531,7 @@ impl State {
     pub(super) fn service_set(&self, output: Output) -> ServiceSet {
         let instances = self.instances.iter();
         let instances = instances
-            .filter(|(key, _)| output == Output::Latest || !self.withheld.contains(*key))
+            .filter(|(key, _)| output != Output::Gossiped || !self.withheld.contains(*key))
             .map(|(key, local)| self.describe(key, local, output));
         ServiceSet::new(Vec::from_iter(instances), self.node_checks(output))
     }
@@ -614,10 +678,19 @@ impl LocalCheck {
             status: self.status,
             output: match output {
                 Output::Latest => self.output.clone(),
+                Output::Masked => self.definition.public_output(&self.output),
                 Output::Gossiped => self.reason.clone(),
             },
         }
     }
+}
+
+/// Fails for the IDs that the agent gives to its own checks.
+pub(crate) fn refuse_reserved(id: &str) -> Result<(), RegistryError> {
+    let is_reserved = id == NODE_MAINTENANCE
+        || id.starts_with(SERVICE_MAINTENANCE)
+        || id.starts_with(Lease::CHECK_PREFIX);
+    (!is_reserved).ok_or_else(|| RegistryError::ReservedCheck(id.to_owned()))
 }
 
 /// Identifies the kind and target of a check. Results count only for the target that gave them.

@@ -3,6 +3,7 @@
 //! The tests run in virtual time, which stands still during a write. No timeout depends on the disk's speed.
 
 mod cost;
+mod damage;
 mod order;
 
 use std::fs;
@@ -50,7 +51,7 @@ impl Host {
     }
 
     fn saved(&self) -> ServiceSet {
-        self.load().state.service_set(state::Output::Latest)
+        self.load().state.service_set(Output::Latest)
     }
 
     fn start(&self) -> Registry {
@@ -189,12 +190,17 @@ async fn a_rewrite_supersedes_the_reports_in_the_reserve() {
     let host = Host::new();
     let registry = host.start_filled().await;
     registry.report("service:s7", failure()).await.unwrap();
-    fs::write(
-        host.dir.path().join(FILE_NAME),
-        host.file().replace("passing", "warning"),
-    )
-    .unwrap();
-    assert_eq!(host.saved_health("s7"), Health::Warning);
+    let reserve = host.dir.path().join("services.reserve");
+    let obsolete = fs::read(&reserve).unwrap();
+
+    registry.deregister("s7", Precondition::NONE).await.unwrap();
+    registry
+        .register(definition(7), unconditional(Origin::Persistent))
+        .await
+        .unwrap();
+    registry.check_disk().await.unwrap();
+    fs::write(reserve, obsolete).unwrap();
+    assert_eq!(host.saved_health("s7"), Health::Passing);
 }
 
 #[tokio::test(start_paused = true)]
@@ -280,7 +286,7 @@ async fn transient_state_needs_the_same_boot_or_a_recent_announcement() {
         // The first start fails after loading, which must use up nothing.
         for _ in 0..2 {
             let state = host.load_in(boots[1]).state;
-            let set = state.service_set(state::Output::Latest);
+            let set = state.service_set(Output::Latest);
             let health = set.instance("s0").map(|instance| set.health(instance));
             assert_eq!(health, expected, "{departure:?} {boots:?}");
         }

@@ -27,6 +27,11 @@ fn drains_apply_at_once_and_are_saved_later(fault: &str) {
         assert_eq!(answer.status, 200, "{path}: {answer:?}");
     };
 
+    // After a failed write the agent rewrites the file, but after a slow one it may go on with its log.
+    let files = match fault {
+        "full" => &["services.json"][..],
+        _ => &["services.json", "services.reserve"],
+    };
     let fault = dir.write(fault, "");
     thread::scope(|scope| {
         // The rollback of this registration must not undo the drains that overlap it.
@@ -59,8 +64,10 @@ fn drains_apply_at_once_and_are_saved_later(fault: &str) {
 
     fs::remove_file(fault).unwrap();
     poll("the save", || {
-        let saved = fs::read_to_string(dir.path("data/services.json")).ok()?;
-        saved.contains("draining").then_some(())
+        files.iter().find(|file| {
+            let saved = fs::read(dir.path(&format!("data/{file}"))).unwrap();
+            String::from_utf8_lossy(&saved).contains("draining")
+        })
     });
     agent.kill();
     let agent = start(&dir);

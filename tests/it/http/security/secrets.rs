@@ -149,7 +149,10 @@ fn the_urls_of_failing_checks_stay_on_their_host() {
         assert_discreet(&fs::read_to_string(dir.path(name)).unwrap(), "n1");
     }
 
-    let own = owner.get("/v1/self/checks").unwrap().body;
+    for path in ["/v1/self/checks", "/v1/agent/checks"] {
+        assert_discreet(&owner.get(path).unwrap().body, &reasons[0]);
+    }
+    let own = support::tools::clean(&owner.command(&["service", "checks"]));
     assert!(own.contains(&page) && own.contains(&argument), "{own}");
 }
 

@@ -3,6 +3,7 @@
 use rumord::follower::Follower;
 use rumord::member::{Health, ServiceInstance};
 use rumord::node::{DiscoveredInstance, Selection};
+use serde_json::{Value, json};
 use support::{Agent, BOUND};
 use tokio::time::timeout;
 
@@ -45,4 +46,70 @@ async fn reported_health_decides_the_instances_and_the_ring() {
         assert_eq!(node.ring(&web).len(), expected.len().min(1));
     }
     assert!(node.set_health("other", Health::Passing, "").await.is_err());
+}
+
+/// An instance of `db` as a holder of the lock offers it. An agent would refuse this check from a client.
+fn leased(port: u16, lease: &str, health: Health) -> ServiceInstance {
+    let instance = ServiceInstance::new("db", port).with_id(format!("db-{port}"));
+    let mut instance = instance.with_health(health, "");
+    let mut check = instance.checks[0].clone();
+    (check.id, check.kind) = (format!("_lock:{lease}"), "ttl".into());
+    instance.checks.push(check);
+    instance
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn every_interface_offers_only_the_latest_holder_of_each_lock() {
+    let agent = Agent::start("n1", &["--pause-tolerance", "1m"]);
+    let follower = Follower::start([&agent.http]).unwrap();
+    let mut builder = builder("n2").join([&agent.gossip]);
+    for instance in [
+        leased(1, "a@9", Health::Passing),
+        leased(2, "a@10", Health::Passing),
+        leased(3, "b@1", Health::Passing),
+        leased(4, "c@1", Health::Passing),
+        leased(5, "c@2", Health::Critical),
+        ServiceInstance::new("db", 6).with_id("db-6"),
+    ] {
+        builder = builder.instance(instance);
+    }
+    let node = builder.spawn().await.unwrap();
+    timeout(BOUND, node.wait_ready()).await.unwrap().unwrap();
+
+    let (db, expected) = (Selection::all().with_service("db"), [2, 3, 6]);
+    assert_eq!(ports(&node.instances(&db)), expected);
+    assert_eq!(ports(&node.snapshot().instances(&db)), expected);
+    let followed = follower.wait_until(|view| ports(&view.instances(&db)) == expected);
+    timeout(BOUND, followed).await.unwrap().unwrap();
+
+    // Clients of the unfiltered lists choose by `routable`, and by the checks.
+    let has_no_failure = |entry: &&Value| !entry["Checks"].to_string().contains("critical");
+    for query in ["passing", ""] {
+        let native = agent.json(&format!("/v1/services?service=db&{query}"));
+        let routable = native["instances"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .filter(|it| it["routable"] == true);
+        assert_eq!(
+            Vec::from_iter(routable.map(|it| &it["port"])),
+            expected.map(Value::from).each_ref()
+        );
+
+        let consul = agent.json(&format!("/v1/health/service/db?{query}"));
+        let healthy = consul.as_array().unwrap().iter().filter(has_no_failure);
+        assert_eq!(
+            Vec::from_iter(healthy.map(|it| &it["Service"]["Port"])),
+            expected.map(Value::from).each_ref()
+        );
+    }
+
+    let check = json!({"port": 1, "checks": [{"id": "_lock:db@1", "ttl": "1h"}]});
+    let refusal = agent
+        .put("/v1/self/services/db", &check.to_string())
+        .unwrap();
+    assert!(
+        refusal.status == 400 && refusal.body.contains("is reserved"),
+        "{refusal:?}"
+    );
 }

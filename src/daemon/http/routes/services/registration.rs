@@ -535,7 +535,8 @@ impl From<RegistryError> for ApiError {
             | RegistryError::NotTtl(_)
             | RegistryError::Leased(_)
             | RegistryError::InstanceInUse(_)
-            | RegistryError::DuplicateCheck(_) => StatusCode::BAD_REQUEST,
+            | RegistryError::DuplicateCheck(_)
+            | RegistryError::ReservedCheck(_) => StatusCode::BAD_REQUEST,
         };
         ApiError::new(status, error.to_string())
     }

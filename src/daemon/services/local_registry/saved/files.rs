@@ -9,9 +9,9 @@
 //!
 //! A file of up to 4 KiB is rewritten at every change.
 //!
-//! At startup, a damaged `services.json` is renamed. A damaged `services.reserve` is copied to
-//! `services.reserve.damaged-SECONDS`, and the changes before the damage are kept. A power cut during a write can look
-//! like such damage, but loses no saved change.
+//! At startup, a damaged file is copied to `NAME.damaged-SECONDS`. The [guard](super::guard) reveals an altered
+//! `services.json`, which is used as far as it can be parsed, and a reserve that is too short. The changes in the reserve
+//! apply up to any damage there.
 
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
@@ -20,13 +20,14 @@ use std::{fs, io};
 use sha2::{Digest, Sha256};
 
 use super::change::Change;
+use super::guard::Guard;
 use super::reserve::Reserve;
 use super::{FILE_NAME, Saved, legacy};
 use crate::daemon::services::local_registry::error::RegistryError;
 use crate::daemon::services::local_registry::state::State;
 use crate::member::Generation;
 use crate::store::digest::Sum;
-use crate::system::files::{PRIVATE, read_private, write_atomically};
+use crate::system::files::{PRIVATE, keep_damaged, read_private, write_atomically};
 
 /// Rewriting a file of up to this size costs no more than amending it.
 const BLOCK_BYTES: usize = 4096;
@@ -46,6 +47,8 @@ pub(crate) struct Files {
     /// The digest and the size of `services.json`.
     digest: Sum,
     size: usize,
+    /// Whether `services.json` has its guard.
+    is_guarded: bool,
     /// The digest of the `services.json` for which one record in the reserve holds all of `contents`.
     reserved_for: Option<Sum>,
     /// Whether the next save rewrites `services.json` in any case.
@@ -53,27 +56,36 @@ pub(crate) struct Files {
 }
 
 impl Files {
-    /// Reads the files, and creates those that are missing. A damaged `services.json` is renamed, so that the
-    /// agent can start. [`DataDir`](crate::daemon::services::local_registry::DataDir) describes the arguments.
+    /// Reads the files, and creates those that are missing. Damage does not keep the agent from starting.
+    /// [`DataDir`](crate::daemon::services::local_registry::DataDir) describes the arguments.
     pub(super) fn open(dir: &Path, previous: Option<Generation>) -> io::Result<Self> {
         let path = dir.join(FILE_NAME);
         let bytes = read_private(&path)?;
-        let parsed = match bytes.as_deref().map(serde_json::from_slice).transpose() {
-            Ok(parsed) => parsed,
-            Err(error) => move_aside(&path, &error).map(|()| None)?,
-        };
+        let parsed = bytes.as_deref().map(serde_json::from_slice);
+        let guard = bytes.as_deref().map_or(Guard::Absent, Guard::of);
         let bytes = bytes.unwrap_or_default();
 
+        let error = parsed.as_ref().and_then(|parsed| parsed.as_ref().err());
+        let is_damaged = error.is_some() || guard == Guard::Broken;
+        if is_damaged {
+            report_damage(&path, &bytes, error)?;
+        }
+
         let digest = digest(&bytes);
-        let (reserve, records) = Reserve::open(dir, &digest)?;
+        let (reserve, records) = match guard {
+            _ if is_damaged => Reserve::open(dir, None, 0)?,
+            Guard::Intact { reserve_bytes } => Reserve::open(dir, Some(&digest), reserve_bytes)?,
+            Guard::Absent | Guard::Broken => Reserve::open(dir, Some(&digest), 0)?,
+        };
         let mut files = Files {
             dir: dir.to_owned(),
-            must_rewrite: parsed.is_none() || reserve.is_damaged,
+            must_rewrite: parsed.is_none() || is_damaged || reserve.is_damaged,
             reserve,
-            contents: parsed.unwrap_or_default(),
+            contents: parsed.and_then(Result::ok).unwrap_or_default(),
             source: None,
             digest,
             size: bytes.len(),
+            is_guarded: guard != Guard::Absent,
             reserved_for: None,
         };
 
@@ -90,7 +102,7 @@ impl Files {
 
         // Failed writes do not stop the start. The saver repeats and reports them.
         if files.must_rewrite {
-            drop(files.rewrite(files.contents.clone()));
+            drop(files.rewrite(files.contents.clone(), false));
         } else {
             files.must_rewrite = files.allocate().is_err();
         }
@@ -116,13 +128,14 @@ impl Files {
         planned: Option<&State>,
     ) -> Result<(), RegistryError> {
         let state = planned.unwrap_or(in_effect);
+        let is_running = state.departure.is_none();
         let result = match self.source.take() {
-            _ if self.must_rewrite => self.rewrite(Saved::of(state)),
-            Some(old) if state.departure.is_none() => self.amend(&old, state),
-            _ => self.complete_file(Saved::of(state)),
+            _ if self.must_rewrite => self.rewrite(Saved::of(state), is_running),
+            Some(old) if is_running => self.amend(&old, state),
+            _ => self.complete_file(Saved::of(state), is_running),
         };
         let Err(source) = result else {
-            if state.departure.is_some() {
+            if !is_running {
                 // The records would apply again to a restored copy of an earlier file.
                 drop(self.reserve.erase());
             }
@@ -152,7 +165,7 @@ impl Files {
         }
 
         if self.size <= BLOCK_BYTES || !self.append(&changes).unwrap_or(false) {
-            return self.rewrite(Saved::of(new));
+            return self.rewrite(Saved::of(new), true);
         }
         for change in changes {
             change.apply(&mut self.contents);
@@ -170,7 +183,7 @@ impl Files {
         }
 
         let written = self.reserve.write(&self.digest, &body)?;
-        self.reserve.sync(&written).map(|()| true)
+        self.reserve.sync(&self.digest, &written).map(|()| true)
     }
 
     fn log_bytes_max(&self) -> usize {
@@ -185,11 +198,17 @@ impl Files {
     }
 
     /// Makes `services.json` alone hold `saved`, unless it already does.
-    fn complete_file(&mut self, saved: Saved) -> io::Result<()> {
-        if self.reserve.log_bytes() == 0 && saved.has_same_state(&self.contents) {
+    fn complete_file(&mut self, saved: Saved, is_running: bool) -> io::Result<()> {
+        // A small file gets no log, and its next change adds the guard.
+        let has_right_guard = match is_running {
+            true => self.is_guarded || self.size <= BLOCK_BYTES,
+            false => !self.is_guarded,
+        };
+        if has_right_guard && self.reserve.log_bytes() == 0 && saved.has_same_state(&self.contents)
+        {
             return Ok(());
         }
-        self.rewrite(saved)
+        self.rewrite(saved, is_running)
     }
 
     /// Puts all of `saved` into the reserve, unless it is there already.
@@ -203,7 +222,7 @@ impl Files {
         self.reserve.end_log();
         let written = self.reserve.write(&self.digest, &body)?;
         // If this fails, the record still outlasts the process.
-        if self.reserve.sync(&written).is_ok() {
+        if self.reserve.sync(&self.digest, &written).is_ok() {
             self.contents = saved;
             self.reserved_for = Some(self.digest);
         }
@@ -211,10 +230,15 @@ impl Files {
     }
 
     /// Replaces `services.json`.
-    fn rewrite(&mut self, mut saved: Saved) -> io::Result<()> {
+    fn rewrite(&mut self, mut saved: Saved, with_guard: bool) -> io::Result<()> {
         self.must_rewrite = true;
         saved.written = Some(SystemTime::now());
-        let bytes = serde_json::to_vec(&saved)?;
+        let mut bytes = serde_json::to_vec(&saved)?;
+        let reserve_bytes = self.reserve.size();
+        if with_guard {
+            bytes = Guard::add(&bytes, reserve_bytes);
+        }
+
         let path = self.dir.join(FILE_NAME);
         if let Err(error) = write_atomically(&path, &bytes, PRIVATE) {
             // Only the sync of the directory may have failed, after the file was replaced.
@@ -228,12 +252,16 @@ impl Files {
         self.reserve.end_log();
         self.digest = digest(&bytes);
         self.size = bytes.len();
+        self.is_guarded = with_guard;
         self.must_rewrite = false;
 
         legacy::remove(&self.dir);
         if let Err(error) = self.allocate() {
             tracing::warn!(%error, "cannot reserve disk space for the state of services");
+        } else if with_guard && self.reserve.size() != reserve_bytes {
+            return self.rewrite(self.contents.clone(), with_guard);
         }
+        self.reserve.seal(&self.digest);
         Ok(())
     }
 }
@@ -242,14 +270,19 @@ fn digest(bytes: &[u8]) -> Sum {
     Sha256::digest(bytes).into()
 }
 
-fn move_aside(path: &Path, error: &serde_json::Error) -> io::Result<()> {
-    let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
-    let moved = path.with_extension(format!("json.damaged-{}", now.as_secs()));
-    fs::rename(path, &moved)?;
-    // The message of the error could quote a check's credentials.
-    tracing::error!(
-        moved_to = %moved.display(), line = error.line(), column = error.column(),
-        "the saved services are damaged; register them again"
-    );
+fn report_damage(path: &Path, bytes: &[u8], error: Option<&serde_json::Error>) -> io::Result<()> {
+    let copy = keep_damaged(path, bytes)?;
+    let copied_to = copy.display();
+    match error {
+        // The message of the error could quote a check's credentials.
+        Some(error) => tracing::error!(
+            %copied_to, line = error.line(), column = error.column(),
+            "the saved services are damaged; register them again"
+        ),
+        None => tracing::error!(
+            %copied_to,
+            "the saved services have been altered since the agent wrote them; check them"
+        ),
+    }
     Ok(())
 }

@@ -8,16 +8,19 @@
 //! two halves. A log begins at the start of one and has consecutive sequence numbers. The next log begins in the
 //! other half, so a torn write leaves all earlier records, and the log with the higher numbers counts.
 //!
+//! A *seal* is an empty record in the place of the next one. It is written once all before it is durable, and is not
+//! synced. A broken record with an intact one behind it has thus been damaged, while any other is a write that a power
+//! cut has torn. A seal also follows each rewrite, so the latest log is never an obsolete one.
+//!
 //! A copy-on-write filesystem needs free blocks even to overwrite a file, so the reserve does not help there.
 
-use std::fs::{File, OpenOptions};
+use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read};
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
-use std::time::SystemTime;
 
 use crate::store::digest::{self, Sum};
-use crate::system::files::{PRIVATE, read_private, write_atomically};
+use crate::system::files::{PRIVATE, keep_damaged, read_private};
 
 const FILE_NAME: &str = "services.reserve";
 const HEADER_BYTES: usize = 80;
@@ -25,6 +28,10 @@ const HEADER_BYTES: usize = 80;
 const STEP_BYTES: usize = 64 << 10;
 /// The halves share no block.
 const BLOCK_BYTES: u64 = 4096;
+/// The body of a seal: an empty list of changes.
+const SEAL: &[u8] = b"[]";
+/// No agent writes this many records.
+const SEQUENCE_MAX: u64 = 1 << 48;
 
 pub(super) struct Reserve {
     path: PathBuf,
@@ -53,43 +60,55 @@ struct Record<'a> {
 }
 
 impl Reserve {
-    /// Also returns the records that amend the file with the digest `base`. The next record begins a new log.
-    pub(super) fn open(dir: &Path, base: &Sum) -> io::Result<(Self, Vec<Vec<u8>>)> {
+    /// Also returns the records that amend the file with the digest `base`, or without one those of the latest log. The
+    /// reserve should have `expected_bytes` or more. The next record begins a new log.
+    pub(super) fn open(
+        dir: &Path,
+        base: Option<&Sum>,
+        expected_bytes: u64,
+    ) -> io::Result<(Self, Vec<Vec<u8>>)> {
         let path = dir.join(FILE_NAME);
         let bytes = read_private(&path)?.unwrap_or_default();
 
-        let (first, second) = bytes.split_at(half_of(bytes.len() as u64) as usize);
-        let first = read_log(first, base);
-        let second = read_log(second, base);
+        let half_bytes = half_of(expected_bytes.max(bytes.len() as u64)) as usize;
+        let (first, second) = bytes.split_at(half_bytes.min(bytes.len()));
+        let logs = [first, second].map(read_log);
         let end = |log: &[Record<'_>]| log.last().map_or(0, |record| record.sequence);
-        let (half, log) = if end(&first) > end(&second) {
-            (0, first)
-        } else {
-            (1, second)
+        let applies = |log: &[Record<'_>]| {
+            log.first()
+                .is_some_and(|record| base.is_none_or(|base| record.base == base))
         };
+        let halves = (0..).zip(logs.iter().map(Vec::as_slice));
+        let latest = halves
+            .filter(|(_, log)| applies(log))
+            .max_by_key(|(_, log)| end(log));
+        let (half, log) = latest.unwrap_or((1, &[]));
 
-        // Records beyond the end of the log show that it is broken.
-        let mut sequence = end(&log);
-        let mut is_damaged = is_foreign(&bytes);
-        for record in find_records(&bytes, base).filter(|record| record.sequence > end(&log)) {
-            is_damaged = true;
-            if record.body.is_some() {
-                sequence = sequence.max(record.sequence);
-            }
-        }
+        let base = base.or(log.first().map(|record| record.base));
+        let records = base.into_iter().flat_map(|base| find_intact(&bytes, base));
+        let highest = records.map(|record| record.sequence).max().unwrap_or(0);
+        let is_damaged =
+            highest > end(log) || (bytes.len() as u64) < expected_bytes || is_foreign(&bytes);
         if is_damaged {
-            keep_damaged(&path, &bytes);
+            report_damage(&path, &bytes);
         }
 
-        let bodies = log.iter().filter_map(|record| Some(record.body?.to_vec()));
+        let bodies = log.iter().filter_map(|record| record.body);
+        let bodies = bodies.filter(|&body| body != SEAL).map(<[u8]>::to_vec);
         let reserve = Reserve {
             path,
-            sequence,
+            sequence: logs.iter().map(|log| end(log)).fold(highest, u64::max),
             half,
             log_bytes: 0,
             is_damaged,
         };
         Ok((reserve, bodies.collect()))
+    }
+
+    /// The size of the file, or 0 if that is unknown or about to be cleared.
+    pub(super) fn size(&self) -> u64 {
+        let metadata = fs::metadata(&self.path).ok().filter(|_| !self.is_damaged);
+        metadata.map_or(0, |metadata| metadata.len())
     }
 
     pub(super) fn check(dir: &Path) -> io::Result<()> {
@@ -142,11 +161,25 @@ impl Reserve {
     /// Appends a record. Unless that and its [`sync`](Self::sync) succeed, the log must be ended.
     pub(super) fn write(&mut self, base: &Sum, body: &[u8]) -> io::Result<Unsynced> {
         // A failed write may leave an intact record, which the next one must outrank.
-        self.sequence += 1;
+        self.sequence = self.next_sequence();
+        self.put(base, self.sequence, body)
+    }
+
+    /// Writes a seal, if it can. The next record overwrites it.
+    pub(super) fn seal(&self, base: &Sum) {
+        drop(self.put(base, self.next_sequence(), SEAL));
+    }
+
+    /// A new log must outrank the seal of the last one.
+    fn next_sequence(&self) -> u64 {
+        self.sequence + if self.log_bytes == 0 { 2 } else { 1 }
+    }
+
+    fn put(&self, base: &Sum, sequence: u64, body: &[u8]) -> io::Result<Unsynced> {
         let record = [
             &base[..],
-            &self.sequence.to_be_bytes(),
-            &checksum(base, self.sequence, body),
+            &sequence.to_be_bytes(),
+            &checksum(base, sequence, body),
             &(body.len() as u64).to_be_bytes(),
             body,
         ]
@@ -172,10 +205,11 @@ impl Reserve {
     }
 
     /// Makes the written record durable. Only then may a new log replace the one in the other half.
-    pub(super) fn sync(&mut self, written: &Unsynced) -> io::Result<()> {
+    pub(super) fn sync(&mut self, base: &Sum, written: &Unsynced) -> io::Result<()> {
         written.file.sync_data()?;
         self.half = written.half;
         self.log_bytes = written.log_bytes;
+        self.seal(base);
         Ok(())
     }
 }
@@ -202,15 +236,14 @@ fn decode(bytes: &[u8]) -> Option<Record<'_>> {
     })
 }
 
-/// The intact records with consecutive numbers at the start of `bytes`, if they amend `base`.
-fn read_log<'a>(mut bytes: &'a [u8], base: &Sum) -> Vec<Record<'a>> {
-    let mut log: Vec<Record<'a>> = Vec::new();
+/// The intact records with one base and consecutive numbers at the start of `bytes`.
+fn read_log(mut bytes: &[u8]) -> Vec<Record<'_>> {
+    let mut log: Vec<Record<'_>> = Vec::new();
     while let Some(record) = decode(bytes)
         && let Some(body) = record.body
-        && record.base == base
-        && log
-            .last()
-            .is_none_or(|last| record.sequence.checked_sub(1) == Some(last.sequence))
+        && log.last().is_none_or(|last| {
+            record.base == last.base && record.sequence.checked_sub(1) == Some(last.sequence)
+        })
     {
         bytes = &bytes[HEADER_BYTES + body.len()..];
         log.push(record);
@@ -218,47 +251,45 @@ fn read_log<'a>(mut bytes: &'a [u8], base: &Sum) -> Vec<Record<'a>> {
     log
 }
 
-/// All records that amend `base`, wherever they are.
-fn find_records<'a>(bytes: &'a [u8], base: &'a Sum) -> impl Iterator<Item = Record<'a>> {
+/// All intact records that amend `base`, wherever they are.
+fn find_intact<'a>(bytes: &'a [u8], base: &'a Sum) -> impl Iterator<Item = Record<'a>> {
     let starts =
         (0..bytes.len()).filter(|&at| bytes[at] == base[0] && bytes[at..].starts_with(base));
-    starts.filter_map(|at| decode(&bytes[at..]))
+    let records = starts.filter_map(|at| decode(&bytes[at..]));
+    records.filter(|record| record.body.is_some())
 }
 
-/// Whether the file begins with something other than a record or unused space.
+/// Whether the file begins with something other than unused space or a record, which may be torn.
 fn is_foreign(bytes: &[u8]) -> bool {
     let is_unused = bytes.iter().take(HEADER_BYTES).all(|&byte| byte == 0);
-    !is_unused && decode(bytes).is_none_or(|record| record.body.is_none())
+    !is_unused && decode(bytes).is_none_or(|record| record.sequence > SEQUENCE_MAX)
 }
 
-fn keep_damaged(path: &Path, bytes: &[u8]) {
-    let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
-    let copy = path.with_extension(format!("reserve.damaged-{}", now.as_secs()));
+fn report_damage(path: &Path, bytes: &[u8]) {
     tracing::error!(
-        copied_to = %copy.display(),
         "the latest saved changes of services and tags are damaged; check them and repeat those that are missing"
     );
-    if let Err(error) = write_atomically(&copy, bytes, PRIVATE) {
+    if let Err(error) = keep_damaged(path, bytes) {
         tracing::warn!(%error, "cannot copy the damaged file");
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::fs;
-
     use super::*;
 
     const BASE: Sum = [1; 32];
 
     fn append(reserve: &mut Reserve, body: &str) {
         let written = reserve.write(&BASE, body.as_bytes()).unwrap();
-        reserve.sync(&written).unwrap();
+        reserve.sync(&BASE, &written).unwrap();
     }
 
     /// The records, and whether damage was noticed.
     fn read(dir: &Path, base: &Sum) -> (String, bool) {
-        let records = Reserve::open(dir, base).unwrap().1;
+        let records = Reserve::open(dir, Some(base), 2 * STEP_BYTES as u64)
+            .unwrap()
+            .1;
         let mut is_damaged = false;
         for file in fs::read_dir(dir).unwrap().flatten() {
             if file.file_name() != FILE_NAME {
@@ -272,7 +303,7 @@ mod tests {
     #[test]
     fn the_latest_log_of_the_same_base_is_read() {
         let dir = tempfile::tempdir().unwrap();
-        let open = || Reserve::open(dir.path(), &BASE).unwrap().0;
+        let open = || Reserve::open(dir.path(), Some(&BASE), 0).unwrap().0;
         open().allocate(1).unwrap();
         assert_eq!(read(dir.path(), &BASE), (String::new(), false));
 
@@ -289,20 +320,53 @@ mod tests {
     #[test]
     fn damage_is_noticed_and_keeps_the_records_before_it() {
         let dir = tempfile::tempdir().unwrap();
-        let mut reserve = Reserve::open(dir.path(), &BASE).unwrap().0;
+        let mut reserve = Reserve::open(dir.path(), Some(&BASE), 0).unwrap().0;
         reserve.allocate(1).unwrap();
         for body in ["a", "b", "c"] {
             append(&mut reserve, body);
         }
 
         let intact = fs::read(&reserve.path).unwrap();
-        for (index, expected) in ["", "a", "a b"].into_iter().enumerate() {
+        let record_bytes = HEADER_BYTES + 1;
+        for at in 0..3 * record_bytes {
             let mut bytes = intact.clone();
-            bytes[index * (HEADER_BYTES + 1) + HEADER_BYTES] = 0;
+            bytes[at] ^= 1;
             fs::write(&reserve.path, bytes).unwrap();
+            let expected = ["", "a", "a b"][at / record_bytes];
+            assert_eq!(read(dir.path(), &BASE), (expected.into(), true), "{at}");
+        }
+        for (length, expected) in [(0, ""), (record_bytes + 1, "a"), (STEP_BYTES, "a b c")] {
+            fs::write(&reserve.path, &intact[..length]).unwrap();
             assert_eq!(read(dir.path(), &BASE), (expected.into(), true));
         }
-        fs::write(&reserve.path, "damaged").unwrap();
+        fs::write(&reserve.path, vec![b'x'; intact.len()]).unwrap();
         assert_eq!(read(dir.path(), &BASE), (String::new(), true));
+    }
+
+    #[test]
+    fn a_torn_write_is_no_damage() {
+        let dir = tempfile::tempdir().unwrap();
+        let mut reserve = Reserve::open(dir.path(), Some(&BASE), 0).unwrap().0;
+        reserve.allocate(1).unwrap();
+
+        let body = "x".repeat(700);
+        for durable in [vec![], vec![&*body], vec![&*body; 2]] {
+            let before = fs::read(&reserve.path).unwrap();
+            let written = reserve.write(&BASE, body.as_bytes()).unwrap();
+            let after = fs::read(&reserve.path).unwrap();
+
+            // One of the record's sectors has not reached the disk.
+            for start in (0..written.log_bytes).step_by(512) {
+                let sector = start..start + 512;
+                let mut torn = after.clone();
+                torn[sector.clone()].copy_from_slice(&before[sector]);
+                if torn != after {
+                    fs::write(&reserve.path, torn).unwrap();
+                    assert_eq!(read(dir.path(), &BASE), (durable.join(" "), false));
+                }
+            }
+            fs::write(&reserve.path, after).unwrap();
+            reserve.sync(&BASE, &written).unwrap();
+        }
     }
 }

@@ -44,7 +44,7 @@ async fn state_of(registry: &Registry) -> State {
 async fn assert_saved(host: &Host, registry: &Registry) {
     let running = state_of(registry).await;
     let restored = host.load_in(Some("a")).state;
-    let listing = |state: &State| state.service_set(state::Output::Latest);
+    let listing = |state: &State| state.service_set(Output::Latest);
     assert!(listing(&restored) == listing(&running));
     assert_eq!(restored.tags.persistent, running.tags.persistent);
     assert_eq!(restored.tags.transient, running.tags.transient);
