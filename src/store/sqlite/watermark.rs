@@ -31,6 +31,10 @@ impl Watermark {
             .is_some_and(|[id, count]| id == owner && count > commits)
     }
 
+    pub(crate) fn has_progress(&self) -> bool {
+        self.read().is_some_and(|[_, count]| count > 0)
+    }
+
     pub(crate) fn is_sealed(&self) -> bool {
         self.read()
             .is_some_and(|[_, count, copy]| count != 0 && copy == count)

@@ -168,6 +168,10 @@ fn connect(
     fresh_id: VoterId,
     watermark: &Watermark,
 ) -> Result<(Connection, VoterId), DatabaseError> {
+    // SQLite would take an emptied file for a new one. A missing file may have been deleted on purpose.
+    if path.metadata().is_ok_and(|file| file.len() == 0) && watermark.has_progress() {
+        return Err(DatabaseError::Damaged);
+    }
     OpenOptions::new()
         .append(true)
         .create(true)

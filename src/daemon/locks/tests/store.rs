@@ -75,12 +75,21 @@ fn the_id_lasts_exactly_as_long_as_the_data() {
     bytes[4096..].fill(7);
     fs::write(&file, &bytes).unwrap();
     assert_eq!(open(4).unwrap(), 4);
-    let mut files = fs::read_dir(dir.path()).unwrap().flatten();
-    assert!(files.any(|file| {
-        file.file_name()
-            .to_string_lossy()
-            .starts_with("locks.db.damaged-")
-    }));
+    let damaged = || {
+        let files = fs::read_dir(dir.path()).unwrap().flatten();
+        let names = files.map(|file| file.file_name().into_string().unwrap());
+        names
+            .filter(|name| {
+                name.starts_with("locks.db.damaged-") && name.ends_with(char::is_numeric)
+            })
+            .count()
+    };
+    assert_eq!(damaged(), 1);
+
+    fs::write(&file, "").unwrap();
+    assert_eq!((open(5).unwrap(), damaged()), (5, 2));
+    fs::remove_file(&file).unwrap();
+    assert_eq!((open(6).unwrap(), damaged()), (6, 2), "deleted on purpose");
 }
 
 #[tokio::test]

@@ -1,16 +1,21 @@
 //! Changes the voters by joint consensus. Every step can be repeated after an interruption.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use openraft::ChangeMembers;
 use openraft::rt::WatchReceiver;
+use tokio::time::Instant;
 
 use super::replica::Replica;
 use crate::daemon::locks::error::LockError;
 use crate::daemon::locks::format::RaftMembership;
 use crate::daemon::locks::group::VoterId;
 use crate::daemon::locks::message::{Reply, Response};
+use crate::util::mutex::locked;
+
+/// A leader whose transfer fails may win the election itself. For this long, it then removes itself without one.
+const TRANSFER_PAUSE: Duration = Duration::from_secs(60);
 
 /// Replaces the voter named `old` by the voter `new`, whose member is `name`.
 pub(super) async fn run(replica: &Replica, old: &str, new: VoterId, name: String) -> Reply {
@@ -75,10 +80,8 @@ async fn reach(
         }
     }
 
-    // A leader whose transfer fails may win the election itself, and would fail again.
-    if let Some(successor) = successor(replica, current, &voters)
-        && !replica.has_named_successor.swap(true, Ordering::Relaxed)
-    {
+    if let Some(successor) = successor(replica, current, &voters) {
+        *locked(&replica.last_transfer) = Some(Instant::now());
         // The gateway repeats the request there.
         let transfer = replica.raft.trigger().transfer_leader(successor).await;
         transfer.map_err(|_| LockError::OutcomeUnknown)?;
@@ -95,7 +98,8 @@ fn successor(
     current: &RaftMembership,
     goal: &BTreeSet<VoterId>,
 ) -> Option<VoterId> {
-    if goal.contains(&replica.id) {
+    let has_tried = locked(&replica.last_transfer).is_some_and(|at| at.elapsed() < TRANSFER_PAUSE);
+    if goal.contains(&replica.id) || has_tried {
         return None;
     }
     let progress = replica

@@ -1,6 +1,5 @@
 //! A running member of the Raft group, with linearizable reads and writes.
 
-use std::sync::atomic::AtomicBool;
 use std::sync::{self, Arc, MutexGuard};
 use std::time::{Duration, SystemTime};
 
@@ -97,8 +96,8 @@ pub(super) struct Replica {
     pub(super) queues: Queues,
     /// Held while the voters are being changed.
     pub(super) changing: Mutex<()>,
-    /// Whether this voter has tried to transfer its leadership.
-    pub(super) has_named_successor: AtomicBool,
+    /// When this voter has last tried to transfer its leadership.
+    pub(super) last_transfer: sync::Mutex<Option<Instant>>,
     timing: Timing,
     contacts: Arc<sync::Mutex<Contacts>>,
     /// The commit index that a majority has confirmed.
@@ -148,7 +147,7 @@ impl Replica {
             database,
             machine,
             changing: Mutex::default(),
-            has_named_successor: AtomicBool::new(false),
+            last_transfer: sync::Mutex::default(),
             waiters: Semaphore::new(tuning.blocked_max),
         })
     }
