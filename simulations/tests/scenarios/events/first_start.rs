@@ -2,7 +2,8 @@
 
 use rumord::member::{Delivery, EventRef};
 use rumord::protocol::Config;
-use rumord_sim::{AddressChoice, ProcessId, Restart, Start, TransportFilter, World};
+use rumord_sim::engine::world::AddressChoice;
+use rumord_sim::{ProcessId, Restart, Start, TransportFilter, World};
 
 use crate::support::{configured, seconds, settled};
 
@@ -141,7 +142,11 @@ fn a_host_that_returns_after_the_retention_gives_a_new_member_no_old_event_and_n
             reboot(&mut world, host, seed);
         }
         world.run_for(seconds(60.0));
-        assert_eq!(received(&world, member), (vec![latest], 0));
+        assert_eq!(
+            received(&world, member),
+            (vec![latest], 0),
+            "{has_expired_at_origin}"
+        );
     }
 }
 

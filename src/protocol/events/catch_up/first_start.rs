@@ -73,6 +73,8 @@ struct KnownPeer {
     since: Moment,
     /// The first generation with that node id that has answered this process.
     answered: Option<Generation>,
+    /// Whether the last run saved the member with that node id.
+    was_saved: bool,
 }
 
 impl KnownPeer {
@@ -82,6 +84,7 @@ impl KnownPeer {
             node_id,
             since,
             answered: None,
+            was_saved: false,
         }
     }
 
@@ -95,12 +98,6 @@ impl FirstStarts {
     /// Drops what is known about `member`.
     pub fn forget(&mut self, member: NameHash) {
         self.peers.remove(&member);
-    }
-
-    /// Whether an earlier run knew `member`, or may have.
-    fn is_remembered(&self, member: NameHash) -> bool {
-        let both = self.peers.get(&member).zip(self.remembered_at);
-        both.is_some_and(|(peer, restored)| peer.since <= restored)
     }
 }
 
@@ -148,7 +145,10 @@ impl UserEvents {
         self.first_starts.remembered_at = Some(now);
 
         for member in members.iter().take(MEMBERS_MAX) {
-            let peer = KnownPeer::new(member.generation, member.node_id, now);
+            let peer = KnownPeer {
+                was_saved: true,
+                ..KnownPeer::new(member.generation, member.node_id, now)
+            };
             self.first_starts.peers.insert(member.name.hash(), peer);
         }
     }
@@ -172,7 +172,8 @@ impl UserEvents {
     /// already knew the member.
     pub(crate) fn last_before_meeting(&self, series: Series, member: NameHash) -> Option<u64> {
         let peer = self.first_starts.peers.get(&member)?;
-        if self.first_starts.is_remembered(member) {
+        let remembered_at = self.first_starts.remembered_at;
+        if remembered_at.is_some_and(|restored| peer.since <= restored) {
             return None;
         }
         self.sequencer.ages(series)?.last_before(peer.since)

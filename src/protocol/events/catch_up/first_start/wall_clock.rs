@@ -23,6 +23,10 @@ use crate::wire::{EventSpan, SeriesAges};
 const WALL_CLOCK: u64 = SEQUENCE_MAX + 1;
 
 impl FirstStarts {
+    fn is_stranger(&self, member: NameHash) -> bool {
+        self.peers.get(&member).is_none_or(|peer| !peer.was_saved)
+    }
+
     /// The wall-clock ages of `span` that `member` may use, in their wire form.
     pub(super) fn wall_clock_ages_for(
         &self,
@@ -31,7 +35,7 @@ impl FirstStarts {
         now: Instant,
     ) -> impl Iterator<Item = (u64, u64)> {
         let ages = self.wall_clock_ages.get(&Series::of_span(span));
-        let ages = ages.filter(|_| !self.is_remembered(member));
+        let ages = ages.filter(|_| self.is_stranger(member));
         let checkpoints = ages.map(|ages| ages.covering(span.first, span.last, now));
         let checkpoints = checkpoints.into_iter().flatten();
         checkpoints.map(|(upto, age_ms)| (WALL_CLOCK + upto, age_ms))
@@ -47,7 +51,7 @@ impl FirstStarts {
         let mut ages = Ages::default();
         for &(number, age_ms) in stated.ages.iter() {
             if let Some(upto) = number.checked_sub(WALL_CLOCK)
-                && !self.is_remembered(sender)
+                && self.is_stranger(sender)
             {
                 ages.note(upto, Duration::from_millis(age_ms), now);
             }
