@@ -144,12 +144,14 @@ fn add(all: &mut Definitions, mut definition: Definition) -> Result<(), String> 
     }
 
     let instance = &mut definition.instance;
+    let mut is_numbered = false;
     if instance.id == instance.name
         && all
             .service(&instance.id)
             .is_some_and(|first| first.instance.port != instance.port)
     {
         instance.id = format!("{}-{}", instance.name, instance.port);
+        is_numbered = true;
     }
     if all.service(&instance.id).is_some() {
         return Err(format!(
@@ -157,6 +159,8 @@ fn add(all: &mut Definitions, mut definition: Definition) -> Result<(), String> 
             instance.id
         ));
     }
+    all.numbered
+        .extend(is_numbered.then(|| instance.id.to_ascii_lowercase()));
     all.services.push(definition);
     Ok(())
 }

@@ -20,6 +20,8 @@ pub(crate) struct Definition {
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Definitions {
     pub(crate) services: Vec<Definition>,
+    /// The lower-case IDs of the form `NAME-PORT` that the agent has chosen.
+    pub(crate) numbered: BTreeSet<String>,
     /// Separately defined checks, each with the ID of its instance or `None` for the node.
     pub(crate) checks: Vec<(Option<String>, Check)>,
     /// The lower-case IDs of the instances for which a check is defined but unusable, and the external ones.

@@ -30,7 +30,7 @@ use tokio::time::Instant;
 
 use self::change::Change;
 use super::definition::Definition;
-use super::state::succession::{Configured, Moves};
+use super::state::succession::{Configured, default_check_suffix};
 use super::state::tags::Overrides;
 use super::state::window::Window;
 use super::state::{Departure, LocalCheck, Origin, State, target_digest};
@@ -180,7 +180,10 @@ impl PartialEq for Report {
 
 impl Saved {
     pub(super) fn of(state: &State) -> Self {
-        let mut saved = Saved::default();
+        let mut saved = Saved {
+            configured: Configured::clone(&state.configured),
+            ..Saved::default()
+        };
         for change in Change::between(&State::default(), state) {
             change.apply(&mut saved);
         }
@@ -205,13 +208,16 @@ impl Saved {
         *self == other
     }
 
-    /// Gives drains and checks the new keys of their instances.
-    fn follow(&mut self, moves: &Moves) {
+    /// Gives drains, checks and their states the keys that their configured instances have in `state`.
+    fn follow_moves(&mut self, state: &State) {
+        let mut moves = self.configured.moves_to(&state.configured);
+        // What is saved under the key of a client's instance belongs to that instance.
+        moves.retain(|key, _| {
+            !self.instances.0.contains_key(key) && !self.transient.instances.0.contains_key(key)
+        });
         let new_key = |key: String| moves.get(&key).cloned().unwrap_or(Some(key));
 
-        let drains = std::mem::take(&mut self.service_maintenance).into_iter();
-        let drains = drains.filter_map(|(key, reason)| Some((new_key(key)?, reason)));
-        self.service_maintenance = drains.collect();
+        rename(&mut self.service_maintenance, new_key);
 
         for checks in [&mut self.checks, &mut self.transient.checks] {
             checks.retain(|_, check| {
@@ -222,12 +228,28 @@ impl Saved {
                 check.service.is_some()
             });
         }
+
+        let new_id = |id: String| {
+            let found = moves
+                .iter()
+                .find_map(|(old, new)| Some((default_check_suffix(&id, old)?, new)));
+            let Some((suffix, new)) = found else {
+                return Some(id);
+            };
+            let local = state.instances.get(new.as_ref()?)?;
+            Some(format!("service:{}{suffix}", local.instance.id))
+        };
+        rename(&mut self.reports, new_id);
+        if let Some(restart) = &mut self.transient.restart {
+            rename(&mut restart.results, new_id);
+        }
     }
 
     /// Adds the saved entries to `state`. The settings take precedence for the IDs that they define.
     pub(super) fn restore(mut self, state: &mut State) {
-        self.follow(&self.configured.moves_to(&state.configured));
-        let mut transient = self.transient.still_valid(state.boot.as_deref());
+        self.transient = self.transient.still_valid(state.boot.as_deref());
+        self.follow_moves(state);
+        let mut transient = self.transient;
 
         let saved = [&self.instances, &transient.instances];
         let is_moved = |key: &String| saved.iter().any(|saved| saved.is_moved_in(state, key));
@@ -319,6 +341,12 @@ impl Restart {
             });
         }
     }
+}
+
+/// Replaces the keys of `map`, and drops the entries that get none.
+fn rename<T>(map: &mut BTreeMap<String, T>, new_key: impl Fn(String) -> Option<String>) {
+    let entries = std::mem::take(map).into_iter();
+    map.extend(entries.filter_map(|(key, value)| Some((new_key(key)?, value))));
 }
 
 fn restore_instances(state: &mut State, instances: Instances, origin: Origin) {

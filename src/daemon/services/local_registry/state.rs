@@ -25,7 +25,7 @@ use tokio::time::Instant;
 pub(super) use self::check_table::CheckTable;
 use self::damping::Damper;
 use self::shared_map::SharedMap;
-use self::succession::{Configured, Moves};
+use self::succession::{Configured, Moves, default_check_suffix};
 use self::tags::TagLayers;
 use self::window::Window;
 use super::definition::{Definition, Definitions, standalone_id};
@@ -128,8 +128,9 @@ pub(crate) struct LocalCheck {
     damper: Damper,
 }
 
-/// The clients' changes to a configured instance that has a new key.
+/// The drain and the checks of a configured instance that gets a new key.
 struct Moved {
+    old_key: String,
     key: String,
     maintenance: Option<String>,
     checks: Vec<(String, LocalCheck)>,
@@ -429,23 +430,23 @@ impl State {
         moved.into_iter().try_for_each(|moved| self.attach(moved))
     }
 
-    /// Takes the clients' changes off the instances that lose their keys.
+    /// Takes the drains and the checks off the configured instances that lose their keys.
     fn detach(&mut self, moves: Moves) -> Vec<Moved> {
         let mut moved = Vec::new();
-        for (old, new) in moves {
-            let local = self.instance_mut(&old).ok();
-            let Some(local) = local.filter(|local| local.origin != Origin::Leased) else {
+        for (old_key, new_key) in moves {
+            let local = self.instance_mut(&old_key).ok();
+            let Some(local) = local.filter(|local| local.origin == Origin::Settings) else {
                 continue;
             };
             let maintenance = local.maintenance.take();
 
-            let checks = self.checks.of(Some(&old)).into_iter();
-            let added = checks.filter(|(_, check)| check.origin != Origin::Settings);
-            let checks = Vec::from_iter(added.map(|(id, check)| (id.clone(), check.clone())));
+            let checks = self.checks.of(Some(&old_key)).into_iter();
+            let checks = Vec::from_iter(checks.map(|(id, check)| (id.clone(), check.clone())));
             for (id, _) in &checks {
                 self.checks.remove(id);
             }
-            moved.extend(new.map(|key| Moved {
+            moved.extend(new_key.map(|key| Moved {
+                old_key,
                 key,
                 maintenance,
                 checks,
@@ -457,12 +458,22 @@ impl State {
     fn attach(&mut self, moved: Moved) -> Result<(), RegistryError> {
         let local = self.instance_mut(&moved.key)?;
         local.maintenance = moved.maintenance.or(local.maintenance.take());
+        let instance = Arc::clone(&local.instance);
 
-        for (id, check) in moved.checks {
-            // The settings take precedence for the IDs that they define.
-            if !self.checks.contains_key(&id) {
+        for (id, old) in moved.checks {
+            if old.origin == Origin::Settings {
+                let suffix = default_check_suffix(&id, &moved.old_key);
+                let id = suffix.map_or(id.clone(), |suffix| {
+                    format!("service:{}{suffix}", instance.id)
+                });
+                self.checks.update(&id, |new| {
+                    if target_digest(&new.definition) == target_digest(&old.definition) {
+                        new.resume(&id, old.status, old.output);
+                    }
+                });
+            } else if !self.checks.contains_key(&id) {
                 let service = Some(moved.key.clone());
-                self.checks.insert(id, LocalCheck { service, ..check });
+                self.checks.insert(id, LocalCheck { service, ..old });
             }
         }
         Ok(())

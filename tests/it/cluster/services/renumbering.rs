@@ -47,3 +47,44 @@ fn a_drain_and_an_added_check_stay_with_their_instance() {
         }
     }
 }
+
+#[test]
+fn the_state_of_a_configured_check_stays_with_its_instance() {
+    for restarts in [false, true] {
+        let dir = Dir::new();
+        let table =
+            |port| format!("[[service]]\nname = 'web'\nport = {port}\ncheck = {{ ttl = '1h' }}\n");
+        let config = settings(&dir, "n1", &(table(1) + &table(2)));
+        let flags = ["--config", &config, "--data-dir", &dir.path("data")];
+        let mut agent = Agent::start("n1", &flags);
+        run(&agent, "service report web passing");
+        run(&agent, "service report web-2 warning");
+
+        settings(&dir, "n1", &table(2));
+        if restarts {
+            agent.kill();
+            agent = Agent::start("n1", &flags);
+        } else {
+            run(&agent, "reload");
+        }
+        assert_eq!(states(&agent), "web:warning");
+    }
+}
+
+#[test]
+fn an_instance_that_has_replaced_a_deleted_table_keeps_its_drain_and_its_check() {
+    let dir = Dir::new();
+    let config = settings(&dir, "n1", "[[service]]\nname = 'web'\nport = 1\n");
+    let flags = ["--config", &config, "--data-dir", &dir.path("data")];
+    let mut agent = Agent::start("n1", &flags);
+    run(&agent, "service add web --port 1 --persist --check-ttl 1h");
+    run(&agent, "service report web warning");
+    run(&agent, "service disable web");
+
+    settings(&dir, "n1", "# No services.");
+    agent.kill();
+    let agent = Agent::start("n1", &flags);
+    assert_eq!(states(&agent), "web:critical");
+    run(&agent, "service enable web");
+    assert_eq!(states(&agent), "web:warning");
+}

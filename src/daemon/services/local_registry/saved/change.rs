@@ -8,7 +8,6 @@ use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use super::{Report, Saved, SavedCheck, Shared};
-use crate::daemon::services::local_registry::state::succession::Identity;
 use crate::daemon::services::local_registry::state::tags::{Overrides, TagLayers};
 use crate::daemon::services::local_registry::state::window::Window;
 use crate::daemon::services::local_registry::state::{LocalCheck, LocalInstance, Origin, State};
@@ -27,7 +26,6 @@ pub(crate) enum Change {
     Report(String, Option<Report>),
     Drain(String, Option<String>),
     NodeDrain(Option<String>),
-    Configured(String, Option<Identity>),
     /// An entry of [`Overrides`]. That of the settings is the value which the others override.
     Override(Origin, String, Option<String>),
     NoOverride(Origin, String),
@@ -53,10 +51,6 @@ impl Change {
         if old.maintenance != new.maintenance {
             changes.push(Change::NodeDrain(new.maintenance.clone()));
         }
-        if !Arc::ptr_eq(&old.configured, &new.configured) {
-            let entries = differing(&old.configured.0, &new.configured.0);
-            changes.extend(entries.map(|(key, new)| Change::Configured(key.clone(), new.cloned())));
-        }
         if old.window != new.window {
             changes.push(Change::Window(new.window.clone()));
         }
@@ -71,9 +65,7 @@ impl Change {
             | Change::Override(origin, ..)
             | Change::NoOverride(origin, _) => *origin == Origin::Persistent,
             Change::Drain(..) | Change::NodeDrain(_) | Change::Everything(_) => true,
-            Change::Report(..) | Change::Configured(..) | Change::Window(_) | Change::Boot(_) => {
-                false
-            }
+            Change::Report(..) | Change::Window(_) | Change::Boot(_) => false,
         }
     }
 
@@ -90,7 +82,6 @@ impl Change {
             Change::Report(id, report) => set(&mut saved.reports, id, report),
             Change::Drain(key, reason) => set(&mut saved.service_maintenance, key, reason),
             Change::NodeDrain(reason) => saved.node_maintenance = reason,
-            Change::Configured(key, new) => set(&mut saved.configured.0, key, new),
             Change::Override(origin, key, value) => set(overrides(saved, origin), key, Some(value)),
             Change::NoOverride(origin, key) => set(overrides(saved, origin), key, None),
             Change::Window(window) => saved.transient.window = window,

@@ -7,7 +7,7 @@
 //! While the file cannot be rewritten, as on a full disk, each save begins a new log with the whole state. The reserve
 //! thus never runs out unless the state grows.
 //!
-//! A file of up to 4 KiB is rewritten at every change.
+//! A file of up to 4 KiB is rewritten at every change, and any file when the configured instances change.
 //!
 //! At startup, a damaged file is copied to `NAME.damaged-SECONDS`. The [guard](super::guard) reveals an altered
 //! `services.json`, which is used as far as it can be parsed, and a reserve that is too short. The changes in the reserve
@@ -131,7 +131,9 @@ impl Files {
         let is_running = state.departure.is_none();
         let result = match self.source.take() {
             _ if self.must_rewrite => self.rewrite(Saved::of(state), is_running),
-            Some(old) if is_running => self.amend(&old, state),
+            Some(old) if is_running && old.configured == state.configured => {
+                self.amend(&old, state)
+            }
             _ => self.complete_file(Saved::of(state), is_running),
         };
         let Err(source) = result else {
@@ -199,9 +201,9 @@ impl Files {
 
     /// Makes `services.json` alone hold `saved`, unless it already does.
     fn complete_file(&mut self, saved: Saved, is_running: bool) -> io::Result<()> {
-        // A small file gets no log, and its next change adds the guard.
+        // An agent that has nothing to save writes nothing at its start or its stop.
         let has_right_guard = match is_running {
-            true => self.is_guarded || self.size <= BLOCK_BYTES,
+            true => self.is_guarded || saved.has_same_state(&Saved::default()),
             false => !self.is_guarded,
         };
         if has_right_guard && self.reserve.log_bytes() == 0 && saved.has_same_state(&self.contents)

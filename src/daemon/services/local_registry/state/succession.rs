@@ -1,8 +1,8 @@
 //! Recognizes the configured instances after an edit of the settings.
 //!
 //! The first instance of a service has its name as the *default ID*, and the others have `NAME-PORT`. Such an ID can
-//! therefore pass to another instance when a table is added, deleted or moved. Drains, and the checks that clients have
-//! added, must follow the instance instead of the ID.
+//! therefore pass to another instance when a table is added, deleted or moved. Drains, the states of checks, and the
+//! checks that clients have added must follow the instance instead of the ID.
 
 use std::collections::BTreeMap;
 
@@ -10,41 +10,49 @@ use serde::{Deserialize, Serialize};
 
 use crate::daemon::services::local_registry::definition::Definitions;
 
-/// The lower-case name of an instance's service, and its port.
-pub(crate) type Identity = (String, u16);
-
 /// The configured instances, by key.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Configured(pub(crate) BTreeMap<String, Identity>);
+pub(crate) struct Configured(BTreeMap<String, Identity>);
 
-/// The new key of each instance that no longer has its old one. `None` means that the instance is gone.
-pub(crate) type Moves = BTreeMap<String, Option<String>>;
-
-struct Instance<'a> {
-    key: &'a str,
-    name: &'a str,
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+struct Identity {
+    /// The name of its service, in lower case.
+    name: String,
     port: u16,
     has_default_id: bool,
 }
 
+/// The new key of each instance that no longer has its old one. `None` means that the instance is gone.
+pub(crate) type Moves = BTreeMap<String, Option<String>>;
+
+/// An instance with its key.
+type Entry<'a> = (&'a String, &'a Identity);
+
 /// The signs that an old and a new instance are the same, the strongest first.
-const RULES: [fn(&Instance<'_>, &Instance<'_>) -> bool; 3] = [
+const RULES: [fn(Entry<'_>, Entry<'_>) -> bool; 3] = [
     // The operator has chosen the ID.
-    |old, new| old.key == new.key && !(old.has_default_id && new.has_default_id),
+    |(old_key, old), (new_key, new)| {
+        old_key == new_key && !(old.has_default_id && new.has_default_id)
+    },
     // Two chosen IDs that differ stand for different instances, even on the same port.
-    |old, new| {
-        (old.name, old.port) == (new.name, new.port) && (old.has_default_id || new.has_default_id)
+    |(_, old), (_, new)| {
+        old.name == new.name && old.port == new.port && (old.has_default_id || new.has_default_id)
     },
     // The port has been edited.
-    |old, new| old.name == new.name && old.has_default_id && new.has_default_id,
+    |(_, old), (_, new)| old.name == new.name && old.has_default_id && new.has_default_id,
 ];
 
 impl Configured {
     pub(crate) fn of(definitions: &Definitions) -> Self {
         let services = definitions.services_by_key().into_iter();
         let entries = services.map(|(key, service)| {
-            let instance = &service.instance;
-            (key, (instance.name.to_ascii_lowercase(), instance.port))
+            let name = service.instance.name.to_ascii_lowercase();
+            let identity = Identity {
+                has_default_id: key == name || definitions.numbered.contains(&key),
+                name,
+                port: service.instance.port,
+            };
+            (key, identity)
         });
         Configured(entries.collect())
     }
@@ -59,43 +67,53 @@ impl Configured {
 
         let mut moves = Moves::new();
         for is_same in RULES {
-            unmatched.retain(|old| {
-                let Some(position) = successors.iter().position(|new| is_same(old, new)) else {
+            unmatched.retain(|&old| {
+                let Some(position) = successors.iter().position(|&new| is_same(old, new)) else {
                     return true;
                 };
-                moves.insert(old.key.into(), Some(successors.remove(position).key.into()));
+                let (new_key, _) = successors.remove(position);
+                moves.insert(old.0.clone(), Some(new_key.clone()));
                 false
             });
         }
-        moves.extend(unmatched.iter().map(|gone| (gone.key.into(), None)));
+        moves.extend(unmatched.into_iter().map(|(key, _)| (key.clone(), None)));
         moves.retain(|old, new| Some(old) != new.as_ref());
         moves
     }
 
-    /// The instances that `other` lacks, or has with another name or port.
-    fn without(&self, other: &Configured) -> Vec<Instance<'_>> {
+    /// The instances that `other` lacks, or has with another identity.
+    fn without(&self, other: &Configured) -> Vec<Entry<'_>> {
         let entries = self.0.iter();
         entries
-            .filter(|&(key, entry)| other.0.get(key) != Some(entry))
-            .map(|(key, (name, port))| Instance {
-                key,
-                name,
-                port: *port,
-                has_default_id: key == name || *key == format!("{name}-{port}"),
-            })
+            .filter(|&(key, identity)| other.0.get(key) != Some(identity))
             .collect()
     }
+}
+
+/// The part of a default check ID that follows the ID of the instance with this `key`.
+pub(crate) fn default_check_suffix<'a>(check_id: &'a str, key: &str) -> Option<&'a str> {
+    let (id, suffix) = check_id
+        .strip_prefix("service:")?
+        .split_at_checked(key.len())?;
+    let is_number = |text: &str| text.parse::<usize>().is_ok();
+    let is_suffix = suffix.is_empty() || suffix.strip_prefix(':').is_some_and(is_number);
+    (id.eq_ignore_ascii_case(key) && is_suffix).then_some(suffix)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    /// Reads instances of the service `web`, each as `ID:PORT`.
+    /// Reads instances of the service `web`, each as `ID:PORT`, or as `ID=PORT` if the operator has chosen the ID.
     fn configured(text: &str) -> Configured {
         let entries = text.split_whitespace().map(|word| {
-            let (key, port) = word.split_once(':').unwrap();
-            (key.into(), ("web".into(), port.parse().unwrap()))
+            let (key, port) = word.split_once([':', '=']).unwrap();
+            let identity = Identity {
+                name: "web".into(),
+                port: port.parse().unwrap(),
+                has_default_id: word.contains(':'),
+            };
+            (key.into(), identity)
         });
         Configured(entries.collect())
     }
@@ -110,10 +128,11 @@ mod tests {
             ("web:1", "web:9", ""),
             ("web:1 web-2:2", "web:1 web-9:9", "web-2>web-9"),
             ("web:1 web-2:2", "web:8 web-9:9", "web-2>web-9"),
-            ("web:1", "blue:1", "web>blue"),
-            ("web:1", "blue:9", "web>gone"),
-            ("blue:1 green:2", "blue:2 green:1", ""),
-            ("blue:1", "green:1", "blue>gone"),
+            ("web:1", "blue=1", "web>blue"),
+            ("web:1", "blue=9", "web>gone"),
+            ("blue=1 green=2", "blue=2 green=1", ""),
+            ("blue=1", "green=1", "blue>gone"),
+            ("web-1=1", "web-9=9", "web-1>gone"),
         ] {
             let moves = configured(old).moves_to(&configured(new)).into_iter();
             let moves = moves.map(|(old, new)| format!("{old}>{}", new.unwrap_or("gone".into())));

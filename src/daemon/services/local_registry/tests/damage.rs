@@ -105,6 +105,19 @@ async fn an_altered_file_gets_no_changes_from_before_its_write() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_small_file_is_guarded_from_the_start_of_a_run() {
+    let host = Host::new();
+    let registry = host.start();
+    register(&registry, &[Origin::Persistent]).await;
+    registry.flush(Departure::Stop).await;
+
+    let _registry = host.start();
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    let found = start_after(&host, FILE_NAME, flip_a_bit_in(r#""port":80"#));
+    assert_eq!(found, (vec![0], FILE_NAME.into()));
+}
+
+#[tokio::test(start_paused = true)]
 async fn an_edit_after_a_clean_stop_is_no_damage() {
     let (host, registry) = crashed().await;
     registry.flush(Departure::Stop).await;
