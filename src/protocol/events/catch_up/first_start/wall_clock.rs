@@ -88,7 +88,7 @@ mod tests {
 
     fn remember(state: &mut UserEvents, cx: &Context, number: u8) {
         let saved = Remembered {
-            name: identity(number.into()).name,
+            name: identity(number).name,
             address: ([10, 0, 0, number], 7480).into(),
             node_id: NodeId(1),
             generation: Generation(1),
