@@ -49,7 +49,7 @@ impl DiscoveredInstance {
     }
 }
 
-/// An instance that [matters](matters) to a lookup. Whether it receives traffic depends on the other candidates.
+/// An instance that [`matters`] to a lookup. Whether it receives traffic depends on the other candidates.
 #[derive(Clone, Debug)]
 pub(crate) struct KnownInstance {
     pub(crate) found: DiscoveredInstance,
