@@ -140,7 +140,10 @@ pub(super) fn find(path: &Path) -> Result<Option<Found>, StoreError> {
         reason,
     };
 
-    prepare_recovery(path);
+    if prepare_recovery(path) {
+        // The watermark would record the same loss again. It may be absent.
+        let _ = fs::remove_file(watermark_of(path));
+    }
     match header(path).map_err(|error| failed(error.to_string()))? {
         Header::Absent => return Ok(None),
         Header::Foreign => return Err(StoreError::Foreign { path: path.into() }),
@@ -219,12 +222,14 @@ pub(super) fn connect_as_is(path: &Path, flags: OpenFlags) -> rusqlite::Result<C
     Connection::open_with_flags(uri, flags | OpenFlags::SQLITE_OPEN_URI)
 }
 
-/// Calls [`wal::prepare_recovery`], and records any loss for the operator.
-pub(super) fn prepare_recovery(path: &Path) {
-    if wal::prepare_recovery(path, true).is_some() {
+/// Calls [`wal::prepare_recovery`], and records any loss for the operator. Returns whether there was one.
+pub(super) fn prepare_recovery(path: &Path) -> bool {
+    let has_lost_frames = wal::prepare_recovery(path, true).is_some();
+    if has_lost_frames {
         // The loss has been logged.
         let _ = files::record_damaged_wal(path);
     }
+    has_lost_frames
 }
 
 pub(super) fn check_schema(path: &Path, found: u32) -> Result<(), StoreError> {

@@ -34,10 +34,22 @@ pub(crate) fn write_atomically(path: &Path, bytes: &[u8], mode: u32) -> io::Resu
 /// Keeps the `bytes` of a damaged file as `PATH.damaged-SECONDS`, and returns that path. On a full disk, the file is
 /// linked instead.
 pub(crate) fn keep_damaged(path: &Path, bytes: &[u8]) -> io::Result<PathBuf> {
-    let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
-    let copy = path.with_added_extension(format!("damaged-{}", now.as_secs()));
+    let copy = unused_name(path, "damaged", Path::exists);
     write_atomically(&copy, bytes, PRIVATE).or_else(|_| fs::hard_link(path, &copy))?;
     Ok(copy)
+}
+
+/// Returns `PATH.LABEL-SECONDS`, counting up from the current time while the name `is_taken`.
+pub(crate) fn unused_name(path: &Path, label: &str, is_taken: impl Fn(&Path) -> bool) -> PathBuf {
+    let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
+    let mut seconds = now.as_secs();
+    loop {
+        let name = path.with_added_extension(format!("{label}-{seconds}"));
+        if !is_taken(&name) {
+            return name;
+        }
+        seconds += 1;
+    }
 }
 
 /// Renames a file within its directory, and syncs the directory.

@@ -3,7 +3,6 @@
 use std::ffi::OsString;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::time::SystemTime;
 use std::{fs, io};
 
 /// The device and inode numbers of the files that a connection has open.
@@ -82,19 +81,10 @@ pub(crate) fn restrict_permissions(path: &Path) {
     }
 }
 
-/// Returns `PATH.LABEL-SECONDS`, counting up from the current time until the name is free.
+/// A name for moving the database aside that none of its three files has.
 fn unused_name(path: &Path, label: &str) -> PathBuf {
-    let mut seconds = SystemTime::UNIX_EPOCH
-        .elapsed()
-        .unwrap_or_default()
-        .as_secs();
-    loop {
-        let name = with_suffix(path, &format!(".{label}-{seconds}"));
-        if !all(&name).iter().any(|file| file.exists()) {
-            return name;
-        }
-        seconds += 1;
-    }
+    let is_taken = |name: &Path| all(name).iter().any(|file| file.exists());
+    crate::system::files::unused_name(path, label, is_taken)
 }
 
 fn ignore_missing(result: io::Result<()>) -> io::Result<()> {

@@ -30,7 +30,7 @@ use tokio::time::Instant;
 
 use self::change::Change;
 use super::definition::Definition;
-use super::state::succession::{Configured, default_check_suffix};
+use super::state::succession::{Configured, moved_check_id};
 use super::state::tags::Overrides;
 use super::state::window::Window;
 use super::state::{Departure, LocalCheck, Origin, State, target_digest};
@@ -230,14 +230,14 @@ impl Saved {
         }
 
         let new_id = |id: String| {
-            let found = moves
-                .iter()
-                .find_map(|(old, new)| Some((default_check_suffix(&id, old)?, new)));
-            let Some((suffix, new)) = found else {
-                return Some(id);
-            };
-            let local = state.instances.get(new.as_ref()?)?;
-            Some(format!("service:{}{suffix}", local.instance.id))
+            for (old_key, new_key) in &moves {
+                let local = new_key.as_ref().and_then(|key| state.instances.get(key));
+                let new_id = local.map_or("", |local| &local.instance.id);
+                if let Some(id) = moved_check_id(&id, old_key, new_id) {
+                    return local.and(Some(id));
+                }
+            }
+            Some(id)
         };
         rename(&mut self.reports, new_id);
         if let Some(restart) = &mut self.transient.restart {

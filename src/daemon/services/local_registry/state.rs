@@ -25,7 +25,7 @@ use tokio::time::Instant;
 pub(super) use self::check_table::CheckTable;
 use self::damping::Damper;
 use self::shared_map::SharedMap;
-use self::succession::{Configured, Moves, default_check_suffix};
+use self::succession::{Configured, Moves, moved_check_id};
 use self::tags::TagLayers;
 use self::window::Window;
 use super::definition::{Definition, Definitions, standalone_id};
@@ -462,10 +462,7 @@ impl State {
 
         for (id, old) in moved.checks {
             if old.origin == Origin::Settings {
-                let suffix = default_check_suffix(&id, &moved.old_key);
-                let id = suffix.map_or(id.clone(), |suffix| {
-                    format!("service:{}{suffix}", instance.id)
-                });
+                let id = moved_check_id(&id, &moved.old_key, &instance.id).unwrap_or(id);
                 self.checks.update(&id, |new| {
                     if target_digest(&new.definition) == target_digest(&old.definition) {
                         new.resume(&id, old.status, old.output);

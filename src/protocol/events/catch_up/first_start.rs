@@ -57,8 +57,6 @@ pub struct FirstStarts {
     /// For some origins, a generation after which every event is owed, whatever its age.
     pub owed_after: BTreeMap<NameHash, Generation>,
     peers: BTreeMap<NameHash, KnownPeer>,
-    /// The time at which the members of an earlier run were restored.
-    remembered_at: Option<Moment>,
     /// The ages of the events of earlier runs, by the [wall clock](wall_clock).
     wall_clock_ages: BTreeMap<Series, Ages>,
 }
@@ -142,8 +140,6 @@ impl UserEvents {
     /// Records that an earlier run knew `members`.
     pub fn note_remembered(&mut self, cx: &Context, members: &[Remembered]) {
         let now = Moment::before(cx.now, Duration::ZERO);
-        self.first_starts.remembered_at = Some(now);
-
         for member in members.iter().take(MEMBERS_MAX) {
             let peer = KnownPeer {
                 was_saved: true,
@@ -172,8 +168,7 @@ impl UserEvents {
     /// already knew the member.
     pub(crate) fn last_before_meeting(&self, series: Series, member: NameHash) -> Option<u64> {
         let peer = self.first_starts.peers.get(&member)?;
-        let remembered_at = self.first_starts.remembered_at;
-        if remembered_at.is_some_and(|restored| peer.since <= restored) {
+        if peer.was_saved {
             return None;
         }
         self.sequencer.ages(series)?.last_before(peer.since)

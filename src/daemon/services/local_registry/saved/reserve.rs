@@ -20,7 +20,7 @@ use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 use crate::store::digest::{self, Sum};
-use crate::system::files::{PRIVATE, keep_damaged, read_private};
+use crate::system::files::{PRIVATE, keep_damaged, read_private, write_atomically};
 
 const FILE_NAME: &str = "services.reserve";
 const HEADER_BYTES: usize = 80;
@@ -118,16 +118,18 @@ impl Reserve {
     /// Makes room for logs of `log_bytes`. This moves the second half, so no record may be current.
     pub(super) fn allocate(&mut self, log_bytes: usize) -> io::Result<()> {
         let half = log_bytes.next_multiple_of(STEP_BYTES);
+        if self.is_damaged {
+            // Truncating the file would also empty a link that keeps it for the operator.
+            write_atomically(&self.path, &[], PRIVATE)?;
+            self.is_damaged = false;
+        }
+
         let mut options = OpenOptions::new();
         let mut file = options
             .append(true)
             .create(true)
             .mode(PRIVATE)
             .open(&self.path)?;
-        if self.is_damaged {
-            file.set_len(0)?;
-            self.is_damaged = false;
-        }
         let missing = (2 * half as u64).saturating_sub(file.metadata()?.len());
         if missing == 0 {
             return Ok(());
@@ -341,6 +343,25 @@ mod tests {
         }
         fs::write(&reserve.path, vec![b'x'; intact.len()]).unwrap();
         assert_eq!(read(dir.path(), &BASE), (String::new(), true));
+    }
+
+    #[test]
+    fn every_damaged_version_is_kept() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join(FILE_NAME);
+        for byte in [b'x', b'y'] {
+            fs::write(&path, [byte; HEADER_BYTES]).unwrap();
+            let mut reserve = Reserve::open(dir.path(), Some(&BASE), 0).unwrap().0;
+            // A full disk has room only for a link.
+            fs::hard_link(&path, path.with_extension(format!("link-{byte}"))).unwrap();
+            reserve.allocate(1).unwrap();
+        }
+
+        let files = fs::read_dir(dir.path()).unwrap().flatten();
+        let kept = files.filter(|file| file.path() != path);
+        let mut first_bytes = Vec::from_iter(kept.map(|file| fs::read(file.path()).unwrap()[0]));
+        first_bytes.sort_unstable();
+        assert_eq!(first_bytes, b"xxyy");
     }
 
     #[test]

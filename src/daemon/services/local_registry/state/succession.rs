@@ -90,14 +90,15 @@ impl Configured {
     }
 }
 
-/// The part of a default check ID that follows the ID of the instance with this `key`.
-pub(crate) fn default_check_suffix<'a>(check_id: &'a str, key: &str) -> Option<&'a str> {
+/// The default check ID that an instance with `new_id` has in place of `check_id`, if that is a default check ID of the
+/// instance with `old_key`.
+pub(crate) fn moved_check_id(check_id: &str, old_key: &str, new_id: &str) -> Option<String> {
     let (id, suffix) = check_id
         .strip_prefix("service:")?
-        .split_at_checked(key.len())?;
+        .split_at_checked(old_key.len())?;
     let is_number = |text: &str| text.parse::<usize>().is_ok();
     let is_suffix = suffix.is_empty() || suffix.strip_prefix(':').is_some_and(is_number);
-    (id.eq_ignore_ascii_case(key) && is_suffix).then_some(suffix)
+    (id.eq_ignore_ascii_case(old_key) && is_suffix).then(|| format!("service:{new_id}{suffix}"))
 }
 
 #[cfg(test)]

@@ -16,13 +16,8 @@ fn tags(count: usize) -> Tags {
 }
 
 async fn add(registry: &Registry, number: usize, origin: Origin) -> Result<(), RegistryError> {
-    let options = Registration {
-        origin: Some(origin),
-        keep_checks: false,
-        precondition: Precondition::NONE,
-    };
     registry
-        .register(definition(number), options)
+        .register(definition(number), unconditional(origin))
         .await
         .map(drop)
 }
