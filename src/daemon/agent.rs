@@ -64,7 +64,8 @@ pub(crate) async fn run(
     let certificates = Certificates::load(&settings.check_tls, settings.name.as_str())?;
     let store = startup::open_store(&settings)?;
     let (restored, metadata) = startup::restore_services(&settings, &store)?;
-    let keyring = startup::load_keys(&settings)?;
+    let last_cluster = startup::end_experiment(&settings, &store, &restored);
+    let keyring = startup::load_keys(&settings, last_cluster)?;
     let listeners = Listeners::bind(&settings)?;
     let bound = listeners.addresses;
 

@@ -168,7 +168,7 @@ pub(super) fn find(path: &Path) -> Result<Option<Found>, StoreError> {
             };
             match opened {
                 Ok(found) => return Ok(Some(found)),
-                Err(error) if !is_damage(&error) => return Err(failed(error.to_string())),
+                Err(error) if !is_damage(&error) => return Err(WriteError::from(error).at(path)),
                 Err(error) => tracing::error!(%error, "the database is damaged"),
             }
         }

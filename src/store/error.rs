@@ -55,6 +55,16 @@ pub enum StoreError {
         /// The error from SQLite or the operating system.
         reason: String,
     },
+    /// The file system cannot map the index of the write-ahead log into memory.
+    #[error(
+        "{}: this file system has no shared memory mappings, which the database needs; put the \
+         data directory on a local disk",
+        path.display()
+    )]
+    NoSharedMemory {
+        /// The database.
+        path: PathBuf,
+    },
     /// Memory or a thread could not be allocated.
     #[error("cannot create the in-memory store ({0}); check the process's resource limits")]
     Memory(String),
@@ -137,10 +147,14 @@ pub(super) enum WriteError {
 impl WriteError {
     /// The error of a start with the database at `path`.
     pub(super) fn at(&self, path: &Path) -> StoreError {
-        StoreError::File {
-            path: path.into(),
-            reason: self.to_string(),
+        let path = path.into();
+        if let WriteError::Sqlite(rusqlite::Error::SqliteFailure(error, _)) = self
+            && error.extended_code.get() == rusqlite::ffi::SQLITE_IOERR_SHMMAP
+        {
+            return StoreError::NoSharedMemory { path };
         }
+        let reason = self.to_string();
+        StoreError::File { path, reason }
     }
 }
 
@@ -162,6 +176,7 @@ impl StoreError {
             StoreError::File { .. } | StoreError::Memory(_) | StoreError::Poisoned { .. } => FAILED,
             StoreError::Directory { .. }
             | StoreError::Access { .. }
+            | StoreError::NoSharedMemory { .. }
             | StoreError::InUse { .. }
             | StoreError::Foreign { .. }
             | StoreError::Cluster { .. }

@@ -9,6 +9,8 @@ use super::SqliteStore;
 use super::outbox::{MemberCalls, NextCall, Outbox};
 use super::tables::{call_rows, ordered_rows};
 use super::writer::inbox::Shared;
+use crate::protocol::LastRun;
+use crate::util::mutex::locked;
 
 /// Routine entries that stay in memory for readers that are nearly up to date.
 const RECENT_ROUTINE_ENTRIES: usize = 512;
@@ -29,6 +31,19 @@ impl FailureReport {
 impl SqliteStore {
     pub(crate) fn failure_report(&self) -> FailureReport {
         FailureReport(Arc::clone(&self.shared))
+    }
+
+    /// Whether the last run has saved members, and all of them are on loopback.
+    pub(crate) fn has_only_local_members(&self) -> bool {
+        let members = &locked(&self.restored).members;
+        !members.is_empty() && members.iter().all(|peer| peer.address.ip().is_loopback())
+    }
+
+    /// Drops what the last run has saved about its cluster. No node may have loaded the store yet.
+    pub(crate) fn forget_cluster(&self) {
+        locked(&self.restored).members.clear();
+        *locked(&self.shared.last_run) = LastRun::default();
+        self.shared.progress().has_forgotten_cluster = true;
     }
 
     /// Evicts older routine entries from memory once they are stored. This suits only a node without

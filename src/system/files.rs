@@ -9,6 +9,8 @@ use std::{fs, io};
 
 /// The mode of a file that only its owner can access.
 pub(crate) const PRIVATE: u32 = 0o600;
+/// The user id of root.
+pub(crate) const ROOT: u32 = 0;
 /// The permission bits of group and others.
 pub(super) const OTHERS: u32 = 0o077;
 

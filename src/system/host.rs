@@ -25,6 +25,21 @@ pub(crate) fn boot_id() -> Option<Vec<u8>> {
     std::fs::read("/proc/sys/kernel/random/boot_id").ok()
 }
 
+/// The clock ticks from the boot to the start of process 1, on Linux. Each start of a container has a new process 1.
+#[cfg(feature = "daemon")]
+pub(crate) fn init_started() -> Option<u64> {
+    let stat = std::fs::read_to_string("/proc/1/stat").ok()?;
+    // The process's name is in parentheses, and may contain any character.
+    let (_, fields) = stat.rsplit_once(')')?;
+    fields.split_whitespace().nth(19)?.parse().ok()
+}
+
+/// The home directory that the user database lists for a user id.
+#[cfg(feature = "daemon")]
+pub(crate) fn home_of(user: u32) -> Option<std::path::PathBuf> {
+    Some(nix::unistd::User::from_uid(user.into()).ok()??.dir)
+}
+
 #[cfg(unix)]
 mod platform {
     pub(crate) fn host_name() -> String {

@@ -51,7 +51,7 @@ pub fn the_readme_forms_a_cluster_that_a_host_without_the_key_cannot_join() {
     for home in &homes[1..3] {
         fs::copy(homes[0].path("rumord.key"), home.path("rumord.key")).unwrap();
     }
-    let _agents = [2, 0, 1].map(|index| start(index, &agent));
+    let [third, seed, second] = [2, 0, 1].map(|index| start(index, &agent));
     for index in 0..3 {
         poll("three members", || {
             (count(&read(index, "/v1/members")?, "alive") == 3).then_some(())
@@ -69,6 +69,13 @@ pub fn the_readme_forms_a_cluster_that_a_host_without_the_key_cannot_join() {
     });
     assert_eq!(count(&read(0, "/v1/members").unwrap(), "alive"), 3);
     assert_eq!(count(&read(3, "/v1/members").unwrap(), "alive"), 1);
+
+    // The other hosts find each other without their seed, through the members in their default directories.
+    drop([seed, second, third]);
+    let _agents = [1, 2].map(|index| start(index, &agent));
+    poll("two members", || {
+        (count(&read(1, "/v1/members")?, "alive") == 2).then_some(())
+    });
 }
 
 pub fn another_host_reads_no_events_without_a_credential() {

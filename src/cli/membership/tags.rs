@@ -22,7 +22,7 @@ type Tags = BTreeMap<String, String>;
 /// Subcommands of `rumord tags`.
 #[derive(Subcommand, Debug)]
 #[command(
-    after_help = "Changes survive a crash or an announced restart of the agent. Without --persist, a leave or a \
+    after_help = "Changes survive a crash or an announced restart of the agent. Without --persist, a stop or a \
 reboot ends them. The change of a tag also ends when its configured value changes."
 )]
 pub(crate) enum Command {
@@ -43,7 +43,7 @@ pub(crate) struct SetArguments {
     /// Tags to set. A bare key has an empty value
     #[arg(required = true, value_name = "KEY[=VALUE]")]
     tags: Vec<String>,
-    /// Keep the resulting tags after a leave or a reboot
+    /// Keep the resulting tags after a stop or a reboot
     #[arg(long)]
     persist: bool,
     /// Output format
@@ -59,7 +59,7 @@ pub(crate) struct UnsetArguments {
     /// Keys of the tags to remove
     #[arg(required = true, value_name = "KEY", value_delimiter = ',')]
     keys: Vec<String>,
-    /// Keep the resulting tags after a leave or a reboot
+    /// Keep the resulting tags after a stop or a reboot
     #[arg(long)]
     persist: bool,
     /// Output format

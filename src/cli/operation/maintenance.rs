@@ -35,7 +35,7 @@ pub(crate) enum Command {
 pub(crate) struct OnArguments {
     #[command(flatten)]
     target: Target,
-    /// Duration, such as 60s or 2h, up to 24h. A leave or a reboot also ends maintenance
+    /// Duration, such as 60s or 2h, up to 24h. `rumord leave` or a reboot also ends maintenance
     #[arg(long = "for", value_name = "DURATION", value_parser = crate::cli::input::duration)]
     duration: Duration,
     /// Reason to show to other operators

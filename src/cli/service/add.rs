@@ -23,8 +23,7 @@ pub(in crate::cli) struct Arguments {
     /// Port that the service listens on
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..))]
     port: u16,
-    /// Keep the instance after a leave or a reboot. Otherwise it survives only a crash or an announced
-    /// restart of the agent
+    /// Keep the instance after `rumord leave` or a reboot. Without this, it needs a check to survive a stop by a signal
     #[arg(long)]
     persist: bool,
     /// Output format

@@ -135,6 +135,10 @@ impl Serving {
 
         // Members keep a departing agent's instances for a while, which may be longer than a lease.
         self.registry.end_leases(node).await;
+        if matches!(cause, Cause::Signal(request) if request != Request::Restart) {
+            self.registry.note_termination().await;
+        }
+
         match cause {
             Cause::Stopped => outcome = has_stopped_gracefully(node).map(|()| Ending::Exit),
             Cause::Signal(request) if is_restart => {
@@ -147,7 +151,6 @@ impl Serving {
             }
             Cause::Signal(request) => {
                 tracing::info!(cause = request.as_str(), "leaving");
-                self.registry.begin_leave().await;
                 announce("leave", node.leave(), limit).await;
             }
             Cause::Restart(reply) => {
@@ -172,9 +175,7 @@ impl Serving {
         }
         drop(self.names);
 
-        let departure = if has_left(node) {
-            Departure::Leave
-        } else if is_restart {
+        let departure = if is_restart && !has_left(node) {
             Departure::Restart(SystemTime::now())
         } else {
             Departure::Stop

@@ -26,7 +26,7 @@ use crate::member::{Generation, Keyring, Metadata, NodeId};
 use crate::node::StartError;
 use crate::store::keyring_file::RingFile;
 use crate::store::{SqliteStore, StoreError};
-use crate::system::host::boot_id;
+use crate::system::host::{boot_id, init_started};
 
 /// Whether any address accepts writes.
 pub(super) fn decide_writes(settings: &AgentConfig) -> Result<Writes, RunError> {
@@ -85,6 +85,7 @@ pub(super) fn restore_services(
         path,
         previous: store.previous_generation,
         boot: boot.as_deref(),
+        init_started: init_started(),
     });
     let definitions = valid_definitions(settings)?;
     let dir = data_dir.map_or(Path::new(""), |dir| dir.path);
@@ -92,6 +93,30 @@ pub(super) fn restore_services(
         .map_err(|error| unusable_services(dir, &error))?;
     restored.failures = store.failure_report();
     Ok((restored, metadata))
+}
+
+/// Whether a start returns to the cluster of the last run.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum LastCluster {
+    Remembered,
+    Forgotten,
+}
+
+/// Forgets the last run's cluster if either run is an experiment: on loopback, with the default directory in the home.
+/// Experiments reuse names and ports, so a saved member may by now belong to another one.
+pub(super) fn end_experiment(
+    settings: &AgentConfig,
+    store: &SqliteStore,
+    restored: &Restored,
+) -> LastCluster {
+    let is_experiment = settings.is_data_dir_in_home
+        && (settings.gossips_on_loopback() || store.has_only_local_members());
+    if !is_experiment || restored.is_restart() {
+        return LastCluster::Remembered;
+    }
+
+    store.forget_cluster();
+    LastCluster::Forgotten
 }
 
 fn unusable_services(dir: &Path, error: &io::Error) -> RunError {
@@ -122,7 +147,10 @@ fn with_culprit(error: StoreError) -> StoreError {
 
 /// The keys of a start, and the saved keyring if it is obsolete. A key file overrules a saved
 /// primary key that only came from an earlier file, if no member is known that could be using it.
-fn choose_keys(settings: &AgentConfig) -> Result<(Option<Loaded>, Option<RingFile>), RunError> {
+fn choose_keys(
+    settings: &AgentConfig,
+    last: LastCluster,
+) -> Result<(Option<Loaded>, Option<RingFile>), RunError> {
     let given = given_keys(settings)?;
     let dir = settings.data_dir.as_deref();
     let kept = dir.map(RingFile::of);
@@ -136,7 +164,7 @@ fn choose_keys(settings: &AgentConfig) -> Result<(Option<Loaded>, Option<RingFil
     };
     if differs
         && kept.as_ref().is_some_and(is_unrotated)
-        && dir.is_some_and(SqliteStore::knows_no_member)
+        && (last == LastCluster::Forgotten || dir.is_some_and(SqliteStore::knows_no_member))
     {
         return Ok((keyring::read(given, None)?, kept));
     }
@@ -144,8 +172,11 @@ fn choose_keys(settings: &AgentConfig) -> Result<(Option<Loaded>, Option<RingFil
 }
 
 /// The keyring of this start. An obsolete saved one is moved aside.
-pub(super) fn load_keys(settings: &AgentConfig) -> Result<Option<Keyring>, RunError> {
-    let (ring, obsolete) = choose_keys(settings)?;
+pub(super) fn load_keys(
+    settings: &AgentConfig,
+    last: LastCluster,
+) -> Result<Option<Keyring>, RunError> {
+    let (ring, obsolete) = choose_keys(settings, last)?;
     if let Some(file) = obsolete {
         let aside = file.path().with_extension("json.unused");
         std::fs::rename(file.path(), &aside).map_err(RunError::System)?;
@@ -184,7 +215,10 @@ pub(crate) fn open_store(settings: &AgentConfig) -> Result<Arc<SqliteStore>, Run
 fn unusable_store(settings: &AgentConfig, error: StoreError) -> RunError {
     let error = with_culprit(error);
     match error {
-        StoreError::Directory { .. } | StoreError::Access { .. } | StoreError::File { .. }
+        StoreError::Directory { .. }
+        | StoreError::Access { .. }
+        | StoreError::File { .. }
+        | StoreError::NoSharedMemory { .. }
             if settings.is_data_dir_in_home =>
         {
             RunError::Home(SettingsError::no_home(&error.to_string()))

@@ -5,10 +5,13 @@
 //! another user or without a home.
 
 use std::ffi::OsString;
-use std::path::PathBuf;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
 
 use crate::daemon::settings::{AgentConfig, Phase, SettingsError};
 use crate::store::{SqliteStore, StoreError};
+use crate::system::files::{ROOT, own_user};
+use crate::system::host::home_of;
 
 /// The variable with the data directory to use if no source sets one.
 pub(crate) const DEFAULT_DATA_DIR: &str = "RUMORD_DEFAULT_DATA_DIR";
@@ -43,11 +46,17 @@ impl AgentConfig {
             return Ok(self);
         }
 
-        let mut dir = user_state_dir()
-            .ok_or_else(|| SettingsError::no_home("this user has no home directory"))?;
         // Member names ignore case, unlike cluster names.
         let name = self.name.to_ascii_lowercase();
-        dir.extend(["rumord", component(&self.cluster), component(&name)]);
+        let within = PathBuf::from_iter(["rumord", component(&self.cluster), component(&name)]);
+        let mut dir = user_state_dir().map(|state| state.join(&within));
+        // `sudo -E` keeps the caller's variables. Root's private directories would lock that user out of `~/.local`.
+        if own_user() == ROOT && dir.as_deref().is_some_and(is_new_in_foreign_home) {
+            dir = home_of(ROOT)
+                .and_then(state_dir_in)
+                .map(|state| state.join(&within));
+        }
+        let dir = dir.ok_or_else(|| SettingsError::no_home("this user has no home directory"))?;
 
         // A disk that fails later must not fail a reload.
         if phase == Phase::Startup
@@ -69,11 +78,23 @@ impl AgentConfig {
 /// The state directory of the XDG Base Directory Specification, which ignores relative paths.
 fn user_state_dir() -> Option<PathBuf> {
     let named = std::env::var_os("XDG_STATE_HOME").map(PathBuf::from);
-    named.filter(|dir| dir.is_absolute()).or_else(|| {
-        // Root could create a placeholder such as `/nonexistent`.
-        let home = std::env::home_dir().filter(|home| home.is_absolute() && home.is_dir())?;
-        Some(home.join(".local/state"))
-    })
+    let named = named.filter(|dir| dir.is_absolute());
+    named.or_else(|| state_dir_in(std::env::home_dir()?))
+}
+
+fn state_dir_in(home: PathBuf) -> Option<PathBuf> {
+    // Root could create a placeholder such as `/nonexistent`.
+    (home.is_absolute() && home.is_dir()).then(|| home.join(".local/state"))
+}
+
+/// Whether `dir` does not exist yet, and is within the home of a user other than root.
+fn is_new_in_foreign_home(dir: &Path) -> bool {
+    let is_foreign_home = |ancestor: &Path| {
+        let owner = ancestor.metadata().map_or(ROOT, |metadata| metadata.uid());
+        let is_this = |home: Option<PathBuf>| home.as_deref() == Some(ancestor);
+        owner != ROOT && (is_this(std::env::home_dir()) || is_this(home_of(owner)))
+    };
+    !dir.exists() && dir.ancestors().any(is_foreign_home)
 }
 
 /// A cluster or member name as a directory name. Names contain neither `/` nor `%`.

@@ -44,11 +44,13 @@ impl AgentConfig {
 
     /// Whether these settings open plaintext gossip to the network without saying so. Blocks if `bind` is a host name.
     pub(crate) fn lacks_key(&self) -> bool {
-        let is_loopback = || {
-            let bound = self.gossip.bind.listen_address(DEFAULT_GOSSIP_PORT);
-            bound.is_ok_and(|address| address.ip().to_canonical().is_loopback())
-        };
-        !self.has_key() && !self.insecure && !is_loopback()
+        !self.has_key() && !self.insecure && !self.gossips_on_loopback()
+    }
+
+    /// Blocks if `bind` is a host name.
+    pub(crate) fn gossips_on_loopback(&self) -> bool {
+        let bound = self.gossip.bind.listen_address(DEFAULT_GOSSIP_PORT);
+        bound.is_ok_and(|address| address.ip().to_canonical().is_loopback())
     }
 }
 

@@ -109,6 +109,8 @@ pub(crate) struct Progress {
     pub(crate) services_failure: Option<String>,
     /// The next event id that the last run's clean shutdown stored, until a node runs on the store.
     pub(crate) shutdown_mark: Option<u64>,
+    /// Whether the saved members are obsolete, even if this run finds no others.
+    pub(crate) has_forgotten_cluster: bool,
     /// Failures since the start.
     pub(crate) failures: u64,
     /// The last event written.

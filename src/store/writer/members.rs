@@ -39,6 +39,7 @@ impl Writer {
 
         // A node that ignores its saved members keeps them until it has joined another cluster.
         if self.written.members.index.is_none()
+            && !self.shared.progress().has_forgotten_cluster
             && !snapshot.knows_owners()
             && member_rows(snapshot).next().is_none()
         {

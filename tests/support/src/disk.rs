@@ -8,6 +8,7 @@ use crate::{Agent, Dir, Starting, tools};
 /// - `FAIL_READS=TEXT`: reading a file fails if its path contains `TEXT`. With `FAIL_READS_FROM=OFFSET`, the
 ///   bytes before `OFFSET` stay readable, and with `FAIL_READS_TO=OFFSET` those from there on.
 /// - `FAIL_LAST_REWRITE`: overwriting the end of a write-ahead log fails.
+/// - `FAIL_SHARED_MAPPINGS`: a file cannot be mapped into shared memory, as on some network file systems.
 /// - `STOP_AT_CHECKPOINT`: if `FILE.stop` exists, the process stops before its next write to `FILE`, and again
 ///   after the `fsync` that follows.
 const FAULTY_DISK: &str = r#"
@@ -17,6 +18,7 @@ const FAULTY_DISK: &str = r#"
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/mman.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
 #include <unistd.h>
@@ -52,6 +54,10 @@ ssize_t pread64(int fd, void *bytes, size_t count, off_t offset) {
 ssize_t read(int fd, void *bytes, size_t count) {
     if (getenv("FAIL_READS") && is_unreadable(fd, lseek(fd, 0, SEEK_CUR), count)) return errno = EIO, -1;
     return syscall(SYS_read, fd, bytes, count);
+}
+void *mmap64(void *at, size_t count, int access, int flags, int fd, off_t offset) {
+    if (flags & MAP_SHARED && getenv("FAIL_SHARED_MAPPINGS")) return errno = ENODEV, MAP_FAILED;
+    return (void *)syscall(SYS_mmap, at, count, access, flags, fd, offset);
 }
 ssize_t pwrite64(int fd, const void *bytes, size_t count, off_t offset) {
     struct stat file;

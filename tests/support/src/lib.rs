@@ -46,6 +46,7 @@ pub mod system;
 pub mod terminal;
 pub mod tools;
 pub mod usage;
+pub mod users;
 mod wait;
 pub mod watchdog;
 pub mod watches;

@@ -7,8 +7,8 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use super::{
-    Addresses, Listeners, RunError, choose_keys, decide_writes, require_key, unix_seconds,
-    unusable_services, valid_definitions,
+    Addresses, LastCluster, Listeners, RunError, choose_keys, decide_writes, require_key,
+    unix_seconds, unusable_services, valid_definitions,
 };
 use crate::daemon::credentials::Credentials;
 use crate::daemon::os::listen;
@@ -31,7 +31,7 @@ const FILE_STEPS: [Step; 4] = [
         Ok(Certificates::load(&config.check_tls, config.name.as_str()).map(drop)?)
     },
     |config| Ok(valid_definitions(config).map(drop)?),
-    |config| choose_keys(config).map(drop),
+    |config| choose_keys(config, LastCluster::Remembered).map(drop),
 ];
 
 /// The problems in the settings, and in the files and stored data that they name. The caller runs

@@ -296,16 +296,16 @@ impl Registry {
         await_write(saving, FLUSH_TIMEOUT).await
     }
 
-    /// Ends the transient state, even if the process is killed during its leave. Does not wait for the disk.
-    pub(crate) async fn begin_leave(&self) -> Option<Saving> {
-        self.note(|state| state.departure = Some(Departure::Leave))
-            .await
+    /// Records that a signal is stopping the agent, in case the process is killed meanwhile. Does not wait for the disk.
+    pub(crate) async fn note_termination(&self) {
+        self.note(|state| state.is_terminated = true).await;
     }
 
-    /// Like [`begin_leave`](Self::begin_leave), but waits a moment for the disk.
+    /// Ends the transient state, even if the process is killed during its leave. Waits a moment for the disk.
     pub(crate) async fn save_leave(&self) {
+        let saving = self.note(|state| state.departure = Some(Departure::Leave));
         // A failure has been logged.
-        let _ = await_write(self.begin_leave().await, SAVE_TIMEOUT).await;
+        let _ = await_write(saving.await, SAVE_TIMEOUT).await;
     }
 
     /// Saves the state for the next start. A leave that has begun overrides `departure`.

@@ -3,6 +3,10 @@
 //! `docs/reference/restarts.md` lists what survives each kind of stop. An announced restart needs no boot id, because
 //! a pod may have moved.
 //!
+//! A stop may have ended the services too, if a signal asked for it or if process 1 is another, as in a restarted
+//! container. Nobody would then remove what the former programs had set. The agent therefore restores only the
+//! transient state that corrects itself: the checks of instances, the instances that have a check, and the window.
+//!
 //! The settings replace a saved instance with the same ID. Its saved checks remain if the address and port stay the
 //! same, because they may be all that keeps traffic from a dead server. Otherwise they describe another server, and end.
 //!
@@ -21,7 +25,7 @@ mod overflow;
 mod reserve;
 pub(super) mod restore;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
@@ -66,8 +70,10 @@ pub(crate) struct Saved {
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Transient {
-    /// The host's boot id. The file omits it if there is nothing to restore.
+    /// This and the next two fields are those of the [`State`]. The file omits them if there is nothing to restore.
     boot: Option<String>,
+    init_started: Option<u64>,
+    is_terminated: bool,
     instances: Instances,
     pub(super) checks: BTreeMap<String, SavedCheck>,
     tags: Overrides,
@@ -193,8 +199,10 @@ impl Saved {
             Some(Departure::Restart(at)) => saved.transient.restart = Some(Restart::of(state, at)),
             Some(Departure::Stop) | None => {}
         }
-        if !saved.transient.is_empty() {
+        if saved != Saved::default() {
             saved.transient.boot.clone_from(&state.boot);
+            saved.transient.init_started = state.init_started;
+            saved.transient.is_terminated = state.is_terminated;
         }
         saved
     }
@@ -245,9 +253,57 @@ impl Saved {
         }
     }
 
+    /// Whether the last run has announced a restart that still counts.
+    pub(super) fn awaits_restart(&self) -> bool {
+        let restart = self.transient.restart.as_ref();
+        restart.is_some_and(Restart::is_recent)
+    }
+
+    /// Drops the transient state that the last stop has ended, given the `state` of this start.
+    fn end_transient(&mut self, state: &State) {
+        if self.awaits_restart() {
+            return;
+        }
+        let transient = &mut self.transient;
+        transient.restart = None;
+
+        let is_same_boot = state.boot.is_some() && state.boot == transient.boot;
+        let init_starts = transient.init_started.zip(state.init_started);
+        if !is_same_boot {
+            if transient.boot.is_some() && !transient.is_empty() {
+                tracing::info!(
+                    "a reboot has ended the instances, tags and maintenance window that were not persistent"
+                );
+            }
+            *transient = Transient::default();
+        } else if transient.is_terminated || init_starts.is_some_and(|(old, new)| old != new) {
+            self.end_unchecked(state);
+        }
+    }
+
+    /// Drops the transient state that does not correct itself.
+    fn end_unchecked(&mut self, state: &State) {
+        let transient = &mut self.transient;
+        let size = |part: &Transient| part.instances.0.len() + part.checks.len() + part.tags.len();
+        let size_before = size(transient);
+
+        transient.tags.clear();
+        transient.checks.retain(|_, check| check.service.is_some());
+        let checks = self.checks.values().chain(transient.checks.values());
+        let checked = BTreeSet::from_iter(checks.filter_map(|check| check.service.as_ref()));
+        let instances = &mut transient.instances.0;
+        instances.retain(|key, _| checked.contains(key) || state.external_checks.contains_key(key));
+
+        if size(transient) < size_before {
+            tracing::info!(
+                "the last stop has ended the tags, node checks and unchecked instances that were not persistent"
+            );
+        }
+    }
+
     /// Adds the saved entries to `state`. The settings take precedence for the IDs that they define.
     pub(super) fn restore(mut self, state: &mut State) {
-        self.transient = self.transient.still_valid(state.boot.as_deref());
+        self.end_transient(state);
         self.follow_moves(state);
         let mut transient = self.transient;
 
@@ -289,22 +345,6 @@ impl Transient {
             && self.tags.is_empty()
             && self.window.is_none()
             && self.restart.is_none()
-    }
-
-    /// The part that applies to a start in the boot with this id.
-    fn still_valid(mut self, boot: Option<&str>) -> Self {
-        self.restart.take_if(|restart| !restart.is_recent());
-        let is_same_boot = boot.is_some() && boot == self.boot.as_deref();
-        if is_same_boot || self.restart.is_some() {
-            return self;
-        }
-
-        if self.boot.is_some() && !self.is_empty() {
-            tracing::info!(
-                "a reboot has ended the instances, tags and maintenance window that were not persistent"
-            );
-        }
-        Transient::default()
     }
 }
 

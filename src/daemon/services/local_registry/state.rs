@@ -48,7 +48,7 @@ const DEFINITIONS_BYTES_MAX: usize = 4 << 20;
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Origin {
     Settings,
-    /// From the API, until a leave or a reboot.
+    /// From the API, until a leave or a reboot at the latest.
     Transient,
     /// From the API, until it is removed.
     Persistent,
@@ -59,10 +59,11 @@ pub(crate) enum Origin {
 /// The way in which the agent stops.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Departure {
+    /// A leave that a client has asked for.
     Leave,
     /// A restart that was announced at this time.
     Restart(SystemTime),
-    /// Neither of those. The next start treats it like a crash.
+    /// Neither of those.
     Stop,
 }
 
@@ -78,8 +79,12 @@ pub(crate) struct State {
     pub(super) window: Option<Window>,
     /// The host's boot id, if it has one.
     pub(super) boot: Option<String>,
+    /// The start time of process 1, if it is known.
+    pub(super) init_started: Option<u64>,
     /// `None` until the agent stops.
     pub(super) departure: Option<Departure>,
+    /// Whether the agent has got a signal to stop, which its services may have got too.
+    pub(super) is_terminated: bool,
     /// Whether the agent is about to stop, and so offers no instance for a lock.
     pub(super) refuses_leases: bool,
     /// The keys of saved instances that are not gossiped, because they do not fit.
@@ -89,7 +94,7 @@ pub(crate) struct State {
     /// The keys of the instances that are critical while they have no check.
     with_skipped_checks: Arc<BTreeSet<String>>,
     /// The checks that the settings add to instances which clients register, by the instance's key.
-    external_checks: Arc<BTreeMap<String, Vec<Check>>>,
+    pub(super) external_checks: Arc<BTreeMap<String, Vec<Check>>>,
     /// The keys of the instances that may have changed since they were published. `None` stands for
     /// the node checks.
     unpublished: BTreeSet<Option<String>>,

@@ -6,6 +6,7 @@ mod cost;
 mod damage;
 mod order;
 
+use std::cell::Cell;
 use std::fs;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime};
@@ -23,6 +24,7 @@ use crate::protocol::MetadataOutcome;
 struct Host {
     dir: TempDir,
     published: Arc<Mutex<Vec<ServiceChange>>>,
+    init_started: Cell<u64>,
 }
 
 impl Host {
@@ -31,6 +33,7 @@ impl Host {
         Host {
             dir: TempDir::new().unwrap(),
             published: Arc::default(),
+            init_started: Cell::new(1),
         }
     }
 
@@ -44,6 +47,7 @@ impl Host {
             path: self.dir.path(),
             previous: None,
             boot: boot.map(str::as_bytes),
+            init_started: Some(self.init_started.get()),
         };
         let (restored, _) =
             Restored::load(&Tags::new(), &Definitions::default(), Some(dir)).unwrap();
@@ -293,6 +297,53 @@ async fn transient_state_needs_the_same_boot_or_a_recent_announcement() {
     }
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_stop_that_may_have_ended_the_services_keeps_only_what_corrects_itself() {
+    const EVERYTHING: &str = "node s0 s1 s2";
+    const CHECKED: &str = "s0 s2";
+    let restart = |age| Departure::Restart(SystemTime::now() - Duration::from_secs(age));
+    for (is_terminated, departure, init_started, expected) in [
+        (false, None, 1, EVERYTHING),
+        (false, None, 2, CHECKED),
+        (true, None, 1, CHECKED),
+        (true, Some(Departure::Stop), 1, CHECKED),
+        (true, Some(Departure::Leave), 1, ""),
+        (true, Some(restart(0)), 2, EVERYTHING),
+        (true, Some(restart(61)), 1, CHECKED),
+        (false, Some(restart(61)), 1, EVERYTHING),
+    ] {
+        let host = Host::new();
+        let registry = host.start_in(Some("a"));
+        let check = |id| serde_json::from_value(json!({"id": id, "ttl": "1h"})).unwrap();
+        // `s0` has a check of its own, `s1` has none, and `s2` gets one later.
+        for number in 0..3 {
+            let mut definition = definition(number);
+            definition.checks.retain(|_| number == 0);
+            let options = unconditional(Origin::Transient);
+            registry.register(definition, options).await.unwrap();
+        }
+        for (service, id) in [(Some("s2"), "later"), (None, "node")] {
+            let put = registry.put_check(service.map(String::from), check(id), Origin::Transient);
+            put.await.unwrap();
+        }
+
+        if is_terminated {
+            registry.note_termination().await;
+        }
+        match departure {
+            Some(departure) => registry.flush(departure).await,
+            None => registry.check_disk().await.unwrap(),
+        }
+
+        host.init_started.set(init_started);
+        let set = host.load_in(Some("a")).state.service_set(Output::Latest);
+        let checks = set.node_checks().iter().map(|check| &*check.id);
+        let ids = checks.chain(set.instances().iter().map(|instance| &*instance.id));
+        let case = format!("{is_terminated} {departure:?} {init_started}");
+        assert_eq!(Vec::from_iter(ids).join(" "), expected, "{case}");
+    }
+}
+
 #[test]
 fn only_a_current_and_intact_restart_file_adds_registrations() {
     let file = |age, generation: u64| {
@@ -317,6 +368,7 @@ fn only_a_current_and_intact_restart_file_adds_registrations() {
                 path: host.dir.path(),
                 previous: Some(Generation(previous)),
                 boot: Some(b"a"),
+                init_started: None,
             };
             let (restored, _) =
                 Restored::load(&Tags::new(), &Definitions::default(), Some(dir)).unwrap();

@@ -10,7 +10,9 @@ use super::{get, put, run, states, wait_for_states};
 use crate::cluster::NO_DEATHS;
 
 /// The window makes the instances critical.
-const EVERYTHING: &str = r#"db:critical web:critical {"rack":"7","zone":"a"} "deploy""#;
+const EVERYTHING: &str =
+    r#"api:critical db:critical web:critical {"rack":"7","zone":"a"} "deploy""#;
+const SELF_CORRECTING: &str = r#"api:critical db:critical {"zone":"a"} "deploy""#;
 const PERSISTENT: &str = r#"db:passing {"zone":"a"} null"#;
 
 fn set_everything(agent: &Agent) {
@@ -18,6 +20,7 @@ fn set_everything(agent: &Agent) {
         "service add db --port 1 --persist",
         "tags set zone=a --persist",
         "service add web --port 2",
+        "service add api --port 3 --check-ttl 1h",
         "tags set rack=7",
         "maintenance on --for 1h --reason deploy",
     ] {
@@ -38,24 +41,66 @@ fn stop(agent: &mut Agent, signal: Signal) {
 }
 
 #[test]
-fn only_a_leave_ends_them_within_one_boot() {
-    let cluster = Cluster::new(&["--leave-on-sigterm=off"]).persistent();
+fn a_crash_and_an_announced_restart_keep_everything() {
+    let cluster = Cluster::new(&[]).persistent();
     let mut agent = cluster.launch(0, &[]);
     set_everything(&agent);
-    for signal in [Signal::KILL, Signal::USR2, Signal::TERM, Signal::KILL] {
+    for signal in [Signal::KILL, Signal::USR2, Signal::KILL] {
         stop(&mut agent, signal);
         agent = cluster.launch(0, &[]);
         assert_eq!(summary(&agent), EVERYTHING, "{signal:?}");
     }
+}
 
-    stop(&mut agent, Signal::INT);
-    agent = cluster.launch(0, &[]);
-    assert_eq!(summary(&agent), PERSISTENT);
+#[test]
+fn a_signal_keeps_checked_instances_and_the_window_and_a_leave_ends_them() {
+    let cluster = Cluster::new(&[]).persistent();
+    let mut agent = cluster.launch(0, &[]);
+    for (signal, next_flags) in [
+        (Signal::TERM, &[][..]),
+        (Signal::INT, &["--leave-on-sigterm=off"]),
+        (Signal::TERM, &[]),
+    ] {
+        set_everything(&agent);
+        stop(&mut agent, signal);
+        agent = cluster.launch(0, next_flags);
+        assert_eq!(summary(&agent), SELF_CORRECTING, "{signal:?}");
+    }
 
+    // The signal counts for one start.
     set_everything(&agent);
+    agent.kill();
+    agent = cluster.launch(0, &[]);
+    assert_eq!(summary(&agent), EVERYTHING);
+
     run(&agent, "leave");
     agent.wait_for_end();
     assert_eq!(summary(&cluster.launch(0, &[])), PERSISTENT);
+}
+
+#[test]
+#[ignore = "needs namespaces"]
+fn a_killed_container_does_not_offer_the_former_ports_of_its_program() {
+    let dir = Dir::new();
+    let container = ["unshare", "-rp", "--mount-proc", "--kill-child"];
+    for port in 1..=3 {
+        let flags = ["--data-dir", &dir.path("n1")];
+        let mut agent = Starting::spawn_by(&container, "n1", &flags).ready();
+        let expected = if port == 1 { "" } else { "api:critical" };
+        assert_eq!(summary(&agent), format!("{expected} {{}} null"));
+
+        run(
+            &agent,
+            &format!("service add web --id {port} --port {port}"),
+        );
+        run(&agent, "service add api --port 9 --check-ttl 1h");
+        run(&agent, "tags set role=primary");
+        agent.kill();
+        poll("the end of the container", || {
+            let lock = fs::File::open(dir.path("n1/lock")).unwrap();
+            lock.try_lock().ok()
+        });
+    }
 }
 
 #[test]
@@ -63,7 +108,12 @@ fn a_crash_does_not_undo_their_removal() {
     let cluster = Cluster::new(&[]).persistent();
     let mut agent = cluster.launch(0, &[]);
     set_everything(&agent);
-    for line in ["service remove web", "tags unset rack", "maintenance off"] {
+    for line in [
+        "service remove web",
+        "service remove api",
+        "tags unset rack",
+        "maintenance off",
+    ] {
         run(&agent, line);
     }
     agent.kill();
@@ -71,7 +121,7 @@ fn a_crash_does_not_undo_their_removal() {
 }
 
 #[test]
-fn a_leave_that_is_cut_short_ends_them() {
+fn a_signal_counts_even_if_its_leave_is_cut_short() {
     let patient = ["--leave-timeout", "5m", NO_DEATHS];
     let cluster = Cluster::new(&patient).persistent();
     let [mut agent, silent] = cluster.start();
@@ -82,7 +132,7 @@ fn a_leave_that_is_cut_short_ends_them() {
     agent.signal(Signal::TERM);
     poll("the save", || {
         let saved = fs::read_to_string(cluster.dir.path("n1/services.json")).ok()?;
-        (!saved.contains("web")).then_some(())
+        saved.contains(r#""is_terminated":true"#).then_some(())
     });
     assert!(agent.is_running());
     agent.kill();

@@ -1,11 +1,13 @@
 //! The data directory of an agent that is given none.
 
 use std::fs;
+use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
+use rustix::process::Signal;
 use support::event_log::user_events;
 use support::tools::{clean, failed};
-use support::{Agent, Dir, Run, Starting, binary};
+use support::{Agent, Dir, Run, Starting, all_alive, binary, users};
 
 /// A command prefix for a user with `home` and further `variables`, without the fixtures' default.
 fn as_user(home: &str, variables: &[&str]) -> Vec<String> {
@@ -56,6 +58,113 @@ fn a_restart_keeps_a_registration_a_drain_and_an_event() {
     };
     assert_eq!([offered("web"), offered("db")], [1, 0]);
     assert_eq!(user_events(&agent).len(), 1);
+}
+
+/// The names of the members that `agent` lists once it claims keys.
+fn listed(agent: &Agent) -> String {
+    agent.wait_for_status("/v1/ring/key", 200);
+    let table = agent.json("/v1/members");
+    let members = table["members"].as_array().unwrap().iter();
+    Vec::from_iter(members.filter_map(|member| member["name"].as_str())).join(" ")
+}
+
+#[test]
+fn an_experiment_on_loopback_does_not_return_to_the_last_one() {
+    let home = Dir::new();
+    let user = as_user(&home.path(""), &[]);
+    let first = Agent::start("first", &[]);
+    let second = Agent::start("second", &[]);
+
+    let mut agent = start(&user, "n1", &["--join", &first.gossip]);
+    all_alive([&first, &agent]);
+    agent.signal(Signal::USR2);
+    agent.wait_for_end();
+
+    // Each run has another address, so only the saved members lead back.
+    agent = start(&user, "n1", &[]);
+    all_alive([&first, &agent]);
+    agent.kill();
+
+    agent = start(&user, "n1", &["--join", &second.gossip]);
+    all_alive([&second, &agent]);
+    assert_eq!(listed(&agent), "n1 second");
+    agent.signal(Signal::INT);
+    agent.wait_for_end();
+
+    agent = start(&user, "n1", &["--service=web=80"]);
+    assert_eq!(agent.get("/v1/ring/key?service=web").unwrap().status, 200);
+    assert_eq!(listed(&agent), "n1");
+    assert_eq!(listed(&first), "first n1");
+}
+
+#[test]
+fn an_announced_restart_does_not_bring_back_an_earlier_experiment() {
+    let home = Dir::new();
+    let user = as_user(&home.path(""), &[]);
+    let first = Agent::start("first", &[]);
+    let mut agent = start(&user, "n1", &["--join", &first.gossip]);
+    all_alive([&first, &agent]);
+    agent.signal(Signal::INT);
+    agent.wait_for_end();
+
+    agent = start(&user, "n1", &["--join", support::NOBODY]);
+    agent.signal(Signal::USR2);
+    agent.wait_for_end();
+    assert_eq!(listed(&start(&user, "n1", &[])), "n1");
+}
+
+#[test]
+#[ignore = "needs root"]
+fn as_root_nothing_is_created_in_the_home_of_another_user() {
+    let [home, own_home, files] = [(); 3].map(|()| Dir::new());
+    std::os::unix::fs::chown(&home, Some(1234), None).unwrap();
+    let passwd = files.write("passwd", &format!("root:x:0:0::{}:", own_home.path("")));
+    let script = r#"mount --bind "$0" /etc/passwd && exec "$@""#;
+    let root = as_user(
+        &home.path(""),
+        &["unshare", "-m", "sh", "-c", script, &passwd],
+    );
+
+    start(&root, "n1", &[]);
+    assert!(has_database(&own_home, ".local/state/rumord/default/n1"));
+    assert!(is_empty(&home));
+
+    let existing = ".local/state/rumord/default/n2";
+    fs::create_dir_all(home.path(existing)).unwrap();
+    start(&root, "n2", &[]);
+    assert!(has_database(&home, existing));
+}
+
+#[test]
+#[ignore = "needs root"]
+fn as_root_a_user_keeps_its_data_in_a_home_that_belongs_to_root() {
+    let (home, program) = users::shared_program();
+    fs::set_permissions(&home, fs::Permissions::from_mode(0o777)).unwrap();
+    let words = [
+        as_user(&home.path(""), &[]),
+        users::as_user(1234),
+        vec![program],
+    ]
+    .concat();
+    Starting::spawn_program(&Vec::from_iter(words.iter().map(String::as_str)), "n1", &[]).ready();
+    assert!(has_database(&home, ".local/state/rumord/default/n1"));
+}
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
+fn a_home_without_shared_mappings_is_named_as_the_cause() {
+    let home = support::disk::faulty();
+    let preload = format!("LD_PRELOAD={}", home.path("fsync.so"));
+    let user = as_user(&home.path(""), &[&preload, "FAIL_SHARED_MAPPINGS=1"]);
+    let agent = ["agent", "--name=n1", "--bind=127.0.0.1:0", "--http=off"];
+
+    // The second start finds a database.
+    for _ in 0..2 {
+        let error = failed(&run(&user, &agent), 78);
+        assert!(error.contains("no shared memory mappings"), "{error}");
+        assert!(error.contains("local disk"), "{error}");
+        start(&as_user(&home.path(""), &[]), "n1", &[]);
+    }
 }
 
 #[test]

@@ -1,12 +1,12 @@
 //! The admin token, which changes of keys and voters need.
 
-use std::fs::{self, Permissions};
-use std::os::unix::fs::{PermissionsExt, chown};
+use std::os::unix::fs::chown;
 use std::process::Output;
 
 use serde_json::json;
 use support::problems::history;
-use support::tools::{self, clean, failed};
+use support::tools::{clean, failed};
+use support::users::{as_user, shared_program};
 use support::{Agent, Dir, Run, Starting, binary, key_file, keygen};
 
 const NOBODY: u32 = 65534;
@@ -79,28 +79,9 @@ fn the_admin_token_overrides_neither_a_chosen_token_nor_disabled_writes() {
     assert!(failed(&read_only.command(&["keys", "install", &keygen()]), 1).contains("disabled"));
 }
 
-/// A directory that all users can enter, with a copy of the program.
-fn shared_program() -> (Dir, String) {
-    let dir = Dir::new();
-    fs::set_permissions(dir.path(""), Permissions::from_mode(0o755)).unwrap();
-    let program = dir.path("rumord");
-    clean(&tools::run(
-        "install",
-        &["-m", "755", binary::path(), &program],
-        "",
-    ));
-    (dir, program)
-}
-
-fn as_user(user: u32) -> Vec<String> {
-    tools::require("setpriv");
-    let line = format!("setpriv --reuid {user} --regid {user} --clear-groups");
-    line.split(' ').map(String::from).collect()
-}
-
 #[test]
 #[ignore = "needs root"]
-fn another_user_gets_nothing_from_the_socket_for_the_admin_token() {
+fn as_root_another_user_gets_nothing_from_the_socket_for_the_admin_token() {
     let (dir, program) = shared_program();
     let file = key_file(&dir, "keys", &[&keygen()]);
     chown(&file, Some(SERVICE_USER), None).unwrap();

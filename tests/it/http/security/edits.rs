@@ -102,7 +102,7 @@ fn a_named_socket_serves_only_commands_for_its_own_files() {
 
 #[test]
 #[ignore = "needs python3 and root"]
-fn another_user_gets_nothing_from_the_socket() {
+fn as_root_another_user_gets_nothing_from_the_socket() {
     assert!(
         rustix::process::geteuid().is_root(),
         "run this test as root"

@@ -70,7 +70,7 @@ pub(crate) async fn begin(
 pub(crate) fn begin_doc() -> Operation {
     Operation::new("beginMaintenance", "Start or replace a maintenance window")
         .description(
-            "The window survives a crash or an announced restart. A leave or a reboot ends it.",
+            "The window survives a restart of the agent. `POST /v1/leave` or a reboot ends it.",
         )
         .body::<MaintenanceBody>()
         .json_or_null::<api::Maintenance<'_>>(200, "The window, or null if it has already ended.")

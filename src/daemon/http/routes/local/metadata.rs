@@ -152,7 +152,7 @@ pub(crate) fn persists(app: &Agent, query: &Parameters) -> Result<Option<bool>, 
 pub(crate) fn persist_doc(operation: Operation) -> Operation {
     operation.flag(
         "persist",
-        "Keep the change after a leave or a reboot. Otherwise it survives only a crash or an \
+        "Keep the change after any stop or a reboot. Otherwise it survives only a crash or an \
          announced restart of the agent.",
     )
 }

@@ -30,6 +30,7 @@ pub(crate) enum Change {
     Override(Origin, String, Option<String>),
     NoOverride(Origin, String),
     Window(Option<Window>),
+    /// Only 0.10.0 has written this.
     Boot(Option<String>),
     Everything(Box<Saved>),
 }

@@ -128,7 +128,7 @@ impl Files {
         planned: Option<&State>,
     ) -> Result<(), RegistryError> {
         let state = planned.unwrap_or(in_effect);
-        let is_running = state.departure.is_none();
+        let is_running = state.departure.is_none() && !state.is_terminated;
         let result = match self.source.take() {
             _ if self.must_rewrite => self.rewrite(Saved::of(state), is_running),
             Some(old) if is_running && old.configured == state.configured => {
@@ -158,15 +158,14 @@ impl Files {
 
     /// Saves the changes from `old`, which the files hold, to `new`.
     fn amend(&mut self, old: &State, new: &State) -> io::Result<()> {
-        let mut changes = Change::between(old, new);
+        let changes = Change::between(old, new);
         if changes.is_empty() {
             return Ok(());
         }
-        if self.reserve.log_bytes() == 0 {
-            changes.push(Change::Boot(new.boot.clone()));
-        }
 
-        if self.size <= BLOCK_BYTES || !self.append(&changes).unwrap_or(false) {
+        // Only the file says in which boot the changes were made, and an empty one does not.
+        let lacks_boot = self.contents.transient.boot != new.boot;
+        if self.size <= BLOCK_BYTES || lacks_boot || !self.append(&changes).unwrap_or(false) {
             return self.rewrite(Saved::of(new), true);
         }
         for change in changes {

@@ -19,6 +19,8 @@ pub(crate) struct DataDir<'a> {
     pub(crate) previous: Option<Generation>,
     /// The host's boot id, if it has one.
     pub(crate) boot: Option<&'a [u8]>,
+    /// The start time of process 1, if it is known.
+    pub(crate) init_started: Option<u64>,
 }
 
 /// The registry's contents before the node starts.
@@ -40,6 +42,12 @@ impl Restored {
         self.state.window.as_ref()?.remainder()
     }
 
+    /// Whether this start completes an announced restart.
+    pub(crate) fn is_restart(&self) -> bool {
+        let files = self.files.as_ref();
+        files.is_some_and(|files| files.contents().awaits_restart())
+    }
+
     /// Combines the settings with the contents of `data_dir`. The returned metadata has the tags
     /// and services that the node must start with.
     pub(crate) fn load(
@@ -56,6 +64,7 @@ impl Restored {
         if let Some(dir) = data_dir {
             let boot = dir.boot.map(<[u8]>::trim_ascii);
             state.boot = boot.map(|id| String::from_utf8_lossy(id).into_owned());
+            state.init_started = dir.init_started;
             let configured = state.clone();
             let opened = files.insert(Files::open(dir.path, dir.previous)?);
             opened.contents().clone().restore(&mut state);

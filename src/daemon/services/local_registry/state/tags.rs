@@ -36,7 +36,7 @@ impl TagLayers {
         applied(self.lasting(), &self.transient)
     }
 
-    /// The tags that remain after a leave or a reboot.
+    /// The tags that remain once the transient state has ended.
     fn lasting(&self) -> Tags {
         applied(Tags::clone(&self.configured), &self.persistent)
     }
