@@ -6,10 +6,10 @@ use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::{fmt, io};
 
-use rustix::fs::OFlags;
+use rustix::fs::{OFlags, StatVfsMountFlags, statvfs};
 use zeroize::Zeroizing;
 
-use super::files::{OTHERS, may_pass, own_user};
+use super::files::{OTHERS, ROOT, may_pass, own_user};
 use crate::util::text;
 
 /// The permission bits of group and others, except group read.
@@ -83,7 +83,13 @@ pub(crate) fn read_lossy(
     bytes_max: usize,
 ) -> Result<Zeroizing<String>, CredentialError> {
     let unread = |error: io::Error| {
-        let problem = format!("cannot be read ({error}); check the path and its permissions");
+        let remedy = match path.metadata() {
+            Ok(metadata) if error.kind() == io::ErrorKind::PermissionDenied => {
+                remedy(path, metadata.uid(), Reader::this_process())
+            }
+            _ => "check the path and its permissions".into(),
+        };
+        let problem = format!("cannot be read ({error}); {remedy}");
         CredentialError {
             unavailable: may_pass(&error),
             is_about_access: true,
@@ -100,7 +106,12 @@ pub(crate) fn read_lossy(
     let file = file.map_err(|error| misplaced_secret(path).unwrap_or_else(|| unread(error)))?;
 
     // Check the open file, because the path may have been replaced since.
-    check(path, access, &file.metadata().map_err(unread)?, own_user())?;
+    check(
+        path,
+        access,
+        &file.metadata().map_err(unread)?,
+        Reader::this_process(),
+    )?;
 
     // Allocate once: a growing buffer would leave copies of the secret in freed memory.
     let mut bytes = Zeroizing::new(Vec::with_capacity(bytes_max + 1));
@@ -146,35 +157,85 @@ pub(crate) fn misplaced_secret(path: &Path) -> Option<CredentialError> {
     (is_secret && !path.exists()).then(|| CredentialError::new(Path::new("[hidden]"), problem))
 }
 
-/// The permission bits that a file of `owner` must not have for a process of `user`. Root may share
-/// one with the process's group: service managers and orchestrators hand secrets out that way.
-fn forbidden(owner: u32, user: u32) -> u32 {
-    match owner == 0 && user != 0 {
+/// The process that must be able to read a file.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Reader {
+    Root,
+    User {
+        user: u32,
+        group: u32,
+    },
+    /// An agent that will run as some user other than root.
+    Unknown,
+}
+
+impl Reader {
+    fn this_process() -> Self {
+        let group = rustix::process::getegid().as_raw();
+        match own_user() {
+            ROOT => Reader::Root,
+            user => Reader::User { user, group },
+        }
+    }
+}
+
+/// The permission bits that a file of `owner` must not have. Root may share one with the group of
+/// another user: service managers and orchestrators hand secrets out that way.
+fn forbidden(owner: u32, reader: Reader) -> u32 {
+    match owner == ROOT && reader != Reader::Root {
         true => OTHERS_BUT_GROUP_READS,
         false => OTHERS,
     }
 }
 
+/// The steps that make a file of `owner` readable for `reader`, and for no other user but root.
+fn remedy(path: &Path, owner: u32, reader: Reader) -> String {
+    let shown = path.display();
+    let (user, group) = match reader {
+        Reader::Root => ("root".into(), "root".into()),
+        Reader::User { user, group } => (user.to_string(), group.to_string()),
+        Reader::Unknown => ("AGENT_USER".into(), "AGENT_GROUP".into()),
+    };
+
+    if statvfs(path).is_ok_and(|mount| mount.f_flag.contains(StatVfsMountFlags::RDONLY)) {
+        // Kubernetes can set the group of a secret, but not its owner.
+        let wanted = match forbidden(owner, reader) {
+            OTHERS => format!("mode 0400 and owner {user}"),
+            _ => format!("mode 0440 and group {group} (in Kubernetes, defaultMode and fsGroup)"),
+        };
+        return format!("its mount is read-only, so mount it with {wanted}");
+    }
+
+    let has_right_owner = match reader {
+        Reader::Root => true,
+        Reader::User { user, .. } => owner == user,
+        Reader::Unknown => owner != ROOT,
+    };
+    if has_right_owner {
+        format!("run: chmod 600 {shown}")
+    } else {
+        format!("as root, run: chown {user} {shown} && chmod 600 {shown}")
+    }
+}
+
 /// The error with which an unprivileged agent would refuse a secret that others can access.
 pub(crate) fn exposure(path: &Path) -> Option<CredentialError> {
-    /// The rules are the same for every user but root.
-    const UNPRIVILEGED: u32 = 1;
     let metadata = path.metadata().ok().filter(Metadata::is_file)?;
-    check(path, Access::OwnerOnce, &metadata, UNPRIVILEGED).err()
+    check(path, Access::OwnerOnce, &metadata, Reader::Unknown).err()
 }
 
 fn check(
     path: &Path,
     access: Access,
     metadata: &Metadata,
-    user: u32,
+    reader: Reader,
 ) -> Result<(), CredentialError> {
     let mode = metadata.mode() & 0o777;
     let problem = if access == Access::Owner && !metadata.is_file() {
         NOT_REGULAR.to_owned()
-    } else if access != Access::Any && mode & forbidden(metadata.uid(), user) != 0 {
-        let shown = path.display();
-        format!("has mode {mode:03o}, which gives other users access; run: chmod 600 {shown}")
+    } else if access != Access::Any && mode & forbidden(metadata.uid(), reader) != 0 {
+        let remedy = remedy(path, metadata.uid(), reader);
+        format!("has mode {mode:03o}, which gives other users access; {remedy}")
     } else {
         return Ok(());
     };
@@ -219,7 +280,11 @@ mod tests {
 
     #[test]
     fn only_root_may_let_the_group_read() {
-        let allowed = |mode: u32, owner, user| mode & forbidden(owner, user) == 0;
+        let reader = |user| match user {
+            ROOT => Reader::Root,
+            _ => Reader::User { user, group: 9 },
+        };
+        let allowed = |mode: u32, owner, user| mode & forbidden(owner, reader(user)) == 0;
         for (owner, user) in [(0, 0), (7, 7), (8, 7)] {
             assert!(allowed(0o600, owner, user) && allowed(0o400, owner, user));
             assert!(!allowed(0o640, owner, user), "{owner} {user}");
