@@ -195,6 +195,11 @@ impl Driver {
             if self.core.node().has_overslept(self.clock.now()) {
                 self.transport.discard_queued();
             }
+            // Any input or timer can start a join, and a tunnel may just have come up. Peers would keep using the
+            // address in that join.
+            if self.advertised.is_provisional() && !self.publisher.slot().load().has_peers() {
+                self.review_address(self.clock.now());
+            }
             self.on_wake(wake);
 
             // Handle input before timers, whatever woke the loop.

@@ -1,14 +1,14 @@
 //! Real agents on lasting networks that the simulator cannot describe: NAT, proxies and tunnels.
 
 use std::net::SocketAddr;
-use std::thread;
 use std::time::Duration;
+use std::{fs, thread};
 
 use rustix::process::Signal;
 use support::event_log::user_events;
 use support::netns::{Host, Lab, status, v4};
 use support::recipes::{blocks, relocate};
-use support::{count, member, poll, tools};
+use support::{Dir, count, member, poll, tools};
 
 use crate::cluster::all_alive;
 use crate::proxy::Proxy;
@@ -193,6 +193,62 @@ pub fn a_tunnel_that_is_renumbered_before_its_first_use_is_never_left() {
     all_alive(&lab);
 
     assert_outage_keeps_the_address(&lab, second);
+}
+
+/// The tunnel comes up at various times between two periodic reviews of the address.
+pub fn an_agent_that_starts_before_its_tunnel_joins_with_the_tunnel_address() {
+    let (mut lab, _tunnels) = hosts_with_tunnels();
+    let dir = Dir::new();
+    let data_dir = format!("--data-dir {}", dir.path("n2"));
+    start(&mut lab, 1, "--join 100.64.0.1 --probe-period 100ms");
+    start(&mut lab, 2, &format!("{data_dir} --join 100.64.0.1"));
+
+    for join in ["--join 100.64.0.1", ""].repeat(4) {
+        all_alive(&lab);
+        poll("the saved member", || {
+            let wal = fs::read(dir.path("n2/rumord.db-wal")).ok()?;
+            String::from_utf8_lossy(&wal).find("100.64.0.1:7480")
+        });
+        lab.hosts[1].kill();
+        lab.hosts[1].ip("address flush dev wg0\n");
+        start(&mut lab, 2, &format!("{data_dir} {join}"));
+        await_address(&lab, 2, "10.77.0");
+
+        lab.hosts[1].ip("address add 100.64.0.2/24 dev wg0\n");
+        let generation = member(&lab.hosts[1].table(), "n2")["generation"].clone();
+        let table = lab.hosts[0].wait_for("the new run", |table| {
+            member(table, "n2")["generation"] == generation
+        });
+        assert_eq!(member(&table, "n2")["address"], "100.64.0.2:7480");
+    }
+}
+
+/// The VPN of n2 leads to the network of n1. Its default route leads elsewhere.
+pub fn a_vanished_tunnel_is_left_only_for_the_network_of_the_peers() {
+    let (mut lab, [_first, vpn]) = hosts_with_tunnels();
+    lab.add_segment("eth1");
+    lab.hosts[0].ip("address add 192.168.1.1/24 dev eth1\n");
+    let through_vpn = "route add 192.168.1.0/24 dev wg0\n";
+    lab.hosts[1].ip(through_vpn);
+    start(&mut lab, 1, "--advertise 192.168.1.1");
+    start(&mut lab, 2, "--join 192.168.1.1");
+    all_alive(&lab);
+    assert_outage_keeps_the_address(&lab, vpn);
+
+    lab.hosts[1].ip("address add 192.168.1.2/24 dev eth1\n");
+    await_address(&lab, 2, "192.168.1");
+    all_alive(&lab);
+
+    // The laptop is unplugged, and must not take the address of its default route.
+    lab.hosts[1].ip("address flush dev eth1\n");
+    await_status(&lab.hosts[1..], "n1", "dead");
+    await_address(&lab, 2, "192.168.1");
+
+    // Another network has the same prefix, and the VPN takes the route from it.
+    lab.hosts[1].ip("address add 192.168.1.9/23 dev lo\n");
+    let _vpn = Tunnel::up(&lab, 2);
+    lab.hosts[1].ip(through_vpn);
+    await_address(&lab, 2, "100.64.0");
 }
 
 /// The seed has no join address, so it advertises its outside address, and can answer n2 from there.

@@ -94,6 +94,8 @@ fn slow_cases() -> Vec<Case> {
         networks::a_detected_tunnel_is_kept_while_a_peer_answers_outside,
         networks::a_detected_tunnel_is_left_only_for_an_address_that_peers_reach,
         networks::an_advertised_tunnel_is_never_left,
+        networks::an_agent_that_starts_before_its_tunnel_joins_with_the_tunnel_address,
+        networks::a_vanished_tunnel_is_left_only_for_the_network_of_the_peers,
         networks::a_tunnel_that_is_renumbered_before_its_first_use_is_never_left,
         networks::a_tunnel_that_replaces_a_lost_address_is_left_when_that_returns,
         networks::unreachable_private_addresses_cause_one_isolation,

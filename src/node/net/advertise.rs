@@ -6,9 +6,10 @@
 //! After that it changes only when the host loses it, or when peers reach the node exclusively at
 //! other addresses. The node returns to such a former address once it works again and the routes use it.
 //!
-//! The routes never move the node off a tunnel that has gone away, because the cluster's traffic would bypass the
-//! tunnel. Once a peer has used a tunnel's address, the node follows that interface as if it were configured. A tunnel
-//! that only stands in for a lost address is left when that address returns.
+//! A route through a gateway never moves the node off a tunnel that has gone away, because the cluster's traffic would
+//! bypass the tunnel. Once a peer has used a tunnel's address, the node follows that interface. It leaves a vanished
+//! tunnel only for a network that it shares with most peers, and returns when the routes to them use the tunnel again.
+//! A tunnel that only stands in for a lost address is left when that address returns.
 //!
 //! Among interface addresses, private ones come before public ones, and container bridges and loopback come last.
 //! A configured interface or network is followed only within one address family. The node warns if the host loses a
@@ -50,6 +51,7 @@ pub(in crate::node) enum Reason {
     ReachedThere,
     Renumbered,
     Restored,
+    SharedNetwork,
 }
 
 impl fmt::Display for Reason {
@@ -63,6 +65,7 @@ impl fmt::Display for Reason {
             Reason::ReachedThere => "peers reach this address but not the previous one",
             Reason::Renumbered => "the interface has a new address",
             Reason::Restored => "the route to the cluster uses this former address again",
+            Reason::SharedNetwork => "the tunnel is gone, and the peers are on this network",
         })
     }
 }
@@ -77,8 +80,7 @@ pub(in crate::node) struct Advertised {
     is_local: bool,
     /// The interface of a detected address, if that is a tunnel.
     tunnel: Option<AddressSpec>,
-    /// Whether the address was chosen without any route.
-    is_guess: bool,
+    reason: Reason,
     /// Peers whose routes decide a detected address.
     targets: Vec<SocketAddr>,
     join_addresses: Vec<SocketAddr>,
@@ -103,6 +105,8 @@ enum Policy {
     Forwarded,
     /// Follows an interface or network.
     Interface(AddressSpec),
+    /// Follows a detected tunnel that a peer has used.
+    Tunnel(AddressSpec),
     Detect,
 }
 
@@ -171,7 +175,7 @@ impl Advertised {
             tunnel: policy.tunnel_of(address),
             policy,
             is_local: true,
-            is_guess: reason == Reason::BestInterface,
+            reason,
             join_addresses: targets.clone(),
             targets,
             former: Vec::new(),
@@ -230,6 +234,11 @@ impl Advertised {
         now >= self.review_at
     }
 
+    /// Whether a change of the routes could still move the node, because no peer has used its detected address.
+    pub(in crate::node) fn is_provisional(&self) -> bool {
+        self.policy == Policy::Detect && !self.traffic.is_confirmed
+    }
+
     /// Checks the address against the host's network, and proposes a better one if there is one.
     /// `members` are the addresses of the other members, active ones first.
     pub(in crate::node) fn review(
@@ -247,11 +256,12 @@ impl Advertised {
         if self.traffic.is_in_use()
             && let Some(tunnel) = self.tunnel.take()
         {
-            self.policy = Policy::Interface(tunnel);
+            self.policy = Policy::Tunnel(tunnel);
         }
 
         let (ip, reason) = match &self.policy {
             Policy::Detect => self.detect_again(members, probe_period, now)?,
+            Policy::Tunnel(tunnel) => self.follow_tunnel(tunnel, members)?,
             Policy::Interface(spec) if !self.is_local => self.renumbered(spec)?,
             Policy::Interface(_) | Policy::Fixed | Policy::Forwarded => return None,
         };
@@ -263,6 +273,34 @@ impl Advertised {
         // The interface's other family would cut off peers that lack it.
         let same_family = |ip: IpAddr| ip.is_ipv4() == self.address.is_ipv4();
         Some((spec.interface_address(same_family)?, Reason::Renumbered))
+    }
+
+    /// The address of `tunnel` or of a network shared with the `members`, if the node should move there.
+    fn follow_tunnel(
+        &self,
+        tunnel: &AddressSpec,
+        members: impl Iterator<Item = SocketAddr>,
+    ) -> Option<(IpAddr, Reason)> {
+        if self.is_local && self.reason != Reason::SharedNetwork {
+            return None;
+        }
+
+        // A seed may advertise its outside address, although the node has joined it through the tunnel.
+        let peers = self.remote(members.chain(self.join_addresses.iter().copied()));
+        let inside = self.renumbered(tunnel);
+        if self.is_local {
+            // The network may only have had the same prefix as that of the peers.
+            let (source, _) = by_route(self.listening, &peers)?;
+            return inside.filter(|&(ip, _)| ip == source);
+        }
+        inside.or_else(|| Some((interfaces::shared_with_most(&peers)?, Reason::SharedNetwork)))
+    }
+
+    /// Some of the `members` that are on other hosts.
+    fn remote(&self, members: impl Iterator<Item = SocketAddr>) -> Vec<SocketAddr> {
+        let remote =
+            members.filter(|member| member.ip() != self.address.ip() && is_routable(member.ip()));
+        remote.take(CANDIDATES_MAX).collect()
     }
 
     /// Records that the node now advertises an address proposed by [`review`](Self::review).
@@ -296,7 +334,7 @@ impl Advertised {
             let is_fallback = self.former.iter().any(|former| !former.is_unreached);
             self.tunnel = self.policy.tunnel_of(address).filter(|_| !is_fallback);
         }
-        self.is_guess = reason == Reason::BestInterface;
+        self.reason = reason;
         self.traffic = match reason {
             Reason::ReachedThere => InboundTraffic::confirmed(),
             Reason::Restored => InboundTraffic {
@@ -335,7 +373,7 @@ impl Advertised {
         if !self.is_local
             && let Some(tunnel) = &self.tunnel
         {
-            return self.renumbered(tunnel);
+            return self.follow_tunnel(tunnel, members);
         }
 
         let is_settled = self.is_local && self.traffic.is_confirmed;
@@ -343,9 +381,7 @@ impl Advertised {
             return None;
         }
 
-        let remote =
-            members.filter(|member| member.ip() != self.address.ip() && is_routable(member.ip()));
-        let remote: Vec<_> = remote.take(CANDIDATES_MAX).collect();
+        let remote = self.remote(members);
         if let Some(ip) = self.restored(&remote) {
             return Some((ip, Reason::Restored));
         }
@@ -356,7 +392,7 @@ impl Advertised {
         if remote.is_empty() {
             return detect(self.listening, &self.targets).ok();
         }
-        if !self.is_local || self.is_guess {
+        if !self.is_local || self.reason == Reason::BestInterface {
             self.targets = remote;
         }
         // While no route leads to the cluster, no other address would be better.

@@ -84,6 +84,17 @@ pub(crate) fn tunnel_with(ip: IpAddr) -> Option<String> {
     Some(tunnel.name)
 }
 
+/// This host's address on a network that contains more than half of the `peers`, and is neither a tunnel nor a local bridge.
+pub(in crate::node) fn shared_with_most(peers: &[SocketAddr]) -> Option<IpAddr> {
+    let is_shared = |interface: &Interface| {
+        let neighbours = peers.iter().filter(|peer| {
+            interface.network.contains(&peer.ip()) && route_source(**peer) == Some(interface.ip)
+        });
+        !interface.is_tunnel && !interface.is_local_bridge() && 2 * neighbours.count() > peers.len()
+    };
+    Some(list().ok()?.into_iter().find(is_shared)?.ip)
+}
+
 /// The source address of the route to `target`, if there is a route. Connecting a UDP socket only
 /// consults the routing table; no packet is sent.
 pub(in crate::node) fn route_source(target: SocketAddr) -> Option<IpAddr> {
