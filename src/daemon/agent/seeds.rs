@@ -26,10 +26,11 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use self::command::Failure;
-use self::schedule::{SOON, Schedule};
+use self::schedule::{Contact, SOON, Schedule};
 use crate::api::{Problem, ProblemKind};
 use crate::daemon::settings::AgentConfig;
 use crate::node::{Node, Stopped};
+use crate::protocol::JoinOutcome;
 use crate::util::task::SpawnBoxed;
 
 /// The time limit of one run.
@@ -133,36 +134,45 @@ impl Seeds {
             let has_run = result.is_ok();
             self.record(result);
             self.update_node(true).await?;
-            self.pause(&mut schedule, has_run).await;
+            self.pause(&mut schedule, has_run).await?;
         }
         Ok(())
     }
 
-    /// Waits after a run until the next one is due, or peers are lost.
-    async fn pause(&self, schedule: &mut Schedule, has_run: bool) {
+    /// Waits after a run until the next one is due, or peers or seeds are lost.
+    async fn pause(&self, schedule: &mut Schedule, has_run: bool) -> Result<(), Stopped> {
         let random = getrandom::u32().unwrap_or_default();
         let ran = Instant::now();
         let jitter = f64::from(random) / f64::from(u32::MAX);
+
         // The join needs this time too, so the run counts as one with peers if it has found them.
         tokio::time::sleep(SOON).await;
-        let peers = self.count_peers();
-        let mut are_lost = schedule.on_peers(peers);
+        let contact = self.contact().await?;
+        let mut is_lost = schedule.on_contact(contact);
         // An empty list is usual while a cluster first boots.
-        schedule.on_run(has_run && (peers == 0 || !self.printed.is_empty()));
-        while let (false, Some(left)) =
-            (are_lost, schedule.pause(jitter).checked_sub(ran.elapsed()))
-        {
+        schedule.on_run(has_run && (contact.peers == 0 || !self.printed.is_empty()));
+
+        while !is_lost && let Some(left) = schedule.pause(jitter).checked_sub(ran.elapsed()) {
             tokio::time::sleep(left.min(SOON)).await;
-            are_lost = schedule.on_peers(self.count_peers());
+            is_lost = schedule.on_contact(self.contact().await?);
         }
+        Ok(())
     }
 
-    fn count_peers(&self) -> usize {
+    async fn contact(&self) -> Result<Contact, Stopped> {
+        // The node tries an address again once the member behind it is no longer active.
+        let has_seed = self.node.join_attempts().await?.iter().any(|attempt| {
+            matches!(attempt.outcome, Some(Ok(JoinOutcome::Joined { .. })))
+                && self.printed.contains(&attempt.address)
+        });
+
         let snapshot = self.node.snapshot();
         let members = snapshot.members.iter();
-        members
-            .filter(|member| !member.local && member.status.is_active())
-            .count()
+        let peers = members.filter(|member| !member.local && member.status.is_active());
+        Ok(Contact {
+            peers: peers.count(),
+            has_seed,
+        })
     }
 
     fn record(&mut self, result: Result<Vec<String>, Failure>) {

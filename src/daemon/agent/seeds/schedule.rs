@@ -20,6 +20,17 @@ pub(super) struct Schedule {
     failures: u32,
     /// The most peers since the last loss.
     peers_max: usize,
+    /// Whether one of the command's addresses has led to a member since the last loss.
+    has_had_seed: bool,
+}
+
+/// The node's contact with its cluster.
+#[derive(Clone, Copy)]
+pub(super) struct Contact {
+    /// The other active members.
+    pub(super) peers: usize,
+    /// Whether one of the command's addresses leads to a running member.
+    pub(super) has_seed: bool,
 }
 
 impl Schedule {
@@ -49,15 +60,19 @@ impl Schedule {
         }
     }
 
-    /// Starts over, and returns true, if half of the peers are lost. Fewer losses are routine in a
-    /// large cluster, and the smaller side of a partition always sees that many.
-    pub(super) fn on_peers(&mut self, peers: usize) -> bool {
-        let are_lost = self.peers_max > 0 && 2 * peers <= self.peers_max;
-        if are_lost {
+    /// Starts over, and returns true, if half of the peers or all seeds are lost.
+    ///
+    /// Fewer losses are routine in a large cluster, and the smaller side of a partition always sees that many. Seeds
+    /// that replace the lost ones form a cluster of their own until somebody joins them.
+    pub(super) fn on_contact(&mut self, contact: Contact) -> bool {
+        let has_lost_peers = self.peers_max > 0 && 2 * contact.peers <= self.peers_max;
+        let has_lost_seeds = self.has_had_seed && !contact.has_seed;
+        if has_lost_peers || has_lost_seeds {
             *self = Schedule::default();
         }
-        self.peers_max = self.peers_max.max(peers);
-        are_lost
+        self.peers_max = self.peers_max.max(contact.peers);
+        self.has_had_seed = contact.has_seed;
+        has_lost_peers || has_lost_seeds
     }
 }
 
@@ -74,19 +89,44 @@ mod tests {
         (0..runs).map(run).collect()
     }
 
+    fn without_seed(peers: usize) -> Contact {
+        Contact {
+            peers,
+            has_seed: false,
+        }
+    }
+
+    #[test]
+    fn the_loss_of_all_seeds_starts_over_once() {
+        let mut schedule = Schedule::default();
+        let with_seed = Contact {
+            peers: 20,
+            has_seed: true,
+        };
+        assert!(!schedule.on_contact(with_seed));
+        pauses(&mut schedule, 9, true);
+        assert!(schedule.on_contact(without_seed(17)));
+
+        // The command keeps printing strangers.
+        for expected in [30, 60, 120, 240, 480, 960, 1920, 3600] {
+            assert_eq!(pauses(&mut schedule, 1, true), [expected]);
+            assert!(!schedule.on_contact(without_seed(17)));
+        }
+    }
+
     #[test]
     fn a_healthy_cluster_backs_off_until_half_of_the_peers_are_lost() {
         let mut schedule = Schedule::default();
         assert_eq!(pauses(&mut schedule, 3, true), [5, 5, 5]);
-        assert!(!schedule.on_peers(600));
+        assert!(!schedule.on_contact(without_seed(600)));
         let expected = [30, 60, 120, 240, 480, 960, 1920, 3600, 3600];
         assert_eq!(pauses(&mut schedule, 9, true), expected);
         assert_eq!(schedule.pause(1.0), PAUSE_MAX / 2);
-        assert!(!schedule.on_peers(301));
+        assert!(!schedule.on_contact(without_seed(301)));
         assert_eq!(schedule.pause(0.0), PAUSE_MAX);
-        assert!(schedule.on_peers(300) && !schedule.on_peers(300));
+        assert!(schedule.on_contact(without_seed(300)) && !schedule.on_contact(without_seed(300)));
         assert_eq!(pauses(&mut schedule, 2, true), [30, 60]);
-        assert!(schedule.on_peers(0) && !schedule.on_peers(0));
+        assert!(schedule.on_contact(without_seed(0)) && !schedule.on_contact(without_seed(0)));
         assert_eq!(pauses(&mut schedule, 2, true), [5, 5]);
     }
 
@@ -94,7 +134,7 @@ mod tests {
     fn failures_have_a_shorter_backoff_of_their_own() {
         let mut schedule = Schedule::default();
         assert_eq!(pauses(&mut schedule, 5, false), [5, 10, 20, 30, 30]);
-        schedule.on_peers(2);
+        schedule.on_contact(without_seed(2));
         pauses(&mut schedule, 9, true);
         assert_eq!(
             pauses(&mut schedule, 6, false),

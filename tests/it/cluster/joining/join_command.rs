@@ -263,3 +263,21 @@ fn the_loss_of_all_peers_runs_the_command_and_its_failure_is_a_problem() {
     replacement.wait_for("n2", |table| count(table, "alive") == 2);
     assert!(!has_problem(&agent, "join-command-failing"));
 }
+
+#[test]
+#[ignore = "slow"]
+fn slow_the_loss_of_all_seeds_runs_the_command() {
+    let seed = Agent::start("n1", &[]);
+    let script = Script::new(&format!("echo {}", seed.gossip));
+    let agent = script.start("n2");
+    let workers = ["n3", "n4"].map(|name| Agent::start(name, &["--join", &seed.gossip]));
+    all_alive([&seed, &agent, &workers[0], &workers[1]]);
+    // After the third run, the pause is longer than a wait of this test.
+    script.await_runs(2);
+    script.await_runs(3);
+
+    let replacement = Agent::start("n5", &[]);
+    script.set(&format!("echo {}", replacement.gossip));
+    drop(seed);
+    replacement.wait_for("the workers", |table| count(table, "alive") == 4);
+}
