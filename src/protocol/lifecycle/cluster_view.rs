@@ -14,7 +14,8 @@
 //!   addresses do not answer, it is alone again.
 //! - It has restarted and reached any member, and its missing peers are ephemeral members whose retention has
 //!   passed since that start.
-//! - It has restarted and met a former peer, and no more than half of its cluster is missing.
+//! - It has restarted and met a former peer, and the missing peers do not outnumber the members, or have done so for
+//!   three minutes.
 //! - It had only one peer, and has lost it.
 //! - It has been in contact with a new member for 30 s. The two then count as one side of a partition.
 //!
@@ -32,11 +33,11 @@
 //!
 //! The view is decided after every command, and the simulator's swarm checks it throughout a run.
 //!
-//! Hosts that restart without the rest of their cluster have these views, and further restarts do not end their wait:
+//! Hosts that restart without the rest of their cluster have these views, and a further restart begins their wait again:
 //!
 //! | The hosts that start | Their view |
 //! |---|---|
-//! | Two of five, while the other three are out of reach or still off | Alone, until a third is back or one of the three is forgotten |
+//! | Two of five, while the other three are out of reach or still off | Alone, until a third host joins, one of the three is forgotten, or three minutes have passed |
 //! | At least two, and at least half of the cluster | Whole within seconds |
 //! | Fewer, but one of them has seen the rest leave or die | Whole within seconds |
 //!

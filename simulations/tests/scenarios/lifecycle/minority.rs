@@ -53,8 +53,13 @@ fn is_certain(world: &World, id: ProcessId) -> bool {
 
 #[track_caller]
 fn assert_keep_waiting(world: &mut World, hosts: &[ProcessId], case: &str) {
+    assert_keep_waiting_for(world, hosts, 120.0, case);
+}
+
+#[track_caller]
+fn assert_keep_waiting_for(world: &mut World, hosts: &[ProcessId], time: f64, case: &str) {
     let is_any_certain = |world: &World| hosts.iter().any(|&id| is_certain(world, id));
-    let certain_after = world.run_until(seconds(120.0), is_any_certain);
+    let certain_after = world.run_until(seconds(time), is_any_certain);
     assert_eq!(certain_after, None, "{case}");
 
     for &id in hosts {
@@ -136,11 +141,11 @@ fn further_restarts_do_not_end_the_wait_of_a_minority() {
             let seeds = [site.minority.clone(), site.majority.clone()].concat();
 
             for _ in 0..2 {
-                world.run_for(seconds(60.0));
+                world.run_for(seconds(20.0));
                 stop(world, &site.minority[..restarted]);
                 let hosts = start(world, &site.minority[..restarted], &seeds);
                 site.minority.splice(..restarted, hosts);
-                assert_keep_waiting(world, &site.minority, &case);
+                assert_keep_waiting_for(world, &site.minority, 60.0, &case);
             }
 
             site.cut.iter().for_each(|&rule| world.remove_rule(rule));
@@ -296,16 +301,54 @@ fn a_host_that_has_missed_a_scale_down_trusts_the_running_cluster() {
 }
 
 #[test]
-fn a_newcomer_does_not_count_towards_the_majority() {
-    let (mut world, nodes) = watching(1, 5);
+fn a_minority_stops_waiting_three_minutes_after_its_hosts_have_met() {
+    // Hosts that leave together do not expect each other.
+    for &(how, stop) in &STOPS[1..] {
+        for delay in [0.0, 600.0] {
+            let (mut world, nodes) = watching(1, 5);
+            stop(&mut world, &nodes);
+            let mut hosts = start(&mut world, &nodes[..1], &nodes);
+            world.run_for(seconds(delay));
+            hosts.extend(start(&mut world, &nodes[1..2], &nodes));
+
+            let case = format!("{how}, {delay} s apart");
+            assert_keep_waiting_for(&mut world, &hosts, 179.0, &case);
+            assert_serve(&mut world, &hosts, 10.0, &case);
+        }
+    }
+}
+
+#[test]
+fn newcomers_replace_the_missing_peers_of_a_minority() {
+    for (how, stop) in STOPS {
+        for seed in 1..=6 {
+            let (mut world, nodes) = watching(seed, 5);
+            stop(&mut world, &nodes);
+            let mut hosts = start(&mut world, &nodes[..2], &nodes);
+            world.run_for(seconds(20.0));
+
+            let join = [world.address(hosts[0])];
+            hosts.extend(["a", "b", "c"].map(|name| world.start(Start::named(name).joining(join))));
+            // The newcomers need the table of a host that has stopped waiting.
+            assert_serve(
+                &mut world,
+                &hosts,
+                2.0 * PROMPTLY,
+                &format!("{how}, seed {seed}"),
+            );
+        }
+    }
+}
+
+#[test]
+fn one_newcomer_does_not_make_two_of_six_a_majority() {
+    let (mut world, nodes) = watching(1, 6);
     lose_power(&mut world, &nodes);
     let hosts = start(&mut world, &nodes[..2], &nodes);
-    assert_keep_waiting(&mut world, &hosts, "before the newcomer");
+    assert_keep_waiting_for(&mut world, &hosts, 30.0, "before the newcomer");
 
     let newcomer = world.start(Start::named("new").joining([world.address(hosts[0])]));
-    let is_any_certain = |world: &World| hosts.iter().any(|&id| is_certain(world, id));
-    assert_eq!(world.run_until(seconds(20.0), is_any_certain), None);
-
+    assert_keep_waiting_for(&mut world, &hosts, 20.0, "with the newcomer");
     leave(&mut world, newcomer);
     assert_keep_waiting(&mut world, &hosts, "after the newcomer");
 }

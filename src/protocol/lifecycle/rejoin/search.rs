@@ -11,8 +11,9 @@
 //! When a whole cluster restarts, the wait for former peers ends once 1.5 probe periods pass in which the node finds
 //! no further one. Peers that start later still rejoin.
 //!
-//! Former peers that find only each other may still be cut off from the rest. While they are a minority, neither a
-//! partial table nor a timeout ends their search. A whole table does, because its sender knows why the rest is gone.
+//! Former peers that find only each other may still be cut off from the rest. While they are a minority, a partial
+//! table does not end their search. A whole table does, because its sender knows why the rest is gone. The cluster may
+//! also have shrunk for good, so they count as a minority only for [`MINORITY_TIME`].
 //!
 //! # Terms
 //!
@@ -20,8 +21,8 @@
 //!   still waiting for them.
 //! - A table is *partial* if its sender still lacks expected peers, or has only received a partial table itself. The
 //!   sender says so with a *mark*, the extension [`Extension::PARTIAL_TABLE`]. Any other table is *whole*.
-//! - A node is in a *minority* if it has met a former peer, but the missing expected peers outnumber those that it
-//!   has met, including itself.
+//! - A node is *outnumbered* if more expected peers are missing than members are active, including itself.
+//! - An outnumbered node is in a *minority* once it has met a former peer.
 //! - A search *settles* when it stops waiting for the peers that are still missing.
 //! - A search is *overdue* when it has taken too long. It then goes on, but the node reports itself as alone.
 //! - An *outsider* is a node that must not answer queries as a member, for example before its first admission.
@@ -47,6 +48,8 @@ const SEARCH_TIME: Duration = Duration::from_secs(10);
 /// The time after which nodes that reach each other stop waiting for the rest of their cluster, as
 /// one side of a partition does. It does not apply to a minority.
 pub(super) const RETURN_TIMEOUT: Duration = Duration::from_secs(30);
+/// The time for which a minority waits for the rest. An uplink that starts after its hosts needs a minute or two.
+const MINORITY_TIME: Duration = Duration::from_mins(3);
 /// The probe periods for which a node that has a usable table still waits for its missing peers.
 const SETTLE_PERIODS: f64 = 1.5;
 /// The probe periods after which a node in a minority asks for a table again.
@@ -98,6 +101,8 @@ pub(crate) struct Search {
     overdue_at: Instant,
     /// The start of the current contact with any member.
     in_contact_since: Option<Instant>,
+    /// The start of the current contact with a former peer.
+    met_peer_since: Option<Instant>,
     /// The time at which the missing peers count as down, once a usable table has arrived.
     settles_at: Option<Instant>,
     /// Whether the latest table came from a node that lacks members itself.
@@ -126,14 +131,10 @@ impl Search {
         self.former.insert(successor);
     }
 
-    /// The active members that this node knew before.
-    fn met_peers(&self, cx: &Context) -> impl Iterator<Item = NameHash> {
-        let active = cx.table.active().iter().copied();
-        active.filter(|member| self.former.contains(member))
-    }
-
+    /// Whether this node knew one of the active members before.
     fn has_met_peer(&self, cx: &Context) -> bool {
-        self.met_peers(cx).next().is_some()
+        let mut active = cx.table.active().iter();
+        active.any(|member| self.former.contains(member))
     }
 
     /// Whether the table does not list some expected peer.
@@ -167,20 +168,25 @@ impl Lifecycle {
         }
     }
 
-    /// Whether this node has met a former peer, but still misses most of its cluster. Peers that had died, are
-    /// ephemeral or may have been scaled down do not count. Nor do newcomers, which know nothing about the missing peers.
+    /// Whether this node has met a former peer, but still waits for most of its cluster.
     pub(super) fn is_in_minority(&self, cx: &Context) -> bool {
-        let Some(search) = self.search_for_running_peers() else {
-            return false;
-        };
+        self.search_for_running_peers().is_some_and(|search| {
+            let since = search.met_peer_since.unwrap_or(search.now);
+            search.has_met_peer(cx)
+                && search.now.since(since) < MINORITY_TIME
+                && self.is_outnumbered(cx, search)
+        })
+    }
 
+    /// Missing peers that had died, are ephemeral or may have been scaled down do not count. Newcomers do, because they
+    /// may have replaced the missing peers.
+    fn is_outnumbered(&self, cx: &Context, search: &Search) -> bool {
         let missing = search.expected.iter().filter(|&&member| {
             is_missing(cx, member)
                 && !self.has_left_earlier(member)
                 && !self.saved_peers.is_ephemeral(member)
         });
-        let met = search.met_peers(cx).count();
-        met > 0 && missing.count() > met + 1
+        missing.count() > cx.table.active().len() + 1
     }
 
     /// The missing peers that the next run must expect too.
@@ -213,6 +219,9 @@ impl Lifecycle {
         let Some(search) = &mut self.search else {
             return;
         };
+
+        let has_met_peer = search.has_met_peer(cx);
+        search.met_peer_since = has_met_peer.then(|| search.met_peer_since.unwrap_or(cx.now));
 
         // Contact starts the `RETURN_TIMEOUT`, which ends the search. It counts only once this node has some member's
         // metadata, because it would otherwise end the search without knowing any peer's services.
