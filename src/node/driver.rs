@@ -197,7 +197,7 @@ impl Driver {
             }
             // Any input or timer can start a join, and a tunnel may just have come up. Peers would keep using the
             // address in that join.
-            if self.advertised.is_provisional() && !self.publisher.slot().load().has_peers() {
+            if !self.publisher.slot().load().has_peers() && self.advertised.may_be_outdated() {
                 self.review_address(self.clock.now());
             }
             self.on_wake(wake);

@@ -84,8 +84,14 @@ pub(crate) fn read_lossy(
 ) -> Result<Zeroizing<String>, CredentialError> {
     let unread = |error: io::Error| {
         let remedy = match path.metadata() {
-            Ok(metadata) if error.kind() == io::ErrorKind::PermissionDenied => {
-                remedy(path, metadata.uid(), Reader::this_process())
+            // Only the agent reads the files that need a certain access. A client must not take a file away from it.
+            Ok(metadata)
+                if access != Access::Any
+                    && metadata.is_file()
+                    && error.kind() == io::ErrorKind::PermissionDenied =>
+            {
+                let remedy = remedy(path, metadata.uid(), Reader::this_process());
+                format!("if the agent is meant to run as this user, {remedy}")
             }
             _ => "check the path and its permissions".into(),
         };
@@ -165,7 +171,7 @@ enum Reader {
         user: u32,
         group: u32,
     },
-    /// An agent that will run as some user other than root.
+    /// An agent whose user is not known, and which is allowed what a user other than root is.
     Unknown,
 }
 
@@ -188,33 +194,36 @@ fn forbidden(owner: u32, reader: Reader) -> u32 {
     }
 }
 
-/// The steps that make a file of `owner` readable for `reader`, and for no other user but root.
+/// The steps that let `reader` use a file of `owner`. Root shares its file through the group, if that is known.
 fn remedy(path: &Path, owner: u32, reader: Reader) -> String {
-    let shown = path.display();
-    let (user, group) = match reader {
-        Reader::Root => ("root".into(), "root".into()),
-        Reader::User { user, group } => (user.to_string(), group.to_string()),
-        Reader::Unknown => ("AGENT_USER".into(), "AGENT_GROUP".into()),
+    let (user, group, needs_new_owner) = match reader {
+        Reader::Root => ("root".into(), "root".into(), false),
+        Reader::User { user, group } => (user.to_string(), group.to_string(), user != owner),
+        Reader::Unknown => ("AGENT_USER".into(), "AGENT_GROUP".into(), owner == ROOT),
     };
+    let is_for_group = owner == ROOT && matches!(reader, Reader::User { .. });
 
+    // The mount may be that of a secret in a container, or the sandbox of a service manager.
     if statvfs(path).is_ok_and(|mount| mount.f_flag.contains(StatVfsMountFlags::RDONLY)) {
-        // Kubernetes can set the group of a secret, but not its owner.
-        let wanted = match forbidden(owner, reader) {
-            OTHERS => format!("mode 0400 and owner {user}"),
-            _ => format!("mode 0440 and group {group} (in Kubernetes, defaultMode and fsGroup)"),
+        let (wanted, fields) = match is_for_group {
+            true => (format!("0440 and group {group}"), "defaultMode and fsGroup"),
+            false => (format!("0400 and owner {user}"), "defaultMode"),
         };
-        return format!("its mount is read-only, so mount it with {wanted}");
+        return format!(
+            "give it mode {wanted}, on the host or where its read-only mount is defined (in \
+             Kubernetes, with {fields})"
+        );
     }
 
-    let has_right_owner = match reader {
-        Reader::Root => true,
-        Reader::User { user, .. } => owner == user,
-        Reader::Unknown => owner != ROOT,
-    };
-    if has_right_owner {
-        format!("run: chmod 600 {shown}")
+    let file = path.to_string_lossy();
+    // Only a NUL cannot be quoted, and no file has one in its name.
+    let file = shlex::try_quote(&file).unwrap_or_default();
+    if is_for_group {
+        format!("run as root: chgrp {group} {file} && chmod 640 {file}")
+    } else if needs_new_owner {
+        format!("run as root: chown {user} {file} && chmod 600 {file}")
     } else {
-        format!("as root, run: chown {user} {shown} && chmod 600 {shown}")
+        format!("run: chmod 600 {file}")
     }
 }
 

@@ -1,8 +1,8 @@
 //! Real agents on lasting networks that the simulator cannot describe: NAT, proxies and tunnels.
 
 use std::net::SocketAddr;
+use std::thread;
 use std::time::Duration;
-use std::{fs, thread};
 
 use rustix::process::Signal;
 use support::event_log::user_events;
@@ -199,19 +199,15 @@ pub fn a_tunnel_that_is_renumbered_before_its_first_use_is_never_left() {
 pub fn an_agent_that_starts_before_its_tunnel_joins_with_the_tunnel_address() {
     let (mut lab, _tunnels) = hosts_with_tunnels();
     let dir = Dir::new();
-    let data_dir = format!("--data-dir {}", dir.path("n2"));
+    let flags = format!("--data-dir {} --join 100.64.0.1", dir.path("n2"));
     start(&mut lab, 1, "--join 100.64.0.1 --probe-period 100ms");
-    start(&mut lab, 2, &format!("{data_dir} --join 100.64.0.1"));
+    start(&mut lab, 2, &flags);
 
-    for join in ["--join 100.64.0.1", ""].repeat(4) {
+    for _ in 0..8 {
         all_alive(&lab);
-        poll("the saved member", || {
-            let wal = fs::read(dir.path("n2/rumord.db-wal")).ok()?;
-            String::from_utf8_lossy(&wal).find("100.64.0.1:7480")
-        });
         lab.hosts[1].kill();
         lab.hosts[1].ip("address flush dev wg0\n");
-        start(&mut lab, 2, &format!("{data_dir} {join}"));
+        start(&mut lab, 2, &flags);
         await_address(&lab, 2, "10.77.0");
 
         lab.hosts[1].ip("address add 100.64.0.2/24 dev wg0\n");
@@ -231,7 +227,7 @@ pub fn a_vanished_tunnel_is_left_only_for_the_network_of_the_peers() {
     let through_vpn = "route add 192.168.1.0/24 dev wg0\n";
     lab.hosts[1].ip(through_vpn);
     start(&mut lab, 1, "--advertise 192.168.1.1");
-    start(&mut lab, 2, "--join 192.168.1.1");
+    start(&mut lab, 2, "--join 100.64.0.1");
     all_alive(&lab);
     assert_outage_keeps_the_address(&lab, vpn);
 
@@ -251,10 +247,12 @@ pub fn a_vanished_tunnel_is_left_only_for_the_network_of_the_peers() {
     await_address(&lab, 2, "100.64.0");
 }
 
-/// The seed has no join address, so it advertises its outside address, and can answer n2 from there.
+/// The seed advertises an outside address behind a gateway, and can answer n2 from there.
 pub fn a_detected_tunnel_is_kept_while_a_peer_answers_outside() {
     let (mut lab, [_first, second]) = hosts_with_tunnels();
-    start(&mut lab, 1, "");
+    lab.hosts[0].ip("address add 10.88.0.1/24 dev eth0\n");
+    lab.hosts[1].ip("route add 10.88.0.0/24 via 10.77.0.1\n");
+    start(&mut lab, 1, "--advertise 10.88.0.1");
     start(&mut lab, 2, "--join 100.64.0.1");
     all_alive(&lab);
     let probes = |lab: &Lab| {

@@ -23,7 +23,8 @@ pub(in crate::cli) struct Arguments {
     /// Port that the service listens on
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..))]
     port: u16,
-    /// Keep the instance after `rumord leave` or a reboot. Without this, it needs a check to survive a stop by a signal
+    /// Keep the instance after `rumord leave` or a reboot. Without this, it needs a check to survive SIGTERM or a
+    /// restart of the container
     #[arg(long)]
     persist: bool,
     /// Output format

@@ -52,19 +52,13 @@ async fn assemble(
     options: NodeConfig,
 ) -> Result<(Node, impl Future<Output = ()> + Send + use<>), StartError> {
     resolve::check(&options.join)?;
-    let (sockets, mut advertised) = listen(&options).await?;
+    let (sockets, advertised) = listen(&options).await?;
     let address = advertised.address();
     let bound = sockets.listening.reported(address);
 
     let clock = Clock::start(options.time())?;
     let identity = identity(&options, address);
     let restored = options.store.load();
-    if options.join.is_empty() {
-        // The saved members are all that the node can join through.
-        advertised.add_targets(&Vec::from_iter(
-            restored.members.iter().map(|peer| peer.address),
-        ));
-    }
     let rng_seed = options.random()?;
     tracing::debug!(rng_seed, %bound, %address, "starting the node");
     let core = core(identity, &options, &restored, rng_seed, &clock)?;

@@ -22,7 +22,9 @@ use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
-use super::address::interfaces::{DEFAULT_ROUTE_TARGETS, is_of_this_host, own_source};
+use super::address::interfaces::{
+    DEFAULT_ROUTE_TARGETS, is_of_this_host, own_source, route_source,
+};
 use super::address::{AddressSpec, Host, interfaces};
 use super::sockets::Listening;
 use crate::node::error::{AddressError, StartError};
@@ -234,9 +236,16 @@ impl Advertised {
         now >= self.review_at
     }
 
-    /// Whether a change of the routes could still move the node, because no peer has used its detected address.
-    pub(in crate::node) fn is_provisional(&self) -> bool {
-        self.policy == Policy::Detect && !self.traffic.is_confirmed
+    /// Whether a route to a target starts elsewhere than at a detected address that no peer has used yet. This is much
+    /// cheaper than a review, which may list all interfaces.
+    pub(in crate::node) fn may_be_outdated(&self) -> bool {
+        let mut sources = self
+            .targets
+            .iter()
+            .filter_map(|&target| route_source(target));
+        self.policy == Policy::Detect
+            && !self.traffic.is_confirmed
+            && sources.any(|source| source != self.address.ip())
     }
 
     /// Checks the address against the host's network, and proposes a better one if there is one.
@@ -285,8 +294,11 @@ impl Advertised {
             return None;
         }
 
-        // A seed may advertise its outside address, although the node has joined it through the tunnel.
-        let peers = self.remote(members.chain(self.join_addresses.iter().copied()));
+        let mut peers = self.remote(members);
+        if peers.is_empty() {
+            peers.clone_from(&self.join_addresses);
+        }
+
         let inside = self.renumbered(tunnel);
         if self.is_local {
             // The network may only have had the same prefix as that of the peers.

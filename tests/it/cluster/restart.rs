@@ -138,7 +138,7 @@ fn sigusr2_leaves_the_start_to_a_service_manager_and_sigterm_still_leaves() {
     owner.signal(Signal::TERM);
     owner.wait_for_end();
     observers[0].wait_for("the leave", |table| member(table, "n3")["status"] == "left");
-    assert_eq!(states(&cluster.launch(2, &[])), "");
+    assert_eq!(states(&cluster.launch(2, &[])), "web:passing");
 }
 
 #[test]

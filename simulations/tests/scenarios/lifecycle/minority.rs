@@ -350,7 +350,12 @@ fn one_newcomer_does_not_make_two_of_six_a_majority() {
     let newcomer = world.start(Start::named("new").joining([world.address(hosts[0])]));
     assert_keep_waiting_for(&mut world, &hosts, 20.0, "with the newcomer");
     leave(&mut world, newcomer);
-    assert_keep_waiting(&mut world, &hosts, "after the newcomer");
+    assert_keep_waiting_for(&mut world, &hosts, 60.0, "after the newcomer");
+
+    // A newcomer does not know who is missing, so its own wait is the usual one.
+    world.start(Start::named("next").joining([world.address(hosts[0])]));
+    assert_keep_waiting_for(&mut world, &hosts, 29.0, "with the next newcomer");
+    assert_serve(&mut world, &hosts, 15.0, "30 s after the next newcomer");
 }
 
 #[test]

@@ -66,7 +66,7 @@ pub(crate) struct Saved {
     pub(super) transient: Transient,
 }
 
-/// The state that a leave or a reboot ends.
+/// The state that a stop can end.
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Transient {

@@ -38,7 +38,7 @@ fn start(program: &[String], file: &str) {
 #[ignore = "needs root"]
 fn as_root_the_advised_command_lets_the_agent_start() {
     let (dir, program) = shared_program();
-    let file = key_file(&dir, "keys", &[&keygen()]);
+    let file = key_file(&dir, "my keys", &[&keygen()]);
     for (user, owner, mode) in [
         (AGENT, AGENT, 0o644),
         (AGENT, ROOT, 0o644),
@@ -52,12 +52,10 @@ fn as_root_the_advised_command_lets_the_agent_start() {
         let agent = [as_user(user), vec![program.clone()]].concat();
         let error = refusal(&agent, &file);
 
-        let (preface, advice) = error.split_once("run: ").expect(&error);
-        let operator = as_user(if preface.ends_with("as root, ") {
-            ROOT
-        } else {
-            user
-        });
+        let (operator, advice) = match error.split_once("run as root: ") {
+            Some((_, advice)) => (as_user(ROOT), advice),
+            None => (as_user(user), error.split_once("run: ").expect(&error).1),
+        };
         let words = operator[1..].iter().map(String::as_str).chain(["sh"]);
         clean(&tools::run(&operator[0], &Vec::from_iter(words), advice));
         start(&agent, &file);
@@ -97,4 +95,22 @@ fn as_root_the_advised_mount_lets_the_agent_start() {
         set(&file, new_owner, group, mode);
         start(&agent, &file);
     }
+}
+
+#[test]
+#[ignore = "needs root"]
+fn as_root_a_client_is_not_advised_to_take_the_tokens_from_the_agent() {
+    let (dir, program) = shared_program();
+    let file = dir.secret("tokens", "a:0123456789abcdef\n");
+    set(&file, ROOT, AGENT, 0o640);
+
+    let user = as_user(OTHER);
+    let mut command = binary::isolated(&user[0]);
+    command.args(&user[1..]).arg(program);
+    command.args(["members", "--http", support::NOBODY, "--token-file", &file]);
+    let error = String::from_utf8(command.run().stderr).unwrap();
+    assert!(
+        error.contains("cannot be read") && !error.contains("chmod"),
+        "{error}"
+    );
 }

@@ -349,7 +349,7 @@ mod tests {
     fn every_damaged_version_is_kept() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join(FILE_NAME);
-        for byte in [b'x', b'y'] {
+        for byte in *b"xy" {
             fs::write(&path, [byte; HEADER_BYTES]).unwrap();
             let mut reserve = Reserve::open(dir.path(), Some(&BASE), 0).unwrap().0;
             // A full disk has room only for a link.
