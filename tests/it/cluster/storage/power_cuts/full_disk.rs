@@ -159,7 +159,8 @@ fn drain_on_a_full_disk(filesystem: Filesystem) {
     restart(&mut agent, Signal::KILL);
     assert_eq!(all_offered(&agent), [0, 0, 0]);
 
-    // The leave ends the window and the transient instance.
+    // The signal ends the transient instance, which has no check.
+    clean(&agent.command_line("maintenance off"));
     clean(&agent.command_line("service enable web"));
     restart(&mut agent, Signal::TERM);
     assert_eq!(all_offered(&agent), [1, 0, 0]);
