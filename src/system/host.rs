@@ -35,7 +35,7 @@ pub(crate) fn init_started() -> Option<u64> {
 }
 
 /// The home directory that the user database lists for a user id.
-#[cfg(feature = "daemon")]
+#[cfg(all(feature = "daemon", unix))]
 pub(crate) fn home_of(user: u32) -> Option<std::path::PathBuf> {
     Some(nix::unistd::User::from_uid(user.into()).ok()??.dir)
 }
