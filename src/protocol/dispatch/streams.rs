@@ -300,8 +300,13 @@ impl Subsystems {
         self.lifecycle.on_admitted(cx, &mut self.piggyback.events);
 
         cx.current_sender = Some(member);
-        self.answer_table(cx, stream, request.extensions.has(Extension::NEW_MEMBER));
-        self.lifecycle.join_through_any(cx);
+        let is_new = request.extensions.has(Extension::NEW_MEMBER);
+        self.answer_table(cx, stream, is_new);
+
+        // A request could overtake this answer. A newcomer would then pass its empty table off as a whole one.
+        if !(is_new && self.lifecycle.is_in_minority(cx)) {
+            self.lifecycle.join_through_any(cx);
+        }
     }
 
     /// Sends a joiner the event marks, the keyring and the table.

@@ -342,20 +342,24 @@ fn newcomers_replace_the_missing_peers_of_a_minority() {
 
 #[test]
 fn one_newcomer_does_not_make_two_of_six_a_majority() {
-    let (mut world, nodes) = watching(1, 6);
-    lose_power(&mut world, &nodes);
-    let hosts = start(&mut world, &nodes[..2], &nodes);
-    assert_keep_waiting_for(&mut world, &hosts, 30.0, "before the newcomer");
+    for seed in 1..=20 {
+        let (mut world, nodes) = watching(seed, 6);
+        lose_power(&mut world, &nodes);
+        let hosts = start(&mut world, &nodes[..2], &nodes);
+        let join = [world.address(hosts[0])];
+        let case = |when| format!("seed {seed}, {when}");
+        assert_keep_waiting_for(&mut world, &hosts, 30.0, &case("before the newcomer"));
 
-    let newcomer = world.start(Start::named("new").joining([world.address(hosts[0])]));
-    assert_keep_waiting_for(&mut world, &hosts, 20.0, "with the newcomer");
-    leave(&mut world, newcomer);
-    assert_keep_waiting_for(&mut world, &hosts, 60.0, "after the newcomer");
+        let newcomer = world.start(Start::named("new").joining(join));
+        assert_keep_waiting_for(&mut world, &hosts, 20.0, &case("with the newcomer"));
+        leave(&mut world, newcomer);
+        assert_keep_waiting_for(&mut world, &hosts, 60.0, &case("after the newcomer"));
 
-    // A newcomer does not know who is missing, so its own wait is the usual one.
-    world.start(Start::named("next").joining([world.address(hosts[0])]));
-    assert_keep_waiting_for(&mut world, &hosts, 29.0, "with the next newcomer");
-    assert_serve(&mut world, &hosts, 15.0, "30 s after the next newcomer");
+        // A newcomer does not know who is missing, so its own wait is the usual one.
+        let next = world.start(Start::named("next").joining(join));
+        assert_keep_waiting_for(&mut world, &hosts, 29.0, &case("with the next one"));
+        assert_serve(&mut world, &[next], PROMPTLY, &case("after its wait"));
+    }
 }
 
 #[test]

@@ -169,7 +169,7 @@ impl Lifecycle {
     }
 
     /// Whether this node has met a former peer, but still waits for most of its cluster.
-    pub(super) fn is_in_minority(&self, cx: &Context) -> bool {
+    pub fn is_in_minority(&self, cx: &Context) -> bool {
         self.search_for_running_peers().is_some_and(|search| {
             let since = search.met_peer_since.unwrap_or(search.now);
             search.has_met_peer(cx)
