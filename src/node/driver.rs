@@ -1,7 +1,9 @@
 //! The event loop: one task that owns the core and feeds it.
 //!
-//! Readers load a snapshot without blocking, and requests arrive through a channel. On each wake-up
-//! the driver handles received messages before it fires timers.
+//! The core does no I/O. Each turn of [`Driver::serve`] fires the timers that are due, *flushes* the
+//! core's output to the network and the store, waits, and passes what has arrived to the core.
+//!
+//! Other tasks hold handles. These read a snapshot without blocking, and send requests through a channel.
 //!
 //! | Part | Owns |
 //! |---|---|
@@ -74,8 +76,8 @@ const STREAM_BATCH_MAX: usize = 32;
 const STREAM_BATCH_TIME: Duration = Duration::from_millis(100);
 /// Maximum store confirmations per wake-up.
 const DURABLE_BATCH_MAX: usize = 64;
-/// Interval between checks for a wall clock step.
-const WALL_CLOCK_PERIOD: Duration = Duration::from_secs(5);
+/// Interval of the work that no input prompts, such as checking for a step of the wall clock.
+const HOUSEKEEPING_PERIOD: Duration = Duration::from_secs(5);
 
 /// Why the loop woke.
 enum Wake {
@@ -106,7 +108,7 @@ pub(super) struct Parts {
 pub(super) struct Driver {
     core: Core,
     clock: Clock,
-    wall_clock_at: Instant,
+    housekeeping_at: Instant,
     /// Dropped before `publisher`, whose end tells the handles that the sockets are closed.
     transport: Transport,
     advertised: Advertised,
@@ -125,7 +127,7 @@ pub(super) struct Driver {
     leave_timeout: Duration,
     /// Whether a leave has begun. It waits only for earlier changes, so later ones are refused.
     is_metadata_final: bool,
-    /// The renumbering to persist with the generation that the core has just taken.
+    /// The new numbers of this node's events after its machine was reverted. They are persisted with the generation.
     renumbering: Option<Renumbering>,
     /// Whether the store knows that a member has accepted this run's generation.
     is_acceptance_recorded: bool,
@@ -137,7 +139,7 @@ impl Driver {
     pub(super) fn new(parts: Parts, options: NodeConfig) -> Self {
         Driver {
             core: Core::new(parts.core),
-            wall_clock_at: parts.clock.now() + WALL_CLOCK_PERIOD,
+            housekeeping_at: parts.clock.now() + HOUSEKEEPING_PERIOD,
             clock: parts.clock,
             recorder: RunRecorder::default(),
             conditions: ConditionLog::default(),
@@ -175,9 +177,9 @@ impl Driver {
         self.record_run();
         self.events.index_local();
 
-        let mut is_flooded = false;
+        let mut has_more_input = false;
         loop {
-            self.run_due();
+            self.run_timers();
             self.flush();
             if let Some(cause) = self.stopped.take() {
                 self.save_run();
@@ -186,7 +188,7 @@ impl Driver {
 
             // A loop that never waits would keep its thread from polling the sockets and from
             // running the connections' tasks.
-            if is_flooded || !requests.is_empty() {
+            if has_more_input || !requests.is_empty() {
                 yield_now().await;
             }
             let wake = self.wait(requests).await;
@@ -195,17 +197,17 @@ impl Driver {
             if self.core.node().has_overslept(self.clock.now()) {
                 self.transport.discard_queued();
             }
-            // Any input or timer can start a join, and a tunnel may just have come up. Peers would keep using the
-            // address in that join.
+            // Any input or timer can start a join, and peers keep using the address that it carries. A better one
+            // may just have appeared, for example with a tunnel.
             if !self.publisher.slot().load().has_peers() && self.advertised.may_be_outdated() {
                 self.review_address(self.clock.now());
             }
             self.on_wake(wake);
 
-            // Handle input before timers, whatever woke the loop.
-            is_flooded = self.receive_datagrams();
-            is_flooded |= self.receive_stream_inputs();
-            self.take_queued();
+            // All input comes before the timers, so that a probe whose ack is queued does not time out.
+            has_more_input = self.receive_datagrams();
+            has_more_input |= self.receive_stream_inputs();
+            self.receive_local_inputs();
         }
     }
 
@@ -226,19 +228,17 @@ impl Driver {
     }
 
     /// Runs all timers that are due.
-    fn run_due(&mut self) {
+    fn run_timers(&mut self) {
         let now = self.clock.now();
-        if now >= self.wall_clock_at {
-            self.check_wall_clock(now);
-            if let Some(failures) = self.transport.take_send_failures(now) {
-                self.observer.send_failures(&failures);
-            }
+        if now >= self.housekeeping_at {
+            self.do_housekeeping(now);
         }
 
         if self.advertised.is_review_due(now) {
             self.review_address(now);
         }
 
+        // Names in the join list are resolved again and again, because their records may change.
         if self.joins.next_renewal().is_some_and(|at| now >= at) {
             let joined = if self.publisher.slot().load().has_peers() {
                 Joined::Yes
@@ -262,7 +262,7 @@ impl Driver {
         }
     }
 
-    fn check_wall_clock(&mut self, now: Instant) {
+    fn do_housekeeping(&mut self, now: Instant) {
         if self.clock.check_wall_clock() == WallClock::Stepped {
             tracing::info!("the system clock was stepped");
             let since_epoch = self.clock.source.since_epoch();
@@ -271,7 +271,10 @@ impl Driver {
 
         self.events.maintain(self.clock.now());
         self.save_run();
-        self.wall_clock_at = now + WALL_CLOCK_PERIOD;
+        if let Some(failures) = self.transport.take_send_failures(now) {
+            self.observer.send_failures(&failures);
+        }
+        self.housekeeping_at = now + HOUSEKEEPING_PERIOD;
     }
 
     /// Passes to the store what the next run needs besides the log and the members.
@@ -280,6 +283,7 @@ impl Driver {
         self.record_run();
     }
 
+    /// Saves the node's place in its cluster and its join list, which the next run needs to rejoin.
     fn record_run(&mut self) {
         self.recorder
             .record(&*self.store, self.core.node(), self.joins.list());
@@ -300,6 +304,7 @@ impl Driver {
         }
     }
 
+    /// Waits for any input or deadline. Of several that are ready, the first in this list wins.
     async fn wait(&mut self, requests: &mut Inbox) -> Wake {
         let sleep = self.sleep_until_due();
         tokio::select! {
@@ -315,9 +320,9 @@ impl Driver {
         }
     }
 
-    /// Sleeps until the next deadline. `run_due` rechecks the clock, since a sleep may end early.
+    /// Sleeps until the next deadline. `run_timers` rechecks the clock, since a sleep may end early.
     fn sleep_until_due(&self) -> Sleep {
-        let due = self.core.node().next_deadline().min(self.wall_clock_at);
+        let due = self.core.node().next_deadline().min(self.housekeeping_at);
         let due = self.joins.next_renewal().map_or(due, |at| at.min(due));
         sleep(due.since(self.clock.now()))
     }
@@ -379,8 +384,8 @@ impl Driver {
         true
     }
 
-    /// Handles all other inputs. `wait` prefers the UDP socket, so a flood would starve them.
-    fn take_queued(&mut self) {
+    /// Handles the inputs from other tasks. `wait` prefers the UDP socket, so a flood would starve them.
+    fn receive_local_inputs(&mut self) {
         if let Some(lookup) = self.joins.queued_lookup() {
             self.on_lookup(lookup);
         }
@@ -394,7 +399,9 @@ impl Driver {
         while let Some(read) = self.events.queued_read() {
             self.on_events_read(read);
         }
+
         self.events.count_backlog(self.core.node());
+        // A departure waits for the events that the store is still writing, so the core needs their latest number.
         if self.events.backlog().is_closed() {
             self.expect_last_events();
         }
@@ -409,6 +416,7 @@ impl Driver {
     }
 
     fn on_stream_input(&mut self, input: StreamInput) {
+        // The core reports only that a join got no reply, so the cause is kept for the operator.
         if let StreamInput::Failed { to, fault, .. } = input {
             self.joins.note_fault(to, fault);
         }
@@ -419,6 +427,7 @@ impl Driver {
         }
     }
 
+    /// Joins through the addresses that a name has resolved to.
     fn on_lookup(&mut self, lookup: Lookup) {
         let addresses = &self.joins.take(lookup);
         // The join request should already carry the right address.
@@ -427,12 +436,13 @@ impl Driver {
         self.execute(Input::Join { addresses });
     }
 
+    /// Tells the core that events are stored. Only then may it send its own, or acknowledge those of others.
     fn on_durable(&mut self, durable: Durable) {
         match durable {
             Durable::Own(events) => {
                 let (events, permits): (Vec<_>, Vec<_>) = events.into_iter().unzip();
                 self.execute(Command::Publish { events: &events });
-                // Count the events in the core before releasing their slots.
+                // The backlog would briefly admit too many events if the slots were released first.
                 self.events.count_backlog(self.core.node());
                 drop(permits);
             }

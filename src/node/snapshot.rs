@@ -110,6 +110,10 @@ impl Snapshot {
     }
 
     /// The running members whose first metadata is overdue. Only these have an address without it.
+    ///
+    /// Large metadata arrives shortly after the news of its member. Until then, a restarted member is listed with its
+    /// previous tags and instances. A new member's metadata is overdue after two probe periods, until it arrives or the
+    /// member is dead. `rumord doctor` names such members.
     pub(crate) fn overdue_members(&self) -> impl Iterator<Item = &MemberView> {
         let is_fetching = !self.node.queues.contains(&(Queue::MetadataPulls, 0));
         let members = self.members.iter().take_while(move |_| is_fetching);

@@ -1,4 +1,7 @@
 //! Carries events between the core, the store and the log.
+//!
+//! A member event goes straight into the log, followed by the changes of health that it implies for the member's
+//! services. A received user event goes to the store first, and the core acknowledges it once that has confirmed it.
 
 mod introductions;
 
@@ -9,7 +12,7 @@ use arc_swap::ArcSwap;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
 
-use self::introductions::Introductions;
+use self::introductions::{Introductions, Released};
 use super::publisher::Publisher;
 use crate::member::{ChangedKey, EventRange, EventRef, NodeName, ServiceIndex, UserEvent};
 use crate::node::events::backlog::Backlog;
@@ -36,8 +39,14 @@ const READ_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum stalled transfers that one log line names.
 const NAMED_MAX: usize = 5;
 
-/// A member's old and new index, and the keys that differ. Its first index has no such keys.
-type Reindexed = ([Arc<ServiceIndex>; 2], Arc<[ChangedKey]>);
+/// The change of one member's service index.
+#[derive(Default)]
+struct IndexChange {
+    old: Arc<ServiceIndex>,
+    new: Arc<ServiceIndex>,
+    /// The keys that differ. A member's first index has none.
+    keys: Arc<[ChangedKey]>,
+}
 
 /// A result from the store.
 pub(super) enum StoreInput {
@@ -69,7 +78,7 @@ pub(in crate::node) struct EventPipeline {
     marks: Marks,
     /// Whether the next flush compares `marks` with the core's.
     marks_due: bool,
-    /// The last handover passed to the store.
+    /// The last local event that other members are known to have, as passed to the store.
     handed_over: Option<EventRef>,
     /// Commit notifications from the store.
     durable: mpsc::UnboundedReceiver<Durable>,
@@ -153,7 +162,7 @@ impl EventPipeline {
         self.reads.try_join_next()?.ok()
     }
 
-    /// Takes the received events that have lost their idempotency key.
+    /// Takes the received events that the store has refused, because other events have their idempotency keys.
     pub(super) fn take_rejected(&self, core: &Node) -> Vec<EventRef> {
         let rejected = self.store.take_rejected();
         if let Some(first) = rejected.first() {
@@ -230,6 +239,7 @@ impl EventPipeline {
     /// Handles an event of `core` whose effects are in the snapshot.
     pub(super) fn on_event(&mut self, event: &Event, core: &Node, observer: &dyn Observer) {
         match event {
+            // A join can set the positions from which this node receives each origin's events.
             Event::Join { .. } => self.marks_due = true,
             Event::Member(event) => self.log_member(event.clone(), observer),
             Event::User(event) => {
@@ -244,15 +254,16 @@ impl EventPipeline {
     }
 
     fn log_member(&mut self, event: MemberEvent, observer: &dyn Observer) {
-        let [first, Some(event)] = self.introductions.pass(event, &self.snapshot.load()) else {
+        let released = self.introductions.pass(event, &self.snapshot.load());
+        let Some(Released { withheld, event }) = released else {
             return;
         };
-        if let Some(first) = first {
-            self.log.append_now(Logged::Member(first));
+        if let Some(withheld) = withheld {
+            self.log.append_now(Logged::Member(withheld));
         }
 
-        let (indexes, keys) = self.reindex(&event.member).unwrap_or_default();
-        let services = indexes.each_ref().map(|index| &**index);
+        let IndexChange { old, new, keys } = self.reindex(&event.member).unwrap_or_default();
+        let services = [&*old, &*new];
         let health = health_events(&event.member, services, &keys);
         for change in &health {
             observer.service_health(change);
@@ -282,7 +293,7 @@ impl EventPipeline {
     }
 
     /// Brings the index of a member up to date, and returns what has changed since the last call.
-    fn reindex(&self, name: &NodeName) -> Option<Reindexed> {
+    fn reindex(&self, name: &NodeName) -> Option<IndexChange> {
         let snapshot = self.snapshot.load();
         let Some(member) = snapshot.member(name) else {
             self.services.remove(name);
@@ -301,7 +312,7 @@ impl EventPipeline {
         self.services
             .outages()
             .on_change(member, [&old, &new], &keys, self.log.time().wall());
-        Some(([old, new], keys))
+        Some(IndexChange { old, new, keys })
     }
 
     /// Logs that the events from `first` to the sequence number `last` are lost.
@@ -320,6 +331,7 @@ impl EventPipeline {
              event_retention or event_retention_size"
         );
 
+        // The log can show a gap only for an origin whose name is known. For any other, only the mark advances.
         self.arrivals.push(match origin {
             Some(origin) => Arrival::Gap(EventRange::new(
                 origin,
@@ -339,7 +351,10 @@ impl EventPipeline {
         if std::mem::take(&mut self.marks_due) {
             self.note_marks(core);
         }
-        self.hand_over_arrivals();
+        // The store confirms these with `Durable::Received`.
+        if !self.arrivals.is_empty() {
+            self.store.receive(std::mem::take(&mut self.arrivals));
+        }
     }
 
     /// Persists the positions at which this node joined, so that its next run does not fetch
@@ -352,13 +367,6 @@ impl EventPipeline {
                 self.marks.advance(&mark.upto);
                 self.arrivals.push(Arrival::Missed(mark.upto));
             }
-        }
-    }
-
-    /// Passes received events to the store, which confirms them with [`Durable::Received`].
-    fn hand_over_arrivals(&mut self) {
-        if !self.arrivals.is_empty() {
-            self.store.receive(std::mem::take(&mut self.arrivals));
         }
     }
 }

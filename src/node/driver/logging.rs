@@ -1,6 +1,6 @@
 //! Logs the conditions that keep a node from working, once per change.
 //!
-//! Only the agent logs the changes of other members, in the same format.
+//! Only the agent logs the changes of other members. It uses [`log_member`] too, so that all lines have one format.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -17,7 +17,7 @@ pub(super) struct ConditionLog {
     /// The latest report of the name conflict. The core repeats it.
     conflict: Option<MemberEvent>,
     /// Whether another process has held this node's name since the node was last ready.
-    has_yielded: bool,
+    has_lost_name: bool,
     has_warned_of_loopback: bool,
     has_faulty_link: bool,
 }
@@ -25,6 +25,7 @@ pub(super) struct ConditionLog {
 impl ConditionLog {
     pub(super) fn on_event(&mut self, event: &MemberEvent) {
         if event.kind == EventKind::Conflict {
+            // Only a new rival is worth another line.
             let previous = self.conflict.replace(event.clone());
             if previous.is_some_and(|previous| previous.rival == event.rival) {
                 return;
@@ -42,8 +43,8 @@ impl ConditionLog {
             self.conflict = None;
         }
 
-        self.has_yielded |= snapshot.node.readiness == Readiness::Conflict;
-        if snapshot.node.readiness == Readiness::Ready && std::mem::take(&mut self.has_yielded) {
+        self.has_lost_name |= snapshot.node.readiness == Readiness::Conflict;
+        if snapshot.node.readiness == Readiness::Ready && std::mem::take(&mut self.has_lost_name) {
             tracing::warn!(
                 member = %snapshot.local,
                 "this node has taken over its name from a process that no longer answers; rename \
@@ -90,7 +91,7 @@ impl ConditionLog {
     }
 }
 
-/// Whether every node logs `event` itself.
+/// Whether `event` is about this node's own condition. [`ConditionLog`] logs those, so the agent must not.
 pub(crate) fn is_about_own_condition(event: &MemberEvent) -> bool {
     matches!(event.kind, EventKind::Conflict | EventKind::Isolated)
 }

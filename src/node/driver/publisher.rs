@@ -2,6 +2,9 @@
 //!
 //! Two row buffers alternate. Once no reader holds the previous snapshot, its rows are reused and
 //! only changed members are replaced. Readers learn which from the [`RowHistory`].
+//!
+//! *Samples* are the values that drift without a change of the table, such as phi. They need a read of all rows,
+//! so they are refreshed only once a second, and only while somebody [reads them](sampling).
 
 mod catalog_waker;
 mod missing;
@@ -24,7 +27,7 @@ use crate::node::events::backlog::Backlog;
 use crate::node::events::cursor;
 use crate::node::events::store::Store;
 use crate::node::options::NodeConfig;
-use crate::node::snapshot::authority::{Authority, Leave};
+use crate::node::snapshot::authority::{Authority, LeaveStart};
 use crate::node::snapshot::interests::Interests;
 use crate::node::snapshot::quality::{Quality, Record};
 use crate::node::snapshot::row_history::RowHistory;
@@ -64,8 +67,11 @@ pub(in crate::node) struct Publisher {
     node_id: NodeId,
     bound: SocketAddr,
     started: SystemTime,
+    /// The start of this node's range of snapshot indexes.
     index_base: u64,
+    /// The core's table revision in the latest snapshot.
     revision: u64,
+    /// The core's state in the latest snapshot.
     shown: NodeState,
     changes: watch::Sender<u64>,
     catalog: CatalogWaker,
@@ -83,7 +89,7 @@ pub(in crate::node) struct Publisher {
     /// The rows of the previous snapshot.
     spare: Option<Rows>,
     history: RowHistory,
-    leave: Option<Arc<Leave>>,
+    leave: Option<Arc<LeaveStart>>,
     /// Whether the process exits once the node has departed, so that its last table stays usable.
     ends_with_process: bool,
     missing: Missing,
@@ -97,6 +103,7 @@ pub(in crate::node) struct Publisher {
     explanations: Arc<BTreeMap<NameHash, Arc<Explained>>>,
     /// The evidence revision that `explanations` reflects.
     explained: u64,
+    /// The detector statistics.
     record: Record,
     backlog: Backlog,
     /// The encryption revision in the latest snapshot.
@@ -119,6 +126,7 @@ impl Publisher {
         // Each node has its own range of indexes, so that a client behind a load balancer cannot
         // resume on another node unnoticed.
         let base = cursor::base(&options.name, core.state().generation);
+        // No reader sees this empty snapshot. It only gives `publish` something to compare with.
         let first = Snapshot {
             cluster: options.cluster.clone(),
             local: options.name.clone(),
@@ -212,9 +220,10 @@ impl Publisher {
     /// Must be called before a leave withdraws anything.
     pub(in crate::node) fn begin_leave(&mut self, timeout: Duration) {
         self.leave
-            .get_or_insert_with(|| Leave::begin(&self.slot.load(), timeout).into());
+            .get_or_insert_with(|| LeaveStart::new(&self.slot.load(), timeout).into());
     }
 
+    /// Declares that the process exits right after the node's departure, so the last snapshot still answers lookups.
     pub(in crate::node) fn last_until_exit(&mut self) {
         self.ends_with_process = true;
     }
@@ -250,24 +259,28 @@ impl Publisher {
 
     /// Publishes the last snapshot, which is not ready. Later calls do nothing.
     pub(in crate::node) fn close(&self, cause: StopCause) {
-        if self.published.borrow().is_none() {
-            let mut last = Snapshot::clone(&self.slot.load());
-            last.node.readiness = Readiness::Leaving;
-            // Unless the node has left, its table wrongly lists it as running.
-            last.node.returning |= last
-                .members
-                .iter()
-                .any(|member| member.local && member.is_present());
-
-            last.authority.leave.clone_from(&self.leave);
-            last.authority.awaits_exit = self.ends_with_process;
-            if !self.ends_with_process || cause != StopCause::Departed {
-                last.authority.lookup_view = None;
-            }
-
-            self.slot.store(Arc::new(last));
-            self.published.send_replace(Some(cause));
+        if self.published.borrow().is_some() {
+            return;
         }
+
+        let mut last = Snapshot::clone(&self.slot.load());
+        last.node.readiness = Readiness::Leaving;
+        // Unless the node has left, its table wrongly lists it as running. This flag marks the table as unreliable.
+        last.node.returning |= last
+            .members
+            .iter()
+            .any(|member| member.local && member.is_present());
+
+        // Nothing updates the table from now on, so it may answer lookups only for the moment until an orderly exit.
+        let answers_until_exit = self.ends_with_process && cause == StopCause::Departed;
+        if !answers_until_exit {
+            last.authority.view_while_leaving = None;
+        }
+        last.authority.leave.clone_from(&self.leave);
+        last.authority.awaits_exit = self.ends_with_process;
+
+        self.slot.store(Arc::new(last));
+        self.published.send_replace(Some(cause));
     }
 
     /// Whether the newest snapshot shows that all members agree.
@@ -320,6 +333,7 @@ impl Publisher {
             return None;
         }
 
+        // A raised generation moves the range of indexes, which must never go back.
         let base = cursor::base(&self.local, state.generation);
         self.index_base = self.index_base.max(base);
         self.revision = core.revision();
@@ -418,6 +432,7 @@ impl Publisher {
             snapshot.agreement = core.agreement(now);
         }
 
+        // `replaced` holds the positions of the changed rows, or is `None` if any row may have changed.
         let is_tracked = keep_previous && !self.has_stored_rows;
         let mut replaced = is_tracked
             .then(|| rows::replaced(core, cursor, &self.slot.load().members, now))
@@ -431,22 +446,26 @@ impl Publisher {
         if has_new_doubts {
             self.doubt_revision += 1;
             snapshot.index = self.index();
+            // A doubt changes the lookups of a member whose row is the same.
             replaced = None;
         }
         snapshot.authority = self.next_authority(core);
         self.record_changes(&snapshot, replaced);
 
+        // The previous rows can be reused only if no reader holds them.
         let previous = self.slot.swap(Arc::new(snapshot));
         self.spare = match Arc::into_inner(previous) {
             Some(Snapshot { members, .. }) if keep_previous => Some(Rows { members, cursor }),
             _ => None,
         };
 
-        // Notify last, so that watchers see the new snapshot. A busy cluster rarely converges,
-        // and its changes must not wake them.
+        // Watchers are notified last, so that they see the new snapshot. They are not woken while the cluster stays
+        // unconverged, as a busy one mostly does.
         let converged = core.has_converged();
-        self.converged
-            .send_if_modified(|shown| std::mem::replace(shown, converged) || converged);
+        self.converged.send_if_modified(|shown| {
+            let was_converged = std::mem::replace(shown, converged);
+            was_converged || converged
+        });
         if sampled {
             self.sampling.finish();
         }
@@ -458,7 +477,7 @@ impl Publisher {
         let is_wait_kept = latest.authority.awaits_restarts && latest.index == self.index();
 
         Authority {
-            lookup_view: Some(core.lookup_view()),
+            view_while_leaving: Some(core.lookup_view()),
             awaits_restarts: core.awaits_restarts() || is_wait_kept,
             forgotten: match core.view() {
                 ClusterView::Alone => core.forgotten_members().cloned().collect(),
@@ -494,6 +513,7 @@ impl Publisher {
         encryption: &Encryption,
         mut members: Vec<MemberView>,
     ) -> Snapshot {
+        // A member that only the store knows is not in the core's table, so its row is added here.
         let listed = members.len();
         let mut remembered: Vec<Remembered> = Vec::new();
         for member in core.remembered(now) {

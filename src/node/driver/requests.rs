@@ -1,4 +1,7 @@
 //! The operations that handles request. Each is atomic, since the driver owns the core.
+//!
+//! An operation that needs the network takes a `reply`, which is answered when the core reports the result. The
+//! handle's methods, in `node::api`, document what each operation means.
 
 pub(crate) mod inbox;
 mod metadata;
@@ -40,30 +43,28 @@ impl Driver {
     }
 
     pub(in crate::node) fn leave(&mut self, reply: Sender<LeaveReport>) {
-        self.waiters.await_leave(reply);
-        self.is_metadata_final = true;
-        self.expect_last_events();
-        // Local clients keep their last answer, so the node must not empty a lookup by its own leave.
-        self.publisher.begin_leave(self.leave_timeout);
-
         let timeout = self.leave_timeout;
-        self.execute(Command::Leave { timeout });
+        self.is_metadata_final = true;
+        // Local clients keep their last answer, so the node must not empty a lookup by its own leave.
+        self.publisher.begin_leave(timeout);
+        self.depart(Command::Leave { timeout }, reply);
     }
 
     pub(in crate::node) fn announce_restart(&mut self, reply: Sender<LeaveReport>) {
-        self.waiters.await_leave(reply);
-        self.expect_last_events();
-
         let timeout = self.leave_timeout;
-        self.execute(Command::AnnounceRestart { timeout });
+        self.depart(Command::AnnounceRestart { timeout }, reply);
     }
 
+    /// Stops without a leave, once other members have this node's events.
     pub(in crate::node) fn hand_over(&mut self, reply: Sender<LeaveReport>) {
+        let timeout = self.leave_timeout;
+        self.depart(Command::HandOver { timeout }, reply);
+    }
+
+    fn depart(&mut self, command: Command<'_>, reply: Sender<LeaveReport>) {
         self.waiters.await_leave(reply);
         self.expect_last_events();
-
-        let timeout = self.leave_timeout;
-        self.execute(Command::HandOver { timeout });
+        self.execute(command);
     }
 
     /// Stops accepting events, and tells the core how many are still in the store.
@@ -104,7 +105,7 @@ impl Driver {
         self.events.report_unlogged(queue);
     }
 
-    /// `index` is that of an earlier snapshot. A higher one stands for the latest.
+    /// `index` is that of a published snapshot. One beyond the latest is taken for the latest.
     pub(in crate::node) fn await_checkpoint(
         &mut self,
         index: u64,
@@ -145,6 +146,7 @@ impl Driver {
         Ok(())
     }
 
+    /// Drops `reply` if encryption is off.
     pub(in crate::node) fn poll_keyrings(&mut self, reply: Sender<KeyringReport>) {
         if self.transport.encryption().has_keys() {
             self.waiters.await_keyrings(reply);
@@ -183,7 +185,7 @@ impl Driver {
         self.transport.set_mode(mode);
     }
 
-    /// Applies `change` if `expected` holds.
+    /// Changes this node's tags or other metadata, if the precondition `expected` holds.
     pub(in crate::node) fn describe(
         &mut self,
         change: &MetadataChange,

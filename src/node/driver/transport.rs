@@ -148,6 +148,7 @@ impl Transport {
             return Ok(None);
         };
 
+        // Only gossip of this cluster shows which local address the peers can reach.
         if let Some(to) = to
             && wire::peek_kind(self.cluster, payload).is_some()
         {
@@ -164,6 +165,7 @@ impl Transport {
         now: Instant,
     ) -> Option<Input<'a>> {
         let input = match input {
+            // The core learns of a connection only from its first request.
             StreamInput::Opened { stream, reply } => {
                 self.streams.insert(stream, reply);
                 return None;
@@ -210,18 +212,21 @@ impl Transport {
         Some(input)
     }
 
-    /// Decrypts a request frame for the core, unless it opens a channel. If decryption fails, the
-    /// reply reveals the mismatch to the peer.
+    /// Decrypts a request frame. Returns `None` if it is not for the core.
     fn open_request<'a>(&mut self, stream: StreamId, frame: &'a mut [u8]) -> Option<&'a [u8]> {
         let Some(frame) = self.encryption.decrypt_request(stream, frame) else {
+            // This reply shows the peer that the keys differ.
             self.streams.reply(stream, vec![self.encryption.mark()]);
             return None;
         };
 
-        match self.channels.claim(frame) {
-            Some(handover) => (!self.streams.reply(stream, handover)).then_some(frame),
-            None => Some(frame),
+        // A channel takes over its whole connection, unless that has been answered or closed meanwhile.
+        if let Some(handover) = self.channels.claim(frame)
+            && self.streams.reply(stream, handover)
+        {
+            return None;
         }
+        Some(frame)
     }
 
     /// Decrypts a reply frame. If that fails, it becomes a refusal and the peer is notified over
@@ -298,7 +303,7 @@ impl Transport {
                     return;
                 };
 
-                protect(self.cluster, &mut payload);
+                add_checksum(self.cluster, &mut payload);
                 self.udp.send(&payload, to, now);
             }
             Transmit::Open {
@@ -325,7 +330,7 @@ impl Transport {
     fn seal_request(&mut self, to: SocketAddr, frames: Vec<Vec<u8>>) -> Vec<Vec<u8>> {
         let mut frames = self.encryption.encrypt_request(to, frames);
         for frame in &mut frames {
-            protect(self.cluster, frame);
+            add_checksum(self.cluster, frame);
         }
         frames
     }
@@ -333,7 +338,7 @@ impl Transport {
     fn seal_reply(&mut self, stream: StreamId, frames: Vec<Vec<u8>>) -> Vec<Vec<u8>> {
         let mut frames = self.encryption.encrypt_reply(stream, frames);
         for frame in &mut frames {
-            protect(self.cluster, frame);
+            add_checksum(self.cluster, frame);
         }
         frames
     }
@@ -348,7 +353,7 @@ impl Transport {
 ///
 /// The checksum hides the cluster tag, so that node would take the frame for a corrupt one. A join
 /// request and its refusal must show it that the join address is wrong.
-fn protect(cluster: ClusterTag, frame: &mut [u8]) {
+fn add_checksum(cluster: ClusterTag, frame: &mut [u8]) {
     let may_cross_clusters = match wire::peek_kind(cluster, frame) {
         Some(MessageKind::Join) => true,
         Some(MessageKind::Refused) => matches!(
@@ -367,8 +372,8 @@ mod tests {
     use super::*;
     use crate::wire::{HEADER_BYTES, List, Refused};
 
-    fn is_protected(mut frame: Vec<u8>) -> bool {
-        protect(ClusterTag::of("test"), &mut frame);
+    fn has_checksum(mut frame: Vec<u8>) -> bool {
+        add_checksum(ClusterTag::of("test"), &mut frame);
         wire::has_valid_checksum(ClusterTag::of("test"), &frame)
     }
 
@@ -378,14 +383,14 @@ mod tests {
         for &kind in MessageKind::ALL {
             let mut frame = wire::head(cluster);
             frame[HEADER_BYTES - 1] = kind as u8;
-            assert_eq!(is_protected(frame), kind != MessageKind::Join, "{kind:?}");
+            assert_eq!(has_checksum(frame), kind != MessageKind::Join, "{kind:?}");
         }
 
         let refusal = |reason| {
             let holder = List::default();
             wire::encode(cluster, &Message::Refused(Refused { reason, holder }))
         };
-        assert!(is_protected(refusal(RefusalCode::NAME_CONFLICT)));
-        assert!(!is_protected(refusal(RefusalCode::CLUSTER)));
+        assert!(has_checksum(refusal(RefusalCode::NAME_CONFLICT)));
+        assert!(!has_checksum(refusal(RefusalCode::CLUSTER)));
     }
 }

@@ -1,11 +1,13 @@
-//! Decides which lookups a snapshot can answer.
+//! Decides how authoritative a snapshot is for lookups of services and members.
 //!
-//! Large metadata arrives shortly after the news of its member. Until then, a restarted member is listed with
-//! its previous tags and instances. A new member's metadata is overdue after two probe periods. The node then
-//! denies nothing until it arrives or the member is dead, and `rumord doctor` names the member.
+//! A client keeps its last list after an error, but drops all backends after an empty answer. A node therefore asks two
+//! questions:
 //!
-//! Any agent avoids empty results while it waits for a restarting peer, or for a new member's overdue tags and
-//! instances.
+//! - [`may_answer`](Snapshot::may_answer): is the table fit to report what it contains?
+//! - [`may_deny`](Snapshot::may_deny): is it so complete that whatever it lacks does not exist?
+//!
+//! A leaving node still answers. It keeps the rows from [before its leave](Snapshot::rows_before_leave), so that the
+//! removal of its own instances does not empty a lookup.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -18,40 +20,43 @@ use super::{MemberView, Readiness, Snapshot};
 use crate::member::{NodeName, Status};
 use crate::protocol::ClusterView;
 
-/// The facts that decide how far a snapshot can be trusted.
+/// The facts, besides the table, that decide which lookups a snapshot can answer.
 #[derive(Clone, Default, Debug)]
 pub(crate) struct Authority {
-    /// The view by which a departing node answers lookups, until its table is outdated.
-    pub(in crate::node) lookup_view: Option<ClusterView>,
+    /// The completeness of the table before the node began to leave or restart. `None` once the node has stopped and
+    /// its table is outdated.
+    pub(in crate::node) view_while_leaving: Option<ClusterView>,
     /// Whether the table lacks a peer that may be restarting.
     pub(crate) awaits_restarts: bool,
-    /// The members that a node which is alone knows to be gone, unlike the others that it does not list.
+    /// The members that were removed from the cluster, if the node is cut off. Any other member that its table lacks
+    /// may still be running.
     pub(in crate::node) forgotten: Vec<NodeName>,
+    /// The unreachable members that may still be running. Their instances are offered as a last resort.
     pub(crate) doubts: Doubts,
     /// Present once a leave has begun.
-    pub(crate) leave: Option<Arc<Leave>>,
+    pub(crate) leave: Option<Arc<LeaveStart>>,
     /// Whether the node has stopped, and its process is about to exit.
     pub(crate) awaits_exit: bool,
 }
 
-/// The start of this node's leave.
+/// The state at the start of this node's leave.
 #[derive(Debug)]
-pub(crate) struct Leave {
+pub(crate) struct LeaveStart {
     /// The rows of this node and its alive peers at that time.
     rows: Vec<MemberView>,
     /// The period from the start to the timeout.
     pub(crate) period: Range<Instant>,
 }
 
-impl Leave {
-    /// Takes the `latest` snapshot from before the leave withdraws anything.
-    pub(in crate::node) fn begin(latest: &Snapshot, timeout: Duration) -> Self {
+impl LeaveStart {
+    /// `latest` must still list this node's instances, which the leave removes.
+    pub(in crate::node) fn new(latest: &Snapshot, timeout: Duration) -> Self {
         let rows = latest
             .members
             .iter()
             .filter(|row| row.local || row.status == Status::Alive);
         let now = Instant::now();
-        Leave {
+        LeaveStart {
             rows: rows.cloned().collect(),
             period: now..now.checked_add(timeout).unwrap_or(now),
         }
@@ -65,16 +70,16 @@ impl Snapshot {
         matches!(self.lookup_view(), ClusterView::Alone | ClusterView::Whole)
     }
 
-    /// Whether the node may say that a service or a member does not exist. It must have the whole table,
-    /// and await neither a restarting peer nor overdue metadata.
+    /// Whether the node may say that a service or a member does not exist. A restarting peer, or a member whose
+    /// metadata is overdue, could have the instances in question.
     pub(crate) fn may_deny(&self) -> bool {
         self.lookup_view() == ClusterView::Whole
             && !self.authority.awaits_restarts
             && self.overdue_members().next().is_none()
     }
 
-    /// The former rows of this node and of the peers that leave with it, once its leave has begun.
-    pub(crate) fn withdrawn(&self) -> Option<Vec<MemberView>> {
+    /// The former rows of this node and of the peers that have left since its leave began. `None` before a leave.
+    pub(crate) fn rows_before_leave(&self) -> Option<Vec<MemberView>> {
         let has_left = |row: &MemberView| {
             let current = self.member(row.name.as_str());
             current.is_some_and(|current| current.status == Status::Left)
@@ -88,9 +93,13 @@ impl Snapshot {
         )
     }
 
+    /// Like [`view`](Self::view), which however treats a leaving node as an outsider at once.
     fn lookup_view(&self) -> ClusterView {
         match self.node.readiness {
-            Readiness::Leaving => self.authority.lookup_view.unwrap_or(ClusterView::Outsider),
+            Readiness::Leaving => self
+                .authority
+                .view_while_leaving
+                .unwrap_or(ClusterView::Outsider),
             _ => self.view(),
         }
     }

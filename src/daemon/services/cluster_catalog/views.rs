@@ -92,7 +92,7 @@ impl State {
         self.snapshot = Arc::downgrade(snapshot);
         let replaced = self.cursor.advance(snapshot);
         let directory = Arc::make_mut(&mut self.directory);
-        if let Some(rows) = snapshot.withdrawn() {
+        if let Some(rows) = snapshot.rows_before_leave() {
             directory.set_withdrawn(rows);
         }
         directory.doubts = Arc::clone(&snapshot.authority.doubts);

@@ -14,37 +14,42 @@ use crate::protocol::{EventKind, MemberEvent};
 #[derive(Default)]
 pub(super) struct Introductions(BTreeMap<NameHash, MemberEvent>);
 
+/// A member event that can be logged now.
+pub(super) struct Released {
+    /// An earlier event of the same member, which goes first.
+    pub(super) withheld: Option<MemberEvent>,
+    pub(super) event: MemberEvent,
+}
+
 impl Introductions {
-    /// The events to log for `event`, whose effects are in `snapshot`: none yet, or `event` after any
-    /// withheld one. That is dropped if the member has ended without its metadata.
-    pub(super) fn pass(
-        &mut self,
-        event: MemberEvent,
-        snapshot: &Snapshot,
-    ) -> [Option<MemberEvent>; 2] {
+    /// Returns `None` while the member of `event` awaits its metadata. `snapshot` has the effects of the event.
+    pub(super) fn pass(&mut self, event: MemberEvent, snapshot: &Snapshot) -> Option<Released> {
         let name = event.member.hash();
         let member = snapshot.member(&event.member);
         if event.to.is_active() && member.is_some_and(MemberView::awaits_metadata) {
             self.0.entry(name).or_insert(event);
-            return [None, None];
+            return None;
         }
 
+        // The withheld event gets its address from the metadata. It is dropped if the member has ended without any.
         let address = member.and_then(|member| Some(member.metadata.as_ref()?.address));
-        let withheld = self.0.remove(&name);
-        if address.is_none() {
-            return [None, Some(event)];
-        }
+        let withheld = self.0.remove(&name).filter(|_| address.is_some());
 
-        match withheld.map(|first| MemberEvent { address, ..first }) {
-            // A restart is one event, whatever the size of the metadata.
-            Some(first)
-                if first.kind == EventKind::MemberRestarted
-                    && event.kind == EventKind::MemberUpdated
-                    && (first.generation, first.to) == (event.generation, event.to) =>
-            {
-                [None, Some(first)]
-            }
-            first => [first, Some(event)],
-        }
+        Some(
+            match withheld.map(|first| MemberEvent { address, ..first }) {
+                // A restart is one event, whatever the size of the metadata.
+                Some(first)
+                    if first.kind == EventKind::MemberRestarted
+                        && event.kind == EventKind::MemberUpdated
+                        && (first.generation, first.to) == (event.generation, event.to) =>
+                {
+                    Released {
+                        withheld: None,
+                        event: first,
+                    }
+                }
+                withheld => Released { withheld, event },
+            },
+        )
     }
 }

@@ -41,7 +41,9 @@ const HEALING: Duration = Duration::from_secs(10);
 /// The time between reviews while nothing changes.
 const REVIEW_PERIOD: Duration = Duration::from_secs(1);
 
+/// The missing members, and the doubts about them.
 pub(super) struct Missing {
+    /// The setting `doubt_timeout`. Zero turns all of this off.
     timeout: Duration,
     members: BTreeMap<NodeName, Absence>,
     episode: Option<Episode>,
@@ -58,7 +60,7 @@ struct Episode {
     /// The time of the latest death that it covers.
     latest_death: Instant,
     /// The last time at which the cluster had not healed.
-    renewed_at: Instant,
+    unhealed_at: Instant,
     /// The members that have joined since that death.
     joins: usize,
     /// Whether a member that was missing at that death has returned.
@@ -141,6 +143,7 @@ impl Missing {
         core: &Node,
         now: Instant,
     ) -> bool {
+        // A review reads all rows, so changes that affect no status wait for the periodic one.
         let verdict = |row: &MemberView| (row.status, row.isolated_verdict);
         let is_unchanged = |&at: &usize| verdict(&old[at]) == verdict(&new[at]);
         let is_due = self.has_new_evidence
@@ -155,6 +158,7 @@ impl Missing {
         let census = self.follow([old, new], core, now);
         self.review_episode(&census, now);
 
+        // Checks start before the first death (rule 2), and go on for as long as a doubt lasts.
         if census.misses_most() {
             self.start_checks(new);
         } else if self.episode.is_none() {
@@ -167,13 +171,14 @@ impl Missing {
 
     /// Begins, extends or ends the doubt.
     fn review_episode(&mut self, census: &Census, now: Instant) {
+        // A death begins or extends it (rule 3), unless it belongs to a small, separate failure (rule 5).
         let is_new_failure = census.is_isolated || census.separate > census.others;
         let is_mass_failure =
             census.misses_most() && (is_new_failure || !is_separate(self.episode.as_ref(), now));
         if is_mass_failure && census.has_new_death {
             self.episode = Some(Episode {
                 latest_death: now,
-                renewed_at: now,
+                unhealed_at: now,
                 joins: 0,
                 has_returns: false,
             });
@@ -185,11 +190,12 @@ impl Missing {
         episode.joins += census.joins;
         episode.has_returns |= census.has_return;
 
+        // The cluster must stay healed for a while before the doubt ends (rule 6).
         let are_replaced = episode.joins >= census.missing;
         let has_healed = !census.misses_most() && (episode.has_returns || are_replaced);
         if !has_healed {
-            episode.renewed_at = now;
-        } else if now.since(episode.renewed_at) >= HEALING {
+            episode.unhealed_at = now;
+        } else if now.since(episode.unhealed_at) >= HEALING {
             self.episode = None;
         }
     }
@@ -208,7 +214,9 @@ impl Missing {
         for row in new {
             let is_active = row.status.is_active();
             let absence = earlier.remove(&row.name);
-            if row.local || (is_active && !is_isolated && !is_unresponsive(row, core)) {
+            let responds = row.local || (is_active && !is_isolated && !is_unresponsive(row, core));
+            if responds {
+                // Returns and joins show that the cluster is healing (rule 6).
                 if let Some(episode) = &self.episode {
                     match absence {
                         Some(absence) => census.has_return |= absence.since <= episode.latest_death,
@@ -237,6 +245,7 @@ impl Missing {
                 census.has_new_death = true;
             }
 
+            // A dead member stays missing for longer if a doubt covers it (rule 4).
             let retention = match self.episode {
                 Some(_) if !is_separate(self.episode.as_ref(), absence.since) => self.timeout,
                 _ => self.timeout.min(RECENT),
@@ -285,10 +294,15 @@ impl Missing {
             }
 
             // An instance that was offered until now must not vanish while its first attempt is pending.
-            let presumed = is_hidden_by_isolation(row);
+            let presume_reachable = is_hidden_by_isolation(row);
             let (targets, has_unchecked) =
                 targets(&self.services.read(name, metadata, None), address);
-            let start = |target: Target| (target.ip, self.checks.start(target, presumed, members));
+            let start = |target: Target| {
+                (
+                    target.ip,
+                    self.checks.start(target, presume_reachable, members),
+                )
+            };
             absence.evidence = Some(Evidence {
                 source,
                 checks: targets.into_iter().map(start).collect(),
@@ -302,6 +316,7 @@ impl Missing {
         let mut doubts = BTreeMap::new();
         if let Some(episode) = &self.episode {
             let is_isolated = is_isolated(rows);
+            // After a return, a member that has just fallen silent is not covered (rule 7).
             let covered = self.rows(rows).filter(|(row, absence)| {
                 let is_new_silence = row.status.is_active() && absence.since > episode.latest_death;
                 !(episode.has_returns && is_new_silence)
@@ -359,7 +374,8 @@ impl Evidence {
             && doubt.unreachable.len() == self.checks.len()
             && !self.has_unchecked;
         let is_dead = row.status == Status::Dead && !doubt.is_hidden;
-        (!(is_dead && have_all_failed)).then_some(doubt)
+        let is_death_confirmed = is_dead && have_all_failed;
+        (!is_death_confirmed).then_some(doubt)
     }
 }
 

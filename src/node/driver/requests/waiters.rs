@@ -39,7 +39,7 @@ impl Waiters {
         self.checkpoints.push((mark, reply));
     }
 
-    pub(crate) fn on_checkpoint_reached(&mut self, mark: u64) {
+    fn on_checkpoint_reached(&mut self, mark: u64) {
         let reached = self
             .checkpoints
             .extract_if(.., |(awaited, _)| *awaited <= mark);
@@ -65,6 +65,7 @@ impl Waiters {
                 };
                 answer(&mut self.leave, &report);
             }
+            &Event::CheckpointReached(mark) => self.on_checkpoint_reached(mark),
             Event::KeyringPolled(report) => answer(&mut self.keyrings, report),
             Event::Examined(report) => answer(&mut self.paths, report),
             _ => {}
