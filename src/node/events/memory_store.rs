@@ -122,6 +122,7 @@ impl Memory {
         let unix_ms = u64::try_from(unix_ms).unwrap_or(u64::MAX);
         let event = draft.into_event(local, generation, *sequence + 1, unix_ms);
 
+        // A repeated publication gets the answer of the first.
         if let Some(held) = event.key.and_then(|key| self.keyed.get(&key)) {
             return if held.event.says_the_same(&event) {
                 Ok(Accepted::new(held.log_id, &held.event))
@@ -159,6 +160,7 @@ impl Memory {
             return self.remember_key(&event, id);
         };
 
+        // Another event has the same key. Precedence decides between them, so that all members choose the same.
         let held = Arc::clone(&winner.event);
         let id = winner.log_id;
         match KeyContest::judge(&mut winner.earliest, &event, held.says_the_same(&event)) {
@@ -197,6 +199,7 @@ impl Memory {
             logged_at: self.kept.events.time().wall(),
             earliest: event.precedence(),
         };
+        // A key that gets a new winner keeps its place in the eviction order.
         if self.keyed.insert(key, winner).is_some() {
             return;
         }

@@ -290,6 +290,7 @@ impl Advertised {
         tunnel: &AddressSpec,
         members: impl Iterator<Item = SocketAddr>,
     ) -> Option<(IpAddr, Reason)> {
+        // The node is still on the tunnel.
         if self.is_local && self.reason != Reason::SharedNetwork {
             return None;
         }
@@ -301,7 +302,8 @@ impl Advertised {
 
         let inside = self.renumbered(tunnel);
         if self.is_local {
-            // The network may only have had the same prefix as that of the peers.
+            // The node has left the tunnel for a network that may only share the peers' prefix, so it returns as soon
+            // as the routes use the tunnel again.
             let (source, _) = by_route(self.listening, &peers)?;
             return inside.filter(|&(ip, _)| ip == source);
         }
@@ -325,6 +327,7 @@ impl Advertised {
             "advertised address changed"
         );
 
+        // A return to a former address drops the later ones. An address is remembered if it has worked or was lost.
         if let Some(index) = self
             .former
             .iter()
@@ -343,6 +346,7 @@ impl Advertised {
         self.is_local = true;
         // A renumbered interface stays what it was.
         if reason != Reason::Renumbered {
+            // A tunnel that only stands in for a lost address is not followed, so that the node can return.
             let is_fallback = self.former.iter().any(|former| !former.is_unreached);
             self.tunnel = self.policy.tunnel_of(address).filter(|_| !is_fallback);
         }
@@ -388,6 +392,7 @@ impl Advertised {
             return self.follow_tunnel(tunnel, members);
         }
 
+        // An address that works is given up only for a former one.
         let is_settled = self.is_local && self.traffic.is_confirmed;
         if is_settled && self.former.is_empty() {
             return None;
@@ -404,6 +409,7 @@ impl Advertised {
         if remote.is_empty() {
             return detect(self.listening, &self.targets).ok();
         }
+        // If the address is lost or was only a guess, the routes to the members decide instead of the earlier targets.
         if !self.is_local || self.reason == Reason::BestInterface {
             self.targets = remote;
         }
@@ -433,10 +439,17 @@ impl Advertised {
 struct InboundTraffic {
     /// Whether another host has ever used the advertised address.
     is_confirmed: bool,
-    /// Whether none has used it since it was restored. The peers may not have their addresses back yet.
+    /// Whether the node has returned to a former address, and no host has used it since.
+    /// The peers may not have their addresses back yet.
     is_on_trial: bool,
-    /// First and latest arrival at each other address since the advertised one was last used.
-    elsewhere: BTreeMap<IpAddr, (Instant, Instant)>,
+    /// The arrivals at each other address since the advertised one was last used.
+    elsewhere: BTreeMap<IpAddr, Arrivals>,
+}
+
+#[derive(Debug)]
+struct Arrivals {
+    first: Instant,
+    latest: Instant,
 }
 
 impl InboundTraffic {
@@ -454,7 +467,11 @@ impl InboundTraffic {
 
     fn note_elsewhere(&mut self, ip: IpAddr, now: Instant) {
         if self.elsewhere.len() < CANDIDATES_MAX || self.elsewhere.contains_key(&ip) {
-            self.elsewhere.entry(ip).or_insert((now, now)).1 = now;
+            let arrivals = Arrivals {
+                first: now,
+                latest: now,
+            };
+            self.elsewhere.entry(ip).or_insert(arrivals).latest = now;
         }
     }
 
@@ -469,9 +486,9 @@ impl InboundTraffic {
         };
         self.elsewhere
             .iter()
-            .filter(|(_, (first, _))| now.since(*first) >= probe_period * periods)
-            .filter(|(_, (_, latest))| now.since(*latest) <= probe_period * IN_USE_PERIODS)
-            .max_by_key(|(_, (_, latest))| *latest)
+            .filter(|(_, arrivals)| now.since(arrivals.first) >= probe_period * periods)
+            .filter(|(_, arrivals)| now.since(arrivals.latest) <= probe_period * IN_USE_PERIODS)
+            .max_by_key(|(_, arrivals)| arrivals.latest)
             .map(|(ip, _)| *ip)
     }
 }
@@ -520,6 +537,7 @@ fn by_route(listening: Listening, targets: &[SocketAddr]) -> Option<(IpAddr, Rea
         .filter(|(source, _)| is_routable(*source))
         .collect();
     let votes = |ip: IpAddr| routes.iter().filter(|(source, _)| *source == ip).count();
+    // `max_by_key` takes the last of equal items.
     routes
         .iter()
         .copied()

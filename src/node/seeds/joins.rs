@@ -58,7 +58,7 @@ struct Pending {
     number: u64,
     reply: oneshot::Sender<Vec<JoinResult>>,
     /// Number of lookups in progress.
-    looked_up: usize,
+    running_lookups: usize,
     settled: Vec<JoinResult>,
     open: Vec<Open>,
 }
@@ -79,7 +79,7 @@ pub(in crate::node) struct Joins {
     host: Option<VirtualHost>,
     renew_at: Option<Instant>,
     /// Number of lookups in progress for the list.
-    listed: usize,
+    running_lookups: usize,
     /// The socket addresses already passed to the core, per list entry.
     submitted: SortedMap<String, SortedSet<SocketAddr>>,
     /// The socket addresses of the join requests since the list was last replaced, oldest first.
@@ -93,6 +93,7 @@ pub(in crate::node) struct Joins {
     outcomes: SortedMap<SocketAddr, (JoinOutcome, Option<ExchangeFault>)>,
     /// The connections that have failed since the last flush. The core reports only that a join got no reply.
     faults: SortedMap<SocketAddr, ExchangeFault>,
+    /// The number of the latest join command.
     commands: u64,
     pending: Vec<Pending>,
     lookups: mpsc::Sender<Lookup>,
@@ -112,7 +113,7 @@ impl Joins {
             family,
             host,
             renew_at: Some(Instant::ORIGIN),
-            listed: 0,
+            running_lookups: 0,
             submitted: SortedMap::new(),
             requested: Vec::new(),
             has_changed: false,
@@ -141,7 +142,7 @@ impl Joins {
     pub(in crate::node) fn set_list(&mut self, list: Vec<String>) {
         self.list = list.into_iter().collect();
         self.renew_at = Some(Instant::ORIGIN);
-        self.listed = 0;
+        self.running_lookups = 0;
         self.requested.clear();
         self.is_incomplete = false;
         self.has_changed = true;
@@ -158,9 +159,11 @@ impl Joins {
 
     /// All addresses that the core may still dial, if they have changed and all lookups have ended.
     pub(in crate::node) fn take_changed_seeds(&mut self) -> Option<Vec<SocketAddr>> {
-        if self.is_incomplete || self.listed > 0 || !std::mem::take(&mut self.has_changed) {
+        if self.is_incomplete || self.running_lookups > 0 || !std::mem::take(&mut self.has_changed)
+        {
             return None;
         }
+        // A command that still waits for an address keeps it a seed, even if the list was replaced meanwhile.
         let open = self.pending.iter().flat_map(|pending| &pending.open);
         let awaited = open.flat_map(|open| &open.waiting);
         let listed = self.submitted.values().flatten();
@@ -181,13 +184,13 @@ impl Joins {
     /// Resolves the join list and schedules the next round.
     pub(in crate::node) fn renew_list(&mut self, now: Instant, joined: Joined) {
         self.look_up_list();
-        self.renew_at = self.look_up_again(joined).map(|pause| now + pause);
+        self.renew_at = self.renewal_pause(joined).map(|pause| now + pause);
     }
 
     /// Resolves the join list, unless a previous round is still running.
     fn look_up_list(&mut self) {
-        if self.listed == 0 {
-            self.listed = self.list.len();
+        if self.running_lookups == 0 {
+            self.running_lookups = self.list.len();
             for address in self.list.clone() {
                 self.spawn_lookup(address, Requester::List);
             }
@@ -206,7 +209,7 @@ impl Joins {
         self.pending.push(Pending {
             number,
             reply,
-            looked_up: addresses.len(),
+            running_lookups: addresses.len(),
             settled: Vec::new(),
             open: Vec::new(),
         });
@@ -243,7 +246,7 @@ impl Joins {
     }
 
     /// The delay until the list is resolved again; `None` if it holds only IP addresses.
-    fn look_up_again(&self, joined: Joined) -> Option<Duration> {
+    fn renewal_pause(&self, joined: Joined) -> Option<Duration> {
         let named =
             |text: &String| !matches!(JoinAddress::parse(text), Ok(JoinAddress::Literal(_)));
         self.list.iter().any(named).then_some(match joined {
@@ -268,7 +271,7 @@ impl Joins {
                 self.take_for_command(number, lookup.address, lookup.found)
             }
             Requester::List => {
-                self.listed = self.listed.saturating_sub(1);
+                self.running_lookups = self.running_lookups.saturating_sub(1);
                 self.has_changed = true;
                 self.warn_unresolved(&lookup.address, &lookup.found);
                 self.take_for_list(lookup.address, lookup.found)
@@ -314,7 +317,7 @@ impl Joins {
         let Some(pending) = pending else {
             return Vec::new();
         };
-        pending.looked_up = pending.looked_up.saturating_sub(1);
+        pending.running_lookups = pending.running_lookups.saturating_sub(1);
 
         let asked = match found {
             Ok(found) => {
@@ -324,6 +327,7 @@ impl Joins {
                     best: None,
                 });
 
+                // The addresses move to the end, because the oldest are dropped first.
                 self.requested.retain(|held| !found.contains(held));
                 self.requested.extend(&found);
                 let surplus = self.requested.len().saturating_sub(REQUESTED_MAX);
@@ -432,6 +436,7 @@ impl Joins {
         self.answer_complete();
     }
 
+    /// Answers the commands whose addresses all have an outcome. For a name, the first successful join suffices.
     fn answer_complete(&mut self) {
         for pending in &mut self.pending {
             let (done, open): (Vec<Open>, Vec<Open>) = std::mem::take(&mut pending.open)
@@ -446,7 +451,7 @@ impl Joins {
                 }));
         }
         let complete = self.pending.extract_if(.., |pending| {
-            pending.open.is_empty() && pending.looked_up == 0
+            pending.open.is_empty() && pending.running_lookups == 0
         });
         for mut pending in complete {
             pending.settled.sort_by(|a, b| a.address.cmp(&b.address));
@@ -571,7 +576,7 @@ mod tests {
         let mut joins = Joins::new(vec!["n1".into(), "n2".into()], Family::V4, None);
         let list = Requester::List;
         assert_eq!(joins.take(found(list, "n1", &[1])), [address(1)]);
-        joins.listed = 1;
+        joins.running_lookups = 1;
         joins.set_list(vec!["127.0.0.1:3".into()]);
         assert!(joins.take(found(list, "n2", &[2])).is_empty(), "late");
         joins.look_up_list();
@@ -604,7 +609,7 @@ mod tests {
     async fn only_names_are_looked_up_again() {
         let again = |list: &[&str], joined| {
             let list = list.iter().map(|&text| text.to_owned()).collect();
-            Joins::new(list, Family::V4, None).look_up_again(joined)
+            Joins::new(list, Family::V4, None).renewal_pause(joined)
         };
         assert_eq!(again(&["127.0.0.1:1", "[::1]:1"], Joined::NotYet), None);
         assert_eq!(again(&["n1"], Joined::NotYet), Some(RESOLVE_SOON));

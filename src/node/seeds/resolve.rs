@@ -106,8 +106,9 @@ impl Family {
         match self {
             Family::V4 => found.retain(SocketAddr::is_ipv4),
             Family::V6 => found.retain(SocketAddr::is_ipv6),
+            // A dual-stack socket does not mean that the host has a route in both families.
             Family::Both if found.iter().any(has_route) => found.retain(has_route),
-            // The network may not be up yet; the core keeps retrying.
+            // Without any route the network may not be up yet, so the core keeps trying all addresses.
             Family::Both => {}
         }
         if found.is_empty() {
@@ -179,7 +180,7 @@ async fn look_up_host(host: &str, port: u16) -> Result<Vec<SocketAddr>, String> 
     found.await.map_err(|_| TIMED_OUT)?
 }
 
-/// Skips targets that do not resolve.
+/// Resolves the targets of the SRV records of `name`. It fails, with the last error, only if none of them resolves.
 async fn look_up_service(name: &str) -> Result<Vec<SocketAddr>, String> {
     // Allow for search domains that time out before the right one is tried.
     let targets = timeout(RESOLVE_TIMEOUT * 3, srv::hosts(name))

@@ -95,35 +95,55 @@ impl Outages {
         keys: &[ChangedKey],
         now: SystemTime,
     ) {
-        let name = &member.name;
-        let is_planned = member.maintenance_until.is_some();
-        let claim = |end: Option<End>| match end {
-            None | Some(End::Failed) if is_planned => Some(End::Planned),
-            end => end,
-        };
-
         if member.status == Status::Left {
             // A member that leaves was running, even if this node could not reach it.
-            let end = self
-                .ended
-                .insert(name.clone(), End::Left)
-                .filter(|&end| end != End::Failed);
-            return self.remove(name, claim(end), old, old.instances());
+            let earlier = self.ended.insert(member.name.clone(), End::Left);
+            let end = earlier.filter(|&end| end != End::Failed);
+            return self.remove(&member.name, excuse(end, member), old, old.instances());
         }
 
-        let is_same_process = old.generation() == new.generation();
+        self.remove_vanished(member, [old, new], keys);
+        self.note_health(member, [old, new], keys, now);
+        self.note_status(member);
+    }
+
+    /// Removes the instances that the `new` index lacks, or has under another service.
+    fn remove_vanished(
+        &mut self,
+        member: &MemberView,
+        [old, new]: [&ServiceIndex; 2],
+        keys: &[ChangedKey],
+    ) {
         // A process that changes its services has not ended.
-        let end = if is_same_process {
-            None
-        } else {
-            self.ended.get(name).copied()
-        };
+        let is_new_process = old.generation() != new.generation();
+        let end = self
+            .ended
+            .get(&member.name)
+            .copied()
+            .filter(|_| is_new_process);
         let is_gone = |instance: &IndexedInstance<'_>| {
             let successor = new.instance(instance.id());
             successor.is_none_or(|next| !next.name().eq_ignore_ascii_case(instance.name()))
         };
-        self.remove(name, claim(end), old, old.select(keys).filter(is_gone));
+        self.remove(
+            &member.name,
+            excuse(end, member),
+            old,
+            old.select(keys).filter(is_gone),
+        );
+    }
 
+    /// Notes the instances that have begun or ceased to fail.
+    fn note_health(
+        &mut self,
+        member: &MemberView,
+        [old, new]: [&ServiceIndex; 2],
+        keys: &[ChangedKey],
+        now: SystemTime,
+    ) {
+        // A failure after a restart or during maintenance is no sign of flapping.
+        let counts_failures =
+            old.generation() == new.generation() && member.maintenance_until.is_none();
         let window = member
             .maintenance_until
             .map(|until| until.duration_since(now).unwrap_or_default());
@@ -139,28 +159,32 @@ impl Outages {
 
         for instance in affected {
             let before = old.instance(instance.id()).map(IndexedInstance::health);
-            let key = || (name.clone(), instance.id().to_owned());
+            let key = || (member.name.clone(), instance.id().to_owned());
             if instance.health() == Health::Critical && !new.is_drained(instance) {
                 self.note_onset(key(), before.is_none(), window);
                 let has_just_failed = before.is_some_and(|health| health != Health::Critical);
-                if is_same_process && !is_planned && has_just_failed {
+                if counts_failures && has_just_failed {
                     self.count_failure(key(), instance.name());
                 }
             } else if before == Some(Health::Critical) {
                 self.onsets.remove(&key());
             }
         }
+    }
 
-        // A crashed agent may restart before it is dead. One that announces a restart stays alive.
+    /// Notes whether the process of `member` has ended.
+    fn note_status(&mut self, member: &MemberView) {
+        // A suspicion counts, because a crashed agent may restart before it is dead. One that announces a restart
+        // stays alive.
         if member.status != Status::Alive && !member.isolated_verdict {
-            let end = if is_planned {
-                End::Planned
-            } else {
-                End::Failed
+            let end = match member.maintenance_until {
+                Some(_) => End::Planned,
+                None => End::Failed,
             };
-            self.ended.entry(name.clone()).or_insert(end);
+            self.ended.entry(member.name.clone()).or_insert(end);
         } else if !member.awaits_metadata() {
-            self.ended.remove(name);
+            // The entry lasts until the new metadata shows which instances have not come back.
+            self.ended.remove(&member.name);
         }
     }
 
@@ -175,6 +199,7 @@ impl Outages {
         self.ended.keys().cloned().collect()
     }
 
+    /// Records the disappearance of `instances`. `end` is `None` if their member's process is still running.
     fn remove<'a>(
         &mut self,
         member: &NodeName,
@@ -182,12 +207,14 @@ impl Outages {
         services: &'a ServiceIndex,
         instances: impl Iterator<Item = IndexedInstance<'a>>,
     ) {
+        // The instances were already removed when the member left.
         if end == Some(End::Left) {
             return;
         }
 
         let judge = |instance| (self.judge(member, end, services, instance), instance);
         let mut outcomes = Vec::from_iter(instances.map(judge));
+        // The greatest outcome is applied last, and so prevails.
         outcomes.sort_by_key(|&(outcome, _)| outcome);
 
         for (outcome, instance) in outcomes {
@@ -215,11 +242,13 @@ impl Outages {
         let onset = match (end, self.onsets.remove(&key)) {
             _ if services.is_drained(instance) => return Outcome::Drained,
             (Some(End::Failed), _) => return Outcome::Lost,
+            // Without a recorded onset, the instance counts as failing for long.
             (None, None) if instance.health() == Health::Critical => return Outcome::Lost,
             (None, Some(onset)) => onset,
             _ => return Outcome::Stopped,
         };
 
+        // A replacement that has never passed continues the failure of its predecessor, as in a crash loop.
         let continued =
             earlier.filter(|failure| onset.is_initial && onset.at < failure.end + OUTAGE_MIN);
         let start = continued.map_or(onset.at, |failure| failure.start.min(onset.at));
@@ -316,6 +345,14 @@ impl Outages {
     /// The number of failures since the start with which an instance was flapping.
     pub(crate) fn flaps(&self) -> u64 {
         self.flaps
+    }
+}
+
+/// Counts what happens to `member` during its maintenance window as planned.
+fn excuse(end: Option<End>, member: &MemberView) -> Option<End> {
+    match end {
+        None | Some(End::Failed) if member.maintenance_until.is_some() => Some(End::Planned),
+        end => end,
     }
 }
 

@@ -16,7 +16,7 @@ const REPLIES: &str = "rumord_query_replies_total";
 const STALLS: &str = "rumord_event_stalls";
 const COORDINATE_ERROR: &str = "rumord_coordinate_error_ratio";
 
-/// Registers every series in the current recorder.
+/// Registers every series in the current recorder. Each gets a value, so that it is exported before its first event.
 pub(super) fn register() {
     describe_counter!(
         PROBES_SHED,

@@ -44,11 +44,14 @@ pub struct Endpoint {
 /// The stream ends when the node stops; a balancer then keeps its last endpoints.
 pub struct Endpoints<M> {
     /// Returns the current endpoints.
-    shown: Box<dyn FnMut() -> BTreeMap<NodeName, Endpoint> + Send + Sync>,
+    current: Box<dyn FnMut() -> BTreeMap<NodeName, Endpoint> + Send + Sync>,
     make: M,
     changes: watch::Receiver<u64>,
-    held: BTreeMap<NodeName, Endpoint>,
+    /// The endpoints that the balancer has once it has taken `due`.
+    yielded: BTreeMap<NodeName, Endpoint>,
+    /// The changes that the balancer has yet to take.
     due: VecDeque<Difference>,
+    /// The wait for the next change, which must outlive a poll.
     changed: Option<Changed>,
     stopped: bool,
 }
@@ -81,8 +84,8 @@ impl Node {
     ) -> Endpoints<M> {
         let observe = self.service_observer();
         let mut tracker = Tracker::new(selection.for_endpoints());
-        let shown = move || Endpoint::keyed(&tracker.update(observe(tracker.selection())));
-        Endpoints::new(Box::new(shown), self.changes(), make)
+        let current = move || Endpoint::keyed(&tracker.update(observe(tracker.selection())));
+        Endpoints::new(Box::new(current), self.changes(), make)
     }
 }
 
@@ -93,8 +96,8 @@ impl FollowedService {
     /// tower's balancer ignores weights. It also waits while the list is empty, so give each call a timeout.
     pub fn endpoints<S, M: FnMut(&Endpoint) -> S>(&self, make: M) -> Endpoints<M> {
         let service = self.clone();
-        let shown = move || Endpoint::keyed(service.instances().iter().map(AsRef::as_ref));
-        Endpoints::new(Box::new(shown), self.changes.clone(), make)
+        let current = move || Endpoint::keyed(service.instances().iter().map(AsRef::as_ref));
+        Endpoints::new(Box::new(current), self.changes.clone(), make)
     }
 }
 
@@ -137,18 +140,18 @@ fn key(
 }
 
 impl<M> Endpoints<M> {
-    /// Calls `shown` now and whenever `changes` fires.
+    /// Calls `current` now and whenever `changes` fires.
     pub(crate) fn new(
-        shown: Box<dyn FnMut() -> BTreeMap<NodeName, Endpoint> + Send + Sync>,
+        current: Box<dyn FnMut() -> BTreeMap<NodeName, Endpoint> + Send + Sync>,
         mut changes: watch::Receiver<u64>,
         make: M,
     ) -> Self {
         changes.mark_changed();
         Endpoints {
-            shown,
+            current,
             make,
             changes,
-            held: BTreeMap::new(),
+            yielded: BTreeMap::new(),
             due: VecDeque::new(),
             changed: None,
             stopped: false,
@@ -157,23 +160,19 @@ impl<M> Endpoints<M> {
 
     /// Queues the differences from the endpoints yielded so far.
     fn compare(&mut self) {
-        let now = (self.shown)();
-        let gone = self.held.keys().filter(|name| !now.contains_key(*name));
+        let now = (self.current)();
+        let gone = self.yielded.keys().filter(|name| !now.contains_key(*name));
         self.due.extend(gone.cloned().map(Difference::Remove));
         for (name, endpoint) in &now {
-            match self.held.get(name) {
-                Some(held) if held == endpoint => {}
-                Some(_) => {
-                    self.due.push_back(Difference::Remove(name.clone()));
-                    self.due
-                        .push_back(Difference::Insert(name.clone(), endpoint.clone()));
-                }
-                None => self
-                    .due
-                    .push_back(Difference::Insert(name.clone(), endpoint.clone())),
+            match self.yielded.get(name) {
+                Some(yielded) if yielded == endpoint => continue,
+                Some(_) => self.due.push_back(Difference::Remove(name.clone())),
+                None => {}
             }
+            self.due
+                .push_back(Difference::Insert(name.clone(), endpoint.clone()));
         }
-        self.held = now;
+        self.yielded = now;
     }
 }
 
@@ -219,7 +218,7 @@ impl<S, M: FnMut(&Endpoint) -> S + Unpin> Stream for Endpoints<M> {
 impl<M> std::fmt::Debug for Endpoints<M> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Endpoints")
-            .field("held", &self.held)
+            .field("held", &self.yielded)
             .finish_non_exhaustive()
     }
 }
@@ -259,10 +258,10 @@ mod tests {
             let slot = Arc::new(ArcSwap::from_pointee(empty()));
             let (sender, changes) = watch::channel(0);
             let (web, kept) = (Selection::all().with_service("web"), Arc::clone(&slot));
-            let shown = move || Endpoint::keyed(&kept.load().instances(&web));
+            let current = move || Endpoint::keyed(&kept.load().instances(&web));
             let make: fn(&Endpoint) -> SocketAddr = |endpoint| endpoint.address;
             let stage = Stage {
-                endpoints: Endpoints::new(Box::new(shown), changes, make),
+                endpoints: Endpoints::new(Box::new(current), changes, make),
                 slot,
                 sender,
             };

@@ -67,6 +67,7 @@ impl Entries {
         }
         self.main.pop_front();
         self.bytes -= oldest.what.payload_bytes();
+        // The runs before the evicted entry now lie outside the log.
         let earlier = self.trimmed.partition_point(|run| run.start < oldest.id);
         self.trimmed.drain(..earlier);
     }
@@ -78,6 +79,7 @@ impl Entries {
 
     /// The entries after `id`, in order.
     pub(super) fn after(&self, id: u64) -> impl Iterator<Item = &Arc<LogEntry>> {
+        // The two queues are merged by id.
         let [mut main, mut routine] = [&self.main, &self.routine].map(|queue| {
             let start = queue.partition_point(|entry| entry.id <= id);
             queue.range(start..).peekable()

@@ -30,39 +30,47 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum frames per request.
 const FRAMES_MAX: usize = 4096;
 
-/// Connections with an incomplete request, in eviction order: those without any frame first, then
-/// by age.
+/// How far an incomplete request has come. Silent connections are evicted first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+enum Progress {
+    Silent,
+    HasFrame,
+}
+
+/// The senders that evict connections when dropped, in the order of eviction. Older streams have lower ids.
+type Evictions = SortedMap<(Progress, StreamId), oneshot::Sender<()>>;
+
+/// The connections with an incomplete request.
 #[derive(Debug, Default)]
-struct IncompleteRequests(Mutex<SortedMap<(bool, StreamId), oneshot::Sender<()>>>);
+struct IncompleteRequests(Mutex<Evictions>);
 
 impl IncompleteRequests {
-    fn lock(&self) -> MutexGuard<'_, SortedMap<(bool, StreamId), oneshot::Sender<()>>> {
+    fn lock(&self) -> MutexGuard<'_, Evictions> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Registers a connection. The receiver resolves when it is evicted.
     fn enter(&self, stream: StreamId) -> oneshot::Receiver<()> {
         let (evict, evicted) = oneshot::channel();
-        self.lock().insert((false, stream), evict);
+        self.lock().insert((Progress::Silent, stream), evict);
         evicted
     }
 
     fn note_frame(&self, stream: StreamId) {
         let mut incomplete = self.lock();
-        if let Some(evict) = incomplete.remove(&(false, stream)) {
-            incomplete.insert((true, stream), evict);
+        if let Some(evict) = incomplete.remove(&(Progress::Silent, stream)) {
+            incomplete.insert((Progress::HasFrame, stream), evict);
         }
     }
 
     /// Exempts a connection from eviction.
     fn leave(&self, stream: StreamId) {
         let mut incomplete = self.lock();
-        incomplete.remove(&(false, stream));
-        incomplete.remove(&(true, stream));
+        incomplete.remove(&(Progress::Silent, stream));
+        incomplete.remove(&(Progress::HasFrame, stream));
     }
 
     fn evict_oldest(&self) {
-        // Dropping the sender wakes the receiver.
         if let Some(((_, stream), _)) = self.lock().pop_first() {
             tracing::debug!(?stream, "evicting a slow TCP connection");
         }
@@ -162,6 +170,7 @@ async fn transfer(
         return Ok(None);
     }
 
+    // The core may answer before the peer has finished sending, as it does for a watch.
     let deadline = Instant::now() + REQUEST_TIMEOUT;
     let reply = tokio::select! {
         biased;
@@ -215,11 +224,7 @@ async fn read_requests(
     incomplete: &IncompleteRequests,
 ) -> io::Result<usize> {
     for count in 0..FRAMES_MAX {
-        let frame = match timeout(FRAME_TIMEOUT, read_frame(reader)).await {
-            Ok(frame) => frame?,
-            Err(_) => return Err(io::ErrorKind::TimedOut.into()),
-        };
-        let Some(frame) = frame else {
+        let Some(frame) = timeout(FRAME_TIMEOUT, read_frame(reader)).await?? else {
             return Ok(count);
         };
         incomplete.note_frame(stream);

@@ -53,10 +53,12 @@ async fn transfer(
         while let Some(frame) = frames.recv().await {
             write_frame(&mut writer, &frame).await?;
         }
+        // The driver has closed the watch, which must not look like the peer's exit.
         Err(io::ErrorKind::ConnectionAborted.into())
     };
 
     let receive = async {
+        // One more read than there are replies must find the end of the stream.
         for _ in 0..=REPLIES_MAX {
             let Some(frame) = read_frame(&mut reader).await? else {
                 return Ok(());
