@@ -28,6 +28,7 @@ pub fn check_lock_messages(lines: &[u8]) -> usize {
     malformed
 }
 
+/// Decodes a message, and checks that it survives a round trip.
 fn decode<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> Option<T> {
     let message = serde_json::from_slice(bytes).ok()?;
     let encode = |message: &T| serde_json::to_vec(message).expect("a message must encode");
@@ -60,6 +61,7 @@ impl Model {
                     }
                 }
             }
+            // A snapshot need only decode without a panic.
             Request::Raft(RaftRequest::Snapshot { header, chunk, .. }) => {
                 drop((SnapshotMeta::from(header), decode::<Table>(&chunk)));
             }
@@ -67,11 +69,13 @@ impl Model {
         }
     }
 
+    /// Applies `command`, and checks its outcome against the earlier grants.
     fn apply(&mut self, command: Command) {
         match (self.table.apply(command.clone()), command) {
             (Outcome::Granted(lock), Command::Acquire(claim)) => {
                 let grant = (claim.holder, lock.token);
                 match self.held.insert(claim.name, grant.clone()) {
+                    // A holder may repeat its claim, and gets the same token.
                     Some(earlier) => assert_eq!(earlier, grant, "a lock has two holders"),
                     None => assert!(lock.token > self.last_token, "a token did not increase"),
                 }

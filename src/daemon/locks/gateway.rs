@@ -70,7 +70,8 @@ impl Gateway {
             return self.write(Command::Acquire(claim)).await;
         }
         let deadline = Instant::now() + wait;
-        let mut seen = None;
+        let mut last_token = None;
+        // Even a short wait outlasts an election.
         let last_attempt = deadline.max(Instant::now() + LEADER_TIMEOUT);
         loop {
             let began = Instant::now();
@@ -78,7 +79,8 @@ impl Gateway {
             let is_late = Instant::now() >= deadline;
             match result {
                 Ok(Some(Outcome::Held(lock))) if !is_late => {
-                    if seen.replace(lock.token) == Some(lock.token) {
+                    // A leader with too many blocked requests answers at once, so an unchanged lock is polled.
+                    if last_token.replace(lock.token) == Some(lock.token) {
                         sleep_until(deadline.min(began + QUEUE_POLL_INTERVAL)).await;
                     }
                 }
@@ -136,6 +138,7 @@ impl Gateway {
             if lock.as_ref().map_or(0, |lock| lock.token) != token || Instant::now() >= deadline {
                 return Ok(lock);
             }
+            // A leader with too many blocked requests answers at once.
             sleep_until(deadline.min(began + POLL_INTERVAL)).await;
         }
     }
@@ -158,6 +161,7 @@ impl Gateway {
     /// Sends `request` to the leader, starting new attempts for up to `limit`.
     async fn forward(&self, request: Request, limit: Duration) -> Reply {
         let deadline = Instant::now() + limit;
+        // A write whose outcome is unknown may have been executed.
         let is_repeatable = !matches!(request, Request::Write(_));
         loop {
             let error = match self.attempt(self.group().await?, request.clone()).await {
@@ -175,9 +179,11 @@ impl Gateway {
     async fn attempt(&self, group: GroupId, request: Request) -> Reply {
         let leader = self.route(group).await.ok_or(LockError::NotExecuted)?;
         let reply = match call(Arc::clone(&self.transport), group, leader, request).await {
+            // Another voter may lead by now.
             Ok(Response::Status(Status { leads: false, .. })) | Err(LockError::Storage(_)) => {
                 Err(LockError::NotExecuted)
             }
+            // An overload says nothing against the route, so that is kept.
             Err(LockError::Busy) => return Err(LockError::Busy),
             reply => reply,
         };
@@ -220,12 +226,14 @@ impl Gateway {
     /// Whether a group has existed, but none of its voters is running. No member is asked.
     pub(crate) async fn are_voters_absent(&self) -> bool {
         let peers = self.transport.peers();
-        let voters = peers
+        let mut voters = peers
             .iter()
             .filter(|peer| peer.advertisement.group.is_some());
-        if let Some(is_any_live) = voters.map(|peer| peer.is_live).max() {
-            return !is_any_live;
+        if voters.clone().next().is_some() {
+            return !voters.any(|peer| peer.is_live);
         }
+
+        // Gossip may have dropped them all, but the pin outlasts that.
         let pinned = tokio::time::timeout(PIN_TIMEOUT, self.pin.get()).await;
         matches!(pinned, Ok(Ok(Some(_))))
     }
@@ -258,6 +266,7 @@ impl Gateway {
             (Some((group, replaces)), None) => self.pin.set(group, replaces).await.map(|()| group),
             (None, _) => match self.pin.get().await? {
                 Some(group) => Ok(group),
+                // A group exists, but all of its voters are down.
                 None if peers.iter().any(|peer| peer.advertisement.group.is_some()) => {
                     Err(LockError::NotExecuted)
                 }

@@ -148,6 +148,7 @@ impl Table {
     fn acquire(&mut self, claim: Claim, sequence: u64) -> Outcome {
         let is_full = self.grants.len() >= LOCKS_MAX;
         match self.grants.get_mut(&claim.name) {
+            // A claim is repeated if its reply was lost, and must then get the same token.
             Some(grant) if grant.holder == claim.holder => grant.renew(sequence),
             Some(grant) => Outcome::Held(grant.lock.clone()),
             None if is_full => Outcome::Full,

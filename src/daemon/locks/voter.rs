@@ -9,6 +9,7 @@ mod expiry;
 mod office;
 mod proposals;
 mod queues;
+mod read_index;
 mod replace;
 mod replica;
 mod rpc;
@@ -134,9 +135,11 @@ impl Voter {
             ..
         }: Envelope,
     ) -> Reply {
+        // A gateway that cannot reach the leader asks this voter to relay.
         if via == Some(self.id()) {
             return call(Arc::clone(&self.transport), group, to.into(), request).await;
         }
+        // The request may be for the voter that this member was before it lost its data.
         if to != self.id() {
             return Err(LockError::NotExecuted);
         }
@@ -170,6 +173,7 @@ impl Voter {
         }
     }
 
+    /// Joins the group of `spec`, unless the database already names another.
     async fn bind(&self, spec: GroupSpec) -> Reply {
         self.pin.admit(spec.id(), &spec.predecessors()).await?;
         let offered = spec.clone();

@@ -35,6 +35,7 @@ impl Candidate {
         is_withdrawn: impl Fn() -> bool,
     ) -> Result<Option<Grant>, ElectionError> {
         let mut outage = Outage::default();
+        // Whether the last request may have been granted without this candidate's knowledge.
         let mut may_hold = false;
         while !is_withdrawn() {
             let began = now();
@@ -76,7 +77,7 @@ impl Candidate {
             return Ok(Attempt::Granted(grant));
         }
 
-        // The wait counts against the lease.
+        // The wait counts against the lease, so a late grant is renewed before it is used.
         match self.renew(grant.token).await? {
             Some(renewed) if renewed.lease.is_usable(now()) => Ok(Attempt::Granted(renewed)),
             _ => Ok(Attempt::Refused(Outcome::Lost)),

@@ -78,28 +78,36 @@ impl Gateway {
             Err(_) => Default::default(),
         };
         let leader = leader_id.and_then(|id| status_of(replies.get(&id)?));
+
+        // Without a leader, the voter that has applied the most knows the membership best.
         let statuses = replies.values().filter_map(status_of);
         let best = leader.or(statuses.max_by_key(|status| status.applied));
-
-        let problem = match (&group, leader) {
-            (Err(error), _) => Some(error.clone()),
-            (_, None) if best.is_none() && self.has_only_spares() => {
-                self.missing_group().await.or(Some(LockError::NotExecuted))
-            }
-            (_, None) => Some(LockError::NotExecuted),
-            (_, Some(leader)) => {
-                (!leader.is_open && leader.spec.replaces.is_some()).then_some(LockError::Recovering)
-            }
-        };
-
         let membership = best
             .map(|status| status.membership.clone())
             .unwrap_or_default();
-        let advertised = self
-            .transport
-            .peers()
-            .iter()
-            .find_map(|peer| peer.advertisement.group);
+
+        let problem = match (&group, leader) {
+            (Err(error), _) => Some(error.clone()),
+            // This agent remembers a group that no voter has, so they may all have lost their data.
+            (Ok(_), None) if best.is_none() && self.has_only_spares() => {
+                self.missing_group().await.or(Some(LockError::NotExecuted))
+            }
+            (Ok(_), None) => Some(LockError::NotExecuted),
+            // A group that replaces another stays closed until that one's leases have run out.
+            (Ok(_), Some(leader)) if !leader.is_open && leader.spec.replaces.is_some() => {
+                Some(LockError::Recovering)
+            }
+            (Ok(_), Some(_)) => None,
+        };
+
+        // The operator needs a group's id even if this agent cannot use the group.
+        let peers = self.transport.peers();
+        let advertised = peers.iter().find_map(|peer| peer.advertisement.group);
+
+        // During a change, a member is a learner or is missing from one of the two sets of voters.
+        let members = membership.names.len();
+        let changing = membership.voters.iter().any(|set| set.len() != members);
+
         Overview {
             group: group.ok().or(advertised).map(|group| group.to_string()),
             state: match problem {
@@ -110,10 +118,7 @@ impl Gateway {
                 Some(_) => GroupState::NoQuorum,
             },
             problem: problem.map(|error| error.to_string()),
-            changing: membership
-                .voters
-                .iter()
-                .any(|set| set.len() != membership.names.len()),
+            changing,
             locks: leader.map(|status| status.locks),
             voters: self.rows(&membership, leader_id, &replies),
         }
@@ -139,7 +144,7 @@ impl Gateway {
                 .get(&id)
                 .and_then(status_of)
                 .and_then(|status| status.applied),
-            problem: duplicate_problem(&peers, id).or_else(|| problem(replies.get(&id)?)),
+            problem: duplicate_problem(&peers, id).or_else(|| voter_problem(replies.get(&id)?)),
         };
 
         let mut rows = Vec::new();
@@ -156,6 +161,7 @@ impl Gateway {
             rows.push(row(*id, name, role));
         }
 
+        // Gossip adds the spares. If no voter has reported the membership, it is also the only source of the voters.
         for peer in peers.iter() {
             let id = peer.advertisement.voter;
             if membership.names.is_empty() && peer.advertisement.group.is_some() {
@@ -170,7 +176,8 @@ impl Gateway {
     }
 }
 
-fn problem(reply: &Reply) -> Option<String> {
+/// The worst problem that a voter's `reply` shows, with the remedy.
+fn voter_problem(reply: &Reply) -> Option<String> {
     if let Err(error @ LockError::Storage(_)) = reply {
         return Some(error.to_string());
     }

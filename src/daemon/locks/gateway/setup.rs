@@ -1,4 +1,7 @@
-//! `voters init`, `replace` and `set`. Repeating one finishes an interrupted run.
+//! Forms the lock group and changes its voters, for `voters init`, `replace` and `set`.
+//!
+//! Each new voter is first *bound* to the group, which it then belongs to for life. Repeating a command finishes an
+//! interrupted run.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -47,6 +50,7 @@ impl Gateway {
         let deadline = Instant::now() + SETUP_TIMEOUT;
         while Instant::now() < deadline {
             match self.leader_status().await {
+                // A replacement opens only when the old leases have run out, which the command does not wait for.
                 Ok(status) if status.is_open || replaces.is_some() => return Ok(()),
                 _ => sleep(RETRY_PAUSE).await,
             }
@@ -79,6 +83,7 @@ impl Gateway {
         self.change(Request::SetVoters(voters)).await
     }
 
+    /// Has the leader change the voters, and waits until one of the new voters leads.
     async fn change(&self, request: Request) -> Result<(), LockError> {
         self.forward(request, SETUP_TIMEOUT).await?;
         // A leader that had no voter to hand over to has removed itself, and still leads briefly.
@@ -97,11 +102,14 @@ impl Gateway {
         Err(LockError::NotExecuted)
     }
 
-    /// The other groups that this agent, live members or stopped voters remember. After two
-    /// recoveries they can differ, so `replaces` need only name one of them.
+    /// The groups that the new one supersedes, besides `spec.replaces`.
+    ///
+    /// Fails if another group is known and `replaces` names none, because both could grant the same lock. After two
+    /// recoveries the agents can remember different groups, so `replaces` need only name one of them.
     async fn earlier_groups(&self, spec: &GroupSpec) -> Result<Vec<GroupId>, LockError> {
         let group = spec.id();
         let peers = self.transport.peers();
+        // `known` collects the groups that somebody has used last, and `ancestors` those that they have replaced.
         let mut known = BTreeSet::from_iter(self.pin.get().await?);
         let mut ancestors = BTreeSet::new();
         for peer in peers.iter() {
@@ -129,57 +137,57 @@ impl Gateway {
                 advertisement.voter == voter && advertisement.group == Some(group)
             })
         });
+        // Other members gossip the group that they have used, whose leases may still run.
         let shown = self.transport.shown_groups();
         if !has_formed {
             known.extend(shown.keys());
         }
 
         known.remove(&group);
-        let named = spec
+        let Some(&other) = known.first() else {
+            return Ok(Vec::new());
+        };
+
+        known.append(&mut ancestors);
+        if spec
             .replaces
-            .filter(|id| known.contains(id) || ancestors.contains(id));
-        match (known.first(), named) {
-            (Some(&other), None) => {
-                let refusal = match shown.get(&other) {
-                    Some(member) => LockError::Refused(format!(
-                        "{member} has used another lock group, whose leases may still run: {}",
-                        already_exists(other)
-                    )),
-                    None => already_exists(other),
-                };
-                Err(refusal)
-            }
-            (None, _) => Ok(Vec::new()),
-            (_, Some(named)) => Ok(known
-                .union(&ancestors)
-                .copied()
-                .filter(|id| *id != named)
-                .collect()),
+            .is_some_and(|replaced| known.remove(&replaced))
+        {
+            return Ok(Vec::from_iter(known));
         }
+        Err(match shown.get(&other) {
+            Some(member) => LockError::Refused(format!(
+                "{member} has used another lock group, whose leases may still run: {}",
+                already_exists(other)
+            )),
+            None => already_exists(other),
+        })
     }
 
     fn candidates(&self, names: &[String]) -> Result<BTreeMap<VoterId, String>, LockError> {
         names.iter().map(|name| self.candidate(name)).collect()
     }
 
+    /// The voter id and exact name of the member `name`, if it can become a voter.
     fn candidate(&self, name: &str) -> Result<(VoterId, String), LockError> {
         let peers = self.transport.peers();
-        let peer = peers
+        let found = peers
             .iter()
             .find(|peer| peer.is_live && peer.name.eq_ignore_ascii_case(name));
-        if let Some(problem) =
-            peer.and_then(|peer| duplicate_problem(&peers, peer.advertisement.voter))
-        {
-            return Err(LockError::Refused(problem));
+        let Some(peer) = found else {
+            return Err(LockError::Refused(format!(
+                "{name} is not a running member with --voter; `rumord voters` lists those"
+            )));
+        };
+
+        let voter = peer.advertisement.voter;
+        match duplicate_problem(&peers, voter) {
+            Some(problem) => Err(LockError::Refused(problem)),
+            None => Ok((voter, peer.name.clone())),
         }
-        peer.map(|peer| (peer.advertisement.voter, peer.name.clone()))
-            .ok_or_else(|| {
-                LockError::Refused(format!(
-                    "{name} is not a running member with --voter; `rumord voters` lists those"
-                ))
-            })
     }
 
+    /// Sends `request` to one voter. An error names it.
     async fn instruct(
         &self,
         group: GroupId,

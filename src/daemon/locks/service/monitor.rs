@@ -31,6 +31,7 @@ pub(super) async fn advertise(node: Node, voter: Arc<Voter>) {
             {
                 Ok(()) if current.group.is_some() => return,
                 Ok(()) => published = Some(current),
+                // The attempts go on, because the operator may make room in the metadata.
                 Err(_) if has_warned => {}
                 Err(error) => {
                     tracing::error!(%error, "cannot advertise this voter; remove some of its tags");
@@ -44,15 +45,21 @@ pub(super) async fn advertise(node: Node, voter: Arc<Voter>) {
 
 /// Updates the metrics and logs changes.
 pub(crate) async fn monitor(gateway: Arc<Gateway>, voter: Arc<Voter>, metrics: Arc<Metrics>) {
+    await_group(&gateway, &voter, &metrics).await;
+
     let mut was_leader = false;
     let mut last_problem = None;
-    await_group(&gateway, &voter, &metrics).await;
     loop {
+        // This voter's own faults are reported first, because they may be why it finds no leader.
         let leader = gateway.leader_status().await;
         let duplicate = voter.duplicate_problem().map(LockError::Refused);
-        let problem = duplicate.or(voter.check().and(leader.clone()).err());
+        let problem = duplicate
+            .or(voter.check().err())
+            .or(leader.as_ref().err().cloned());
+
         let Some(own) = voter.status() else { return };
         let is_leader = own.leads && problem.is_none();
+        // A follower's own status may lag behind.
         let status = leader.unwrap_or(own);
         let gauges = LockGauges {
             is_voter: status.membership.names.contains_key(&voter.id()),
@@ -62,15 +69,18 @@ pub(crate) async fn monitor(gateway: Arc<Gateway>, voter: Arc<Voter>, metrics: A
             lacks_group: false,
         };
         metrics.recording(|| gauges.record());
+
         if is_leader && !was_leader {
             tracing::info!(group = %status.spec.id(), "this voter leads the lock group");
         }
-        match &problem {
-            _ if problem == last_problem => {}
-            Some(error) => tracing::warn!(%error, "this voter is not part of a quorum"),
-            None => tracing::info!("this voter is part of a quorum again"),
+        if problem != last_problem {
+            match &problem {
+                Some(error) => tracing::warn!(%error, "this voter is not part of a quorum"),
+                None => tracing::info!("this voter is part of a quorum again"),
+            }
         }
-        (was_leader, last_problem) = (is_leader, problem);
+        was_leader = is_leader;
+        last_problem = problem;
         sleep(MONITOR_INTERVAL).await;
     }
 }
@@ -78,24 +88,29 @@ pub(crate) async fn monitor(gateway: Arc<Gateway>, voter: Arc<Voter>, metrics: A
 /// Waits until `voter` is in a group, and reports if no voter is. That is the only sign that all
 /// of them have lost their data.
 async fn await_group(gateway: &Gateway, voter: &Voter, metrics: &Metrics) {
-    let mut intervals = 0;
+    let mut groupless_intervals = 0;
     loop {
         sleep(MONITOR_INTERVAL).await;
         let is_in_group = voter.advertisement().group.is_some();
-        let missing = gateway.missing_group().await;
-        let problem = if is_in_group { None } else { missing };
-        intervals = problem.as_ref().map_or(0, |_| intervals + 1);
+        let problem = gateway.missing_group().await.filter(|_| !is_in_group);
         let gauges = LockGauges {
             lacks_group: problem.is_some(),
             ..LockGauges::default()
         };
         metrics.recording(|| gauges.record());
-        match problem {
-            Some(error) if intervals == GROUPLESS_INTERVALS => {
-                tracing::warn!(%error, "no voter belongs to a lock group");
-            }
-            None if is_in_group => return,
-            _ => {}
+        if is_in_group {
+            return;
+        }
+
+        groupless_intervals = if problem.is_some() {
+            groupless_intervals + 1
+        } else {
+            0
+        };
+        if let Some(error) = problem
+            && groupless_intervals == GROUPLESS_INTERVALS
+        {
+            tracing::warn!(%error, "no voter belongs to a lock group");
         }
     }
 }

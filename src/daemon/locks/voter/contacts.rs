@@ -34,9 +34,10 @@ struct Answer {
     sent: Instant,
     has_leader: bool,
     is_near_majority: bool,
-    /// Since when it has answered and known both itself and this voter as voters. Until then it
-    /// neither probes this voter nor could succeed it.
+    /// The time since which its membership lists both voters. Before that, it neither probes this voter nor could
+    /// succeed it.
     peer_since: Option<Instant>,
+    /// The time that its disk takes per commit.
     commit: Duration,
     /// The latest two, because one may include a handshake or a pause.
     round_trips: [Duration; 2],
@@ -98,11 +99,13 @@ impl Contacts {
         self.answers.insert(voter, answer);
     }
 
+    /// The leader, if this voter has heard from it recently.
     pub(super) fn follows(&self) -> Option<VoterId> {
         let (leader, heard) = self.leader?;
         (heard.elapsed() < self.timing.leader_silence()).then_some(leader)
     }
 
+    /// The shortest round trip within which this voter reaches a majority.
     pub(super) fn latency(&self, membership: &MembershipData) -> Option<Latency> {
         let time = |answer: &Answer| answer.round_trips[0].min(answer.round_trips[1]);
         let reaches_majority = |limit: &Duration| {
@@ -125,6 +128,7 @@ impl Contacts {
     /// its term and depose the leader when it returns.
     pub(super) fn majority_lacks_leader(&self, membership: &MembershipData) -> bool {
         let heard = self.leader.map(|(_, heard)| heard);
+        // An answer from before the leader's last message is outdated.
         let agrees = |answer: &Answer| !answer.has_leader && Some(answer.sent) > heard;
         membership.has_majority(|id| id == self.own || self.answered(id, agrees))
     }
@@ -136,33 +140,35 @@ impl Contacts {
         membership: &MembershipData,
         disk: DiskSpeed,
     ) -> Option<Impairment> {
-        let others = |condition: &dyn Fn(&Answer) -> bool| {
+        let majority = |condition: &dyn Fn(&Answer) -> bool| {
             membership.has_majority(|id| {
                 self.answered(id, |answer| {
                     answer.peer_since.is_some() && condition(answer)
                 })
             })
         };
-        let is_silent = |answer: &Answer| {
+
+        // This voter reaches the other, which has had time to probe it in turn, but no probe has arrived.
+        let fails_to_probe = |answer: &Answer| {
             answer.sent > self.probed
                 && answer
                     .peer_since
                     .is_some_and(|since| since.elapsed() > PROBE_SILENCE)
         };
-        if self.probed.elapsed() > PROBE_SILENCE && others(&is_silent) {
+        if self.probed.elapsed() > PROBE_SILENCE && majority(&fails_to_probe) {
             Some(Impairment::Unreachable)
         } else if self.latency(membership).is_some_and(Latency::is_excessive)
-            && others(&|answer| answer.is_near_majority)
+            && majority(&|answer| answer.is_near_majority)
         {
             Some(Impairment::Distant)
-        } else if disk.is_slow && others(&|answer| answer.commit < disk.commit / 2) {
+        } else if disk.is_slow && majority(&|answer| answer.commit < disk.commit / 2) {
             Some(Impairment::SlowDisk)
         } else {
             None
         }
     }
 
-    /// Yields while there is an impairment. Returns it once if it costs this voter its office.
+    /// Makes this voter fall silent while it has an impairment. Returns that once if the voter is the leader.
     pub(super) fn yield_for(
         &mut self,
         impairment: Option<Impairment>,

@@ -20,8 +20,9 @@ const TRANSFER_PAUSE: Duration = Duration::from_secs(60);
 /// Replaces the voter named `old` by the voter `new`, whose member is `name`.
 pub(super) async fn run(replica: &Replica, old: &str, new: VoterId, name: String) -> Reply {
     let _changing = replica.changing.lock().await;
-    let membership = settle(replica).await?;
+    let membership = finish_earlier_change(replica).await?;
     let voters: BTreeSet<VoterId> = membership.voter_ids().collect();
+    // `new` is left out, because a member that has lost its data replaces the voter with its own name.
     let named = |wanted: &str| {
         let mut others = membership
             .nodes()
@@ -30,8 +31,10 @@ pub(super) async fn run(replica: &Replica, old: &str, new: VoterId, name: String
             .find(|(_, name)| name.eq_ignore_ascii_case(wanted))
             .map(|(id, _)| *id)
     };
+
     let refuse = |reason| Err(LockError::Refused(format!("{reason}; see `rumord voters`")));
     let outgoing = match (named(old), voters.contains(&new)) {
+        // The command is repeated after the replacement has finished.
         (None, true) if old.eq_ignore_ascii_case(&name) || was_voter(replica, old) => {
             return Ok(Response::Done);
         }
@@ -39,19 +42,20 @@ pub(super) async fn run(replica: &Replica, old: &str, new: VoterId, name: String
         (Some(id), false) if named(&name).is_none_or(|namesake| namesake == id) => id,
         (Some(_), _) => return refuse(format!("{name} is already a voter")),
     };
+
     let mut goal: BTreeMap<VoterId, String> = membership
         .nodes()
         .filter(|(id, _)| **id != outgoing && voters.contains(*id))
         .map(|(id, name)| (*id, name.clone()))
         .collect();
     goal.insert(new, name);
-    reach(replica, &membership, goal).await
+    change_voters(replica, &membership, goal).await
 }
 
 /// Makes exactly the members of `goal` the voters.
 pub(super) async fn set(replica: &Replica, goal: BTreeMap<VoterId, String>) -> Reply {
     let _changing = replica.changing.lock().await;
-    reach(replica, &settle(replica).await?, goal).await
+    change_voters(replica, &finish_earlier_change(replica).await?, goal).await
 }
 
 /// Distinguishes the repetition of a finished replacement from a mistyped name.
@@ -61,12 +65,13 @@ fn was_voter(replica: &Replica, name: &str) -> bool {
     names.any(|past| past.eq_ignore_ascii_case(name))
 }
 
-async fn reach(
+async fn change_voters(
     replica: &Replica,
     current: &RaftMembership,
     goal: BTreeMap<VoterId, String>,
 ) -> Reply {
     let voters: BTreeSet<VoterId> = goal.keys().copied().collect();
+    // An interrupted change may have left learners that this one does not want.
     let abandoned: BTreeSet<VoterId> = current
         .non_write_voter_ids()
         .filter(|id| !voters.contains(id))
@@ -76,7 +81,7 @@ async fn reach(
     }
     for (id, name) in goal {
         if current.voter_ids().all(|voter| voter != id) {
-            catch_up(replica, id, name).await?;
+            add_learner(replica, id, name).await?;
         }
     }
 
@@ -115,14 +120,16 @@ fn successor(
 }
 
 /// Finishes an interrupted change, and returns the committed membership.
-async fn settle(replica: &Replica) -> Result<RaftMembership, LockError> {
+async fn finish_earlier_change(replica: &Replica) -> Result<RaftMembership, LockError> {
     loop {
-        replica.confirm().await?;
+        replica.catch_up().await?;
         let committed = replica.machine.state().membership.clone();
+        // A change is still being committed, so the gateway must try again.
         if *replica.raft.metrics().borrow_watched().membership_config != committed {
             return Err(LockError::NotExecuted);
         }
         match &committed.membership().get_joint_config()[..] {
+            // Two sets of voters mean that a change has stopped halfway.
             [_, goal] => change(replica, ChangeMembers::ReplaceAllVoters(goal.clone())).await?,
             _ => return Ok(committed.membership().clone()),
         }
@@ -130,7 +137,7 @@ async fn settle(replica: &Replica) -> Result<RaftMembership, LockError> {
 }
 
 /// Adds a learner and waits until it has the log.
-async fn catch_up(replica: &Replica, id: VoterId, name: String) -> Result<(), LockError> {
+async fn add_learner(replica: &Replica, id: VoterId, name: String) -> Result<(), LockError> {
     let added = replica.raft.add_learner(id, name, false).await;
     let added = added.map_err(|_| LockError::OutcomeUnknown)?.log_id;
     let mut metrics = replica.raft.metrics();

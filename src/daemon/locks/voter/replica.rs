@@ -1,11 +1,14 @@
 //! A running member of the Raft group, with linearizable reads and writes.
+//!
+//! A write goes through the Raft log. A read uses the local table, once [`ReadIndex`] has shown it to be current.
+//! Requests that wait for a held lock take turns through the leader's [`Queues`].
 
 use std::sync::{self, Arc, MutexGuard};
 use std::time::{Duration, SystemTime};
 
 use openraft::errors::{InitializeError, RaftError};
 use openraft::rt::WatchReceiver;
-use openraft::{Config, Instant as _, LogIdOptionExt, ReadPolicy, SnapshotPolicy};
+use openraft::{Config, Instant as _, LogIdOptionExt, SnapshotPolicy};
 use tokio::sync::{Mutex, Semaphore};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
@@ -13,6 +16,7 @@ use tokio::time::{Instant, timeout};
 use super::contacts::Contacts;
 use super::proposals::Proposals;
 use super::queues::Queues;
+use super::read_index::ReadIndex;
 use super::rpc;
 use super::rpc::{Network, Raft};
 use super::snapshots::Download;
@@ -29,7 +33,6 @@ use crate::daemon::locks::table::{Claim, Command, Outcome};
 use crate::daemon::locks::timing::Timing;
 use crate::daemon::locks::transport::Transport;
 use crate::util::mutex::locked;
-use crate::util::single_flight::SingleFlight;
 
 /// A leader that has not heard from a majority for this long turns requests away. This only makes
 /// gateways look elsewhere; safety does not depend on it.
@@ -69,8 +72,10 @@ impl Tuning {
         let election_ms = range.start + self.random % (range.end - range.start);
         Config {
             heartbeat_interval: timing.heartbeat.as_millis() as u64,
+            // `office` decides when this voter may campaign, also after a restart.
             enable_elect: false,
             enable_leader_restore: Some(false),
+            // An unreachable voter is retried at a constant interval.
             backoff: Some("200ms ...200ms".into()),
             // Drawing the timeout here makes tests reproducible.
             election_timeout_min: election_ms,
@@ -100,10 +105,8 @@ pub(super) struct Replica {
     pub(super) last_transfer: sync::Mutex<Option<Instant>>,
     timing: Timing,
     contacts: Arc<sync::Mutex<Contacts>>,
-    /// The commit index that a majority has confirmed.
-    confirmation: SingleFlight<Result<u64, LockError>>,
-    /// The latest time after which a confirmation has begun and succeeded.
-    confirmed_after: sync::Mutex<Option<Instant>>,
+    read_index: ReadIndex,
+    /// One permit for each request that may block.
     waiters: Semaphore,
     download: Download,
 }
@@ -140,8 +143,7 @@ impl Replica {
             queues: Queues::default(),
             timing,
             contacts,
-            confirmation: SingleFlight::default(),
-            confirmed_after: sync::Mutex::default(),
+            read_index: ReadIndex::default(),
             download: Download::default(),
             raft,
             database,
@@ -163,6 +165,7 @@ impl Replica {
         metrics.membership_config.membership().into()
     }
 
+    /// Fails if Raft has stopped or hangs.
     pub(super) fn check(&self) -> Result<(), LockError> {
         if let Err(error) = &self.raft.metrics().borrow_watched().running_state {
             return Err(LockError::Storage(error.to_string()));
@@ -177,17 +180,22 @@ impl Replica {
         }
     }
 
-    /// The vote that made this voter the leader, if it is still in contact with a majority.
+    /// The vote that made this voter the leader, if it is not resigning and is still in contact with a majority.
     pub(super) fn leadership(&self) -> Option<Vote> {
-        let answered = {
+        let raft_answered = {
             let contacts = self.contacts();
-            contacts.raft_answered.filter(|_| !contacts.is_yielding)?
+            if contacts.is_yielding {
+                return None;
+            }
+            contacts.raft_answered?
         };
+
+        // A sole voter hears from no other, so only a stall of its own Raft task counts as silence.
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
         let is_alone = metrics.membership_config.voter_ids().eq([self.id]);
         let silence = if is_alone {
-            answered.elapsed()
+            raft_answered.elapsed()
         } else {
             metrics.last_quorum_acked?.elapsed()
         };
@@ -216,15 +224,17 @@ impl Replica {
         }
     }
 
+    /// Serves a Raft message from another voter, and notes the contact if that is the leader.
     pub(super) async fn replicate(&self, request: RaftRequest) -> Reply {
-        let sender = match &request {
+        let leader_vote = match &request {
             RaftRequest::Append { vote, .. } | RaftRequest::Snapshot { vote, .. } => Some(*vote),
             RaftRequest::Vote { .. } => None,
         };
         let response = rpc::serve(&self.raft, &self.download, request).await?;
-        if let Some(vote) = sender {
+        if let Some(vote) = leader_vote {
             let is_accepted = match response {
                 RaftResponse::HigherVote(_) => false,
+                // This reply also answers the chunks of a deposed leader, but then carries a vote for another.
                 RaftResponse::ChunkReceived(own) => own.candidate == vote.candidate,
                 _ => true,
             };
@@ -273,7 +283,9 @@ impl Replica {
         };
         if !may_claim(&self.machine.state()) {
             // A refusal is answered as a read, because a proposal could overtake the waiters.
-            self.confirm_open(Instant::now()).await?;
+            self.prepare_read(Instant::now()).await?;
+
+            // A refusal names the holder, so the first waiter gets a moment to take a free lock.
             let is_settled = |state: &State| state.table.get(&name).is_some() || may_claim(state);
             let _ = timeout(CLAIM_TIMEOUT, self.machine.wait_for_lock(&name, is_settled)).await;
             let state = self.machine.state();
@@ -302,11 +314,13 @@ impl Replica {
             None => self.queues.is_next(name, holder),
         };
         self.block(name, wait, has_turn).await;
+
+        // A turn only invites a claim, which goes through the log, so it needs no current table.
         if has_turn(&self.machine.state()) {
             presence.grace = CLAIM_TIMEOUT * self.timing.scale;
             return Ok(Response::Turn);
         }
-        self.confirm_open(arrived).await?;
+        self.prepare_read(arrived).await?;
         Ok(Response::Queued(
             self.machine.state().table.get(name).cloned(),
         ))
@@ -332,6 +346,7 @@ impl Replica {
         }
     }
 
+    /// The error for a table that the leader has not opened yet.
     fn closed(&self) -> LockError {
         match self.spec.replaces {
             Some(_) => LockError::Recovering,
@@ -339,30 +354,17 @@ impl Replica {
         }
     }
 
-    /// Has a majority confirm this leader, then waits until everything committed is applied.
-    pub(super) async fn confirm(&self) -> Result<(), LockError> {
-        let began = Instant::now();
-        let round = async {
-            let confirmed = self.raft.get_read_log_id(ReadPolicy::ReadIndex).await;
-            let (committed, _) = confirmed.map_err(|_| LockError::NotExecuted)?;
-            Ok(committed.index())
-        };
-        let committed = self.confirmation.join_next(round).await?;
-        self.machine
-            .wait_until(|state| state.applied.index() >= Some(committed))
-            .await;
-
-        let mut confirmed_after = locked(&self.confirmed_after);
-        *confirmed_after = Some(began).max(*confirmed_after);
-        Ok(())
+    /// Has a majority confirm this leader, and waits until the table has all earlier writes.
+    pub(super) async fn catch_up(&self) -> Result<(), LockError> {
+        self.read_index.catch_up(&self.raft, &self.machine).await
     }
 
-    /// Makes the table readable for a request that `arrived` at that time. Any confirmation that began
-    /// later shows that the table has all earlier writes, so requests that have waited share one.
-    async fn confirm_open(&self, arrived: Instant) -> Result<(), LockError> {
-        let is_confirmed = *locked(&self.confirmed_after) > Some(arrived);
-        if !is_confirmed || self.leadership().is_none() {
-            self.confirm().await?;
+    /// Makes the table readable for a request that `arrived` at that time.
+    async fn prepare_read(&self, arrived: Instant) -> Result<(), LockError> {
+        // A request that has been blocked can rely on the round of a later one, as long as this voter still leads.
+        let is_current = self.read_index.has_writes_before(arrived) && self.leadership().is_some();
+        if !is_current {
+            self.catch_up().await?;
         }
 
         // A closed table is not readable, because a replaced group's leases may still be running.
@@ -371,19 +373,20 @@ impl Replica {
     }
 
     pub(super) async fn list(&self) -> Reply {
-        self.confirm_open(Instant::now()).await?;
+        self.prepare_read(Instant::now()).await?;
         Ok(Response::Locks(
             self.machine.state().table.locks().cloned().collect(),
         ))
     }
 
+    /// Reads a lock, after waiting up to `wait` while it has `token`. A free lock has token 0.
     pub(super) async fn read(&self, name: &str, token: u64, wait: Duration) -> Reply {
         self.leadership().ok_or(LockError::NotExecuted)?;
         let arrived = Instant::now();
         let has_changed =
             |state: &State| state.table.get(name).map_or(0, |lock| lock.token) != token;
         self.block(name, wait, has_changed).await;
-        self.confirm_open(arrived).await?;
+        self.prepare_read(arrived).await?;
         let lock = self.machine.state().table.get(name).cloned();
         Ok(Response::Locks(lock.into_iter().collect()))
     }

@@ -62,6 +62,7 @@ impl Client {
             contacts,
         } = self.network.clone();
         let attempt = async {
+            // An impaired leader resigns by falling silent, so that the others elect another.
             let is_yielding = locked(&contacts).is_yielding;
             if !is_yielding
                 && let Ok(Response::Raft(response)) =
@@ -136,6 +137,7 @@ impl RaftNetworkV2<Types> for Client {
         rpc: TransferLeaderRequest<Types>,
         option: RPCOption,
     ) -> Result<TransferLeaderResponse<Types>, RPCError<Types>> {
+        // The transfer travels as an empty append, which a voter without this feature takes for a heartbeat.
         let request = RaftRequest::Append {
             vote: (*rpc.from_leader()).into(),
             previous: None,
@@ -171,6 +173,7 @@ impl RaftNetworkV2<Types> for Client {
                 return Err(unanswered().into());
             };
             their_vote = received.into();
+            // The follower knows a later leader, and would ignore the other chunks.
             if their_vote > vote {
                 break;
             }
@@ -179,6 +182,7 @@ impl RaftNetworkV2<Types> for Client {
     }
 }
 
+/// Passes a message from another voter to openraft.
 pub(super) async fn serve(
     raft: &Raft,
     download: &Download,
@@ -245,6 +249,7 @@ pub(super) async fn serve(
             done,
         } => {
             let own = raft.metrics().borrow_watched().vote;
+            // A deposed leader must not disturb the download from its successor. The reply shows it the later vote.
             if own > Vote::from(vote) {
                 return Ok(RaftResponse::ChunkReceived(own.into()));
             }
