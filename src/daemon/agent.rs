@@ -22,7 +22,7 @@ use self::process::supervisor::Supervisor;
 use self::process::{admin_socket, ready, socket, supervisor};
 use self::restart::Restarter;
 pub(crate) use self::shutdown::Ending;
-use self::shutdown::{OnSigterm, Serving};
+use self::shutdown::{Announcement, Serving};
 use super::credentials::Credentials;
 use super::diagnostics::history::History;
 use super::handlers::Callers;
@@ -64,8 +64,8 @@ pub(crate) async fn run(
     let certificates = Certificates::load(&settings.check_tls, settings.name.as_str())?;
     let store = startup::open_store(&settings)?;
     let (restored, metadata) = startup::restore_services(&settings, &store)?;
-    let last_cluster = startup::end_experiment(&settings, &store, &restored);
-    let keyring = startup::load_keys(&settings, last_cluster)?;
+    startup::end_experiment(&settings, &store, &restored);
+    let keyring = startup::load_keys(&settings, &store)?;
     let listeners = Listeners::bind(&settings)?;
     let bound = listeners.addresses;
 
@@ -130,7 +130,7 @@ pub(crate) async fn run(
         store,
         supervisor,
         leave_timeout: settings.leave_timeout,
-        on_sigterm: OnSigterm::of(&settings),
+        on_sigterm: Announcement::on_sigterm(&settings),
     };
     reloading.spawn_boxed(reloader.serve(settings, inbox));
     let outcome = serving.until_shutdown(&node, &mut requests).await;

@@ -46,6 +46,10 @@ impl SqliteStore {
         self.shared.progress().has_forgotten_cluster = true;
     }
 
+    pub(crate) fn has_forgotten_cluster(&self) -> bool {
+        self.shared.progress().has_forgotten_cluster
+    }
+
     /// Evicts older routine entries from memory once they are stored. This suits only a node without
     /// subscriptions, because those do not read the database.
     pub(crate) fn evict_stored_entries(&self) {

@@ -1,9 +1,9 @@
 //! Graceful shutdown for a leave or a restart, and forced shutdown on a second signal.
 //!
-//! The agent answers lookups until it exits, although `/readyz` fails.
+//! The agent first notifies the cluster, then lets its clients read the result, and then closes its servers and files.
 //!
-//! Requests for the agent's own Consul node fail meanwhile. So do Prometheus lists and `health/checks` if they would
-//! lose a service.
+//! It answers lookups until it exits, although `/readyz` fails. Requests for its own Consul node fail meanwhile. So do
+//! Prometheus lists and `health/checks` if they would lose a service.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -39,25 +39,26 @@ pub(super) struct Serving {
     pub(super) supervisor: Arc<Supervisor>,
     /// How long leaving may take.
     pub(super) leave_timeout: Duration,
-    pub(super) on_sigterm: OnSigterm,
+    pub(super) on_sigterm: Announcement,
 }
 
-/// The departure that SIGTERM causes.
+/// What a stopping agent tells the cluster.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum OnSigterm {
+pub(super) enum Announcement {
     Leave,
     Restart,
-    Stop,
+    /// The agent only hands over its events.
+    Nothing,
 }
 
-impl OnSigterm {
-    pub(super) fn of(settings: &AgentConfig) -> Self {
+impl Announcement {
+    pub(super) fn on_sigterm(settings: &AgentConfig) -> Self {
         if settings.restart_on_sigterm {
-            OnSigterm::Restart
+            Announcement::Restart
         } else if settings.leave_on_sigterm {
-            OnSigterm::Leave
+            Announcement::Leave
         } else {
-            OnSigterm::Stop
+            Announcement::Nothing
         }
     }
 }
@@ -100,11 +101,14 @@ impl Serving {
         }
 
         let store = Arc::clone(&self.store);
-        let is_restart = matches!(cause, Cause::Restart(_) | Cause::Signal(Request::Restart))
-            || (self.on_sigterm == OnSigterm::Restart
-                && matches!(cause, Cause::Signal(Request::Terminate)));
+        let is_restart = match cause {
+            Cause::Stopped => false,
+            Cause::Signal(request) => self.announcement_for(request) == Announcement::Restart,
+            Cause::Restart(_) => true,
+        };
 
-        let departure = self.depart(node, cause, is_restart);
+        // Even after a failed departure the files are flushed, so its error waits until the end.
+        let departure = self.depart(node, cause);
         let outcome = unless_forced(departure, node, &store, requests).await?;
         // The departure is complete, so a second signal ends only this wait.
         tokio::select! {
@@ -123,36 +127,24 @@ impl Serving {
         })
     }
 
+    fn announcement_for(&self, request: Request) -> Announcement {
+        match request {
+            Request::Terminate => self.on_sigterm,
+            Request::Restart => Announcement::Restart,
+            Request::Interrupt | Request::StdinEnded => Announcement::Leave,
+        }
+    }
+
     /// Notifies the cluster.
-    async fn depart(
-        &self,
-        node: &Node,
-        cause: Cause,
-        is_restart: bool,
-    ) -> Result<Ending, RunError> {
+    async fn depart(&self, node: &Node, cause: Cause) -> Result<Ending, RunError> {
         let limit = self.leave_timeout + LEAVE_MARGIN;
-        let mut outcome = Ok(Ending::Exit);
 
         // Members keep a departing agent's instances for a while, which may be longer than a lease.
         self.registry.end_leases(node).await;
-        if matches!(cause, Cause::Signal(request) if request != Request::Restart) {
-            self.registry.note_termination().await;
-        }
 
         match cause {
-            Cause::Stopped => outcome = has_stopped_gracefully(node).map(|()| Ending::Exit),
-            Cause::Signal(request) if is_restart => {
-                tracing::info!(cause = request.as_str(), "announcing a restart");
-                announce("restart", node.announce_restart(), limit).await;
-            }
-            Cause::Signal(request @ Request::Terminate) if self.on_sigterm == OnSigterm::Stop => {
-                tracing::info!(cause = request.as_str(), "stopping without a leave");
-                announce("handover", node.hand_over_and_stop(), limit).await;
-            }
-            Cause::Signal(request) => {
-                tracing::info!(cause = request.as_str(), "leaving");
-                announce("leave", node.leave(), limit).await;
-            }
+            Cause::Stopped => has_stopped_gracefully(node)?,
+            Cause::Signal(request) => self.depart_on_signal(node, request, limit).await,
             Cause::Restart(reply) => {
                 tracing::info!(cause = "HTTP", "announcing a restart");
                 let report = announce("restart", node.announce_restart(), limit).await;
@@ -161,11 +153,34 @@ impl Serving {
                     && !has_left(node)
                 {
                     let _ = reply.send(Ok(report));
-                    outcome = Ok(Ending::Restart);
+                    return Ok(Ending::Restart);
                 }
             }
         }
-        outcome
+        Ok(Ending::Exit)
+    }
+
+    async fn depart_on_signal(&self, node: &Node, request: Request, limit: Duration) {
+        // The services may have got the same signal, which the next start takes into account.
+        if request != Request::Restart {
+            self.registry.note_termination().await;
+        }
+
+        let cause = request.as_str();
+        match self.announcement_for(request) {
+            Announcement::Leave => {
+                tracing::info!(cause, "leaving");
+                announce("leave", node.leave(), limit).await;
+            }
+            Announcement::Restart => {
+                tracing::info!(cause, "announcing a restart");
+                announce("restart", node.announce_restart(), limit).await;
+            }
+            Announcement::Nothing => {
+                tracing::info!(cause, "stopping without a leave");
+                announce("handover", node.hand_over_and_stop(), limit).await;
+            }
+        }
     }
 
     /// Stops the servers, and flushes the registry and the store.
@@ -209,7 +224,7 @@ async fn unless_forced<T>(
     store.give_up();
     // Tasks that are still running when the runtime shuts down would report their cancellation as errors.
     let _ = tokio::time::timeout(STOP_TIMEOUT, node.stop()).await;
-    Err(RunError::Cut {
+    Err(RunError::Forced {
         cause: second.as_str(),
         code: second.exit_code(),
     })

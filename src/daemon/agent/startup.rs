@@ -95,28 +95,14 @@ pub(super) fn restore_services(
     Ok((restored, metadata))
 }
 
-/// Whether a start returns to the cluster of the last run.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum LastCluster {
-    Remembered,
-    Forgotten,
-}
-
 /// Forgets the last run's cluster if either run is an experiment: on loopback, with the default directory in the home.
 /// Experiments reuse names and ports, so a saved member may by now belong to another one.
-pub(super) fn end_experiment(
-    settings: &AgentConfig,
-    store: &SqliteStore,
-    restored: &Restored,
-) -> LastCluster {
+pub(super) fn end_experiment(settings: &AgentConfig, store: &SqliteStore, restored: &Restored) {
     let is_experiment = settings.is_data_dir_in_home
         && (settings.gossips_on_loopback() || store.has_only_local_members());
-    if !is_experiment || restored.is_restart() {
-        return LastCluster::Remembered;
+    if is_experiment && !restored.is_restart() {
+        store.forget_cluster();
     }
-
-    store.forget_cluster();
-    LastCluster::Forgotten
 }
 
 fn unusable_services(dir: &Path, error: &io::Error) -> RunError {
@@ -145,11 +131,10 @@ fn with_culprit(error: StoreError) -> StoreError {
     }
 }
 
-/// The keys of a start, and the saved keyring if it is obsolete. A key file overrules a saved
-/// primary key that only came from an earlier file, if no member is known that could be using it.
+/// The keys of a start, and the saved keyring if it is obsolete. A mere check of the settings has no `store`.
 fn choose_keys(
     settings: &AgentConfig,
-    last: LastCluster,
+    store: Option<&SqliteStore>,
 ) -> Result<(Option<Loaded>, Option<RingFile>), RunError> {
     let given = given_keys(settings)?;
     let dir = settings.data_dir.as_deref();
@@ -162,10 +147,13 @@ fn choose_keys(
         Ok(loaded) => loaded.as_ref().is_some_and(Loaded::has_stale_file),
         Err(error) => matches!(error, KeyringError::Conflict { .. }),
     };
-    if differs
-        && kept.as_ref().is_some_and(is_unrotated)
-        && (last == LastCluster::Forgotten || dir.is_some_and(SqliteStore::knows_no_member))
-    {
+
+    // The key file overrules a saved primary key that only came from an earlier file, unless a member may be using it.
+    let knows_no_member = || {
+        store.is_some_and(SqliteStore::has_forgotten_cluster)
+            || dir.is_some_and(SqliteStore::knows_no_member)
+    };
+    if differs && kept.as_ref().is_some_and(is_unrotated) && knows_no_member() {
         return Ok((keyring::read(given, None)?, kept));
     }
     Ok((loaded?, None))
@@ -174,9 +162,9 @@ fn choose_keys(
 /// The keyring of this start. An obsolete saved one is moved aside.
 pub(super) fn load_keys(
     settings: &AgentConfig,
-    last: LastCluster,
+    store: &SqliteStore,
 ) -> Result<Option<Keyring>, RunError> {
-    let (ring, obsolete) = choose_keys(settings, last)?;
+    let (ring, obsolete) = choose_keys(settings, Some(store))?;
     if let Some(file) = obsolete {
         let aside = file.path().with_extension("json.unused");
         std::fs::rename(file.path(), &aside).map_err(RunError::System)?;

@@ -36,15 +36,20 @@ pub(super) struct Contact {
 impl Schedule {
     /// The pause after a run. `jitter`, from 0 to 1, shortens it by up to a half.
     pub(super) fn pause(&self, jitter: f64) -> Duration {
-        let (first, longest) = match (self.peers_max, self.failures) {
-            (0, 0) => return SOON,
-            (0, _) => (SOON, LATER),
-            (_, 0) => (LATER, PAUSE_MAX),
-            (_, _) => (LATER, RETRY_MAX),
-        };
-        let runs = match self.failures {
-            0 => self.successes,
-            failures => failures,
+        let has_peers = self.peers_max > 0;
+        let has_failed = self.failures > 0;
+        if !has_peers && !has_failed {
+            return SOON;
+        }
+
+        // The pause doubles with each run.
+        let first = if has_peers { LATER } else { SOON };
+        let (runs, longest) = if !has_failed {
+            (self.successes, PAUSE_MAX)
+        } else if has_peers {
+            (self.failures, RETRY_MAX)
+        } else {
+            (self.failures, LATER)
         };
         doubled(first, runs.saturating_sub(1), longest).mul_f64(1.0 - jitter / 2.0)
     }
@@ -62,8 +67,8 @@ impl Schedule {
 
     /// Starts over, and returns true, if half of the peers or all seeds are lost.
     ///
-    /// Fewer losses are routine in a large cluster, and the smaller side of a partition always sees that many. Seeds
-    /// that replace the lost ones form a cluster of their own until somebody joins them.
+    /// The smaller side of a partition always loses half of its peers, while smaller losses are routine in a large
+    /// cluster. Seeds that replace lost ones form a cluster of their own until somebody joins them.
     pub(super) fn on_contact(&mut self, contact: Contact) -> bool {
         let has_lost_peers = self.peers_max > 0 && 2 * contact.peers <= self.peers_max;
         let has_lost_seeds = self.has_had_seed && !contact.has_seed;

@@ -7,8 +7,8 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use super::{
-    Addresses, LastCluster, Listeners, RunError, choose_keys, decide_writes, require_key,
-    unix_seconds, unusable_services, valid_definitions,
+    Addresses, Listeners, RunError, choose_keys, decide_writes, require_key, unix_seconds,
+    unusable_services, valid_definitions,
 };
 use crate::daemon::credentials::Credentials;
 use crate::daemon::os::listen;
@@ -31,7 +31,7 @@ const FILE_STEPS: [Step; 4] = [
         Ok(Certificates::load(&config.check_tls, config.name.as_str()).map(drop)?)
     },
     |config| Ok(valid_definitions(config).map(drop)?),
-    |config| choose_keys(config, LastCluster::Remembered).map(drop),
+    |config| choose_keys(config, None).map(drop),
 ];
 
 /// The problems in the settings, and in the files and stored data that they name. The caller runs
@@ -120,9 +120,11 @@ impl Running {
                 .iter()
                 .filter(|listener| listener.port() == address.port()),
         );
+        // The address is already this agent's, or is part of a wildcard that it holds.
         let is_covered = own
             .iter()
             .any(|listener| listener.ip().is_unspecified() || listener.ip() == address.ip());
+        // A new wildcard collides with this agent's narrower sockets, but another program may listen there too.
         let is_widened = address.ip().is_unspecified() && !own.is_empty();
         error.kind() == io::ErrorKind::AddrInUse
             && (is_covered || (is_widened && listen::tcp_listeners(address).len() <= own.len()))

@@ -13,6 +13,9 @@ use crate::store::StoreError;
 use crate::system::files;
 use crate::system::secret_file::CredentialError;
 
+/// The exit code for a bad configuration, from `sysexits.h`.
+const EX_CONFIG: u8 = 78;
+
 /// The reason why an agent failed to start or to shut down gracefully.
 #[derive(Debug, Error)]
 pub enum RunError {
@@ -77,7 +80,7 @@ pub enum RunError {
     NodeStopped,
     /// A second signal interrupted the graceful shutdown.
     #[error("shutdown forced by {cause}; other members may declare this node dead")]
-    Cut {
+    Forced {
         /// The signal.
         cause: &'static str,
         /// 128 plus its number.
@@ -102,11 +105,11 @@ impl RunError {
             | RunError::OpenWrites(_)
             | RunError::NoKey
             | RunError::Keys(_)
-            | RunError::Credentials(_) => 78,
+            | RunError::Credentials(_) => EX_CONFIG,
             RunError::Store(error) => error.exit_code(),
             RunError::Home(error) => error.exit_code(),
-            RunError::Start(error) if error.fault() == Fault::Caller => 78,
-            RunError::Cut { code, .. } => *code,
+            RunError::Start(error) if error.fault() == Fault::Caller => EX_CONFIG,
+            RunError::Forced { code, .. } => *code,
             RunError::Logging(_)
             | RunError::HttpBind { .. }
             | RunError::DnsBind { .. }
@@ -116,7 +119,7 @@ impl RunError {
         }
     }
 
-    /// Whether a file could not be read, which need not happen to another user.
+    /// Whether a file could not be read. The agent may run as another user, who can read it.
     pub(crate) fn is_about_access(&self) -> bool {
         match self {
             RunError::Credentials(error) | RunError::Keys(KeyringError::Unread(error)) => {

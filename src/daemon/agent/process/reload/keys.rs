@@ -1,6 +1,7 @@
 //! Reloads the key file, which changes the keys of this agent only.
 //!
-//! Once the keyring has superseded the file, a reload only reports how the two differ.
+//! After the first `rumord keys` command, the cluster's replicated keyring supersedes the file. A reload then only
+//! reports how the two differ.
 
 use std::path::Path;
 
@@ -15,6 +16,7 @@ use crate::system::files::is_special;
 pub(super) async fn reread(node: &Node, path: &Path, report: &mut Report) {
     let file = path.display();
     let source = path.to_owned();
+    // Reading a pipe or a device could block.
     let read = move || (!is_special(&source)).then(|| read_keys(&source));
     let given = match read_files("the key file", read).await {
         Ok(Some(Ok(given))) => given,
@@ -32,9 +34,9 @@ pub(super) async fn reread(node: &Node, path: &Path, report: &mut Report) {
         before.is_some_and(|ring| ring.keys().any(|key| given.key(key.id()).is_none()));
 
     match node.use_key_file(&given).await {
-        Ok(ring) if ring.is_of_file() && deletes_key => warn_of_absent_members(node, report),
-        Ok(ring) if ring.is_of_file() => {}
-        Ok(ring) => report_differences(path, &given, &ring, report),
+        Ok(ring) if !ring.is_of_file() => report_differences(path, &given, &ring, report),
+        Ok(_) if deletes_key => warn_of_absent_members(node, report),
+        Ok(_) => {}
         Err(error) => report.fail(format!(
             "cannot apply {file}, which could cut this agent off: {error}"
         )),
@@ -57,6 +59,7 @@ fn warn_of_absent_members(node: &Node, report: &mut Report) {
 
 fn report_differences(path: &Path, given: &Keyring, ring: &Keyring, report: &mut Report) {
     if let Some(mismatch) = mismatch(path, given, ring) {
+        // The agent would not start with such a file.
         if !is_related(ring, given) {
             return report.fail(mismatch.message);
         }
