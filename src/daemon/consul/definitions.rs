@@ -26,7 +26,9 @@ const INTERVAL_MIN: Duration = Duration::from_secs(1);
 /// Consul raises a shorter `DeregisterCriticalServiceAfter` to this. Checks start as critical, so
 /// clients that send less depend on it.
 const DEREGISTER_MIN: Duration = Duration::from_secs(60);
+/// Consul's default timeout for a check that runs a command.
 const COMMAND_TIMEOUT: &str = "30s";
+// Consul's limits on the meta of a service.
 const META_ENTRIES_MAX: usize = 64;
 const META_KEY_BYTES_MAX: usize = 128;
 const META_VALUE_BYTES_MAX: usize = 512;
@@ -66,7 +68,9 @@ pub(crate) fn service(mut fields: Fields, source: Source) -> Result<Definition, 
         address::set(&mut instance, text);
     }
     instance.enable_tag_override = fields.flag("EnableTagOverride")?;
+
     if let Some(mut weights) = fields.object("Weights")? {
+        // Consul fills in a missing weight in a file, but not in a request.
         if source == Source::File {
             weights.default_to("Passing", 1);
             weights.default_to("Warning", 1);
@@ -75,7 +79,10 @@ pub(crate) fn service(mut fields: Fields, source: Source) -> Result<Definition, 
         instance.warning_weight = weights.take("Warning")?.unwrap_or(0);
         weights.finish()?;
     }
+
+    // An instance has no field for tagged addresses, so they travel in its meta.
     instance.meta.extend(tagged_addresses(&mut fields)?);
+
     let checks = fields.one_and_many("Check", "Checks")?.into_iter();
     let checks = checks.map(|fields| check(fields, source));
     let checks = checks.collect::<Result<_, _>>()?;
@@ -93,6 +100,7 @@ pub(crate) fn separate_check(
     let service = fields.take("ServiceID")?;
     let name: Option<String> = fields.take("Name")?;
     let mut spec = check_spec(&mut fields)?;
+    // In a file, an ID is enough.
     if name.is_none() && (source == Source::Api || spec.id.is_none()) {
         return Err(fields.error("Name", "a value is required"));
     }
@@ -101,6 +109,7 @@ pub(crate) fn separate_check(
     Ok((service, validate(spec, fields, source)?))
 }
 
+/// Reads a check inside a service, which belongs to that service whatever `ServiceID` says.
 fn check(mut fields: Fields, source: Source) -> Result<Check, String> {
     fields.ignore(&["ServiceID"]);
     validate(check_spec(&mut fields)?, fields, source)
@@ -144,6 +153,7 @@ fn validate(spec: CheckSpec, fields: Fields, source: Source) -> Result<Check, St
     };
     let check = match validated {
         Err(InvalidField { field, problem }) => Err(fields.error(consul_name(field), problem)),
+        // rumord has a default interval, but Consul has none.
         Ok(check) if check.spec.ttl.is_none() && check.spec.interval.is_none() => {
             Err(fields.error("Interval", "a duration such as \"10s\" is required"))
         }

@@ -1,8 +1,10 @@
 //! Converts the options of a Consul agent.
 //!
-//! The node meta takes precedence over the tags that come from `locality`. A disabled port or an empty
-//! `client_addr` becomes `off`. A template that names one interface or network becomes that interface or
-//! network. With `GetPrivateInterfaces`, only a private network does. The following are left undecided:
+//! Each option is converted (`set`), dropped with a note (`skip`), or left undecided (`refuse`). An undecided option
+//! keeps the agent from starting until the operator has resolved it, so an import never opens what Consul had closed.
+//!
+//! A disabled port or an empty `client_addr` becomes `off`. A template that names one interface or network becomes that
+//! interface or network. With `GetPrivateInterfaces`, only a private network does. The following are left undecided:
 //!
 //! - A `data_dir` that the import may not read, and that may thus hold a keyring.
 //! - DNS with ACLs, unless the default policy is `allow`. If the files set none, `allow` is assumed only for
@@ -30,6 +32,7 @@ use crate::daemon::settings::Import;
 use crate::daemon::settings::conversion::{DATA_DIR, Options, reason_to_skip_serf_option};
 use crate::daemon::settings::values::on_or_off;
 
+/// The option with the TTL of the services that have none of their own.
 const DEFAULT_TTL: &str = "dns_config.service_ttl.*";
 /// The default of Consul's `udp_answer_limit`.
 const UDP_ANSWERS: u64 = 3;
@@ -57,39 +60,43 @@ const MAPS: [&str; 2] = ["dns_config.service_ttl", "node_meta"];
 
 /// Replaces each section by its options, which are named like `ports.dns`.
 pub(crate) fn flatten(options: Vec<(String, Value)>) -> Vec<(String, Value)> {
-    let expand = |(name, value): (String, Value)| {
+    let mut flat = Vec::new();
+    for (name, value) in options {
         let is_map = MAPS.contains(&name.as_str());
-        let option = |key: String| {
-            if is_map {
-                format!("{name}.{key}")
+        let is_block = is_map || SECTIONS.contains(&name.as_str());
+        let nested_name = |key: String| {
+            let key = if is_map {
+                key
             } else {
-                format!("{name}.{}", key.to_ascii_lowercase())
-            }
+                key.to_ascii_lowercase()
+            };
+            format!("{name}.{key}")
         };
-        match (is_map || SECTIONS.contains(&name.as_str()), value) {
-            (true, Value::Array(blocks)) => flatten(
-                blocks
+
+        match value {
+            // HCL yields a list of blocks, because a block may be repeated.
+            Value::Array(blocks) if is_block => {
+                let blocks = blocks.into_iter().map(|block| (name.clone(), block));
+                flat.extend(flatten(blocks.collect()));
+            }
+            Value::Object(block) if is_block => {
+                let nested = block
                     .into_iter()
-                    .map(|block| (name.clone(), block))
-                    .collect(),
-            ),
-            (true, Value::Object(block)) => flatten(
-                block
-                    .into_iter()
-                    .map(|(key, value)| (option(key), value))
-                    .collect(),
-            ),
-            (_, value) => vec![(name, value)],
+                    .map(|(key, value)| (nested_name(key), value));
+                flat.extend(flatten(nested.collect()));
+            }
+            value => flat.push((name, value)),
         }
-    };
-    options.into_iter().flat_map(expand).collect()
+    }
+    flat
 }
 
 /// Whether commands may run as checks. `None` if the options do not say, because it is usual to allow
 /// them with a flag.
 pub(crate) fn allows_commands(options: &Options) -> Option<bool> {
     let values = SCRIPT_SWITCHES.iter().filter_map(|&name| options.get(name));
-    values.map(|value| value == true || value == "true").max()
+    let switches = values.map(|value| value == true || value == "true");
+    switches.reduce(|one, other| one || other)
 }
 
 /// Whether the agent is a server that needs no other to start a cluster.
@@ -108,6 +115,8 @@ impl Import {
         if options.is_empty() {
             return;
         }
+
+        // These defaults of Consul differ from rumord's. An option below may override them.
         for (name, default) in [
             ("cluster", "dc1"),
             ("dns_zone", "consul"),
@@ -115,12 +124,15 @@ impl Import {
         ] {
             self.set(name, name, default);
         }
+        // The locality becomes tags, unless the node meta has the same keys.
         for tag in ["region", "zone"] {
             if let Some(value) = options.remove(&format!("locality.{tag}")) {
                 options.entry(format!("node_meta.{tag}")).or_insert(value);
             }
         }
 
+        // Each step removes the options that it has converted. HTTPS may use the same certificates as the checks, so
+        // their options stay until the listeners are done.
         let check_files = self.convert_check_tls(&mut options);
         let access = self.convert_credentials(&mut options);
         self.convert_listeners(&mut options, &access);
@@ -164,10 +176,12 @@ impl Import {
             ("dns_config.a_record_limit", Value::Number(count)) => {
                 self.set(option, "dns_max_addresses", &count.to_string())
             }
-            // An answer without this limit has as many records as fit.
+            // rumord sends as many records as fit. That needs a decision only if Consul was set to send fewer than by
+            // default, and `a_record_limit` does not apply instead.
             ("dns_config.udp_answer_limit", _)
                 if value.as_u64() >= Some(UDP_ANSWERS)
                     || self.settings.contains_key("dns_max_addresses") => {}
+            // A further advertised address needs no decision if it repeats the main one.
             (_, Value::String(text))
                 if option.starts_with("advertise_addr_") && self.is_own_address(text) => {}
             ("advertise_reconnect_timeout", Value::String(text)) => {
@@ -220,16 +234,19 @@ impl Import {
         own.and_then(|own| own.as_str()) == Some(&bracketed(text))
     }
 
-    /// One TTL applies to all services, so it is the shortest of theirs.
+    /// rumord has one TTL for all services, so it takes the shortest of theirs.
     fn set_ttl(&mut self, options: &Options) {
+        // Without a default, the other services have a TTL of zero.
+        if !options.contains_key(DEFAULT_TTL) {
+            return;
+        }
+
         let ttls = options
             .iter()
             .filter(|(option, _)| option.starts_with(DEFAULT_TTL.trim_end_matches('*')));
         let ttls = ttls.map(|(_, ttl)| ttl.as_str().unwrap_or_default());
         let shortest = ttls.min_by_key(|ttl| crate::util::value::duration(ttl).ok());
-        if let Some(ttl) = shortest
-            && options.contains_key(DEFAULT_TTL)
-        {
+        if let Some(ttl) = shortest {
             self.set(DEFAULT_TTL, "dns_ttl", ttl);
         }
     }

@@ -74,6 +74,7 @@ pub(super) fn input(body: &str, node: Option<&Node>) -> Option<Input> {
                 Some(text) => text.into(),
                 None => BASE64.decode(payload_base64?).ok()?,
             };
+            // Serf ends a payload with a newline, which a shell's `read` needs.
             if input.stdin.last().is_some_and(|&last| last != b'\n') {
                 input.stdin.push(b'\n');
             }
@@ -91,32 +92,42 @@ pub(super) fn input(body: &str, node: Option<&Node>) -> Option<Input> {
 }
 
 impl Target {
-    /// The name for logs and errors. For a generated name, that is the program and the files that
-    /// follow it. Other arguments may be secrets.
+    /// The name for logs and errors. A generated name says nothing, so the script stands in for it.
     pub(super) fn label(&self) -> String {
-        let script = match &self.action {
-            Action::Program { command } if self.is_serf() && self.name.starts_with(NAME_PREFIX) => {
-                match &command[..] {
-                    [shell, _, script] if shell == "/bin/sh" => script,
-                    _ => return self.name.clone(),
-                }
-            }
-            _ => return self.name.clone(),
-        };
-        let words = script.split_whitespace();
-        let mut words = words
-            .map(|word| word.trim_matches(['\'', '"', ';']))
-            .peekable();
-        // The value of a variable may span several words.
-        let Some(mut label) = words.next_if(|word| !word.contains('=')).map(str::to_owned) else {
-            let file = words.find(|word| Path::new(word).is_file());
-            return file.map_or(self.name.clone(), |file| format!("... {file}"));
-        };
-        while let Some(file) = words.next_if(|word| Path::new(word).is_file()) {
-            label = format!("{label} {file}");
+        if self.is_serf()
+            && self.name.starts_with(NAME_PREFIX)
+            && let Action::Program { command } = &self.action
+            && let [shell, _, script] = &command[..]
+            && shell == "/bin/sh"
+            && let Some(label) = script_label(script)
+        {
+            return label;
         }
-        label + words.next().map_or("", |_| " ...")
+        self.name.clone()
     }
+}
+
+/// The program of `script` and the files that follow it. Other arguments may be secrets.
+fn script_label(script: &str) -> Option<String> {
+    let is_file = |word: &&str| Path::new(word).is_file();
+    let mut words = script
+        .split_whitespace()
+        .map(|word| word.trim_matches(['\'', '"', ';']))
+        .peekable();
+
+    // The script may begin by setting a variable. Its value can span several words, so only a file is safe to show.
+    let Some(program) = words.next_if(|word| !word.contains('=')) else {
+        return words.find(is_file).map(|file| format!("... {file}"));
+    };
+
+    let mut shown = vec![program];
+    while let Some(file) = words.next_if(is_file) {
+        shown.push(file);
+    }
+    if words.next().is_some() {
+        shown.push("...");
+    }
+    Some(shown.join(" "))
 }
 
 fn local_member(node: &Node) -> Option<Member> {
@@ -127,6 +138,7 @@ fn role(member: &Member) -> &str {
     member.tags.get("role").map_or("", String::as_str)
 }
 
+/// One line of a handler's stdin: the name, IP address, role and tags, separated by tabs.
 fn line(member: &Member) -> String {
     let escape = |text: &str| text.replace('\t', "\\t").replace('\n', "\\n");
     let tags: Vec<_> = member

@@ -11,6 +11,7 @@ use std::path::PathBuf;
 
 use self::files::Files;
 use super::check_text;
+use crate::daemon::consul::options::{is_empty, is_lone_server};
 use crate::daemon::settings::conversion::Options;
 use crate::daemon::settings::{Import, Product, SettingsError};
 
@@ -40,20 +41,9 @@ impl Import {
         mode: ImportMode,
     ) -> Result<Self, SettingsError> {
         let files = Files::read(paths, product, mode)?;
-        let reject = |problem| {
+        if let Some(problem) = reason_to_reject(&files, mode) {
             let path = paths.first().cloned().unwrap_or_default();
-            Err(SettingsError::file(path, problem))
-        };
-        match (files.product, mode) {
-            (Product::Serf, ImportMode::Link) => {
-                return reject("Serf has no services to link; import without --link");
-            }
-            (Product::Consul, ImportMode::Copy) if files.paths.is_empty() => {
-                return reject(
-                    "Consul reads only *.json and *.hcl, in lower case; rename the files",
-                );
-            }
-            _ => {}
+            return Err(SettingsError::file(path, problem));
         }
 
         let mut import = Import::new(files.product);
@@ -68,6 +58,8 @@ impl Import {
         }
 
         match check_text(&import.settings.to_string()) {
+            // The original ran without a key, which rumord must be told to allow.
+            // A file with only definitions leaves that to the file that it extends.
             Ok(config) if config.lacks_key() && !config.is_fragment => import.allow_plaintext(),
             Ok(_) => {}
             Err(error) => import
@@ -79,18 +71,27 @@ impl Import {
 
     /// An agent that has lost its only way to join would be a healthy cluster of one.
     fn require_join(&mut self, options: &Options) {
-        let is_set = |option: &&str| {
-            options
-                .get(*option)
-                .is_some_and(|value| !crate::daemon::consul::options::is_empty(value))
-        };
+        let is_set = |option: &&str| options.get(*option).is_some_and(|value| !is_empty(value));
         if let Some(option) = JOINING.into_iter().find(is_set)
             && !self.settings.contains_key("join")
-            && !crate::daemon::consul::options::is_lone_server(options)
+            && !is_lone_server(options)
         {
             let decision = "no join address was converted, so the agent would form a cluster of its \
                             own; set join or join_command";
             self.refuse(option, decision);
         }
+    }
+}
+
+fn reason_to_reject(files: &Files, mode: ImportMode) -> Option<&'static str> {
+    match (files.product, mode) {
+        (Product::Serf, ImportMode::Link) => {
+            Some("Serf has no services to link; import without --link")
+        }
+        // A linked directory may get its files later, but a copy of it would stay empty.
+        (Product::Consul, ImportMode::Copy) if files.paths.is_empty() => {
+            Some("Consul reads only *.json and *.hcl, in lower case; rename the files")
+        }
+        _ => None,
     }
 }

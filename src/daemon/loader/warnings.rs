@@ -17,7 +17,7 @@ use crate::system::secret_file::misplaced_secret;
 pub(super) fn suspicious_values(config: &AgentConfig, raw: &RawSettings) -> Vec<String> {
     let mut warnings = raw.warnings.clone();
     let mut profiles = [Profile::Lan, Profile::Wan, Profile::Local].into_iter();
-    warnings.extend(profiles.find_map(|other| cancelled_profile(config, raw, other)));
+    warnings.extend(profiles.find_map(|other| overridden_profile(config, raw, other)));
 
     if let Some(Value { place, .. }) = raw.last("dns")
         && config.protects_reads()
@@ -74,82 +74,93 @@ fn refuses_local_writes(config: &AgentConfig) -> bool {
 ///
 /// Any pinned LAN default is reported, since it probably comes from the default file. A single
 /// value that matches another profile is ordinary tuning, so there all of them must match.
-fn cancelled_profile(config: &AgentConfig, raw: &RawSettings, other: Profile) -> Option<String> {
+fn overridden_profile(config: &AgentConfig, raw: &RawSettings, other: Profile) -> Option<String> {
     let differs = |key: &Key, profile| key.default_text(other) != key.default_text(profile);
-    let distinctive = || {
+    // A value that `other` shares with the LAN profile is no sign of `other`.
+    let distinctive = Vec::from_iter(
         keys::all()
             .filter(|key| key.name != "profile" && differs(key, config.profile))
-            .filter(|key| other == Profile::Lan || differs(key, Profile::Lan))
-    };
-    let (names, places): (Vec<_>, Vec<_>) = distinctive()
-        .filter(|key| (key.default)(config) == key.default_text(other))
+            .filter(|key| other == Profile::Lan || differs(key, Profile::Lan)),
+    );
+
+    // A flag or a variable is set on purpose, so only lines in files count.
+    let current_text = |key: &Key| (key.default)(config);
+    let (pinned, places): (Vec<_>, Vec<_>) = distinctive
+        .iter()
+        .filter(|key| current_text(key) == key.default_text(other))
         .filter_map(|key| Some((key.name, &raw.last(key.name)?.place)))
         .filter(|(_, place)| matches!(place, Location::Line(..)))
         .unzip();
     let place = places.first()?;
-    (other == Profile::Lan || names.len() == distinctive().count()).then(|| {
-        format!(
-            "{place}: profile {:?} is overridden by {} defaults for {}; remove those lines to \
-             use the profile's values",
-            config.profile.as_str(),
-            other.as_str(),
-            names.join(", "),
-        )
-    })
+    if other != Profile::Lan && pinned.len() < distinctive.len() {
+        return None;
+    }
+
+    Some(format!(
+        "{place}: profile {:?} is overridden by {} defaults for {}; remove those lines to \
+         use the profile's values",
+        config.profile.as_str(),
+        other.as_str(),
+        pinned.join(", "),
+    ))
 }
 
 /// Referenced files and programs that this host lacks. They are not errors, because a
 /// configuration is often checked on a different host than it runs on.
 pub(super) fn missing_files(raw: &RawSettings) -> Vec<String> {
-    let files = paths(raw, "FILE").filter_map(|(key, Value { text, place })| {
-        if let Some(error) = misplaced_secret(Path::new(text)) {
-            return Some(format!("{place}: {} {error}", key.name));
-        }
-        let problem = match fs::metadata(text) {
-            Ok(file) if file.is_dir() => "it is a directory".into(),
-            Ok(file) if file.is_file() => fs::File::open(text).err()?.to_string(),
-            // Opening a pipe could block.
-            Ok(_) => return None,
-            Err(error) => error.to_string(),
-        };
-        Some(format!(
-            "{place}: cannot read {} {text:?}: {problem}",
-            key.name
-        ))
-    });
-
-    let programs = raw
-        .recipients
-        .iter()
-        .filter_map(|Recipient { target, .. }| {
-            let Action::Program { command } = &target.action else {
-                return None;
-            };
-            let name = &target.name;
-            let program = command.first()?;
-            (!is_runnable(program)).then(|| {
-                format!("handler {name:?}: program {program:?} is missing or not executable")
-            })
-        });
-
-    let secrets = raw.recipients.iter().filter_map(|recipient| {
-        let error = recipient.keys.as_ref()?.load().err()?;
-        Some(format!("webhook {:?}: {error}", recipient.target.name))
-    });
-
-    let seeds = raw.last("join_command").and_then(|Value { text, place }| {
-        let program = first_program(text).filter(|program| !is_runnable(program))?;
-        Some(format!(
-            "{place}: join_command: program {program:?} is missing or not executable"
-        ))
-    });
-
+    let files = paths(raw, "FILE").filter_map(|(key, value)| unreadable_file(key, value));
+    let programs = raw.recipients.iter().filter_map(missing_handler);
+    let secrets = raw.recipients.iter().filter_map(unreadable_secret);
+    let seeds = raw.last("join_command").and_then(missing_join_program);
     files.chain(programs).chain(secrets).chain(seeds).collect()
+}
+
+fn unreadable_file(key: &Key, Value { text, place }: &Value) -> Option<String> {
+    // The value may be a secret instead of a path, and must then not be quoted.
+    if let Some(error) = misplaced_secret(Path::new(text)) {
+        return Some(format!("{place}: {} {error}", key.name));
+    }
+
+    let problem = match fs::metadata(text) {
+        Ok(file) if file.is_dir() => "it is a directory".into(),
+        Ok(file) if file.is_file() => fs::File::open(text).err()?.to_string(),
+        // Opening a pipe could block.
+        Ok(_) => return None,
+        Err(error) => error.to_string(),
+    };
+    Some(format!(
+        "{place}: cannot read {} {text:?}: {problem}",
+        key.name
+    ))
+}
+
+fn missing_handler(Recipient { target, .. }: &Recipient) -> Option<String> {
+    let Action::Program { command } = &target.action else {
+        return None;
+    };
+    let name = &target.name;
+    let program = command.first().filter(|program| !is_runnable(program))?;
+    Some(format!(
+        "handler {name:?}: program {program:?} is missing or not executable"
+    ))
+}
+
+fn unreadable_secret(recipient: &Recipient) -> Option<String> {
+    let error = recipient.keys.as_ref()?.load().err()?;
+    Some(format!("webhook {:?}: {error}", recipient.target.name))
+}
+
+fn missing_join_program(Value { text, place }: &Value) -> Option<String> {
+    let program = first_program(text).filter(|program| !is_runnable(program))?;
+    Some(format!(
+        "{place}: join_command: program {program:?} is missing or not executable"
+    ))
 }
 
 /// The program with which a shell command begins, unless that takes a shell to tell.
 fn first_program(command: &str) -> Option<&str> {
-    const SHELL_WORDS: &str = ". case cd command eval exec exit export for if read set source trap ulimit umask unset until while";
+    const SHELL_WORDS: &str = ". case cd command eval exec exit export for if read set \
+                               source trap ulimit umask unset until while";
     let word = command.split_whitespace().next()?;
     let is_plain = word
         .chars()

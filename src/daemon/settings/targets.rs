@@ -89,6 +89,7 @@ impl<F: Fn(std::ops::Range<usize>) -> Location> Source<'_, F> {
             let problem = format!("{kind} must be a list of tables; begin each with [[{kind}]]");
             SettingsError::at(&(self.place)(span), problem)
         };
+        // `[handler]` with single brackets is accepted as a list of one.
         let tables = match value.get_ref() {
             DeValue::Array(tables) => tables.iter().collect(),
             _ => vec![value],
@@ -108,6 +109,7 @@ impl<F: Fn(std::ops::Range<usize>) -> Location> Source<'_, F> {
         span: std::ops::Range<usize>,
         fields: &DeTable<'_>,
     ) -> Result<Recipient, SettingsError> {
+        // The required keys start empty, and are checked once all keys are set.
         let target = Target {
             name: String::new(),
             action: match self.kind {
@@ -196,6 +198,7 @@ pub(super) fn add_event_handler(targets: &mut Vec<Recipient>, text: &str) -> Res
         attempts: SERF_ATTEMPTS,
     };
 
+    // A repeated handler is no error, although its name is taken.
     if targets.iter().any(|other| other.target == target) {
         return Ok(());
     }
@@ -212,6 +215,7 @@ fn serf_kinds<'a>(filters: impl Iterator<Item = &'a str>) -> Result<Vec<String>,
     Ok(kinds)
 }
 
+/// Applies one key of a table.
 fn set(
     Recipient {
         target,
@@ -227,6 +231,7 @@ fn set(
         ("format", Action::Program { .. }) => match normalize_word(text(value)?).as_str() {
             "json" => {}
             "serf" => {
+                // A target has no field for its format. Serf's kinds in the filter stand for it.
                 target.filter.kinds = vec![SerfFilter::ALL.to_kind()];
                 target.attempts = SERF_ATTEMPTS;
             }
@@ -266,6 +271,7 @@ fn set(
         (unknown, action) => return Err(unknown_key(unknown, action)),
     }
 
+    // The headers and the secret come in either order, so this is checked after each key.
     if let (Action::Webhook { headers, .. }, Some(_)) = (&target.action, keys) {
         check_not_set(headers, &SIGNATURE_HEADERS)?;
     }

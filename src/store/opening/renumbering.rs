@@ -1,5 +1,5 @@
-//! Moves the events that a node has published under a fast clock to lower generations, so that it can
-//! [go back](super::generation).
+//! Moves the events that a node has published under a fast clock to lower generations, so that its next run
+//! can take a [generation](super::generation) that members accept.
 //!
 //! No member has accepted the old generations, so none has their events. Each event keeps its sequence number, its
 //! log id and its place in the order. Its uid changes unless it has an idempotency key. A local client may have seen
@@ -14,14 +14,16 @@ use crate::member::NodeName;
 use crate::store::database::{self, Found};
 use crate::store::tables::columns::has_table;
 
-/// Renumbers the events of `local` if only they keep a run at Unix time `now` from going back. `marked` is the
-/// highest mark. The result is consistent even if that run never begins.
+/// Renumbers the events of `local`, if nothing else keeps a run at Unix time `now` from taking a lower generation.
+/// `marked` is the highest generation that is recorded outside the database. The result is consistent even if that run
+/// never begins.
 pub(super) fn lower_own_events(
     mut found: Found,
     local: &NodeName,
     marked: u64,
     now: u64,
 ) -> rusqlite::Result<Found> {
+    // `ahead` collects the generations to move, and `floor` is the highest one that must stay.
     let previous = found.identity.generation;
     let mut floor = found.identity.highest_accepted(marked);
     let mut ahead = Vec::new();
@@ -34,7 +36,8 @@ pub(super) fn lower_own_events(
             floor = floor.max(generation);
         }
     }
-    if ahead.is_empty() || to_exceed(previous, floor, now) == previous {
+    let can_go_back = to_exceed(previous, floor, now) != previous;
+    if ahead.is_empty() || !can_go_back {
         return Ok(found);
     }
 
@@ -42,17 +45,19 @@ pub(super) fn lower_own_events(
     ahead.dedup();
     let transaction = found.connection.transaction()?;
     for old in ahead {
-        floor = first_unused(&transaction, now.max(floor + 1))?;
-        // Just past the limit, there is no lower generation left.
-        if floor >= old {
+        let new = first_unused(&transaction, now.max(floor + 1))?;
+        // If `old` is only just too far ahead, all generations between `floor` and it may be taken.
+        if new >= old {
             break;
         }
-        move_events(&transaction, local, old, floor)?;
+        move_events(&transaction, local, old, new)?;
+        floor = new;
     }
     transaction.commit()?;
     database::restore(found.connection)
 }
 
+/// Moves the events of `local` from the generation `old` to `new`, and retires `old`.
 fn move_events(
     transaction: &Transaction,
     local: &NodeName,
@@ -64,6 +69,7 @@ fn move_events(
     let update = |table: &str| {
         format!("update {table} set generation = ?1 where generation = ?2 and origin = ?3")
     };
+    // The tables identify the origin in three ways: by name, by hash as an integer, and by hash as bytes.
     for table in ["user_event", "event_key"] {
         transaction.execute(&update(table), params![new, old, local.as_str()])?;
     }

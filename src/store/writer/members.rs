@@ -16,7 +16,7 @@ use crate::util::mutex::locked;
 pub(super) struct WrittenMembers {
     /// In the order of [`member_rows`].
     rows: Vec<(NodeName, MemberRow)>,
-    /// The index of the snapshot that the rows came from.
+    /// The index of the snapshot that the rows came from. `None` until this run's first save.
     index: Option<u64>,
     /// When the last-seen time was saved.
     seen: Option<Instant>,
@@ -31,14 +31,18 @@ impl WrittenMembers {
 }
 
 impl Writer {
+    /// Saves the members of `snapshot` if they have changed, and periodically the time at which they were seen.
     pub(super) fn save_members(&mut self, snapshot: &Snapshot) -> rusqlite::Result<()> {
         // No later run reads a database in memory.
         if !matches!(self.medium, Medium::File(_)) {
             return Ok(());
         }
 
-        // A node that ignores its saved members keeps them until it has joined another cluster.
-        if self.written.members.index.is_none()
+        // A node that ignores its saved members keeps them until it has joined another cluster, unless it was told to
+        // forget them.
+        let written = &self.written.members;
+        let is_first_save = written.index.is_none();
+        if is_first_save
             && !self.shared.progress().has_forgotten_cluster
             && !snapshot.knows_owners()
             && member_rows(snapshot).next().is_none()
@@ -46,50 +50,44 @@ impl Writer {
             return Ok(());
         }
 
-        let seen = self.written.members.seen;
         let run = locked(&self.shared.last_run).clone();
-        let is_run_new = self.written.members.run.as_ref() != Some(&run);
-        let due = is_run_new || seen.is_none_or(|seen| seen.elapsed() >= SEEN_PERIOD);
-        if self.written.members.index == Some(snapshot.index) && !due {
+        let has_run_changed = written.run.as_ref() != Some(&run);
+        let is_due = has_run_changed || written.seen.is_none_or(|at| at.elapsed() >= SEEN_PERIOD);
+        if !is_due && written.index == Some(snapshot.index) {
             return Ok(());
         }
-
         let Some(connection) = &mut self.connection else {
             return Ok(());
         };
-        let held = self
-            .written
-            .members
-            .rows
-            .iter()
-            .map(|(name, row)| (name, *row));
-        if !due && member_rows(snapshot).eq(held.clone()) {
-            // The rows hold no tags or services, so most changes do not affect them.
+
+        // The rows hold no tags or services, so most changes do not affect them.
+        let old_rows = written.rows.iter().map(|(name, row)| (name, *row));
+        if !is_due && member_rows(snapshot).eq(old_rows.clone()) {
             self.written.members.index = Some(snapshot.index);
             return Ok(());
         }
 
-        let members = BTreeMap::from_iter(member_rows(snapshot));
-        let held = BTreeMap::from_iter(held);
+        let old = BTreeMap::from_iter(old_rows);
+        let new = BTreeMap::from_iter(member_rows(snapshot));
         let transaction = connection.transaction()?;
-        if self.written.members.index.is_none() {
-            // The snapshot includes every stored member that is still wanted.
+        if is_first_save {
+            // `old` lacks the rows of the last run, and the snapshot includes those that are still wanted.
             transaction.execute("delete from member", [])?;
         }
-        for (name, row) in &members {
-            if held.get(name) != Some(row) {
+        for (name, row) in &new {
+            if old.get(name) != Some(row) {
                 rows::write_member(&transaction, name, row)?;
             }
         }
-        for name in held.keys().filter(|name| !members.contains_key(*name)) {
+        for name in old.keys().filter(|name| !new.contains_key(*name)) {
             rows::delete_member(&transaction, name)?;
         }
 
         rows::note_time(&transaction, self.shared.clock, None)?;
-        if members != held {
+        if new != old {
             stamps::stamp_members(&transaction)?;
         }
-        if is_run_new {
+        if has_run_changed {
             last_run_row::write(&transaction, &run)?;
         }
         transaction.commit()?;
@@ -109,13 +107,16 @@ impl Writer {
 /// Returns the rows to store: members that have not left, and cached peers no longer in the table.
 fn member_rows(snapshot: &Snapshot) -> impl Iterator<Item = (&NodeName, MemberRow)> {
     let listed = snapshot.members.iter().filter_map(|member| {
+        // A member that only the store knows is among the remembered ones below.
         let wanted = !member.local && !member.stored && member.status != Status::Left;
         if !wanted {
             return None;
         }
         let address = member.address?;
         let is_down = match member.status {
+            // An isolated node cannot tell whether the member has failed.
             Status::Dead => !member.isolated_verdict,
+            // A member that is off for maintenance is not declared dead.
             Status::Suspect => member.maintenance_until.is_some(),
             Status::Alive | Status::Left => false,
         };
@@ -123,6 +124,7 @@ fn member_rows(snapshot: &Snapshot) -> impl Iterator<Item = (&NodeName, MemberRo
             address,
             node_id: member.node_id.0,
             generation: member.generation.0,
+            // A running member has no time of its own, so that its row need not be rewritten.
             last_seen: is_down.then_some(member.since),
         };
         Some((&member.name, row))

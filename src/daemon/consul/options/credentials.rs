@@ -32,9 +32,9 @@ const AGENT_TLS: [&str; 13] = [
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Policy {
     Allow,
-    /// A server's files name no policy, and Consul's default is to allow.
+    /// A server of the primary datacenter names no policy, and Consul's default is to allow.
     Default,
-    /// Also if the files leave it to other servers.
+    /// This is also assumed if the policy is set on other servers, whose files are not at hand.
     Deny,
 }
 
@@ -49,15 +49,29 @@ pub(super) struct Credentials {
 impl Import {
     pub(super) fn convert_credentials(&mut self, options: &mut Options) -> Credentials {
         let acl = self.convert_acl(options);
+
         let mut verifies_clients = self.take(options, "verify_incoming_https") == Some(true);
         for option in AGENT_TLS {
             if self.take(options, option) == Some(true) {
+                self.require_key(option);
+                // These two also apply to the clients of HTTPS.
                 verifies_clients |=
                     ["verify_incoming", "tls.defaults.verify_incoming"].contains(&option);
-                self.require_key(option);
             }
         }
-        let for_https = self.take(options, "tls.https.verify_incoming");
+        // The specific option overrides the general ones, even to turn verification off.
+        let verifies_clients = self
+            .take(options, "tls.https.verify_incoming")
+            .unwrap_or(verifies_clients);
+
+        self.convert_gossip_key(options);
+        Credentials {
+            acl,
+            verifies_clients,
+        }
+    }
+
+    fn convert_gossip_key(&mut self, options: &mut Options) {
         if options.remove("encrypt").is_some() {
             self.require_key("encrypt");
         } else if !self.settings.contains_key("key_file") {
@@ -70,38 +84,32 @@ impl Import {
                 ),
             }
         }
-        Credentials {
-            acl,
-            verifies_clients: for_https.unwrap_or(verifies_clients),
-        }
     }
 
+    /// Returns `None` if the cluster has no ACLs.
     fn convert_acl(&mut self, options: &mut Options) -> Option<Policy> {
-        // The servers may enforce ACLs although this agent does not.
-        let is_sign = |(name, value): (&String, &Value)| match name.as_str() {
-            "acl_datacenter" | "acl.tokens" => true,
-            "acl.default_policy" | "acl_default_policy" => value != "allow",
-            "auto_config.enabled" => value != false,
-            name => name.starts_with("acl_") && name.ends_with("_token"),
-        };
-        let sign = options
-            .iter()
-            .find(|entry| is_sign(*entry))
-            .map(|(name, _)| name.clone());
         let option = match self.take::<bool>(options, "acl.enabled") {
-            Some(is_enabled) => is_enabled.then(|| "acl.enabled".to_owned()),
-            None => sign,
-        }?;
+            Some(true) => "acl.enabled".to_owned(),
+            Some(false) => return None,
+            // The servers may enforce ACLs although this agent does not.
+            None => {
+                let (name, _) = options
+                    .iter()
+                    .find(|(name, value)| implies_acls(name, value))?;
+                name.clone()
+            }
+        };
 
+        // Consul has a current and a legacy name for these options.
         let policies =
             ["acl.default_policy", "acl_default_policy"].map(|name| options.remove(name));
         let primaries = ["primary_datacenter", "acl_datacenter"].map(|name| options.get(name));
         let is_own = |primary| Some(primary) == options.get("datacenter");
-        let is_authority = options.get("server") == Some(&Value::Bool(true))
+        let is_primary_server = options.get("server") == Some(&Value::Bool(true))
             && primaries.into_iter().flatten().all(is_own);
         let policy = match policies.into_iter().flatten().next() {
             Some(policy) if policy == "allow" => Policy::Allow,
-            None if is_authority => Policy::Default,
+            None if is_primary_server => Policy::Default,
             _ => Policy::Deny,
         };
 
@@ -119,6 +127,7 @@ impl Import {
             return used;
         }
 
+        // The most specific place wins.
         let find = |name: &str| {
             let places = ["tls.internal_rpc.", "tls.defaults.", ""];
             let mut names = places.into_iter().map(|prefix| format!("{prefix}{name}"));
@@ -147,7 +156,8 @@ impl Import {
             self.refuse("ca_path", decision);
         }
         if options.contains_key("server_name") {
-            let decision = "checks may have expected this name in certificates; set TLSServerName in those that need it";
+            let decision = "checks may have expected this name in certificates; set TLSServerName in \
+                            those that need it";
             self.refuse("server_name", decision);
         }
         used
@@ -155,6 +165,7 @@ impl Import {
 
     /// Converts the certificates of the HTTPS port. Returns whether clients need one.
     pub(super) fn convert_https(&mut self, options: &mut Options, access: &Credentials) -> bool {
+        // The most specific place wins, but all are taken, so that none is left over as an unknown option.
         let mut find = |name: &str| {
             let places = ["tls.https.", "tls.defaults.", ""];
             let found =
@@ -178,6 +189,7 @@ impl Import {
             self.refuse("ports.https", decision);
         }
 
+        // Consul spells this version `TLSv1_3` or `tls13`.
         if version.is_some_and(|version| version.ends_with('3')) {
             let decision = "TLS 1.2 is accepted too; allow that, or put a proxy in front";
             self.refuse("tls_min_version", decision);
@@ -206,6 +218,16 @@ impl Import {
             );
         }
         true
+    }
+}
+
+/// Whether the option `name` makes sense only in a cluster with ACLs.
+fn implies_acls(name: &str, value: &Value) -> bool {
+    match name {
+        "acl_datacenter" | "acl.tokens" => true,
+        "acl.default_policy" | "acl_default_policy" => value != "allow",
+        "auto_config.enabled" => value != false,
+        _ => name.starts_with("acl_") && name.ends_with("_token"),
     }
 }
 

@@ -10,6 +10,7 @@ use crate::daemon::settings::conversion::Options;
 use crate::daemon::settings::values::clients::THIS_HOST;
 use crate::daemon::settings::values::listen_addresses::OPTIONAL;
 
+/// The default network of Docker, which the notes give as an example.
 const BRIDGE: &str = "172.17.0.0/16";
 const CHOOSE_ADDRESS: &str = "an IP address, an interface such as eth0, or a network such as \
                               10.0.0.0/8";
@@ -55,24 +56,11 @@ impl Import {
     pub(super) fn convert_listeners(&mut self, options: &mut Options, access: &Credentials) {
         let client = self.take(options, "client_addr");
         let client: String = client.unwrap_or_else(|| LOOPBACK.into());
-        let defaults = [("http", 8500), ("https", -1), ("dns", 8600)];
-        let [plain, secure, dns] = defaults.map(|(name, default)| {
-            let port = self
-                .take(options, &format!("ports.{name}"))
-                .unwrap_or(default);
-            let own = format!("addresses.{name}");
-            let (option, text) = match self.take(options, &own) {
-                Some(text) => (own, text),
-                None => ("client_addr".into(), client.clone()),
-            };
-            let items = hosts::parse(if port > 0 { &text } else { "" });
-            Listener {
-                option,
-                items,
-                port,
-            }
-        });
+        let plain = self.take_listener(options, "http", 8500, &client);
+        let secure = self.take_listener(options, "https", -1, &client);
+        let dns = self.take_listener(options, "dns", 8600, &client);
 
+        // rumord has one HTTP server, so HTTPS is kept only if no client uses plain HTTP over TCP.
         let mut authenticates = access.acl.is_some();
         let http = if secure.items.is_empty() {
             plain
@@ -96,6 +84,30 @@ impl Import {
         self.convert_dns_rules(options, &dns, access.acl);
     }
 
+    /// Reads the server `name`, whose addresses default to `client`. A port that is not positive turns it off.
+    fn take_listener(
+        &mut self,
+        options: &mut Options,
+        name: &str,
+        default_port: i64,
+        client: &str,
+    ) -> Listener {
+        let port = self
+            .take(options, &format!("ports.{name}"))
+            .unwrap_or(default_port);
+        let own = format!("addresses.{name}");
+        let (option, text): (String, String) = match self.take(options, &own) {
+            Some(text) => (own, text),
+            None => ("client_addr".into(), client.into()),
+        };
+        let items = hosts::parse(if port > 0 { &text } else { "" });
+        Listener {
+            option,
+            items,
+            port,
+        }
+    }
+
     fn set_listener(&mut self, name: &str, listener: &Listener) {
         let Listener {
             option,
@@ -105,6 +117,7 @@ impl Import {
         if items.is_empty() {
             return self.set(option, name, "off");
         }
+
         let mut hosts = Vec::from_iter(listener.hosts());
         if items.contains(&Item::Unknown) {
             let decision = "the address depends on the host; in http and dns, write it as";
@@ -116,6 +129,8 @@ impl Import {
         } else if items.contains(&Item::UnixSocket) {
             self.refuse(option, NO_SOCKET);
         }
+
+        // Loopback stands in until the operator has decided.
         if hosts.is_empty() {
             hosts.push(LOOPBACK);
         }
@@ -126,7 +141,7 @@ impl Import {
         self.set(option, name, &addresses.join(","));
     }
 
-    /// If HTTP is served only on loopback, DNS gives out that address, which checks the `Host` header.
+    /// Lets clients reach HTTP under Consul's own DNS name. A server on loopback refuses unknown `Host` headers.
     fn allow_own_name(&mut self, options: &Options, http: &Listener, dns: &Listener) {
         let zone = options.get("domain").and_then(|domain| domain.as_str());
         let is_consul = |zone: &str| zone.trim_end_matches('.').eq_ignore_ascii_case("consul");
@@ -154,18 +169,17 @@ impl Import {
             self.refuse(&blocking, decision);
         }
 
-        match (authenticates, writers.is_empty()) {
-            (true, true) => {}
-            (true, false) => self.refuse(
-                &allowing,
-                "a client with credentials can write from any network; allow that, or restrict \
-                 http or the firewall",
-            ),
-            (false, true) => self.allow_local_writers(http),
-            (false, false) => {
-                for network in writers {
-                    self.set(&allowing, "http_write_from", &network);
-                }
+        if authenticates {
+            if !writers.is_empty() {
+                let decision = "a client with credentials can write from any network; allow that, or \
+                                restrict http or the firewall";
+                self.refuse(&allowing, decision);
+            }
+        } else if writers.is_empty() {
+            self.allow_local_writers(http);
+        } else {
+            for network in writers {
+                self.set(&allowing, "http_write_from", &network);
             }
         }
     }
@@ -192,23 +206,25 @@ impl Import {
     }
 
     fn convert_dns_rules(&mut self, options: &mut Options, dns: &Listener, acl: Option<Policy>) {
-        let is_remote = dns.remote_hosts().next().is_some();
-        if !dns.items.is_empty() && acl == Some(Policy::Deny) {
+        let lists = ["recursor", "recursors"].map(|option| options.remove(option));
+        if dns.items.is_empty() {
+            return;
+        }
+
+        if acl == Some(Policy::Deny) {
             let decision = "ACLs may have limited DNS answers, but here every client of DNS sees all \
                             members and services; allow that, or set dns to off";
             self.refuse("dns", decision);
         }
-        let lists = ["recursor", "recursors"].map(|option| options.remove(option));
+
         for value in lists.into_iter().flatten() {
-            if dns.items.is_empty() {
-                continue;
-            }
             let items = value.as_array().cloned().unwrap_or_else(|| vec![value]);
             for item in &items {
                 let text = item.as_str().unwrap_or_default();
                 self.set("recursors", "recursor", text);
             }
         }
+        let is_remote = dns.remote_hosts().next().is_some();
         if is_remote && self.settings.contains_key("recursors") {
             self.allow_local_forwarding(dns);
         }
@@ -243,6 +259,8 @@ impl Import {
     pub(super) fn convert_gossip(&mut self, options: &mut Options) -> String {
         let port = self.take::<u16>(options, "ports.serf_lan");
         let port = port.map_or(String::new(), |port| format!(":{port}"));
+
+        // The first of these that is set wins.
         let binds = ["serf_lan", "serf_lan_bind", "bind_addr"]
             .map(|option| Some((option, self.take::<String>(options, option)?)));
         match binds.into_iter().flatten().next() {
@@ -257,6 +275,7 @@ impl Import {
             None if port.is_empty() => {}
             None => self.set_address("ports.serf_lan", "bind", &port),
         }
+
         let option = "advertise_addr";
         match self
             .take::<String>(options, option)

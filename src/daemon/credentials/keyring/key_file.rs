@@ -5,6 +5,7 @@ use std::path::Path;
 use super::{KeyringError, read_key};
 use crate::daemon::os::subprocess::KEY_VARIABLE;
 use crate::member::{Key, Keyring};
+use crate::store::keyring_file::RingFile;
 use crate::system::secret_file::{Access, read_text};
 
 /// Largest file that is read.
@@ -18,13 +19,13 @@ pub fn read_keys(path: &Path) -> Result<Keyring, KeyringError> {
     parse(path, &read_text(path, Access::OwnerOnce, BYTES_MAX)?)
 }
 
-/// The problem with the file at `path`, if it is invalid or disagrees with the saved keyring. This process may have
-/// another user than the agent, so a file that it cannot read is not reported.
+/// For `config check`, the problem with the file at `path`, if it is invalid or disagrees with the saved keyring. That
+/// command may run as another user than the agent, so a file that it cannot read is not reported.
 pub(crate) fn foreign_start_problem(path: &Path, data_dir: Option<&Path>) -> Option<String> {
-    let text = path
-        .is_file()
-        .then(|| read_text(path, Access::Any, BYTES_MAX))?;
-    let text = match text {
+    if !path.is_file() {
+        return None;
+    }
+    let text = match read_text(path, Access::Any, BYTES_MAX) {
         Ok(text) => text,
         Err(error) => return (!error.is_about_access).then(|| error.to_string()),
     };
@@ -32,9 +33,10 @@ pub(crate) fn foreign_start_problem(path: &Path, data_dir: Option<&Path>) -> Opt
         Ok(given) => given,
         Err(error) => return Some(error.to_string()),
     };
-    let kept = crate::store::keyring_file::RingFile::of(data_dir?)
-        .read()
-        .ok()??;
+
+    let Ok(Some(kept)) = RingFile::of(data_dir?).read() else {
+        return None;
+    };
     let advice = mismatch(path, &given, &kept)?.message;
     if super::is_related(&kept, &given) {
         Some(advice)
@@ -53,10 +55,8 @@ pub(crate) struct Mismatch {
     pub(crate) has_primary_first: bool,
 }
 
-/// Compares the `given` keys of the file at `path` with the agent's `ring`.
-///
-/// A key that only the keyring has is a mismatch if it is older than the primary key, because deleting it from the
-/// files has not revoked it. A newer one is waiting for `rumord keys use`.
+/// Compares the `given` keys of the file at `path` with the agent's `ring`. That comes from an earlier version of the
+/// file, or else is the cluster's replicated keyring.
 pub(crate) fn mismatch(path: &Path, given: &Keyring, ring: &Keyring) -> Option<Mismatch> {
     let first = given.primary_id();
     let primary = ring.primary_id();
@@ -73,10 +73,13 @@ pub(crate) fn mismatch(path: &Path, given: &Keyring, ring: &Keyring) -> Option<M
              first in {place}"
         )
     } else if first != primary {
-        let rotation = match (ring.key(first), ring.has_removed(first)) {
-            (_, true) => "",
-            (Some(_), _) => ", or switch the cluster with `rumord keys use`",
-            (None, _) => ", or switch the cluster with `rumord keys install` and `rumord keys use`",
+        // A removed key cannot come back.
+        let rotation = if ring.has_removed(first) {
+            ""
+        } else if ring.key(first).is_some() {
+            ", or switch the cluster with `rumord keys use`"
+        } else {
+            ", or switch the cluster with `rumord keys install` and `rumord keys use`"
         };
         format!(
             "the first key is {first}, but the primary key is {primary}, so one of them is out of \
@@ -89,8 +92,11 @@ pub(crate) fn mismatch(path: &Path, given: &Keyring, ring: &Keyring) -> Option<M
              run `rumord keys install` if that key is new, and otherwise delete it from {place}"
         )
     } else {
+        // Deleting an old key from the files does not revoke it. A key that is newer than the primary one is only
+        // waiting for `rumord keys use`.
+        let (_, primary_since) = ring.primary();
         let (deleted, _) = ring.entries().find(|(id, entry)| {
-            !entry.removed && entry.at <= ring.primary().1 && given.key(*id).is_none()
+            !entry.removed && entry.at <= primary_since && given.key(*id).is_none()
         })?;
         format!(
             "key {deleted} is missing here, but the cluster still accepts it; run `rumord keys remove \
@@ -107,10 +113,12 @@ pub(crate) fn mismatch(path: &Path, given: &Keyring, ring: &Keyring) -> Option<M
 fn place_to_edit(path: &Path) -> &'static str {
     let is_credential = std::env::var_os("CREDENTIALS_DIRECTORY")
         .is_some_and(|directory| path.starts_with(directory));
-    match is_credential {
-        true => "the file that LoadCredential= names, which systemd copies again only at a restart",
-        false if path == Path::new(KEY_VARIABLE) => "the variable",
-        false => "the file",
+    if is_credential {
+        "the file that LoadCredential= names, which systemd copies again only at a restart"
+    } else if path == Path::new(KEY_VARIABLE) {
+        "the variable"
+    } else {
+        "the file"
     }
 }
 

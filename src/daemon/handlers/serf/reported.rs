@@ -7,10 +7,11 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
+use serde::{Deserialize, Serialize};
+
 use crate::json::full_name;
 use crate::member::{Generation, NameHash, NodeName, Status, Tags};
 use crate::node::MemberView;
-use serde::{Deserialize, Serialize};
 
 /// The events, in the order in which those of one comparison are delivered.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -90,8 +91,11 @@ impl Reported {
             };
             let before = previous.remove(&view.name.hash());
             let after = match (state, &before) {
+                // A join waits for the member's tags.
                 (State::Running(_), _) => Member::of(view).map(|member| (state, member)),
+                // A member that has ended is described as the handlers last saw it.
                 (_, Some((_, member))) => Some((state, member.clone())),
+                // The handlers never saw it join.
                 (_, None) => None,
             };
 
@@ -103,6 +107,7 @@ impl Reported {
             }
         }
 
+        // The table no longer lists these. Serf reports the end of a member before it reaps it.
         for (name, (state, member)) in previous {
             match state {
                 State::Awaited if !is_complete => {
@@ -119,22 +124,26 @@ impl Reported {
     }
 }
 
-/// Emits the events for one member. A restart that the handlers did not see as a failure is no join,
-/// unless the address has changed too.
+/// Emits the events for one member.
 fn compare(
     before: Option<&(State, Member)>,
     (state, member): &(State, Member),
     emit: &mut impl FnMut(Event, &Member),
 ) {
     match (before, state) {
+        // Another process runs at another address, so the handlers must drop the old one.
         (Some((was @ (State::Running(_) | State::Awaited), old)), State::Running(_))
             if was != state && old.ip != member.ip =>
         {
             emit(Event::Failed, old);
             emit(Event::Join, member);
         }
-        (Some((State::Running(_), old)), State::Running(_)) if old == member => {}
-        (Some((State::Running(_), _)), State::Running(_)) => emit(Event::Update, member),
+        // A restart that the handlers did not see as a failure is no join.
+        (Some((State::Running(_), old)), State::Running(_)) => {
+            if old != member {
+                emit(Event::Update, member);
+            }
+        }
         (Some((was, _)), _) if was == state => {}
         (_, State::Running(_)) => emit(Event::Join, member),
         (_, State::Failed) => emit(Event::Failed, member),
@@ -162,6 +171,7 @@ impl Member {
         })
     }
 }
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -26,14 +26,15 @@ impl Import {
             self.set("--link", "consul_config", &absolute.to_string_lossy());
         }
 
+        // Only definitions are linked. The fingerprints let the agent notice later edits of the other options.
         for item in Fingerprints::of(&files.options).items() {
             self.set("--link", "consul_imported", &item);
         }
 
         // Consul would not have started with commands unless the files or a flag had allowed them.
         let permission = options::allows_commands(&files.options);
-        let has_flag = files.has_commands() && permission.is_none();
-        if has_flag {
+        let assumes_flag = files.has_commands() && permission.is_none();
+        if assumes_flag {
             let name = "consul_script_checks";
             self.set(name, name, "on");
             self.note(name, "turned on, because the files contain script checks");
@@ -44,7 +45,7 @@ impl Import {
         }
 
         let mut raw = RawSettings::default();
-        files.link_into(&mut raw, has_flag);
+        files.link_into(&mut raw, assumes_flag);
         self.notes.append(&mut raw.warnings);
         self.notes.extend(raw.definition_notes());
         Ok(())
@@ -78,14 +79,14 @@ impl Import {
         for service in &all.services {
             let checks = checks_of(service, all);
             let ServiceInstance { id, name, port, .. } = &service.instance;
-            if *id == format!("{name}-{port}")
-                && all
-                    .service(name)
-                    .is_some_and(|found| found.instance.id != *name)
-            {
+
+            // The loader has appended the port if an ID such as `Web` came before `web`.
+            let differs_in_case = |other: &Definition| other.instance.id != *name;
+            if *id == format!("{name}-{port}") && all.service(name).is_some_and(differs_in_case) {
                 let note = format!("its ID is {id}, because IDs ignore case and {name} is taken");
                 self.note(&format!("service {name}"), &note);
             }
+
             if checks.is_empty() && all.with_skipped_checks.contains(&id.to_ascii_lowercase()) {
                 self.skip(
                     &format!("service {id}"),
@@ -95,6 +96,7 @@ impl Import {
                 services.push(service_table(&service.instance, checks));
             }
         }
+
         let of_node = all.checks.iter().filter(|(service, _)| service.is_none());
         let checks = of_node.map(|(_, check)| check_table(None, check)).collect();
         for (name, tables) in [("service", services), ("check", checks)] {
@@ -121,6 +123,7 @@ fn checks_of(service: &Definition, all: &Definitions) -> Vec<Table> {
         .collect()
 }
 
+/// The `[[check]]` table of `check`, without the keys that have their defaults.
 fn check_table(id: Option<String>, check: &Check) -> Table {
     let [mut table, defaults] = [&check.spec, &CheckSpec::default()]
         .map(|spec| Table::try_from(spec).expect("TOML can represent a check"));
@@ -129,41 +132,41 @@ fn check_table(id: Option<String>, check: &Check) -> Table {
     table
 }
 
+/// The `[[service]]` table of `instance`, without the keys that have their defaults.
 fn service_table(instance: &ServiceInstance, checks: Vec<Table>) -> Table {
-    let number = |number: u16| Value::Integer(number.into());
-    let fields = [
-        ("name", instance.name.as_str().into(), true),
-        (
-            "id",
-            instance.id.as_str().into(),
-            instance.id != instance.name,
-        ),
-        (
-            "address",
-            instance.address.as_deref().unwrap_or_default().into(),
-            instance.address.is_some(),
-        ),
-        ("port", number(instance.port), true),
-        ("portless", true.into(), instance.port == 0),
-        ("weight", number(instance.weight), instance.weight != 1),
-        (
-            "warning_weight",
-            number(instance.warning_weight),
-            instance.warning_weight != 1,
-        ),
-        (
-            "tags",
-            instance.tags.clone().into(),
-            !instance.tags.is_empty(),
-        ),
-        // Without this table, the tags would become the meta.
-        (
-            "meta",
-            instance.meta.clone().into(),
-            !instance.meta.is_empty() || !instance.tags.is_empty(),
-        ),
-        ("check", checks.clone().into(), !checks.is_empty()),
-    ];
-    let needed = fields.into_iter().filter(|&(.., is_needed)| is_needed);
-    needed.map(|(key, value, _)| (key.into(), value)).collect()
+    let mut table = Table::new();
+    let mut set = |key: &str, value: Value| {
+        table.insert(key.into(), value);
+    };
+
+    set("name", instance.name.as_str().into());
+    if instance.id != instance.name {
+        set("id", instance.id.as_str().into());
+    }
+    if let Some(address) = instance.address.as_deref() {
+        set("address", address.into());
+    }
+    set("port", Value::Integer(instance.port.into()));
+    if instance.port == 0 {
+        set("portless", true.into());
+    }
+    for (key, weight) in [
+        ("weight", instance.weight),
+        ("warning_weight", instance.warning_weight),
+    ] {
+        if weight != 1 {
+            set(key, Value::Integer(weight.into()));
+        }
+    }
+    if !instance.tags.is_empty() {
+        set("tags", instance.tags.clone().into());
+    }
+    // Without this table, the tags would become the meta.
+    if !instance.meta.is_empty() || !instance.tags.is_empty() {
+        set("meta", instance.meta.clone().into());
+    }
+    if !checks.is_empty() {
+        set("check", checks.into());
+    }
+    table
 }

@@ -10,16 +10,19 @@ use std::path::Path;
 use crate::daemon::consul::definitions::file::{Content, Entry, Id};
 use crate::daemon::services::checks::Check;
 
+/// Keeps the last entry for each ID, in the place of the first. Each entry comes with the path of its file.
 pub(super) fn keep_last<'a>(
     mut entries: Vec<(&'a Path, Entry)>,
     notes: &mut Vec<String>,
 ) -> Vec<(&'a Path, Entry)> {
+    // The sort is stable, and only moves the separate checks behind the services.
     entries.sort_by_key(|(_, entry)| matches!(entry.id, Some(Id::Check(_))));
     remove_replaced_checks(&mut entries, notes);
 
     let mut kept = Vec::<(&Path, Entry)>::new();
     let mut positions = BTreeMap::new();
     for (path, mut entry) in entries {
+        // A new ID gets the position behind the last entry, where nothing is found.
         let position = entry
             .id
             .clone()
@@ -28,19 +31,22 @@ pub(super) fn keep_last<'a>(
             kept.push((path, entry));
             continue;
         };
+
         note_replacement(notes, &entry.label, earlier_path, path);
         if let (Some(old), Some(new)) = (checks_in(earlier), checks_in(&mut entry)) {
-            old.append(new);
-            mem::swap(old, new);
+            // The inherited checks come first.
+            new.splice(..0, mem::take(old));
             entry.checks_of = entry.checks_of.or(earlier.checks_of.take());
         }
-        (*earlier_path, *earlier) = (path, entry);
+        *earlier_path = path;
+        *earlier = entry;
     }
     kept
 }
 
 /// Gives the checks inside services explicit IDs, and removes those whose ID is used again.
 fn remove_replaced_checks(entries: &mut [(&Path, Entry)], notes: &mut Vec<String>) {
+    // The walk goes backwards, so this holds the file of the winning definition of each ID seen so far.
     let mut later = BTreeMap::new();
     for (path, entry) in entries.iter_mut().rev() {
         if let Some(Id::Check(id)) = &entry.id {
@@ -49,6 +55,7 @@ fn remove_replaced_checks(entries: &mut [(&Path, Entry)], notes: &mut Vec<String
         let Ok(Content::Service(service)) = &mut entry.content else {
             continue;
         };
+
         let ids = Vec::from_iter(service.identified_checks().map(|(id, _)| id));
         let had_checks = !ids.is_empty();
         for (id, mut check) in ids.into_iter().zip(mem::take(&mut service.checks)).rev() {
@@ -76,6 +83,7 @@ fn note_replacement(notes: &mut Vec<String>, label: &str, earlier: &Path, later:
     };
     let label = label.escape_debug();
     let note = format!("{label}: defined twice, in {places}; the last one is used, as in Consul");
+    // An ID that one file defines three times would get the same note twice.
     if notes.last() != Some(&note) {
         notes.push(note);
     }

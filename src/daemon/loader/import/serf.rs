@@ -9,7 +9,7 @@ use crate::daemon::settings::conversion::{
 };
 use crate::daemon::settings::values::on_or_off;
 
-/// The options that are converted, and that Consul lacks.
+/// The converted options that Consul lacks, by which a file is recognized as Serf's.
 pub(super) const DISTINCTIVE: [&str; 11] = [
     "advertise",
     "bind",
@@ -74,7 +74,9 @@ impl Import {
             }
             ("encrypt_key" | "keyring_file", _) => self.require_key(option),
             ("rpc_auth", _) => self.require_token(option, true),
+            // Skipping these could make the agent listen on more addresses than Serf did.
             ("bind" | "interface", _) => self.refuse(option, WRONG_TYPE),
+            // The file may be Consul's after all, and skipping its restriction would open the agent.
             _ if options::is_restriction(option) => {
                 self.refuse(
                     option,
@@ -98,11 +100,14 @@ impl Import {
             .get("bind")
             .and_then(toml::Value::as_str)
             .unwrap_or_default();
+
+        // A wildcard names no address, so nothing or only `:PORT` remains of it.
         let port = bind
             .trim_start_matches("0.0.0.0")
             .trim_start_matches("[::]")
             .to_owned();
-        if port.is_empty() || port.rfind(':') == Some(0) {
+        let lacks_address = port.is_empty() || port.rfind(':') == Some(0);
+        if lacks_address {
             self.set("interface", "bind", &format!("{name}{port}"));
         } else {
             self.skip("interface", "bind already names an address");

@@ -20,20 +20,27 @@ pub(crate) enum Clients {
 impl Clients {
     /// Parses a network in CIDR notation, a single IP address, or [`THIS_HOST`].
     pub(crate) fn parse(text: &str) -> Result<Self, String> {
-        let expected = "one such as 172.17.0.0/16, an IP address, or self for this host";
-        match text.parse().map(|ip: IpAddr| ip.to_canonical()) {
-            Ok(ip) if ip.is_unspecified() => {
-                Err(invalid("network", text, &format!("{ip}/0 for all hosts")))
+        if text.eq_ignore_ascii_case(THIS_HOST) {
+            return Ok(Clients::ThisHost);
+        }
+
+        if let Ok(ip) = text.parse::<IpAddr>() {
+            let ip = ip.to_canonical();
+            // As a listen address, 0.0.0.0 means all addresses. Here it would match no client.
+            if ip.is_unspecified() {
+                return Err(invalid("network", text, &format!("{ip}/0 for all hosts")));
             }
-            Ok(ip) => Ok(Clients::Address(ip)),
-            Err(_) if text.eq_ignore_ascii_case(THIS_HOST) => Ok(Clients::ThisHost),
-            Err(_) => match text.parse::<IpNet>() {
-                Ok(network) if network.prefix_len() == network.max_prefix_len() => {
-                    Ok(Clients::Address(network.addr()))
-                }
-                Ok(network) => Ok(Clients::Network(network)),
-                Err(_) => Err(invalid("network", text, expected)),
-            },
+            return Ok(Clients::Address(ip));
+        }
+
+        let expected = "one such as 172.17.0.0/16, an IP address, or self for this host";
+        match text.parse::<IpNet>() {
+            // As an address, it ranks as narrower than `self`.
+            Ok(network) if network.prefix_len() == network.max_prefix_len() => {
+                Ok(Clients::Address(network.addr()))
+            }
+            Ok(network) => Ok(Clients::Network(network)),
+            Err(_) => Err(invalid("network", text, expected)),
         }
     }
 
@@ -61,8 +68,8 @@ impl Clients {
 /// The list of interfaces is too slow to read for each query. It also has link-local and duplicate
 /// addresses, which another host may be using.
 fn is_routed_to_this_host(ip: IpAddr) -> bool {
-    // IPv4 has no route from a foreign source, even with `ip_nonlocal_bind`. IPv6 has one, but
-    // chooses the destination as the source if that is its own (RFC 6724).
+    // For IPv4, connecting from a foreign source fails, even with `ip_nonlocal_bind`. For IPv6 it succeeds, so the
+    // kernel chooses the source instead. It takes the destination if that is its own address (RFC 6724).
     let source = match ip {
         IpAddr::V4(_) => ip,
         IpAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
