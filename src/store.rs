@@ -448,9 +448,10 @@ impl Store for SqliteStore {
     }
 
     fn record_first_start(&self) {
-        let now = stamps::now();
+        let stamp = stamps::now();
+        let time = Some(std::time::SystemTime::now());
         // The queue has room at startup.
-        self.write_later(move |transaction| stamps::write_first_start(transaction, now));
+        self.write_later(move |transaction| stamps::write_first_start(transaction, stamp, time));
     }
 
     fn record_acceptance(&self) -> bool {

@@ -477,7 +477,7 @@ impl Writer {
         rows::write_node(&transaction, &self.identity)?;
         if renumbering.is_some() {
             // The uptime was reverted too.
-            stamps::write_first_start(&transaction, stamps::UNKNOWN)?;
+            stamps::write_first_start(&transaction, stamps::UNKNOWN, None)?;
         }
         if let Some(((renumbering, last), kept)) = renumbered.zip(self.kept.as_ref()) {
             event_rows::renumber(&transaction, &kept.local, renumbering, &last)?;

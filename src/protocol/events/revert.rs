@@ -341,6 +341,7 @@ impl UserEvents {
         // node's clock back too, so that start seems more recent than it was, and the node would
         // skip events that it must deliver. Without a first start, it skips none by age.
         self.first_starts.local = None;
+        self.first_starts.local_by_wall_clock = None;
         cx.emit(Event::Reverted(renumbering));
 
         // Publish the cached events under their new numbers.

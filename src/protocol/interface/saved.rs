@@ -86,6 +86,8 @@ pub struct LastRun {
 pub struct StoredAges {
     /// The time since the member's first start, if it is known.
     pub member: Option<Duration>,
+    /// The same by the wall clock, which also tells it after a reboot.
+    pub wall_clock_member: Option<Duration>,
     /// At-least-once events, each with the time since it was stored.
     pub events: Vec<(EventRef, Duration)>,
     /// The same for the events of an earlier boot, whose age only the wall clock tells.

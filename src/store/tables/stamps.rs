@@ -10,6 +10,7 @@ use std::time::{Duration, SystemTime};
 
 use rusqlite::{Connection, Transaction};
 
+use super::columns::{has_column, has_table, millis, parsed, time, unsigned};
 use crate::member::{Delivery, EventRef, Generation, keyed_hash};
 use crate::node::{EVENTS_MAX, IDS_PER_GENERATION, LogEntry};
 use crate::protocol::StoredAges;
@@ -42,7 +43,7 @@ fn age(stamp: i64) -> Option<Duration> {
 
 /// Adds the columns and the table, unless they exist.
 pub(crate) fn add_columns(transaction: &Transaction) -> rusqlite::Result<()> {
-    if super::columns::has_column(transaction, "node", "first_start")? {
+    if has_column(transaction, "node", "first_start")? {
         return Ok(());
     }
     transaction.execute_batch(
@@ -56,9 +57,27 @@ pub(crate) fn add_columns(transaction: &Transaction) -> rusqlite::Result<()> {
     )
 }
 
-pub(crate) fn write_first_start(transaction: &Transaction, at: i64) -> rusqlite::Result<()> {
-    transaction.execute("update node set first_start = ?1", [at])?;
-    Ok(())
+/// Records the stamp and the wall-clock time of the first start.
+pub(crate) fn write_first_start(
+    transaction: &Transaction,
+    stamp: i64,
+    time: Option<SystemTime>,
+) -> rusqlite::Result<()> {
+    transaction.execute("update node set first_start = ?1", [stamp])?;
+    transaction.execute_batch(
+        "create table if not exists first_start (unix_ms integer) strict; delete from first_start",
+    )?;
+    let insert = "insert into first_start values (?1)";
+    transaction.execute(insert, [time.map(millis)]).map(drop)
+}
+
+fn read_first_start_time(connection: &Connection) -> rusqlite::Result<Option<SystemTime>> {
+    if !has_table(connection, "first_start")? {
+        return Ok(None);
+    }
+    let query = "select max(unix_ms) from first_start";
+    let stored: Option<i64> = connection.query_row(query, [], |row| row.get(0))?;
+    Ok(stored.map(time))
 }
 
 /// Stamps the stored members that have no stamp from this boot under their node id.
@@ -101,6 +120,7 @@ fn start_of(log: &[LogEntry]) -> Option<SystemTime> {
 #[derive(Default)]
 pub(crate) struct Stamps {
     first_start: Option<Recorded>,
+    first_start_time: Option<SystemTime>,
     /// The events, newest first, each with its wall-clock time too.
     events: Vec<(EventRef, Recorded, SystemTime)>,
     /// The wall-clock time of the last periodic write.
@@ -117,13 +137,13 @@ impl Stamps {
         )?;
         let events = statement.query_map([EVENTS_MAX as i64], |row| {
             let event = EventRef {
-                origin: super::columns::parsed(row, 0)?.hash(),
-                generation: Generation(super::columns::unsigned(row, 1)?),
+                origin: parsed(row, 0)?.hash(),
+                generation: Generation(unsigned(row, 1)?),
                 delivery: Delivery::AtLeastOnce,
-                sequence: super::columns::unsigned(row, 2)?,
+                sequence: unsigned(row, 2)?,
             };
             let stamp: Option<i64> = row.get(3)?;
-            let stored = super::columns::time(row.get(4)?);
+            let stored = time(row.get(4)?);
             Ok((
                 event,
                 stamp.map_or(Recorded::WallClock(stored), Recorded::Stamp),
@@ -140,7 +160,8 @@ impl Stamps {
         Ok(Stamps {
             peers: peers.collect::<rusqlite::Result<_>>()?,
             events: events.collect::<rusqlite::Result<_>>()?,
-            last_seen: last_seen.map(super::columns::time),
+            last_seen: last_seen.map(time),
+            first_start_time: read_first_start_time(connection)?,
             first_start: stamp.map(Recorded::Stamp).or_else(logged),
         })
     }
@@ -152,6 +173,7 @@ impl Stamps {
         let mut ages = StoredAges {
             peers: self.peers.into_iter().filter_map(peer).collect(),
             member: self.first_start.and_then(Recorded::age),
+            wall_clock_member: self.first_start_time.and_then(|time| time.elapsed().ok()),
             wall_clock_downtime: last_write.and_then(|time| time.elapsed().ok()),
             ..StoredAges::default()
         };
@@ -190,6 +212,23 @@ mod tests {
         let unchanged = stamps.peers.iter().filter(|it| it.1 == earlier);
         assert_eq!(Vec::from_iter(unchanged.map(|it| &it.0)), ["kept"]);
         assert_eq!(stamps.into_ages().peers.len(), 4);
+    }
+
+    #[test]
+    fn after_a_reboot_only_the_wall_clock_tells_the_first_start() {
+        const HOUR: Duration = Duration::from_hours(1);
+        let mut connection = Connection::open_in_memory().unwrap();
+        let store = connection.transaction().unwrap();
+        let tables = "create table node (seen_ms); insert into node values (1);
+            create table user_event (origin, generation, sequence, kept_ms, log_id, delivery);
+            create table member (name, node_id)";
+        store.execute_batch(tables).unwrap();
+        add_columns(&store).unwrap();
+
+        write_first_start(&store, UNKNOWN, Some(SystemTime::now() - HOUR)).unwrap();
+        let ages = Stamps::read(&store, &[]).unwrap().into_ages();
+        assert_eq!(ages.member, None);
+        assert!(ages.wall_clock_member >= Some(HOUR));
     }
 
     #[test]

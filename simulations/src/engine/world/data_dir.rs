@@ -51,8 +51,9 @@ impl World {
         saved.gaps = store.undelivered();
         saved.origins = store.origins(self.retention_cutoff_ms());
         saved.ages.events = store.ages(now_ms);
-        saved.ages.member =
-            (!store.has_lost_age).then(|| Duration::from_millis(now_ms - store.first_start_ms));
+        let age = Duration::from_millis(now_ms - store.first_start_ms);
+        saved.ages.member = (!store.has_lost_age).then_some(age);
+        saved.ages.wall_clock_member = Some(age);
 
         DataDir {
             writer: Some(writer),

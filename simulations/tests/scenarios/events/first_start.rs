@@ -118,7 +118,7 @@ fn reboot(world: &mut World, host: ProcessId, seed: ProcessId) -> ProcessId {
 
 #[test]
 fn a_host_that_returns_after_the_retention_gives_a_new_member_no_old_event_and_no_gap() {
-    for has_expired_at_origin in [false, true] {
+    for (has_expired_at_origin, member_reboots) in [(false, false), (true, false), (false, true)] {
         let config = Config {
             event_retention: seconds(60.0),
             dead_retention: seconds(60.0),
@@ -135,8 +135,13 @@ fn a_host_that_returns_after_the_retention_gives_a_new_member_no_old_event_and_n
         let seed = world.start(Start::named("seed"));
         world.run_for(seconds(5.0));
 
-        let member = world.start(Start::named("new").joining([world.address(seed)]));
+        let mut member = world.start(Start::named("new").joining([world.address(seed)]));
         world.run_for(seconds(5.0));
+        if member_reboots {
+            world.crash(member);
+            member = reboot(&mut world, member, seed);
+            world.run_for(seconds(30.0));
+        }
         let latest = publish(&mut world, seed);
         for host in [nodes[0], nodes[1]] {
             reboot(&mut world, host, seed);
@@ -145,7 +150,7 @@ fn a_host_that_returns_after_the_retention_gives_a_new_member_no_old_event_and_n
         assert_eq!(
             received(&world, member),
             (vec![latest], 0),
-            "{has_expired_at_origin}"
+            "{has_expired_at_origin}, {member_reboots}"
         );
     }
 }

@@ -22,9 +22,9 @@
 //! than the member had run, the member has no event of the series, and the sender of the ages had
 //! not yet met the member when the event was published. The loss is then not reported.
 //!
-//! A member may receive earlier events if its host has rebooted or been reverted to a snapshot, or
-//! if its generation is lower than that of the last node with its name. Outside Linux and macOS,
-//! every restart counts as a reboot.
+//! A member may receive earlier events if it has been reverted to a snapshot, if its generation is lower
+//! than that of the last node with its name, or if it has rebooted and their sender has not. Outside
+//! Linux and macOS, every restart counts as a reboot.
 
 mod wall_clock;
 
@@ -54,6 +54,8 @@ const ROUNDING_MS: u64 = 5;
 pub struct FirstStarts {
     /// This member's first start, if it is known.
     pub local: Option<Moment>,
+    /// The same by the [wall clock](wall_clock).
+    pub local_by_wall_clock: Option<Moment>,
     /// For some origins, a generation after which every event is owed, whatever its age.
     pub owed_after: BTreeMap<NameHash, Generation>,
     peers: BTreeMap<NameHash, KnownPeer>,
@@ -208,7 +210,10 @@ impl UserEvents {
             && node_id == cx.local.node_id
         {
             let known_since = Moment::before(cx.now, Duration::from_millis(age_ms));
-            self.first_starts.local = self.first_starts.local.map(|start| start.min(known_since));
+            let starts = &mut self.first_starts;
+            for start in [&mut starts.local, &mut starts.local_by_wall_clock] {
+                *start = start.map(|start| start.min(known_since));
+            }
         }
 
         for series_ages in stated.series.iter() {
@@ -229,16 +234,19 @@ impl UserEvents {
                 self.sequencer.note_age(&series.event(upto), age, cx.now);
             }
 
-            let by_wall_clock = self
-                .first_starts
-                .wall_clock_ages_in(series_ages, sender, cx.now);
-            let known = self
+            let starts = &self.first_starts;
+            let by_uptime = self
                 .sequencer
                 .ages(series)
-                .into_iter()
-                .chain([&by_wall_clock]);
-            let earlier = known.filter_map(|ages| self.last_before_start(cx, series, ages));
-            if let Some(upto) = earlier.max() {
+                .and_then(|ages| self.last_before(cx, starts.local?, series, ages));
+            let by_wall_clock = starts
+                .local
+                .or(starts.local_by_wall_clock)
+                .and_then(|start| {
+                    let ages = starts.wall_clock_ages_in(series_ages, sender, cx.now);
+                    self.last_before(cx, start, series, &ages)
+                });
+            if let Some(upto) = by_uptime.max(by_wall_clock) {
                 self.skip_before_start(cx, &series_ages.origin, series, upto);
             }
         }
@@ -268,15 +276,15 @@ impl UserEvents {
         self.answer_ack_requests(cx);
     }
 
-    /// The last event of `series` that `ages` place before the first start. `None` also if the whole
+    /// The last event of `series` that `ages` place before this member's `start`. `None` also if the whole
     /// series is owed, whatever its ages say.
-    fn last_before_start(&self, cx: &Context, series: Series, ages: &Ages) -> Option<u64> {
+    fn last_before(&self, cx: &Context, start: Moment, series: Series, ages: &Ages) -> Option<u64> {
         let owed_after = self.first_starts.owed_after.get(&series.origin);
         let origin = self.first_starts.peers.get(&series.origin);
         let is_owed = owed_after.is_some_and(|&generation| generation < series.generation)
             || origin.is_some_and(|peer| peer.began_after_answer(series.generation));
 
-        let own_age_ms = self.first_starts.local?.age_ms(cx.now);
+        let own_age_ms = start.age_ms(cx.now);
         let own_age_max =
             Duration::from_millis(own_age_ms + own_age_ms / DRIFT_PARTS + ROUNDING_MS);
         let last = ages.last_before(Moment::before(cx.now, own_age_max))?;
@@ -299,7 +307,14 @@ impl UserEvents {
             .started_after(series)
             .map(|generation| Series::new(series.origin, generation))
             .filter(|&later| may_exist(cx, later))
-            .find_map(|later| self.last_before_start(cx, later, self.sequencer.ages(later)?))
+            .find_map(|later| {
+                self.last_before(
+                    cx,
+                    self.first_starts.local?,
+                    later,
+                    self.sequencer.ages(later)?,
+                )
+            })
             .is_some()
     }
 }

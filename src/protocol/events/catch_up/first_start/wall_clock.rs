@@ -3,6 +3,7 @@
 //! After a reboot, only the wall clock tells the ages of the stored events, and it may be wrong. A host therefore states
 //! those ages only to a *stranger*: a member that was missing from its last table. That alone proves nothing either,
 //! because a partition can hide a member. A stranger skips an event that these ages place before its first start.
+//! If it has rebooted too, it takes that start from its own wall clock.
 //!
 //! The ages hold only for their recipient, which neither keeps them nor passes them on. It also ignores those of a member
 //! that it has saved itself, because a member that has left is missing from the tables although it is not new.
@@ -13,7 +14,7 @@ use super::FirstStarts;
 use crate::member::{Delivery, NameHash};
 use crate::protocol::context::Context;
 use crate::protocol::events::UserEvents;
-use crate::protocol::events::series::ages::Ages;
+use crate::protocol::events::series::ages::{Ages, Moment};
 use crate::protocol::events::series::{SEQUENCE_MAX, Series};
 use crate::protocol::interface::saved::StoredAges;
 use crate::time::Instant;
@@ -63,6 +64,10 @@ impl FirstStarts {
 impl UserEvents {
     /// Restores the wall-clock ages. The heads must have been restored.
     pub fn restore_wall_clock_ages(&mut self, cx: &Context, stored: &StoredAges) {
+        self.first_starts.local_by_wall_clock = stored
+            .wall_clock_member
+            .map(|age| Moment::before(cx.now, age));
+
         // This node's own events may have expired here, and would then reach a new member as a gap.
         let own = self
             .sequencer
