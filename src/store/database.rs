@@ -1,5 +1,6 @@
 //! Opens, creates and migrates the database.
 
+mod integrity;
 pub(super) mod lock;
 
 use std::ffi::c_int;
@@ -20,7 +21,7 @@ use super::sqlite::files::with_suffix;
 use super::sqlite::{files, page_cache, wal};
 use super::tables::clock::{Clock, Reading};
 use super::tables::rows::Identity;
-use super::tables::{call_rows, clock, event_rows, rows, stamps, winner_rows};
+use super::tables::{call_rows, checksums, clock, event_rows, rows, stamps, winner_rows};
 use crate::node::Restored;
 use crate::system::files::{PRIVATE, rename_durably};
 
@@ -202,7 +203,7 @@ pub(super) fn find_without_writing(path: &Path) -> Option<Found> {
         schema_of(&connection)
             .ok()
             .filter(|&schema| schema == SCHEMA)?;
-        check_integrity(&connection).ok()?;
+        integrity::check(&connection).ok()?;
         restore(connection).ok()
     })
 }
@@ -227,7 +228,7 @@ pub(super) fn prepare_recovery(path: &Path) -> bool {
     let has_lost_frames = wal::prepare_recovery(path, true).is_some();
     if has_lost_frames {
         // The loss has been logged.
-        let _ = files::record_damaged_wal(path);
+        let _ = files::record_damage(path, "-wal");
     }
     has_lost_frames
 }
@@ -296,7 +297,11 @@ fn read(path: &Path, wal: bool) -> rusqlite::Result<Found> {
     let mut connection = connect(path)?;
     rewrite_wal(&mut connection, path)?;
 
-    check_integrity(&connection)?;
+    // This precedes all updates, which would give a damaged row a valid checksum.
+    match integrity::check(&connection) {
+        Err(error) if is_damage(&error) => integrity::repair(&mut connection, path)?,
+        outcome => outcome?,
+    }
     if !wal {
         // `VACUUM INTO` writes backups in rollback mode. The agent may have issued more event ids
         // after the backup was taken, so the stored next id must not be reused.
@@ -304,15 +309,8 @@ fn read(path: &Path, wal: bool) -> rusqlite::Result<Found> {
         connection.pragma_update(None, "journal_mode", "wal")?;
     }
     migrate(&mut connection)?;
+    checksums::maintain(&connection)?;
     restore(connection)
-}
-
-fn check_integrity(connection: &Connection) -> rusqlite::Result<()> {
-    let verdict: String = connection.query_row("pragma quick_check(1)", [], |row| row.get(0))?;
-    if verdict != "ok" {
-        return Err(failure(rusqlite::ffi::SQLITE_CORRUPT, verdict));
-    }
-    Ok(())
 }
 
 pub(super) fn restore(connection: Connection) -> rusqlite::Result<Found> {
@@ -357,7 +355,8 @@ fn migrate(connection: &mut Connection) -> rusqlite::Result<()> {
 fn add_columns(transaction: &Transaction) -> rusqlite::Result<()> {
     stamps::add_columns(transaction)?;
     clock::add_columns(transaction)?;
-    winner_rows::add_columns(transaction)
+    winner_rows::add_columns(transaction)?;
+    checksums::add_columns(transaction)
 }
 
 /// Creates an empty database in memory.
@@ -394,6 +393,13 @@ pub(super) fn connect(path: &Path) -> rusqlite::Result<Connection> {
     connection.pragma_update(None, "cache_size", CACHE_PAGES)?;
     connection.pragma_update(None, "cache_spill", DIRTY_PAGES_MAX)?;
     wal::disable_automatic_checkpoints(&connection)?;
+    Ok(connection)
+}
+
+/// Opens a database that needs no migration, for the writer.
+pub(super) fn reconnect(path: &Path) -> rusqlite::Result<Connection> {
+    let connection = connect(path)?;
+    checksums::maintain(&connection)?;
     Ok(connection)
 }
 
@@ -453,7 +459,7 @@ pub(super) fn install(staged: &Path, path: &Path) -> Result<Connection, WriteErr
     connection.close().map_err(|(_, error)| error)?;
     files::move_stale_wal(path)?;
     rename_durably(staged, path)?;
-    Ok(connect(path)?)
+    Ok(reconnect(path)?)
 }
 
 /// Returns whether an error indicates corruption, as opposed to an I/O failure.

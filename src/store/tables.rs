@@ -3,6 +3,7 @@
 pub(super) mod call_heads;
 pub(super) mod call_queues;
 pub(super) mod call_rows;
+pub(super) mod checksums;
 pub(super) mod clock;
 pub(super) mod columns;
 pub(super) mod event_rows;

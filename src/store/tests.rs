@@ -11,6 +11,7 @@ use crate::protocol::RELEASE_UNIX_SECONDS;
 
 #[cfg(target_os = "linux")]
 mod backlog;
+mod damage;
 mod events;
 mod history;
 mod keeping;

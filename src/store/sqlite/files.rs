@@ -55,10 +55,9 @@ pub(crate) fn move_aside(path: &Path) -> io::Result<PathBuf> {
     Ok(moved)
 }
 
-/// Creates an empty file whose name records that the WAL has lost its end.
-pub(crate) fn record_damaged_wal(path: &Path) -> io::Result<()> {
-    let [_, wal, _] = all(path);
-    fs::write(unused_name(&wal, "damaged"), "")
+/// Creates an empty file whose name records that a `part` of the database was lost, such as `-wal`.
+pub(crate) fn record_damage(path: &Path, part: &str) -> io::Result<()> {
+    fs::write(unused_name(&with_suffix(path, part), "damaged"), "")
 }
 
 /// Renames a WAL that an earlier database left at `path`. SQLite cannot tell which database a WAL

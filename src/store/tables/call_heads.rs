@@ -32,8 +32,6 @@ const SCHEMA: &str = "
         primary key (target, topic)
     ) strict, without rowid;
     create index call_head_order on call_head (target, id, due_ms);
-    insert into call_head
-        select target, topic, min(id), due_ms from call where parked = 0 group by target, topic;
 
     create trigger call_added after insert on call when new.parked = 0 begin
         insert into call_head values (new.target, new.topic, new.id, new.due_ms)
@@ -62,7 +60,17 @@ pub(crate) fn create(transaction: &Transaction<'_>) -> rusqlite::Result<()> {
         "{SCHEMA}
          create trigger call_changed after update of parked, due_ms on call begin {REPLACE_HEAD} end;
          create trigger call_deleted after delete on call when old.parked = 0 begin {REPLACE_HEAD} end;"
-    ))
+    ))?;
+    refill(transaction)
+}
+
+/// Computes the table again from the deliveries.
+pub(crate) fn refill(transaction: &Transaction<'_>) -> rusqlite::Result<()> {
+    transaction.execute_batch(
+        "delete from call_head;
+         insert into call_head
+             select target, topic, min(id), due_ms from call where parked = 0 group by target, topic;",
+    )
 }
 
 /// Returns the oldest delivery to `target` that is due and waits for no other, or when to check again.

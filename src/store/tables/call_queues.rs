@@ -25,16 +25,22 @@ pub(crate) fn create(transaction: &Transaction<'_>) -> rusqlite::Result<()> {
     if has_table(transaction, "call_queue")? {
         return Ok(());
     }
-    let fill = tally("call", 1, "from call");
     let add = tally("new", 1, "");
     let subtract = tally("old", -1, "");
     transaction.execute_batch(&format!(
-        "{TABLE} {fill}
+        "{TABLE}
          create trigger call_queue_added after insert on call begin {add} end;
          create trigger call_queue_changed after update of parked, attempts on call
              begin {subtract} {add} end;
          create trigger call_queue_deleted after delete on call begin {subtract} end;"
-    ))
+    ))?;
+    refill(transaction)
+}
+
+/// Computes the table again from the deliveries.
+pub(crate) fn refill(transaction: &Transaction<'_>) -> rusqlite::Result<()> {
+    transaction.execute_batch("delete from call_queue")?;
+    transaction.execute_batch(&tally("call", 1, "from call"))
 }
 
 /// A statement that adds the delivery `row` to its queue, `sign` times.

@@ -19,7 +19,7 @@ const ROWS: [&str; 4] = [
      select '', n, randomblob(32), 0, 0, 200, 1, 0, 1 << 50",
     "event_key (key, log_id, origin, generation, sequence, content, unix_ms, kept_ms)
      select randomblob(16), n, 'n2', 1, n, x'', 0, (1 << 50) + n",
-    "event_mark select n << 40, 1, 1 << 40, 1 << 40",
+    "event_mark (origin, delivery, generation, upto) select n << 40, 1, 1 << 40, 1 << 40",
 ];
 
 /// Inserts in batches, because the watchdog fails a long write.

@@ -112,7 +112,7 @@ impl Writer {
             (None, _) if path.exists() => {
                 // A backup may have closed meanwhile, with a checkpoint that failed.
                 database::prepare_recovery(path);
-                self.set_connection(database::connect(path)?);
+                self.set_connection(database::reconnect(path)?);
             }
             (None, _) => self.start_afresh(&path.clone())?,
         }

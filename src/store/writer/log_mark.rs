@@ -8,7 +8,7 @@ use std::path::Path;
 use rusqlite::Connection;
 
 use crate::store::database::watermark_of;
-use crate::store::sqlite::files::record_damaged_wal;
+use crate::store::sqlite::files::record_damage;
 use crate::store::sqlite::watermark::Watermark;
 use crate::store::tables::event_rows;
 
@@ -26,7 +26,7 @@ impl LogMark {
         if watermark.is_ahead_of(node_id, event_rows::newest_id(connection).ok()?) {
             tracing::error!("the database has lost its last entries; check the disk");
             // The loss has been logged.
-            let _ = record_damaged_wal(database);
+            let _ = record_damage(database, "-wal");
         }
 
         let mut mark = LogMark {

@@ -13,7 +13,7 @@ use crate::api::{Problem, ProblemKind};
 const LISTED_FOR: Duration = Duration::from_hours(7 * 24);
 
 /// The files that can be discarded, each with what is lost then.
-const LOSSES: [(&str, &str); 5] = [
+const LOSSES: [(&str, &str); 6] = [
     (
         "rumord.db",
         "its stored events, idempotency keys and pending deliveries were lost, and at a start also the \
@@ -22,6 +22,10 @@ const LOSSES: [(&str, &str); 5] = [
     (
         "rumord.db-wal",
         "its end was lost, which may have held the last stored events",
+    ),
+    (
+        "rumord.db-row",
+        "rows with a wrong checksum were deleted, such as a stored event or a pending delivery",
     ),
     (
         "services.json",
@@ -54,7 +58,10 @@ fn describe(path: &Path) -> Option<Problem> {
     is_recent.then(|| {
         Problem::new(
             ProblemKind::DataDiscarded,
-            format!("The agent has discarded a damaged {name}"),
+            format!(
+                "The agent has discarded a damaged {}",
+                name.replace("-row", " row")
+            ),
             *loss,
             format!(
                 "check the disk, restore what you need as the manual describes, and remove {}*",
