@@ -29,8 +29,8 @@ fn names<'a>(report: &'a Value, result: &str) -> Vec<&'a str> {
 /// Adds `number` members named `gone-N` to the data directory of `n1`, whose agent must be stopped.
 fn save_absent_peers(cluster: &Cluster, number: usize) {
     let database = rusqlite::Connection::open(cluster.dir.path("n1/rumord.db")).unwrap();
-    let copy = "insert into member select ?1, ?2, node_id, generation, last_seen_ms from member \
-                where name = 'n2'";
+    let copy = "insert into member (name, address, node_id, generation, last_seen_ms)
+         select ?1, ?2, node_id, generation, last_seen_ms from member where name = 'n2'";
     for index in 0..number {
         let address = format!("{}:7480", own_address().ip());
         let added = database.execute(copy, (format!("gone-{index}"), address));
