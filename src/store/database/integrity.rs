@@ -1,16 +1,17 @@
 //! Finds damage when the database is opened, and repairs it if the structure is intact.
 //!
 //! An index is rebuilt, and a row with a wrong [checksum](checksums) is deleted. Any other damage is an error, for which
-//! the caller moves the whole database aside.
+//! the caller moves the whole database aside. The checks take about three seconds for a million events.
 
+use std::fs;
 use std::path::Path;
 
 use rusqlite::ffi::{SQLITE_CORRUPT, SQLITE_IOERR};
 use rusqlite::{Connection, ErrorCode};
 
-use super::failure;
+use super::{failure, watermark_of};
 use crate::store::sqlite::files;
-use crate::store::tables::{call_heads, call_queues, checksums};
+use crate::store::tables::checksums;
 
 /// Fails if anything is damaged.
 pub(super) fn check(connection: &Connection) -> rusqlite::Result<()> {
@@ -42,12 +43,11 @@ pub(super) fn repair(connection: &mut Connection, path: &Path) -> rusqlite::Resu
     let rows = checksums::count_damaged(&transaction)?;
     if rows > 0 {
         checksums::delete_damaged(&transaction)?;
-        // The triggers have updated these by the damaged values.
-        call_heads::refill(&transaction)?;
-        call_queues::refill(&transaction)?;
         // The record precedes the commit, so that a crash cannot hide the loss.
         files::record_damage(path, "-row")
             .map_err(|error| failure(SQLITE_IOERR, error.to_string()))?;
+        // The watermark would take a deleted last entry for a further loss. It may be absent.
+        let _ = fs::remove_file(watermark_of(path));
     }
     transaction.commit()?;
 

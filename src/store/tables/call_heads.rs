@@ -51,8 +51,8 @@ const REPLACE_HEAD: &str = "
 const DUE_HEAD: &str =
     "select id from call_head where target = ?1 and due_ms <= ?2 order by id limit 1";
 
-/// Adds the table and fills it, unless it exists.
-pub(crate) fn create(transaction: &Transaction<'_>) -> rusqlite::Result<()> {
+/// Adds the table, unless it exists.
+fn create(transaction: &Transaction<'_>) -> rusqlite::Result<()> {
     if has_table(transaction, "call_head")? {
         return Ok(());
     }
@@ -60,12 +60,12 @@ pub(crate) fn create(transaction: &Transaction<'_>) -> rusqlite::Result<()> {
         "{SCHEMA}
          create trigger call_changed after update of parked, due_ms on call begin {REPLACE_HEAD} end;
          create trigger call_deleted after delete on call when old.parked = 0 begin {REPLACE_HEAD} end;"
-    ))?;
-    refill(transaction)
+    ))
 }
 
-/// Computes the table again from the deliveries.
-pub(crate) fn refill(transaction: &Transaction<'_>) -> rusqlite::Result<()> {
+/// Computes the table from the deliveries. Each start does that, because its rows have no checksum.
+pub(crate) fn rebuild(transaction: &Transaction<'_>) -> rusqlite::Result<()> {
+    create(transaction)?;
     transaction.execute_batch(
         "delete from call_head;
          insert into call_head
@@ -138,7 +138,7 @@ mod tests {
             let mut connection = database();
             let transaction = connection.transaction().unwrap();
             if is_migrated_first {
-                create(&transaction).unwrap();
+                rebuild(&transaction).unwrap();
             }
             let bodies = [
                 DEPLOY,
@@ -154,7 +154,7 @@ mod tests {
             queue(&transaction, bodies);
             fail(&transaction, 1);
             fail(&transaction, 2);
-            create(&transaction).unwrap();
+            rebuild(&transaction).unwrap();
 
             assert_eq!(drain(&transaction, now()), [5, 6, 7, 8, 9]);
             let later = now() + RETRY_IN;
@@ -168,7 +168,7 @@ mod tests {
     fn parked_and_discarded_deliveries_hold_back_nothing_until_they_are_redriven() {
         let mut connection = database();
         let transaction = connection.transaction().unwrap();
-        create(&transaction).unwrap();
+        rebuild(&transaction).unwrap();
         queue(&transaction, [DEPLOY; 4]);
         let first = || match next(&transaction, "a", now()).unwrap() {
             NextCall::Now(call) => Some(call.id),
@@ -192,7 +192,7 @@ mod tests {
         let instructions = |backlog: usize| {
             let mut connection = database();
             let transaction = connection.transaction().unwrap();
-            create(&transaction).unwrap();
+            rebuild(&transaction).unwrap();
             // Half of the backlog waits for a retry, and the other half has a topic each.
             let others = Vec::from_iter((0..backlog).map(|n| format!(r#"{{"name":"e{n}"}}"#)));
             let held = std::iter::repeat_n(DEPLOY, backlog);

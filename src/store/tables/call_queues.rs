@@ -20,8 +20,8 @@ const TABLE: &str = "
     ) strict, without rowid;
 ";
 
-/// Adds the table and fills it, unless it exists.
-pub(crate) fn create(transaction: &Transaction<'_>) -> rusqlite::Result<()> {
+/// Adds the table, unless it exists.
+fn create(transaction: &Transaction<'_>) -> rusqlite::Result<()> {
     if has_table(transaction, "call_queue")? {
         return Ok(());
     }
@@ -33,12 +33,12 @@ pub(crate) fn create(transaction: &Transaction<'_>) -> rusqlite::Result<()> {
          create trigger call_queue_changed after update of parked, attempts on call
              begin {subtract} {add} end;
          create trigger call_queue_deleted after delete on call begin {subtract} end;"
-    ))?;
-    refill(transaction)
+    ))
 }
 
-/// Computes the table again from the deliveries.
-pub(crate) fn refill(transaction: &Transaction<'_>) -> rusqlite::Result<()> {
+/// Computes the table from the deliveries. Each start does that, because its rows have no checksum.
+pub(crate) fn rebuild(transaction: &Transaction<'_>) -> rusqlite::Result<()> {
+    create(transaction)?;
     transaction.execute_batch("delete from call_queue")?;
     transaction.execute_batch(&tally("call", 1, "from call"))
 }

@@ -343,7 +343,7 @@ pub(crate) mod tests {
         let mut connection = Connection::open_in_memory().expect("memory");
         let transaction = connection.transaction().expect("valid");
         transaction.execute_batch(TABLE).expect("valid");
-        call_queues::create(&transaction).expect("valid");
+        call_queues::rebuild(&transaction).expect("valid");
         transaction.commit().expect("valid");
         connection
     }
@@ -456,7 +456,7 @@ pub(crate) mod tests {
             let transaction = connection.transaction().expect("valid");
             transaction.execute_batch(TABLE).expect("valid");
             if is_migrated_first {
-                call_queues::create(&transaction).expect("valid");
+                call_queues::rebuild(&transaction).expect("valid");
             }
             for event in 1..5 {
                 fill(&transaction, "b", event..event + 1);
@@ -481,7 +481,7 @@ pub(crate) mod tests {
             ] {
                 settle(&transaction, id, settled).expect("valid");
             }
-            call_queues::create(&transaction).expect("valid");
+            call_queues::rebuild(&transaction).expect("valid");
             settle(&transaction, 1, &Settled::Done).expect("valid");
             redrive(&transaction, 3, &[target("b")], now()).expect("valid");
 

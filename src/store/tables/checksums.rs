@@ -23,6 +23,9 @@ const TABLES: [&str; 8] = [
     "call",
 ];
 
+/// The checksum of a row that was already damaged when it was updated. No CRC has this value.
+const DAMAGED: i64 = -1;
+
 /// Adds the columns and the triggers that clear them, unless they exist.
 pub(crate) fn add_columns(transaction: &Transaction) -> rusqlite::Result<()> {
     if has_checksums(transaction)? {
@@ -34,7 +37,7 @@ pub(crate) fn add_columns(transaction: &Transaction) -> rusqlite::Result<()> {
         let is_new_row = new_row_condition(transaction, table)?;
         transaction.execute_batch(&format!(
             "create trigger {table}_checksum_cleared after update of {columns} on {table}
-             begin update {table} set checksum = null where {is_new_row}; end"
+             begin update {table} set checksum = null where {is_new_row} and checksum is not {DAMAGED}; end"
         ))?;
     }
     Ok(())
@@ -50,10 +53,14 @@ pub(crate) fn maintain(connection: &Connection) -> rusqlite::Result<()> {
         let columns = covered_columns(connection, table)?;
         let is_new_row = new_row_condition(connection, table)?;
         let set = format!("update {table} set checksum = crc({columns}) where {is_new_row}");
+        let old_values = columns.replace(", ", ", old.");
         connection.execute_batch(&format!(
             "create temp trigger {table}_checksum_added after insert on {table} begin {set}; end;
              create temp trigger {table}_checksum_renewed after update of checksum on {table}
-                 when new.checksum is null begin {set}; end"
+                 when new.checksum is null begin {set}; end;
+             create temp trigger {table}_checksum_checked after update of {columns} on {table}
+                 when old.checksum != crc(old.{old_values})
+                 begin update {table} set checksum = {DAMAGED} where {is_new_row}; end"
         ))?;
     }
     Ok(())
@@ -68,7 +75,9 @@ pub(crate) fn count_damaged(connection: &Connection) -> rusqlite::Result<i64> {
     damaged_rows(connection)?.iter().map(count).sum()
 }
 
+/// Deletes the damaged rows, except the node's own. Without that one, the whole database would be lost.
 pub(crate) fn delete_damaged(transaction: &Transaction) -> rusqlite::Result<()> {
+    transaction.execute("update node set checksum = null", [])?;
     for rows in damaged_rows(transaction)? {
         transaction.execute(&format!("delete from {rows}"), [])?;
     }

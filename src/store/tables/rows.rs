@@ -96,10 +96,10 @@ pub(crate) fn begin_run(connection: &mut Connection, run: &Identity) -> rusqlite
     transaction.commit()
 }
 
-/// Adds the tables that only index others, unless they exist.
+/// Prepares the tables that only index others.
 pub(crate) fn add_derived_tables(transaction: &Transaction) -> rusqlite::Result<()> {
-    call_heads::create(transaction)?;
-    call_queues::create(transaction)?;
+    call_heads::rebuild(transaction)?;
+    call_queues::rebuild(transaction)?;
     span_rows::create(transaction)
 }
 

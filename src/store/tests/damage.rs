@@ -19,7 +19,8 @@ fn with_events() -> TestDir {
 }
 
 /// Flips a bit of `text` in the root page of a table or an index.
-fn flip(dir: &TestDir, tree: &str, text: &str) {
+fn flip(dir: &TestDir, tree: &str, text: impl AsRef<[u8]>) {
+    let text = text.as_ref();
     let query = "select rootpage, page_size from sqlite_schema, pragma_page_size where name = ?1";
     let (number, size): (u32, u32) = dir
         .connect()
@@ -29,9 +30,9 @@ fn flip(dir: &TestDir, tree: &str, text: &str) {
     let mut bytes = fs::read(dir.file()).expect("there");
     let page = &mut bytes[((number - 1) * size) as usize..][..size as usize];
     // Unused space may hold an earlier copy of the row.
-    let places = (0..page.len()).filter(|&at| page[at..].starts_with(text.as_bytes()));
+    let places = (0..page.len()).filter(|&at| page[at..].starts_with(text));
     let places = Vec::from_iter(places);
-    assert!(!places.is_empty(), "{tree} lacks {text}");
+    assert!(!places.is_empty(), "{tree} lacks {text:?}");
     for at in places {
         page[at + text.len() - 1] ^= 1;
     }
@@ -68,7 +69,7 @@ fn a_row_is_discarded_although_its_index_no_longer_finds_it() {
     flip(&dir, "user_event", "n2");
     let (payloads, damaged) = after_start(&dir);
     assert_eq!(payloads, [FIRST, SECOND]);
-    assert!(damaged.contains(&"rumord.db-row".into()), "{damaged:?}");
+    assert_eq!(damaged, ["rumord.db-row"]);
 }
 
 #[test]
@@ -84,12 +85,23 @@ fn a_damaged_index_is_rebuilt_without_a_loss() {
 }
 
 #[test]
-fn damage_to_the_identity_discards_the_database() {
+fn damage_to_the_row_of_the_node_is_recorded_and_loses_no_event() {
     let dir = with_events();
-    flip(&dir, "node", "default");
+    flip(&dir, "node", [0x00, 0xab, 0xcd]);
     let (payloads, damaged) = after_start(&dir);
-    assert_eq!(payloads, [""; 0]);
-    assert!(damaged.contains(&"rumord.db".into()), "{damaged:?}");
+    assert_eq!(payloads, [FIRST, "foreign", SECOND]);
+    assert_eq!(damaged, ["rumord.db-row"]);
+}
+
+#[test]
+fn an_update_does_not_hide_earlier_damage() {
+    let dir = with_events();
+    flip(&dir, "user_event", FIRST);
+    let connection = database::reconnect(&dir.file()).expect("opened");
+    let update = "update user_event set stamp = 1; update user_event set stamp = 2";
+    connection.execute_batch(update).expect("updated");
+    drop(connection);
+    assert_eq!(after_start(&dir).0, ["foreign", SECOND]);
 }
 
 #[test]

@@ -25,7 +25,7 @@ const LOSSES: [(&str, &str); 6] = [
     ),
     (
         "rumord.db-row",
-        "rows with a wrong checksum were deleted, such as a stored event or a pending delivery",
+        "a stored event, delivery, idempotency key or member was lost, or the node's own record was altered",
     ),
     (
         "services.json",
