@@ -4,8 +4,8 @@
 //! the protocol task. Writes go through the node's handle.
 //!
 //! A request passes through `server` (connections and TLS), `router` and `middleware` to a handler
-//! in `routes`, `compat` or `page`. Handlers parse it with `extract`, reach the node through
-//! `state` or `agent`, and report errors with `problem`.
+//! in `routes`, `consul` or `page`. Handlers parse it with `extract`, reach the node through
+//! `state` or `agent`, and report errors with `error`.
 //!
 //! All requests share the three `budgets`, and wait for changes through `caller`. A response whose
 //! size or cost depends on the cluster or the request goes through `render`, which runs it with `work`.

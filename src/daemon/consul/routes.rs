@@ -64,5 +64,5 @@ pub(crate) fn routes() -> impl Iterator<Item = Route> {
         health::routes(),
         coordinates::routes(),
     ];
-    groups.into_iter().flatten().map(Route::token_in_query)
+    groups.into_iter().flatten().map(Route::like_consul)
 }

@@ -3,4 +3,5 @@
 mod auth;
 pub(crate) mod guard;
 pub(crate) mod idempotency;
+pub(crate) mod parameters;
 pub(crate) mod scope;

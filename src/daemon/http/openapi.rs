@@ -10,7 +10,7 @@ mod operation;
 use serde_json::{Value, json};
 
 use self::components::Components;
-pub(crate) use self::operation::{Operation, integer, string, strings};
+pub(crate) use self::operation::{Operation, QueryNames, integer, string, strings};
 
 /// A sample response for each operation id. The contract test validates them.
 const EXAMPLES: &str = include_str!("openapi/examples.json");

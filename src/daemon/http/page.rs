@@ -127,6 +127,7 @@ pub(super) async fn file(
 pub(crate) fn file_doc() -> Operation {
     Operation::new("pageFile", "Get an asset of the web page")
         .path("file", string(), "The file name.")
+        .ignoring_unknown_parameters()
         .request_header(
             "If-None-Match",
             string(),

@@ -10,6 +10,7 @@ use super::agent::Agent;
 use super::extract::body::{BODY_BYTES_MAX, BodyLimit};
 use super::middleware::guard::admit_write;
 use super::middleware::idempotency::{Idempotency, KeyMode, once};
+use super::middleware::parameters::KnownParameters;
 use super::middleware::scope::{Requirement, authorize};
 use super::openapi::Operation;
 use crate::daemon::credentials::scope::Scope;
@@ -22,7 +23,7 @@ pub(crate) struct Route {
     /// `None` only for a read that never needs credentials.
     pub(crate) scope: Option<Scope>,
     pub(crate) restriction: Option<Restriction>,
-    token_in_query: bool,
+    is_consul: bool,
     handler: MethodRouter<Agent>,
     doc: fn() -> Operation,
     body_max: usize,
@@ -67,7 +68,7 @@ impl Route {
             path,
             scope: Some(scope),
             restriction: None,
-            token_in_query: false,
+            is_consul: false,
             handler,
             doc,
             body_max: BODY_BYTES_MAX,
@@ -85,10 +86,10 @@ impl Route {
         Route { handler, ..self }
     }
 
-    /// Accepts a token in the query parameter `token`, as Consul does.
-    pub(crate) fn token_in_query(self) -> Self {
+    /// Accepts a token in the query parameter `token` and ignores unknown parameters, as Consul does.
+    pub(crate) fn like_consul(self) -> Self {
         Route {
-            token_in_query: true,
+            is_consul: true,
             ..self
         }
     }
@@ -117,33 +118,42 @@ impl Route {
         }
     }
 
-    /// The handler, wrapped in access control, and in idempotency if it is a write. Access is
-    /// checked first, so a replay needs the scope too.
+    /// The handler behind its middleware. A request passes access control, then idempotency if it is a write, and
+    /// then the check of its query. A replay therefore needs the scope too.
     pub(crate) fn into_service(self, app: &Agent) -> MethodRouter<Agent> {
         let is_read = !self.is_write();
+        let known = KnownParameters::of(self.doc);
+        let mut handler = match self.once {
+            _ if self.is_consul => self.handler,
+            // Such a handler checks the query itself, because it stores its refusals under the key too.
+            Some(KeyMode::Transacted) => self.handler.route_layer(Extension(known)),
+            Some(KeyMode::Leased) | None => known.guard(self.handler),
+        };
+
         let is_open = match app.access.reads {
             HttpReads::Auto => self.restriction.is_none(),
             HttpReads::Open => true,
             HttpReads::Authenticated => false,
         };
         if is_read && is_open {
-            return self.handler;
+            return handler;
         }
         let Some(scope) = self.scope else {
-            return self.handler;
+            return handler;
         };
         let required = Requirement {
             app: app.clone(),
             scope,
             is_read,
             restriction: self.restriction,
-            token_in_query: self.token_in_query,
+            token_in_query: self.is_consul,
         };
         let authorize = from_fn_with_state(required, authorize);
         if is_read {
-            return self.handler.route_layer(authorize);
+            return handler.route_layer(authorize);
         }
-        let mut handler = self.handler.layer(Extension(BodyLimit(self.body_max)));
+
+        handler = handler.layer(Extension(BodyLimit(self.body_max)));
         if let Some(mode) = self.once {
             let rule = Idempotency {
                 app: app.clone(),

@@ -11,6 +11,7 @@ use tokio::sync::watch;
 
 use super::budgets::{Budgets, Limit};
 use super::error::ApiError;
+use super::middleware::parameters::KnownParameters;
 use super::openapi::{Operation, document};
 use super::page;
 use super::routes::diagnostics::{health, history, problems, reachability, scrape};
@@ -95,7 +96,8 @@ fn router<S>(
     let prefix = prefix.trim_end_matches('/');
     let mut router = Router::new().route(&format!("{prefix}/openapi.json"), get(openapi));
     for route in routes::<App>() {
-        router = router.route(&format!("{prefix}{}", route.path), route.handler);
+        let handler = KnownParameters::of(route.doc).guard(route.handler);
+        router = router.route(&format!("{prefix}{}", route.path), handler);
     }
 
     // The page's relative links need the trailing slash. A relative redirect works behind a proxy.

@@ -84,7 +84,7 @@ fn read_query(request: &Request) -> Vec<Result<(), ApiError>> {
         Err(error) => return vec![Err(error)],
     };
     vec![
-        query.allow(&Filter::PARAMETERS),
+        query.refuse_unknown(&["status", "tag", "service", "name"]),
         Filter::from_query(&query).map(|filter| _ = filter.hash()),
         EventFilter::from_query(&query).map(drop),
         ConsulQuery::read(&query).and_then(|query| query.selector(&meter()).map(drop)),

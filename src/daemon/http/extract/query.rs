@@ -39,8 +39,8 @@ impl Parameters {
         }
     }
 
-    /// Refuses parameters that the route does not know: a misspelt filter must not match all.
-    pub(crate) fn allow(&self, known: &[&str]) -> Result<(), ApiError> {
+    /// Fails for the first parameter that is not `known`.
+    pub(crate) fn refuse_unknown(&self, known: &[&str]) -> Result<(), ApiError> {
         match self
             .0
             .iter()

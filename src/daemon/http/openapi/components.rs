@@ -10,18 +10,17 @@ const PREFIX: &str = "#/components/schemas/";
 pub(super) struct Components(Map<String, Value>);
 
 impl Components {
-    /// Adds `T` and the types it contains, and returns a reference to `T`.
-    pub(super) fn add<T: ToSchema>(&mut self) -> Value {
+    /// Adds `T` and the types it contains.
+    pub(super) fn add<T: ToSchema>(&mut self) {
         let mut schemas = vec![(T::name().into_owned(), T::schema())];
         T::schemas(&mut schemas);
         for (name, schema) in schemas {
             self.0.insert(name, json!(schema));
         }
-        json!({"$ref": format!("{PREFIX}{}", T::name())})
     }
 
-    pub(super) fn extend(&mut self, other: Components) {
-        self.0.extend(other.0);
+    pub(super) fn reference<T: ToSchema>() -> Value {
+        json!({"$ref": format!("{PREFIX}{}", T::name())})
     }
 
     /// The schemas that `root` refers to, directly or indirectly.

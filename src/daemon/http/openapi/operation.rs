@@ -20,21 +20,26 @@ pub(crate) struct Operation {
     fields: Value,
     parameters: Vec<Value>,
     responses: BTreeMap<u16, Value>,
-    components: Components,
-    /// A reference to the problem schema.
-    problem: Value,
+    query_names: QueryNames,
+    /// The functions that add its schemas. They are costly, and only the whole document needs them.
+    schemas: Vec<fn(&mut Components)>,
+}
+
+/// The query parameters that a route accepts.
+pub(crate) enum QueryNames {
+    Only(Vec<&'static str>),
+    Any,
 }
 
 impl Operation {
     pub(crate) fn new(id: &'static str, summary: &str) -> Self {
-        let mut components = Components::default();
         let operation = Operation {
             id,
             fields: json!({"operationId": id, "summary": summary}),
             parameters: Vec::new(),
             responses: BTreeMap::new(),
-            problem: components.add::<api::ErrorDocument<'_>>(),
-            components,
+            query_names: QueryNames::Only(Vec::new()),
+            schemas: vec![Components::add::<api::ErrorDocument<'static>>],
         };
         operation
             .error(400, "The request is invalid.")
@@ -51,34 +56,54 @@ impl Operation {
     /// Marks a route that accepts any query string, and so never returns 400.
     pub(crate) fn without_input(mut self) -> Self {
         self.responses.remove(&400);
+        self.ignoring_unknown_parameters()
+    }
+
+    pub(crate) fn ignoring_unknown_parameters(mut self) -> Self {
+        self.query_names = QueryNames::Any;
         self
     }
 
-    pub(crate) fn path(self, name: &str, schema: Value, text: &str) -> Self {
+    pub(crate) fn into_query_names(self) -> QueryNames {
+        self.query_names
+    }
+
+    pub(crate) fn path(self, name: &'static str, schema: Value, text: &str) -> Self {
         self.parameter(json!({"in": "path", "required": true}), name, schema, text)
     }
 
-    pub(crate) fn query(self, name: &str, schema: Value, text: &str) -> Self {
+    pub(crate) fn query(self, name: &'static str, schema: Value, text: &str) -> Self {
         self.parameter(json!({"in": "query"}), name, schema, text)
     }
 
     /// Adds a query parameter that is a comma-separated list of `T`.
-    pub(crate) fn query_list<T: ToSchema>(mut self, name: &str, text: &str) -> Self {
-        let schema = array(self.components.add::<T>());
+    pub(crate) fn query_list<T: ToSchema>(mut self, name: &'static str, text: &str) -> Self {
+        let schema = array(self.schema::<T>());
         self.parameter(json!({"in": "query", "explode": false}), name, schema, text)
     }
 
     /// Adds a query parameter that needs no value.
-    pub(crate) fn flag(self, name: &str, text: &str) -> Self {
+    pub(crate) fn flag(self, name: &'static str, text: &str) -> Self {
         let fields = json!({"in": "query", "allowEmptyValue": true});
         self.parameter(fields, name, string(), text)
     }
 
-    pub(crate) fn request_header(self, name: &str, schema: Value, text: &str) -> Self {
+    pub(crate) fn request_header(self, name: &'static str, schema: Value, text: &str) -> Self {
         self.parameter(json!({"in": "header"}), name, schema, text)
     }
 
-    fn parameter(mut self, mut fields: Value, name: &str, schema: Value, text: &str) -> Self {
+    fn parameter(
+        mut self,
+        mut fields: Value,
+        name: &'static str,
+        schema: Value,
+        text: &str,
+    ) -> Self {
+        if fields["in"] == "query"
+            && let QueryNames::Only(names) = &mut self.query_names
+        {
+            names.push(name);
+        }
         fields["name"] = name.into();
         fields["schema"] = schema;
         fields["description"] = text.into();
@@ -103,13 +128,13 @@ impl Operation {
     }
 
     pub(crate) fn json<T: ToSchema>(mut self, status: u16, text: &str) -> Self {
-        let schema = self.components.add::<T>();
+        let schema = self.schema::<T>();
         self.response(status, text).content(status, JSON, schema)
     }
 
     /// Adds a response with a problem document.
     pub(crate) fn error(self, status: u16, text: &str) -> Self {
-        let schema = self.problem.clone();
+        let schema = Components::reference::<api::ErrorDocument<'_>>();
         self.response(status, text)
             .content(status, error::KIND, schema)
     }
@@ -123,9 +148,17 @@ impl Operation {
         self
     }
 
-    /// Returns the operation object and moves its schemas to `components`.
+    /// Returns a reference to the schema of `T`, which the document will contain.
+    fn schema<T: ToSchema>(&mut self) -> Value {
+        self.schemas.push(Components::add::<T>);
+        Components::reference::<T>()
+    }
+
+    /// Returns the operation object and adds its schemas to `components`.
     pub(super) fn finish(mut self, examples: &Value, components: &mut Components) -> Value {
-        components.extend(self.components);
+        for add in self.schemas {
+            add(components);
+        }
         if let Some(example) = examples.get(self.id) {
             for (_, response) in self.responses.range_mut(..300) {
                 response["content"][JSON]["example"] = example.clone();
@@ -163,18 +196,18 @@ impl Operation {
     }
 
     pub(crate) fn optional_body<T: ToSchema>(mut self) -> Self {
-        self.fields["requestBody"]["content"][JSON]["schema"] = self.components.add::<T>();
+        self.fields["requestBody"]["content"][JSON]["schema"] = self.schema::<T>();
         self.error(408, "The body did not arrive in time.")
             .error(413, "The body is too large.")
     }
 
     pub(crate) fn json_or_null<T: ToSchema>(mut self, status: u16, text: &str) -> Self {
-        let schema = json!({"oneOf": [self.components.add::<T>(), {"type": "null"}]});
+        let schema = json!({"oneOf": [self.schema::<T>(), {"type": "null"}]});
         self.response(status, text).content(status, JSON, schema)
     }
 
     pub(crate) fn json_list<T: ToSchema>(mut self, status: u16, text: &str) -> Self {
-        let schema = array(self.components.add::<T>());
+        let schema = array(self.schema::<T>());
         self.response(status, text).content(status, JSON, schema)
     }
 

@@ -63,7 +63,6 @@ pub(crate) async fn list(
     query: Parameters,
     headers: HeaderMap,
 ) -> Result<Response, ApiError> {
-    query.allow(&["after", "limit", "wait", "kind", "name"])?;
     let filter = EventFilter::from_query(&query)?;
     let after = query.integer("after")?;
     let limit = query.integer("limit")?.unwrap_or(LIMIT_DEFAULT);
@@ -146,9 +145,7 @@ pub(crate) fn list_doc() -> Operation {
 pub(crate) async fn one(
     State(app): State<App>,
     path: Result<Path<String>, PathRejection>,
-    query: Parameters,
 ) -> Result<Response, ApiError> {
-    query.allow(&[])?;
     let id = path_id(path, "/v1/events")?;
     let log = app.node.events();
     match app.store.lookup(log, id).await? {

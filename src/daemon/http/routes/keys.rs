@@ -14,7 +14,6 @@ use crate::daemon::credentials::keyring::{KeyTextError, key_name, read_key};
 use crate::daemon::diagnostics::history::Audit;
 use crate::daemon::http::error::ApiError;
 use crate::daemon::http::extract::body::RequiredBody;
-use crate::daemon::http::extract::query::Parameters;
 use crate::daemon::http::openapi::Operation;
 use crate::daemon::http::state::App;
 use crate::member::{KeyId, KeyringChange, KeyringError};
@@ -63,8 +62,7 @@ schemas! {
 }
 
 /// Reports which members have each key.
-pub(crate) async fn list(State(app): State<App>, query: Parameters) -> Result<Response, ApiError> {
-    query.allow(&[])?;
+pub(crate) async fn list(State(app): State<App>) -> Result<Response, ApiError> {
     let report = app.node.keys().await?;
     Ok(Json(json(&app, &report)).into_response())
 }
@@ -81,10 +79,8 @@ pub(crate) fn list_doc() -> Operation {
 pub(crate) async fn change(
     State(app): State<App>,
     audit: Audit,
-    query: Parameters,
     RequiredBody(body): RequiredBody<KeysBody>,
 ) -> Result<Response, ApiError> {
-    query.allow(&[])?;
     let change = read(&body)?;
     let detail = match &change {
         KeyringChange::Install(key) => format!("installed key {}", key.id()),

@@ -18,7 +18,6 @@ use crate::api;
 use crate::api::Numbers;
 use crate::daemon::build;
 use crate::daemon::http::error::ApiError;
-use crate::daemon::http::extract::query::Parameters;
 use crate::daemon::http::openapi::{Operation, headers};
 use crate::daemon::http::state::{App, Process};
 use crate::json::{full_name, millis, thousandths, timestamp};
@@ -107,8 +106,7 @@ impl api::JoinAttempt {
 }
 
 /// This node.
-pub(crate) async fn show(State(app): State<App>, query: Parameters) -> Result<Response, ApiError> {
-    query.allow(&[])?;
+pub(crate) async fn show(State(app): State<App>) -> Result<Response, ApiError> {
     let snapshot = app.sampled().await;
     // The ETag covers only the metadata, for use in If-Match.
     let etag = entity_tag(&snapshot).map(etag_header);

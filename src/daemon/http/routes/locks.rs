@@ -196,8 +196,7 @@ fn operation(id: &'static str, summary: &str) -> Operation {
         .error(503, UNAVAILABLE)
 }
 
-async fn list(State(locks): State<Locks>, query: Parameters) -> Result<Response, ApiError> {
-    query.allow(&[])?;
+async fn list(State(locks): State<Locks>) -> Result<Response, ApiError> {
     let locks = gateway(&locks)?.list().await?;
     Ok(uncached(LockList { locks }))
 }
@@ -215,7 +214,6 @@ async fn read(
     path: Name,
     query: Parameters,
 ) -> Result<Response, ApiError> {
-    query.allow(&["token", "wait"])?;
     let name = lock_name(path)?;
     let (token, wait) = match (query.integer("token")?, query.duration("wait")?) {
         (None, None) => (0, Duration::ZERO),
@@ -249,7 +247,6 @@ async fn acquire(
     query: Parameters,
     RequiredBody(body): RequiredBody<LockRequest>,
 ) -> Result<Response, ApiError> {
-    query.allow(&["wait"])?;
     let wait = query.duration("wait")?.unwrap_or_default().min(WAIT_MAX);
     let ttl = body
         .ttl
@@ -311,10 +308,8 @@ fn acquire_doc() -> Operation {
 async fn renew(
     holder: Holder,
     path: Name,
-    query: Parameters,
     RequiredBody(body): RequiredBody<LockRenewal>,
 ) -> Result<Response, ApiError> {
-    query.allow(&[])?;
     let name = lock_name(path)?;
     let secret = lease::parse_holder(&body.holder).map_err(invalid)?;
     let service = body
@@ -350,7 +345,6 @@ fn renew_doc() -> Operation {
 }
 
 async fn release(holder: Holder, path: Name, query: Parameters) -> Result<StatusCode, ApiError> {
-    query.allow(&["holder", "token"])?;
     let missing = || ApiError::parameter("token", "expected the token of the grant");
     let name = lock_name(path)?;
     let secret = lease::parse_holder(query.one("holder")?.unwrap_or_default()).map_err(invalid)?;

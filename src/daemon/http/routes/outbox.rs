@@ -56,7 +56,6 @@ fn cursor(text: &str) -> Option<CallCursor> {
 
 /// Lists the deliveries, parked ones first.
 pub(crate) async fn list(State(app): State<App>, query: Parameters) -> Result<Response, ApiError> {
-    query.allow(&["after", "limit"])?;
     let wrong = || ApiError::parameter("after", "expected the next field of the previous page");
     let after = query.one("after")?;
     let after = after
@@ -93,23 +92,13 @@ pub(crate) fn list_doc() -> Operation {
     .error(503, "The store is unavailable.")
 }
 
-/// Reads the delivery id, and rejects query parameters.
-fn named_call(
-    path: Result<Path<String>, PathRejection>,
-    query: &Parameters,
-) -> Result<u64, ApiError> {
-    query.allow(&[])?;
-    path_id(path, LIST)
-}
-
 /// Retries a delivery and resets its attempt count.
 pub(crate) async fn redrive(
     State(app): State<App>,
     path: Result<Path<String>, PathRejection>,
     audit: Audit,
-    query: Parameters,
 ) -> Result<Response, ApiError> {
-    let id = named_call(path, &query)?;
+    let id = path_id(path, LIST)?;
     match app.store.redrive_call(id).await.map_err(|_| no_store())? {
         Redriven::Again(call) => {
             audit.record(&format!("retried delivery {id}"));
@@ -140,9 +129,8 @@ pub(crate) async fn discard(
     State(app): State<App>,
     path: Result<Path<String>, PathRejection>,
     audit: Audit,
-    query: Parameters,
 ) -> Result<Response, ApiError> {
-    let id = named_call(path, &query)?;
+    let id = path_id(path, LIST)?;
     if app.store.discard_call(id).await.map_err(|_| no_store())? {
         audit.record(&format!("discarded delivery {id}"));
         Ok(StatusCode::NO_CONTENT.into_response())

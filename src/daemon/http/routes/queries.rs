@@ -24,7 +24,6 @@ use crate::daemon::http::budgets::{Budgets, NO_RESPONSE_MEMORY};
 use crate::daemon::http::error::ApiError;
 use crate::daemon::http::extract::body::RequiredBody;
 use crate::daemon::http::extract::pattern::{Dialect, Pattern};
-use crate::daemon::http::extract::query::Parameters;
 use crate::daemon::http::extract::values;
 use crate::daemon::http::middleware::idempotency::key_of;
 use crate::daemon::http::openapi::{Operation, string};
@@ -100,11 +99,9 @@ pub(crate) struct QueryBody {
 
 pub(crate) async fn send(
     State(app): State<App>,
-    parameters: Parameters,
     headers: HeaderMap,
     RequiredBody(body): RequiredBody<QueryBody>,
 ) -> Result<Response, ApiError> {
-    parameters.allow(&[])?;
     // It would bypass the scope of its route.
     if body.name == retirement::QUERY {
         let detail = "this query name is reserved; use DELETE /v1/services/NAME";

@@ -36,21 +36,7 @@ use crate::discovery::{Candidate, Policy, Reason, Tier, Verdict};
 use crate::member::metadata::tags::matches_instance_tag;
 use crate::member::{Availability, CheckRef, Distance, Health, MarkEffect, Nearby, NodeName};
 
-const PARAMETERS: [&str; 10] = [
-    "service",
-    "instance_tag",
-    "passing",
-    "failing",
-    "nearby",
-    "details",
-    "name",
-    "tag",
-    "index",
-    "wait",
-];
-
 pub(crate) async fn list(caller: Caller, query: Parameters) -> Result<Response, ApiError> {
-    query.allow(&PARAMETERS)?;
     let selection = Arc::new(Selection::from_query(&query)?);
     let wait = wait_of(&query)?;
     if let Some(after) = query.integer("index")? {

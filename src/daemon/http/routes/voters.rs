@@ -13,7 +13,6 @@ use crate::daemon::diagnostics::history::Audit;
 use crate::daemon::http::agent::Locks;
 use crate::daemon::http::error::ApiError;
 use crate::daemon::http::extract::body::RequiredBody;
-use crate::daemon::http::extract::query::Parameters;
 use crate::daemon::http::openapi::Operation;
 use crate::daemon::http::route::Route;
 use crate::daemon::locks::{GroupId, Overview};
@@ -78,8 +77,7 @@ fn member_name(text: &str) -> Result<String, ApiError> {
     Ok(name.as_str().to_ascii_lowercase())
 }
 
-async fn show(State(locks): State<Locks>, query: Parameters) -> Result<Response, ApiError> {
-    query.allow(&[])?;
+async fn show(State(locks): State<Locks>) -> Result<Response, ApiError> {
     Ok(uncached(gateway(&locks)?.overview().await))
 }
 
@@ -92,10 +90,8 @@ fn show_doc() -> Operation {
 async fn init(
     State(locks): State<Locks>,
     audit: Audit,
-    query: Parameters,
     RequiredBody(body): RequiredBody<VotersInit>,
 ) -> Result<Response, ApiError> {
-    query.allow(&[])?;
     let names = voter_names(&body.voters)?;
     let replaces = body
         .replaces
@@ -111,7 +107,7 @@ async fn init(
     }
     gateway(&locks)?.init(&names, replaces, floor).await?;
     audit.record(&format!("formed a lock group of {names:?}"));
-    show(State(locks), query).await
+    show(State(locks)).await
 }
 
 fn init_doc() -> Operation {
@@ -129,14 +125,12 @@ fn init_doc() -> Operation {
 async fn replace(
     State(locks): State<Locks>,
     audit: Audit,
-    query: Parameters,
     RequiredBody(body): RequiredBody<VoterReplacement>,
 ) -> Result<Response, ApiError> {
-    query.allow(&[])?;
     let (old, new) = (member_name(&body.old)?, member_name(&body.new)?);
     gateway(&locks)?.replace(&old, &new).await?;
     audit.record(&format!("replaced the voter {old} by {new}"));
-    show(State(locks), query).await
+    show(State(locks)).await
 }
 
 fn replace_doc() -> Operation {
@@ -154,14 +148,12 @@ fn replace_doc() -> Operation {
 async fn set(
     State(locks): State<Locks>,
     audit: Audit,
-    query: Parameters,
     RequiredBody(body): RequiredBody<VoterSet>,
 ) -> Result<Response, ApiError> {
-    query.allow(&[])?;
     let names = voter_names(&body.voters)?;
     gateway(&locks)?.set_voters(&names).await?;
     audit.record(&format!("set the voters to {names:?}"));
-    show(State(locks), query).await
+    show(State(locks)).await
 }
 
 fn set_doc() -> Operation {

@@ -40,6 +40,27 @@ async fn every_tag_filter_accepts_both_separators() {
 }
 
 #[tokio::test]
+async fn a_route_refuses_the_parameters_that_its_operation_lacks() {
+    let api = Api::serve(lone()).await;
+    let detail = api.get("/v1/members?staus=alive").await.problem(400);
+    let expected = "expected one of status, tag, service, name, index, wait";
+    assert!(
+        detail.contains("staus") && detail.contains(expected),
+        "{detail}"
+    );
+
+    let detail = api.post("/v1/leave?force", "{}").await.problem(400);
+    assert!(detail.contains("has no query parameters"), "{detail}");
+
+    let long = "x".repeat(2000);
+    for path in ["/", "/page/app.js", "/metrics", "/openapi.json"] {
+        let answer = api.get(&format!("{path}?x={long}")).await;
+        assert_eq!(answer.status, 200, "{path}");
+    }
+    assert_eq!(api.get("/v1/agent/services?x=1").await.status, 200);
+}
+
+#[tokio::test]
 async fn member_filters_accept_common_spellings() {
     let api = Api::serve(snapshot()).await;
     api.change(|shown| {

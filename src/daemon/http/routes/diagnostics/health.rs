@@ -25,7 +25,6 @@ const TEXT: [(HeaderName, HeaderValue); 2] = [
 
 /// The process runs and serves HTTP.
 pub(crate) async fn live(query: Parameters) -> Result<Response, ApiError> {
-    query.allow(&["verbose"])?;
     let body = if is_verbose(&query)? {
         "[+]process ok\nlivez check passed\n"
     } else {
@@ -43,7 +42,6 @@ pub(crate) fn live_doc() -> Operation {
 
 /// Succeeds while the node is part of a cluster.
 pub(crate) async fn ready(State(app): State<App>, query: Parameters) -> Result<Response, ApiError> {
-    query.allow(&["verbose"])?;
     let snapshot = app.sampled().await;
     let cause = Condition::unready(&snapshot).map(|condition| condition.message(&snapshot));
     let status = match cause {

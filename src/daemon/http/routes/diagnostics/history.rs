@@ -25,7 +25,6 @@ const ENTRIES_ENOUGH: usize = 1000;
 const BYTES_ENOUGH: usize = 1 << 20;
 
 pub(crate) async fn list(State(app): State<App>, query: Parameters) -> Result<Response, ApiError> {
-    query.allow(&["after", "kind", "since", "until", "member", "service"])?;
     let mut filter = Filter::from_query(&query, &app)?;
     let head = app.node.events().head();
     let after = query

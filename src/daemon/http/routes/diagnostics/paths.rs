@@ -11,7 +11,6 @@ use axum::response::{IntoResponse, Response};
 use crate::api;
 use crate::daemon::http::budgets::Limit;
 use crate::daemon::http::error::{ApiError, stopped};
-use crate::daemon::http::extract::query::Parameters;
 use crate::daemon::http::openapi::Operation;
 use crate::daemon::http::state::App;
 use crate::json::thousandths;
@@ -21,9 +20,7 @@ use crate::protocol::{PathReport, PathsReport};
 pub(crate) async fn show(
     State(app): State<App>,
     Extension(limit): Extension<Limit>,
-    query: Parameters,
 ) -> Result<Response, ApiError> {
-    query.allow(&[])?;
     let _permit = app.budgets.hold(&limit)?;
     let report = tokio::select! {
         report = app.node.examine() => report.map_err(stopped)?,

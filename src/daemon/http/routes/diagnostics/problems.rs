@@ -15,7 +15,6 @@ use crate::daemon::diagnostics::problems::{
 };
 use crate::daemon::http::budgets::work::Lane;
 use crate::daemon::http::error::ApiError;
-use crate::daemon::http::extract::query::Parameters;
 use crate::daemon::http::openapi::Operation;
 use crate::daemon::http::state::App;
 use crate::daemon::services::cluster_catalog::table::ServiceTable;
@@ -27,8 +26,7 @@ const JOIN_TIME: Duration = Duration::from_secs(2);
 /// A list up to this length is sent without queueing, so that it is available during overload.
 const SHORT_LIST_MAX: usize = 32;
 
-pub(crate) async fn list(State(app): State<App>, query: Parameters) -> Result<Response, ApiError> {
-    query.allow(&[])?;
+pub(crate) async fn list(State(app): State<App>) -> Result<Response, ApiError> {
     let uptime = app
         .node
         .snapshot()

@@ -9,13 +9,11 @@ use super::problems;
 use crate::api;
 use crate::api::ProblemKind;
 use crate::daemon::http::error::ApiError;
-use crate::daemon::http::extract::query::Parameters;
 use crate::daemon::http::openapi::Operation;
 use crate::daemon::http::state::App;
 use crate::node::Snapshot;
 
-pub(crate) async fn show(State(app): State<App>, query: Parameters) -> Result<Response, ApiError> {
-    query.allow(&[])?;
+pub(crate) async fn show(State(app): State<App>) -> Result<Response, ApiError> {
     let snapshot = app.sampled().await;
     let head = [(header::CACHE_CONTROL, HeaderValue::from_static("no-store"))];
     let failures = problems::of_members(&app, &snapshot).await.into_iter();

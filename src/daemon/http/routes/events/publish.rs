@@ -1,7 +1,7 @@
 //! `POST /v1/events`: sends an event to all members.
 
 use axum::extract::{Extension, State};
-use axum::http::StatusCode;
+use axum::http::{StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD as BASE64;
@@ -14,9 +14,9 @@ use crate::daemon::http::budgets::held::Charge;
 use crate::daemon::http::budgets::work;
 use crate::daemon::http::error::ApiError;
 use crate::daemon::http::extract::body::RequiredBody;
-use crate::daemon::http::extract::query::Parameters;
 use crate::daemon::http::extract::values;
 use crate::daemon::http::middleware::idempotency::{is_final, respond};
+use crate::daemon::http::middleware::parameters::KnownParameters;
 use crate::daemon::http::openapi::{Operation, headers};
 use crate::daemon::http::state::App;
 use crate::json::delivery;
@@ -51,13 +51,14 @@ pub(crate) struct EventBody {
 /// Stores the event and responds. It is gossiped afterwards.
 pub(crate) async fn publish(
     State(app): State<App>,
-    query: Result<Parameters, ApiError>,
+    Extension(known): Extension<KnownParameters>,
+    uri: Uri,
     keyed: Option<Extension<Keyed>>,
     charge: Option<Extension<Charge>>,
     body: Result<RequiredBody<EventBody>, ApiError>,
 ) -> Response {
     let keyed = keyed.map(|Extension(keyed)| keyed);
-    let given = query.and_then(|query| query.allow(&[])).and(body);
+    let given = known.check(&uri).and(body);
     let draft = given.and_then(|RequiredBody(body)| draft(&app, body, keyed.as_ref()));
     let place = match &draft {
         Ok(draft) => place(&app, draft.payload.len()),

@@ -15,7 +15,6 @@ use crate::daemon::diagnostics::history::Audit;
 use crate::daemon::http::agent::Agent;
 use crate::daemon::http::error::{ApiError, stopped};
 use crate::daemon::http::extract::body::{EmptyBody, JsonBody};
-use crate::daemon::http::extract::query::Parameters;
 use crate::daemon::http::extract::values;
 use crate::daemon::http::openapi::Operation;
 use crate::daemon::http::state::App;
@@ -43,10 +42,8 @@ schemas! {
 pub(crate) async fn join(
     State(app): State<App>,
     audit: Audit,
-    query: Parameters,
     JsonBody(body): JsonBody<JoinBody>,
 ) -> Result<Response, ApiError> {
-    query.allow(&[])?;
     Ok(Json(join_through(&app, &audit, body.addresses).await?).into_response())
 }
 
@@ -87,10 +84,8 @@ pub(crate) fn join_doc() -> Operation {
 pub(crate) async fn leave(
     State(app): State<Agent>,
     audit: Audit,
-    query: Parameters,
     JsonBody(EmptyBody {}): JsonBody<EmptyBody>,
 ) -> Result<Response, ApiError> {
-    query.allow(&[])?;
     Ok(announced(&app, leave_cluster(&app, &audit).await?))
 }
 
@@ -128,10 +123,8 @@ pub(crate) fn leave_doc() -> Operation {
 pub(crate) async fn reload(
     State(agent): State<Agent>,
     audit: Audit,
-    query: Parameters,
     JsonBody(EmptyBody {}): JsonBody<EmptyBody>,
 ) -> Result<Response, ApiError> {
-    query.allow(&[])?;
     Ok(Json(reload_settings(&agent, &audit).await?).into_response())
 }
 
@@ -166,10 +159,8 @@ pub(crate) async fn restart(
     State(app): State<App>,
     State(agent): State<Agent>,
     audit: Audit,
-    query: Parameters,
     JsonBody(EmptyBody {}): JsonBody<EmptyBody>,
 ) -> Result<Response, ApiError> {
-    query.allow(&[])?;
     let refuse = |detail: &str| ApiError::new(StatusCode::CONFLICT, detail);
     audit.record_for_host("asked the agent to restart");
     let (reply, answer) = oneshot::channel();

@@ -15,7 +15,6 @@ use crate::daemon::diagnostics::history::Audit;
 use crate::daemon::http::agent::Agent;
 use crate::daemon::http::error::ApiError;
 use crate::daemon::http::extract::body::RequiredBody;
-use crate::daemon::http::extract::query::Parameters;
 use crate::daemon::http::extract::values;
 use crate::daemon::http::openapi::Operation;
 use crate::member::MaintenanceWindow;
@@ -39,10 +38,8 @@ pub(crate) struct MaintenanceBody {
 pub(crate) async fn begin(
     State(app): State<Agent>,
     audit: Audit,
-    query: Parameters,
     RequiredBody(body): RequiredBody<MaintenanceBody>,
 ) -> Result<Response, ApiError> {
-    query.allow(&[])?;
     let window = MaintenanceWindow {
         length: length(&body.length)?,
         reason: body.reason,
@@ -77,12 +74,7 @@ pub(crate) fn begin_doc() -> Operation {
 }
 
 /// Ends maintenance. Succeeds even if none is active.
-pub(crate) async fn end(
-    State(app): State<Agent>,
-    audit: Audit,
-    query: Parameters,
-) -> Result<Response, ApiError> {
-    query.allow(&[])?;
+pub(crate) async fn end(State(app): State<Agent>, audit: Audit) -> Result<Response, ApiError> {
     describe(&app, MetadataChange::EndMaintenance, Expected::Any).await?;
     audit.record_for_host("ended the maintenance window");
     // The saver reports a failure, and retries. A window that returns sends no traffic astray.

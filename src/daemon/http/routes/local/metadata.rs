@@ -35,8 +35,7 @@ use crate::protocol::MetadataChange;
 pub(crate) struct TagsBody(#[serde(deserialize_with = "values::tags")] Tags);
 
 /// Returns this node's tags and their ETag.
-pub(crate) async fn tags(State(app): State<App>, query: Parameters) -> Result<Response, ApiError> {
-    query.allow(&[])?;
+pub(crate) async fn tags(State(app): State<App>) -> Result<Response, ApiError> {
     respond(&UserTags::of(own_metadata(&app).as_deref()))
 }
 
@@ -79,7 +78,6 @@ pub(crate) async fn put_tags(
     headers: HeaderMap,
     RequiredBody(TagsBody(tags)): RequiredBody<TagsBody>,
 ) -> Result<Response, ApiError> {
-    query.allow(&["persist"])?;
     let persist = persists(&app, &query)? == Some(true);
     let precondition = precondition(&headers)?;
     let before = own_metadata(&app);

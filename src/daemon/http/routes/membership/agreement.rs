@@ -23,7 +23,6 @@ const PAUSE_MAX: Duration = Duration::from_secs(1);
 
 /// Reports convergence, optionally waiting for it.
 pub(crate) async fn show(caller: Caller, query: Parameters) -> Result<Response, ApiError> {
-    query.allow(&["wait", "pause", "checkpoint"])?;
     let pause = query.duration("pause")?.unwrap_or(PAUSE_DEFAULT);
     if !(PAUSE_MIN..=PAUSE_MAX).contains(&pause) {
         return Err(ApiError::parameter(

@@ -14,7 +14,6 @@ use crate::json::thousandths;
 use crate::member::{Coordinate, NodeName};
 
 pub(crate) async fn list(State(app): State<App>, query: Parameters) -> Result<Response, ApiError> {
-    query.allow(&["near"])?;
     let snapshot = app.node.snapshot();
     let near = match query.one("near")? {
         None => &snapshot.local,

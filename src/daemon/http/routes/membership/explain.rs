@@ -12,7 +12,6 @@ use axum::response::{IntoResponse, Response};
 use super::members::listed;
 use crate::api;
 use crate::daemon::http::error::ApiError;
-use crate::daemon::http::extract::query::Parameters;
 use crate::daemon::http::openapi::{Operation, string};
 use crate::daemon::http::state::App;
 use crate::json::{before, millis, probes, text, thousandths, timestamp};
@@ -26,9 +25,7 @@ use crate::protocol::{
 pub(crate) async fn show(
     State(app): State<App>,
     path: Result<Path<String>, PathRejection>,
-    query: Parameters,
 ) -> Result<Response, ApiError> {
-    query.allow(&[])?;
     let snapshot = app.sampled().await;
     let member = listed(&snapshot, path)?;
     let explained = snapshot.explanation(&member.name).map(AsRef::as_ref);

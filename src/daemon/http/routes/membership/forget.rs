@@ -25,7 +25,6 @@ pub(crate) async fn forget(
     audit: Audit,
     query: Parameters,
 ) -> Result<Response, ApiError> {
-    query.allow(&["force"])?;
     let force = query.flag("force")?;
     let (_, result) = remove(&app, &audit, &path_text(path)?, force).await?;
     Ok((StatusCode::ACCEPTED, Json(result?)).into_response())

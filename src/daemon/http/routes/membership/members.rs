@@ -38,8 +38,6 @@ pub(crate) async fn list(
     query: Parameters,
     headers: HeaderMap,
 ) -> Result<Response, ApiError> {
-    let [status, tag, service, name] = Filter::PARAMETERS;
-    query.allow(&[status, tag, service, name, "index", "wait"])?;
     let filter = Filter::from_query(&query)?;
     let after = query.integer("index")?.unwrap_or(0);
     let wait = wait_of(&query)?;
@@ -170,9 +168,7 @@ pub(crate) fn wait_parameter(operation: Operation) -> Operation {
 pub(crate) async fn one(
     State(app): State<App>,
     path: Result<Path<String>, PathRejection>,
-    query: Parameters,
 ) -> Result<Response, ApiError> {
-    query.allow(&[])?;
     let snapshot = app.sampled().await;
     let member = listed(&snapshot, path)?;
     let index = [(INDEX_HEADER, HeaderValue::from(snapshot.index))];

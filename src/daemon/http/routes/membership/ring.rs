@@ -36,7 +36,6 @@ pub(crate) async fn show(
     path: Result<Path<String>, PathRejection>,
     query: Parameters,
 ) -> Result<Response, ApiError> {
-    query.allow(&["n", "service", "tag", "tag_pattern"])?;
     let key = path_text(path)?;
     if key.len() > KEY_BYTES_MAX {
         let detail = format!(

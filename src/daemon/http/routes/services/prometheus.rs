@@ -50,7 +50,6 @@ pub(crate) async fn targets(
     State(app): State<App>,
     query: Parameters,
 ) -> Result<Response, ApiError> {
-    query.allow(&["service", "tag", "passing", "all"])?;
     let selection = match (query.flag("passing")?, query.flag("all")?) {
         (true, true) => {
             return Err(ApiError::parameter(

@@ -99,12 +99,7 @@ pub(crate) struct CheckReport {
 }
 
 /// Returns one instance and its ETag.
-pub(crate) async fn show(
-    State(app): State<Agent>,
-    path: IdPath,
-    query: Parameters,
-) -> Result<Response, ApiError> {
-    query.allow(&[])?;
+pub(crate) async fn show(State(app): State<Agent>, path: IdPath) -> Result<Response, ApiError> {
     let id = path_id(path)?;
     if let Some((instance, digest)) = app.registry.instance(&id).await? {
         let json = Json(api::LocalService::new(&instance));
@@ -136,7 +131,6 @@ pub(crate) async fn put(
     headers: HeaderMap,
     RequiredBody(body): RequiredBody<ServiceBody>,
 ) -> Result<Response, ApiError> {
-    query.allow(&["persist"])?;
     let keep_checks = body.checks.is_none();
     let id = path_id(path)?;
     let current = app
@@ -192,10 +186,8 @@ pub(crate) fn put_doc() -> Operation {
 pub(crate) async fn remove(
     Scoped(app): Scoped,
     path: IdPath,
-    query: Parameters,
     headers: HeaderMap,
 ) -> Result<Response, ApiError> {
-    query.allow(&[])?;
     let id = path_id(path)?;
     let described = app
         .registry
@@ -225,7 +217,6 @@ pub(crate) async fn disable(
     path: IdPath,
     query: Parameters,
 ) -> Result<StatusCode, ApiError> {
-    query.allow(&["reason"])?;
     let reason = query.one("reason")?.unwrap_or_default().to_owned();
     app.registry
         .set_maintenance(Some(path_id(path)?), Some(reason))
@@ -244,12 +235,7 @@ pub(crate) fn disable_doc() -> Operation {
     .error(404, UNKNOWN_HELP)
 }
 
-pub(crate) async fn enable(
-    Scoped(app): Scoped,
-    path: IdPath,
-    query: Parameters,
-) -> Result<StatusCode, ApiError> {
-    query.allow(&[])?;
+pub(crate) async fn enable(Scoped(app): Scoped, path: IdPath) -> Result<StatusCode, ApiError> {
     app.registry
         .set_maintenance(Some(path_id(path)?), None)
         .await?;
@@ -266,11 +252,7 @@ pub(crate) fn enable_doc() -> Operation {
     .error(404, UNKNOWN_HELP)
 }
 
-pub(crate) async fn checks(
-    LocalChecks(local): LocalChecks,
-    query: Parameters,
-) -> Result<Response, ApiError> {
-    query.allow(&[])?;
+pub(crate) async fn checks(LocalChecks(local): LocalChecks) -> Result<Response, ApiError> {
     let mut checks: Vec<_> = local
         .node_checks()
         .iter()
@@ -297,10 +279,8 @@ pub(crate) fn checks_doc() -> Operation {
 pub(crate) async fn report(
     Scoped(app): Scoped,
     path: IdPath,
-    query: Parameters,
     RequiredBody(body): RequiredBody<CheckReport>,
 ) -> Result<StatusCode, ApiError> {
-    query.allow(&[])?;
     app.registry
         .report(
             &path_id(path)?,

@@ -11,7 +11,6 @@ use crate::api;
 use crate::daemon::diagnostics::history::Audit;
 use crate::daemon::http::error::ApiError;
 use crate::daemon::http::extract::path::path_text;
-use crate::daemon::http::extract::query::Parameters;
 use crate::daemon::http::openapi::{Operation, string};
 use crate::daemon::http::routes::queries::refusal;
 use crate::daemon::http::state::App;
@@ -25,9 +24,7 @@ pub(crate) async fn retire(
     State(app): State<App>,
     path: Result<Path<String>, PathRejection>,
     audit: Audit,
-    query: Parameters,
 ) -> Result<Json<api::Retirement>, ApiError> {
-    query.allow(&[])?;
     let service = path_text(path)?;
     if let Some(instance) = ServiceTable::of(&app.view()).instances(&service).next() {
         let id = instance.indexed.id();

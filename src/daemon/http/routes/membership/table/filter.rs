@@ -25,9 +25,6 @@ pub(crate) struct Filter {
 }
 
 impl Filter {
-    /// The query parameters that make up a filter.
-    pub(crate) const PARAMETERS: [&'static str; 4] = ["status", "tag", "service", "name"];
-
     /// Parses the filter. A name or tag key that no member could have is an error, because an empty
     /// result would hide the mistake.
     pub(crate) fn from_query(query: &Parameters) -> Result<Self, ApiError> {
