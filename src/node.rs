@@ -41,6 +41,8 @@ pub use events::store::{AcceptError, Accepted, Draft};
 pub(crate) use events::unlogged::Unlogged;
 pub(crate) use events::update::{Change, InstanceChange};
 pub use net::address::AddressSpec;
+#[cfg(feature = "srv")]
+pub(crate) use net::dns;
 pub(crate) use net::resolver::{Resolver, Stale};
 pub(crate) use net::stream::channels::connection::Channel;
 pub use options::Observer;

@@ -51,7 +51,6 @@
 mod answer;
 mod completion;
 mod context;
-mod framing;
 mod fuzz;
 mod lookup;
 mod message;

@@ -4,6 +4,8 @@ pub(super) mod address;
 pub(super) mod address_checks;
 pub(super) mod advertise;
 mod connection;
+#[cfg(feature = "srv")]
+pub(crate) mod dns;
 pub(super) mod memory;
 pub(super) mod rate_limit;
 mod recent;

@@ -15,7 +15,6 @@
 //! | SRV with outside targets | Every client, with the addresses that arrive within 500 ms | No additional addresses |
 //! | Another zone, or PTR for an unknown address | Loopback and `dns_forward_from`; others get REFUSED | SERVFAIL |
 
-mod exchange;
 mod failover;
 mod lookups;
 

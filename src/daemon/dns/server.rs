@@ -20,9 +20,9 @@ use tokio::time::{sleep, timeout};
 use self::datagrams::Datagrams;
 use self::responder::{Options, Responder, Served, Step};
 use super::context::{Client, Transport};
-use super::framing;
 use crate::daemon::os::descriptors;
 use crate::daemon::os::listen::Endpoint;
+use crate::node::dns::framing;
 use crate::util::mutex::locked;
 use crate::util::task::SpawnBoxed;
 

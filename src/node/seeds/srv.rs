@@ -1,26 +1,21 @@
 //! SRV lookups (RFC 2782).
 //!
-//! `getaddrinfo` returns only addresses, so this module queries the name servers directly: over
-//! UDP, then over TCP if the answer is truncated.
+//! `getaddrinfo` returns only addresses, so this module queries the name servers directly.
 
 use std::io;
-use std::net::SocketAddr;
-use std::time::Duration;
 
 use domain::base::iana::{Class, Rcode, Rtype};
 use domain::base::{Message, MessageBuilder, Name};
 use domain::rdata::Srv;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::{TcpStream, UdpSocket};
-use tokio::time::timeout;
 
 use super::resolv_conf::ResolvConf;
-use crate::node::net::address::interfaces::wildcard_like;
+use crate::node::net::dns::{Client, Failure, Reply, random_id};
 
 /// Maximum targets used per service.
 const TARGETS_MAX: usize = 64;
 /// Receive buffer size. Queries omit EDNS, because 512-byte answers pass every network.
 const DATAGRAM_BYTES: usize = 65_536;
+const TCP_FAILED: &str = "the answer is truncated and TCP failed; allow TCP to the name server";
 
 type Answer = Message<Vec<u8>>;
 
@@ -76,12 +71,12 @@ async fn look_up_absolute(name: &str, conf: &ResolvConf) -> Result<Vec<Target>, 
 }
 
 fn question(name: &str) -> Result<Answer, String> {
-    let unfit = |error: &dyn std::fmt::Display| format!("{name} is not a valid DNS name: {error}");
-    let name = Name::vec_from_str(name).map_err(|error| unfit(&error))?;
-    let mut id = [0; 2];
-    getrandom::fill(&mut id).map_err(|error| error.to_string())?;
+    let invalid =
+        |error: &dyn std::fmt::Display| format!("{name} is not a valid DNS name: {error}");
+    let name = Name::vec_from_str(name).map_err(|error| invalid(&error))?;
+    let id = random_id().map_err(|error| error.to_string())?;
     let mut builder = MessageBuilder::new_vec().question();
-    builder.header_mut().set_id(u16::from_be_bytes(id));
+    builder.header_mut().set_id(id);
     builder.header_mut().set_rd(true);
     builder
         .push((&name, Rtype::SRV, Class::IN))
@@ -91,72 +86,34 @@ fn question(name: &str) -> Result<Answer, String> {
 
 /// Queries the servers in turn until one gives a definite answer.
 async fn ask(question: &Answer, conf: &ResolvConf) -> Result<Answer, String> {
+    let client = Client {
+        timeout: conf.timeout,
+        datagram_bytes: DATAGRAM_BYTES,
+    };
+    let accept = |bytes: &[u8]| {
+        let answer = Message::from_octets(bytes.to_vec()).ok()?;
+        answer.is_answer(question).then_some(Ok(answer))
+    };
+
     let mut reason = String::from("no name server answered");
-    for _ in 0..conf.attempts {
-        for &server in &conf.servers {
-            match query(question, server, conf.timeout).await {
-                Ok(answer) => match answer.header().rcode() {
-                    Rcode::NOERROR | Rcode::NXDOMAIN => return Ok(answer),
-                    code => reason = format!("the name server {server} answered {code}"),
-                },
-                Err(error) if error.kind() == io::ErrorKind::TimedOut => {
-                    reason = format!("the name server {server} did not answer");
-                }
-                Err(error) => reason = format!("the name server {server}: {error}"),
-            }
-        }
+    for server in conf.servers.repeat(conf.attempts as usize) {
+        let answer = match client.exchange(server, question.as_slice(), accept).await {
+            Ok(Reply::Whole(answer)) => Ok(answer),
+            // One target is enough to join.
+            Ok(Reply::Truncated(part, _)) if !targets(&part).is_empty() => Ok(part),
+            Ok(Reply::Truncated(..)) => Err(io::Error::other(TCP_FAILED).into()),
+            Err(failure) => Err(failure),
+        };
+        reason = match answer {
+            Ok(answer) => match answer.header().rcode() {
+                Rcode::NOERROR | Rcode::NXDOMAIN => return Ok(answer),
+                code => format!("the name server {server} answered {code}"),
+            },
+            Err(Failure::Timeout) => format!("the name server {server} did not answer"),
+            Err(failure) => format!("the name server {server}: {failure}"),
+        };
     }
     Err(reason)
-}
-
-/// Queries one server. UDP and TCP each get the whole time `limit`.
-async fn query(question: &Answer, server: SocketAddr, limit: Duration) -> io::Result<Answer> {
-    let answer = timeout(limit, over_udp(question, server)).await??;
-    if !answer.header().tc() {
-        return Ok(answer);
-    }
-    match timeout(limit, over_tcp(question, server)).await {
-        Ok(Ok(complete)) => Ok(complete),
-        // Some networks block TCP to their name servers. One target is enough to join.
-        _ if !targets(&answer).is_empty() => Ok(answer),
-        _ => Err(io::Error::other(
-            "the answer is truncated and TCP failed; allow TCP to the name server",
-        )),
-    }
-}
-
-async fn over_udp(question: &Answer, server: SocketAddr) -> io::Result<Answer> {
-    let socket = UdpSocket::bind((wildcard_like(server.ip()), 0)).await?;
-    socket.connect(server).await?;
-    socket.send(question.as_slice()).await?;
-    let mut buffer = vec![0; DATAGRAM_BYTES];
-    loop {
-        let bytes = socket.recv(&mut buffer).await?;
-        // Anything else is late, or forged.
-        if let Ok(answer) = Message::from_octets(buffer[..bytes].to_vec())
-            && answer.is_answer(question)
-        {
-            return Ok(answer);
-        }
-    }
-}
-
-async fn over_tcp(question: &Answer, server: SocketAddr) -> io::Result<Answer> {
-    let mut stream = TcpStream::connect(server).await?;
-    let bytes = question.as_slice();
-    let length = u16::try_from(bytes.len()).map_err(io::Error::other)?;
-    let request = [&length.to_be_bytes(), bytes].concat();
-    stream.write_all(&request).await?;
-    let length = stream.read_u16().await?;
-    let mut bytes = vec![0; usize::from(length)];
-    stream.read_exact(&mut bytes).await?;
-    let wrong = || io::Error::new(io::ErrorKind::InvalidData, "invalid DNS response");
-    let answer = Message::from_octets(bytes).map_err(|_| wrong())?;
-    if answer.is_answer(question) {
-        Ok(answer)
-    } else {
-        Err(wrong())
-    }
 }
 
 /// The targets in `answer`, following CNAMEs. The target `.` means that there is no service.
@@ -182,11 +139,15 @@ fn targets(answer: &Answer) -> Vec<Target> {
 
 #[cfg(test)]
 mod tests {
+    use std::net::SocketAddr;
+    use std::time::Duration;
+
     use domain::base::Ttl;
     use domain::base::iana::Opcode;
-    use tokio::net::TcpListener;
+    use tokio::net::{TcpListener, UdpSocket};
 
     use super::*;
+    use crate::node::net::dns::framing;
     use crate::util::test_clock;
 
     /// Builds an answer with `records`, or only the first if `truncated`.
@@ -240,13 +201,9 @@ mod tests {
                 std::future::pending::<()>().await;
             }
             while let Ok((mut stream, _)) = tcp.accept().await {
-                let length = stream.read_u16().await.expect("a length");
-                let mut asked = vec![0; usize::from(length)];
-                stream.read_exact(&mut asked).await.expect("a question");
+                let asked = framing::receive(&mut stream).await.expect("a question");
                 let reply = reply(&asked, records, Rcode::NOERROR, false);
-                let length = u16::try_from(reply.len()).expect("short").to_be_bytes();
-                let all = [&length, &reply[..]].concat();
-                stream.write_all(&all).await.expect("it reads");
+                framing::send(&mut stream, &reply).await.expect("it reads");
             }
         });
         address

@@ -3,6 +3,7 @@
 //! The order never changes, because the first may know private names that the others deny. For the
 //! same reason it always gets the whole timeout: one unanswered name says nothing about the next.
 
+use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,14 +11,21 @@ use std::time::Duration;
 use domain::base::iana::OptRcode;
 use tokio::time::timeout;
 
-use super::exchange::{Failure, exchange};
 use crate::daemon::dns::upstream::{Query, Response};
 use crate::daemon::logging::throttle::Throttle;
+use crate::node::dns::{Client, Failure, Reply, random_id};
 use crate::telemetry::Metrics;
 use crate::telemetry::counters::RecursorOutcome;
 
 /// The time for all attempts, which is below the 5 s timeout of stub resolvers.
 pub(super) const DEADLINE: Duration = Duration::from_millis(4500);
+/// The time that a recursor gets for each transport, as in Consul.
+pub(super) const TIMEOUT: Duration = Duration::from_secs(2);
+const CLIENT: Client = Client {
+    timeout: TIMEOUT,
+    // This exceeds the advertised size, which some servers ignore.
+    datagram_bytes: 4096,
+};
 
 pub(super) struct Failover {
     recursors: Vec<Recursor>,
@@ -53,7 +61,7 @@ impl Failover {
     }
 
     async fn attempt(&self, recursor: &Recursor, query: &Query) -> Result<Response, Failure> {
-        let result = exchange(recursor.address, query).await;
+        let result = recursor.ask(query).await;
         let outcome = match &result {
             Ok(_) => RecursorOutcome::Answered,
             Err(Failure::Timeout) => RecursorOutcome::Timeout,
@@ -65,6 +73,18 @@ impl Failover {
 }
 
 impl Recursor {
+    async fn ask(&self, query: &Query) -> Result<Response, Failure> {
+        let id = random_id()?;
+        let bytes = query.encode(id);
+        let bytes = bytes.ok_or_else(|| io::Error::other("the query cannot be encoded"))?;
+        let accept = |reply: &[u8]| query.accept(id, reply);
+        match CLIENT.exchange(self.address, &bytes, accept).await? {
+            Reply::Whole(response) => Ok(response),
+            Reply::Truncated(part, _) if part.has_answers() => Ok(part),
+            Reply::Truncated(_, failure) => Err(failure),
+        }
+    }
+
     fn log(&self, error: &Failure) {
         let recursor = self.address;
         // SERVFAIL usually means that the queried domain is broken, not the recursor.

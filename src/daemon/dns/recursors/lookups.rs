@@ -14,8 +14,7 @@ use tokio::sync::watch;
 use tokio::task::AbortHandle;
 use tokio::time::Instant;
 
-use super::exchange::TIMEOUT;
-use super::failover::Failover;
+use super::failover::{Failover, TIMEOUT};
 use crate::daemon::dns::upstream::{Query, Response};
 use crate::util::mutex::locked;
 use crate::util::task::spawn_boxed;

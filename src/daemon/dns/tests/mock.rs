@@ -12,7 +12,7 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use crate::daemon::dns::context::Transport;
-use crate::daemon::dns::framing;
+use crate::node::dns::framing;
 use crate::util::test_clock;
 
 pub(super) type Query = Message<Vec<u8>>;
