@@ -41,6 +41,27 @@ struct Owner {
     saver: Option<Saver>,
 }
 
+/// How an edit proceeds. `State` is its result, and `Expected` the precondition that the node has yet to check.
+enum Decision {
+    Refuse(RegistryError),
+    /// It waits behind an earlier edit of the same keys, which waits for the disk.
+    Wait,
+    /// It is a drain, which must take effect even while an earlier edit of the same keys waits for the disk.
+    Overtake(State, Expected),
+    /// It is an addition that takes effect only once it is on disk.
+    SaveFirst(Expected),
+    /// It takes effect at once, and is saved afterwards.
+    Apply(State, Expected, Save),
+}
+
+/// When a change is written.
+#[derive(Clone, Copy)]
+enum Save {
+    Now,
+    /// Within [`SAVE_DELAY`], together with other changes.
+    Later,
+}
+
 /// Serves the inbox until it closes. The node must have started with `restored`.
 pub(super) async fn run(
     restored: Restored,
@@ -90,7 +111,10 @@ impl Owner {
             }
             Request::Report(_, report, reply) => {
                 let changed = self.report(report).await;
-                let saving = self.note_change(matches!(changed, Ok(true)));
+                let saving = match changed {
+                    Ok(true) => self.note_change(Save::Now),
+                    Ok(false) | Err(_) => self.note_change(Save::Later),
+                };
                 reply.send(changed.map(drop), saving);
             }
             Request::List(output, reply) => {
@@ -101,7 +125,7 @@ impl Owner {
             Request::Read(read) => read(&self.state),
             Request::Note(change, reply) => {
                 change(&mut self.state);
-                reply.send(Ok(self.note_change(true)), None);
+                reply.send(Ok(self.note_change(Save::Now)), None);
             }
             Request::Rewrite(reply) => {
                 reply.send(Ok(self.saver.as_mut().map(Saver::rewrite)), None)
@@ -117,73 +141,85 @@ impl Owner {
     }
 
     async fn edit(&mut self, edit: Edit, reply: Reply<Edited>) {
-        let is_behind = self.is_behind(&edit);
-        let preview = edit.preview(&self.state);
-        let may_overtake = edit.kind == Kind::Drain && preview.is_ok();
-        if is_behind
-            && !may_overtake
-            && let Some(saver) = &mut self.saver
-        {
-            return saver.add(edit, reply);
-        }
-
-        let (next, expected) = match preview {
-            Ok(previewed) => previewed,
-            Err(error) => return reply.send(Err(error), None),
+        let (result, save) = match self.decide(&edit) {
+            Decision::Refuse(error) => return reply.send(Err(error), None),
+            Decision::Wait => return self.queue(edit, reply),
+            Decision::SaveFirst(expected) => {
+                // Only the node can compare versions of its metadata.
+                if matches!(expected, Expected::OneOf(_))
+                    && let Err(error) = (self.publish)(Vec::new(), expected).await
+                {
+                    return reply.send(Err(error.into()), None);
+                }
+                return self.queue(edit, reply);
+            }
+            Decision::Overtake(next, expected) => {
+                let mut result = self.apply(&edit, next, expected).await;
+                if let (Ok(edited), Some(saver)) = (&mut result, &mut self.saver) {
+                    saver.note_overtaker(&edit, &reply.share);
+                    // It changes the result of the waiting edits, even if it has found nothing to change yet.
+                    edited.described.outcome = MetadataOutcome::Changed;
+                }
+                (result, Save::Now)
+            }
+            Decision::Apply(next, expected, save) => {
+                (self.apply(&edit, next, expected).await, save)
+            }
         };
 
-        let mut needs_disk = false;
-        let mut is_unsaved = false;
-        if let Some(saver) = &self.saver
-            && edit.kind != Kind::Lease
-        {
-            let changes = Change::between(&self.state, &next);
-            needs_disk = changes.iter().any(Change::is_persistent);
-            // After a failed write, a request that changes nothing may repeat one that is not saved.
-            is_unsaved = !changes.iter().all(Change::is_report) || saver.has_failed;
-        }
+        let saving = self.note_change(if result.is_ok() { save } else { Save::Later });
+        reply.send(result, saving);
+    }
 
+    fn decide(&mut self, edit: &Edit) -> Decision {
+        let (next, expected) = match (edit.preview(&self.state), self.is_behind(edit)) {
+            (Ok((next, expected)), true) if edit.kind == Kind::Drain => {
+                return Decision::Overtake(next, expected);
+            }
+            // An edit that fails now may succeed after the earlier one.
+            (_, true) => return Decision::Wait,
+            (Err(error), false) => return Decision::Refuse(error),
+            (Ok(preview), false) => preview,
+        };
+        let saver = match &self.saver {
+            Some(saver) if edit.kind != Kind::Lease => saver,
+            _ => return Decision::Apply(next, expected, Save::Later),
+        };
+
+        let changes = Change::between(&self.state, &next);
         let is_addition = match edit.kind {
             Kind::Addition => true,
             Kind::Replacement => !next.adds_program_to(&self.state),
             Kind::Update | Kind::Drain | Kind::Lease => false,
         };
-        if is_addition
-            && needs_disk
-            && let Some(saver) = &mut self.saver
-        {
-            // Only the node can compare versions of its metadata.
-            if matches!(expected, Expected::OneOf(_))
-                && let Err(error) = (self.publish)(Vec::new(), expected).await
-            {
-                return reply.send(Err(error.into()), None);
-            }
-            return saver.add(edit, reply);
+        if is_addition && changes.iter().any(Change::is_persistent) {
+            return Decision::SaveFirst(expected);
         }
 
-        let mut result = self.apply(&edit, next, expected).await;
-        if is_behind
-            && let Ok(edited) = &mut result
-            && let Some(saver) = &mut self.saver
-        {
-            saver.note_overtaker(&edit, &reply.share);
-            // It changes the result of those edits, even if it has found nothing to change yet.
-            edited.described.outcome = MetadataOutcome::Changed;
-        }
-
-        let saving = self.note_change((is_unsaved || is_behind) && result.is_ok());
-        reply.send(result, saving);
+        // After a failed write, a request that changes nothing may repeat one that is not saved.
+        let can_wait = changes.iter().all(Change::is_report) && !saver.has_failed;
+        let save = if can_wait { Save::Later } else { Save::Now };
+        Decision::Apply(next, expected, save)
     }
 
-    /// Schedules a save. Returns an urgent one, for a reply to wait for.
-    fn note_change(&mut self, is_urgent: bool) -> Option<Saving> {
+    /// Leaves the edit to the next write. Without a saver, no edit has to wait.
+    fn queue(&mut self, edit: Edit, reply: Reply<Edited>) {
+        if let Some(saver) = &mut self.saver {
+            saver.add(edit, reply);
+        }
+    }
+
+    /// Drops the listings and schedules a save. Returns the write for a reply to wait for, if it is due now.
+    fn note_change(&mut self, save: Save) -> Option<Saving> {
         self.listings.clear();
-        let delay = if is_urgent {
-            Duration::ZERO
-        } else {
-            SAVE_DELAY
-        };
-        is_urgent.then_some(self.saver.as_mut()?.schedule(delay))
+        let saver = self.saver.as_mut()?;
+        match save {
+            Save::Now => Some(saver.schedule(Duration::ZERO)),
+            Save::Later => {
+                saver.schedule(SAVE_DELAY);
+                None
+            }
+        }
     }
 
     /// Applies an addition that is on disk. If it is refused after all, the state is saved again.
@@ -192,7 +228,10 @@ impl Owner {
             Ok((next, expected)) => self.apply(edit, next, expected).await,
             Err(error) => Err(error),
         };
-        let saving = self.note_change(result.is_err());
+        let saving = match result {
+            Ok(_) => self.note_change(Save::Later),
+            Err(_) => self.note_change(Save::Now),
+        };
         reply.send(result, saving);
     }
 
@@ -245,6 +284,7 @@ impl Owner {
         self.listings.clear();
         let mut changed = false;
         for run in runs {
+            // The check may have been replaced or removed while it ran.
             if let Some(check) = self.state.checks.get(&run.id)
                 && Arc::ptr_eq(&check.definition, &run.definition)
             {
@@ -254,7 +294,7 @@ impl Owner {
         if self.state.expire(Instant::now()) {
             changed = true;
             self.runners.update(&self.state);
-            self.note_change(true);
+            self.note_change(Save::Now);
         }
         if changed
             && let Err(error) = self.publish_changes().await
@@ -264,7 +304,7 @@ impl Owner {
         }
     }
 
-    /// Publishes withheld instances for as long as they fit.
+    /// Publishes the saved instances that have not fitted into the node's metadata, for as long as they fit now.
     async fn publish_withheld(&mut self) {
         while let Some(key) = self.state.withheld.first().cloned() {
             let before = self.state.clone();
