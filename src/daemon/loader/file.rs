@@ -217,10 +217,6 @@ impl<'a> File<'a> {
 
     /// Validates the values in line order and merges them into those of earlier files.
     fn merge_into(&self, raw: &mut RawSettings) -> Result<(), SettingsError> {
-        // The count does not know the comments and heredocs of HCL, whose parser has its own limits.
-        if !files::has_hcl_name(self.path) {
-            bulk::check_definitions(self.text).map_err(|excess| self.refuse(excess))?;
-        }
         // TOML never starts with a brace, and a pipe or a deployment tool's temporary copy may have any name.
         if files::describes(self.path) || self.text.trim_start().starts_with('{') {
             let entries = files::read(self.path, self.text, &mut raw.warnings)?;

@@ -543,8 +543,30 @@ fn checks_are_refused_at_the_first_surplus_one() {
     );
 
     // Only the parser would find the syntax error.
-    let problem = file_problem(&format!("?\n{}", checks(16_000)));
-    assert!(problem.contains("exceed the limit of 2048"), "{problem}");
+    let problem = file_problem(&format!("?\n{}", checks(60_000)));
+    assert!(problem.contains("over 100,000 tables"), "{problem}");
+}
+
+/// A step that is quadratic in the number of entries would take minutes for these.
+#[test]
+fn surplus_entries_just_within_the_caps_of_a_file_are_refused() {
+    let service = "[[service]]\nname = 'a'\nport = 1\n";
+    let in_service = |start| format!("{service}{start}");
+    for (start, entry, count, end) in [
+        ("", "[[check]]\nid='c@'\nttl='1h'\n", 49_000, ""),
+        ("", "[[service]]\nname='s@'\nport=1\n", 49_000, ""),
+        ("", "[[handler]]\nname='h@'\ncommand='a'\n", 49_000, ""),
+        (service, "[[service.checks]]\nttl='1h'\n", 33_000, ""),
+        ("[tags]\n", "t@=1\n", 370_000, ""),
+        ("services = [", "'s@=1',", 740_000, "]"),
+        (&in_service("tags = ["), "'t@',", 740_000, "]"),
+        (r#"{"services": ["#, r#"{"name":"s@"},"#, 99_000, "{}]}"),
+    ] {
+        let started = std::time::Instant::now();
+        let problem = file_problem(&format!("{start}{}{end}", numbered(entry, count)));
+        eprintln!("TIME {:?} {problem}", started.elapsed());
+        assert!(problem.contains("remove some"), "{entry}: {problem}");
+    }
 }
 
 #[test]

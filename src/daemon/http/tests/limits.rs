@@ -229,7 +229,7 @@ async fn a_refusal_is_short_and_precedes_the_parsing_of_surplus_checks() {
     let long_key = format!(r#"{{"Name": "a", "{}": 1}}"#, "x ".repeat(200_000));
     let long_tag = format!(r#"{{"{}": 1}}"#, "x".repeat(400_000));
     for (path, body, status, remedy) in [
-        (register, checks, 413, "limit of 2048; remove some"),
+        (register, checks, 413, "limit of 10000; remove some"),
         (register, long_key, 400, "check its spelling"),
         ("/v1/self/tags", long_tag, 400, "1-512 bytes"),
     ] {
