@@ -18,7 +18,9 @@ use regex::Regex;
 
 use super::definitions::file::{Content, Entry, service_label};
 use super::files;
-use crate::daemon::services::local_registry::{Definition, RegistryError, refuse_reserved};
+use crate::daemon::services::local_registry::{
+    Definition, RegistryError, free_check_ids, refuse_reserved,
+};
 use crate::daemon::settings::skipped::WHOLE_FILE;
 use crate::daemon::settings::sources::RawSettings;
 use crate::daemon::settings::{SettingsError, validate};
@@ -219,13 +221,7 @@ fn claim_check_ids(
     service: &Definition,
     taken: &mut BTreeSet<String>,
 ) -> Result<(), RegistryError> {
-    let mut own = BTreeSet::new();
-    for (id, _) in service.identified_checks() {
-        refuse_reserved(&id)?;
-        if taken.contains(&id) || !own.insert(id.clone()) {
-            return Err(RegistryError::DuplicateCheck(id));
-        }
-    }
+    let own = free_check_ids(service, |id| taken.contains(id))?;
     taken.extend(own);
     Ok(())
 }

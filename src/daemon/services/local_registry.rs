@@ -33,4 +33,4 @@ pub(crate) use self::handle::{Registration, Registry};
 pub(crate) use self::leased::LeaseId;
 pub(crate) use self::saved::FILE_NAME;
 pub(crate) use self::saved::restore::{DataDir, Restored};
-pub(crate) use self::state::{Departure, Origin, Output, refuse_reserved};
+pub(crate) use self::state::{Departure, Origin, Output, free_check_ids, refuse_reserved};

@@ -34,7 +34,7 @@ use tokio::time::Instant;
 
 use self::change::Change;
 use super::definition::Definition;
-use super::state::succession::{Configured, moved_check_id};
+use super::state::succession::{Configured, default_id_suffix, moved_check_id};
 use super::state::tags::Overrides;
 use super::state::window::Window;
 use super::state::{Departure, LocalCheck, Origin, State, target_digest};
@@ -238,14 +238,15 @@ impl Saved {
         }
 
         let new_id = |id: String| {
-            for (old_key, new_key) in &moves {
-                let local = new_key.as_ref().and_then(|key| state.instances.get(key));
-                let new_id = local.map_or("", |local| &local.instance.id);
-                if let Some(id) = moved_check_id(&id, old_key, new_id) {
-                    return local.and(Some(id));
-                }
-            }
-            Some(id)
+            let owner = moves
+                .iter()
+                .find(|(key, _)| default_id_suffix(&id, key).is_some());
+            let Some((old_key, new_key)) = owner else {
+                return Some(id);
+            };
+            // The state of a check is dropped if its instance is gone.
+            let successor = state.instances.get(new_key.as_ref()?)?;
+            moved_check_id(&id, old_key, &successor.instance.id)
         };
         rename(&mut self.reports, new_id);
         if let Some(restart) = &mut self.transient.restart {

@@ -182,14 +182,14 @@ impl State {
         self.instances.insert(key.clone(), instance);
         self.stop_withholding(&key);
 
-        let mut ids = BTreeSet::new();
+        let has_other_owner = |id: &str| {
+            self.checks
+                .get(id)
+                .is_some_and(|other| !other.belongs_to(&key))
+        };
+        let mut ids = free_check_ids(definition, has_other_owner)?;
         for (id, check) in definition.identified_checks() {
-            let existing = self.checks.get(&id);
-            let has_other_owner = existing.is_some_and(|other| !other.belongs_to(&key));
-            if has_other_owner || !ids.insert(id.clone()) {
-                return Err(RegistryError::DuplicateCheck(id));
-            }
-            self.put_check(id, Some(&key), check, origin)?;
+            self.insert_check(id, Some(&key), check, origin)?;
         }
         ids.extend(self.add_external_checks(&key)?);
 
@@ -696,6 +696,22 @@ impl LocalCheck {
             },
         }
     }
+}
+
+/// The IDs of the checks of `definition`. Fails if one is taken, repeated or reserved.
+pub(crate) fn free_check_ids(
+    definition: &Definition,
+    is_taken: impl Fn(&str) -> bool,
+) -> Result<BTreeSet<String>, RegistryError> {
+    let mut ids = BTreeSet::new();
+    for (id, _) in definition.identified_checks() {
+        if is_taken(&id) || ids.contains(&id) {
+            return Err(RegistryError::DuplicateCheck(id));
+        }
+        refuse_reserved(&id)?;
+        ids.insert(id);
+    }
+    Ok(ids)
 }
 
 /// Fails for the IDs that the agent gives to its own checks.

@@ -93,12 +93,18 @@ impl Configured {
 /// The default check ID that an instance with `new_id` has in place of `check_id`, if that is a default check ID of the
 /// instance with `old_key`.
 pub(crate) fn moved_check_id(check_id: &str, old_key: &str, new_id: &str) -> Option<String> {
+    let suffix = default_id_suffix(check_id, old_key)?;
+    Some(format!("service:{new_id}{suffix}"))
+}
+
+/// The part of `check_id` after `service:KEY`, if it is a default check ID of the instance with `key`.
+pub(crate) fn default_id_suffix<'a>(check_id: &'a str, key: &str) -> Option<&'a str> {
     let (id, suffix) = check_id
         .strip_prefix("service:")?
-        .split_at_checked(old_key.len())?;
+        .split_at_checked(key.len())?;
     let is_number = |text: &str| text.parse::<usize>().is_ok();
     let is_suffix = suffix.is_empty() || suffix.strip_prefix(':').is_some_and(is_number);
-    (id.eq_ignore_ascii_case(old_key) && is_suffix).then(|| format!("service:{new_id}{suffix}"))
+    (id.eq_ignore_ascii_case(key) && is_suffix).then_some(suffix)
 }
 
 #[cfg(test)]
