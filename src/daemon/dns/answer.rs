@@ -1,4 +1,7 @@
 //! Turns a DNS query into a response, without IO.
+//!
+//! [`prepare`] makes a [`Draft`] from the catalog. The server sends the draft's queries to the recursors, if it has
+//! any, and [`Draft::finish`] encodes the response with whatever has arrived.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -46,6 +49,7 @@ pub(super) struct Draft {
     serial: u32,
     transport: Transport,
     bytes_max: usize,
+    /// Whether an oversized UDP response is shortened instead of marked as truncated.
     trim: bool,
 }
 
@@ -103,10 +107,12 @@ pub(super) fn prepare(
     let (reply, outcome) = decide(&question, cx, catalog, seed);
     let queries = match cx.recursion {
         Recursion::Off => Vec::new(),
+        // A query for another zone has this outcome until a recursor responds.
         _ if outcome == DnsOutcome::ForwardFailed => vec![Query::of(&question)],
         _ => completion::queries(cx.zone, &reply.data, question.kind),
     };
 
+    // A client that asks for recursion will not follow an alias itself.
     let needs_addresses = question.header.rd()
         && matches!(question.kind, Rtype::A | Rtype::AAAA)
         && outcome == DnsOutcome::Answered
@@ -139,11 +145,12 @@ fn fallback(
     catalog: Catalog<'_>,
     seed: u64,
 ) -> (Reply, DnsOutcome) {
-    let records = |kind| zone_records(cx, catalog, (&question.name, kind), seed);
+    let records = |kind| zone_records(cx, catalog, &question.name, kind, seed);
 
     if let Some(data) = records(question.kind) {
         (Reply { data, ..*reply }, DnsOutcome::Answered)
     } else if question.kind == Rtype::AAAA && records(Rtype::A).is_some() {
+        // Some clients ask for both types and fail if either query does.
         let empty = Reply {
             data: Vec::new(),
             negative: Some(Ttl::ZERO),
@@ -159,10 +166,11 @@ fn fallback(
 fn zone_records(
     cx: Context<'_>,
     catalog: Catalog<'_>,
-    (name, kind): (&DnsName, Rtype),
+    name: &DnsName,
+    kind: Rtype,
     seed: u64,
 ) -> Option<Vec<Data>> {
-    match resolve(cx, catalog, (name, kind), Reach::Zone, seed) {
+    match resolve(cx, catalog, name, kind, Reach::Zone, seed) {
         Found::Data(data) if !is_negative(cx.zone, &data, kind) => Some(data),
         _ => None,
     }
@@ -235,6 +243,7 @@ impl Draft {
         let outcome = match (Header::for_message_slice(&bytes).tc(), self.transport) {
             (false, _) => DnsOutcome::Forwarded,
             (true, Transport::Udp) => DnsOutcome::Truncated,
+            // A client on TCP cannot retry for the rest, so the failure stands.
             (true, Transport::Tcp) => return None,
         };
         let bytes = Some(bytes);
@@ -254,7 +263,9 @@ impl Draft {
             // Half of the room is left for the addresses of SRV targets.
             let share = if question.kind == Rtype::SRV { 2 } else { 1 };
             reply.data.truncate(part.answers.div_ceil(share));
-            if self.trim && !matches!(reply.data.last(), None | Some(Data::Alias(_))) {
+            // A trimmed answer that has no records, or only aliases, would deny that the name has any.
+            let has_records = !matches!(reply.data.last(), None | Some(Data::Alias(_)));
+            if self.trim && has_records {
                 written = write(question, reply, (zone, self.serial), self.bytes_max);
             } else {
                 set_truncated(&mut part.bytes);
@@ -294,7 +305,8 @@ fn is_internal(client: IpAddr, catalog: Option<Catalog<'_>>) -> bool {
         || catalog.is_some_and(|catalog| catalog.contains(Property::HostAddress(client)))
 }
 
-/// A query that is to be forwarded gets the failure that stands unless a recursor responds.
+/// The reply from the catalog alone. A query that is to be forwarded gets the failure that stands unless a recursor
+/// responds.
 fn decide(
     question: &Question,
     cx: Context<'_>,
@@ -332,7 +344,7 @@ fn decide(
 
     // A name without addresses is never cached, so that a service's return is seen at once.
     let ttl = Ttl::from_duration_lossy(cx.policy.ttl);
-    let has = |kind| zone_records(cx, catalog, (&question.name, kind), seed).is_some();
+    let has = |kind| zone_records(cx, catalog, &question.name, kind, seed).is_some();
     let negative_ttl = || {
         if ttl == Ttl::ZERO || has(Rtype::A) || has(Rtype::AAAA) {
             ttl
@@ -340,7 +352,7 @@ fn decide(
             Ttl::ZERO
         }
     };
-    let known = |code, data: Vec<_>| Reply {
+    let authoritative = |code, data: Vec<_>| Reply {
         code,
         authoritative: true,
         recursive: forwards,
@@ -351,14 +363,21 @@ fn decide(
     match resolve(
         cx,
         catalog,
-        (&question.name, question.kind),
+        &question.name,
+        question.kind,
         Reach::Anywhere,
         seed,
     ) {
         Found::Outside => outside,
         Found::Isolated => (failed(OptRcode::SERVFAIL), DnsOutcome::NotReady),
-        Found::NoName => (known(OptRcode::NXDOMAIN, Vec::new()), DnsOutcome::NoName),
-        Found::NoData => (known(OptRcode::NOERROR, Vec::new()), DnsOutcome::NoData),
-        Found::Data(data) => (known(OptRcode::NOERROR, data), DnsOutcome::Answered),
+        Found::NoName => (
+            authoritative(OptRcode::NXDOMAIN, Vec::new()),
+            DnsOutcome::NoName,
+        ),
+        Found::NoData => (
+            authoritative(OptRcode::NOERROR, Vec::new()),
+            DnsOutcome::NoData,
+        ),
+        Found::Data(data) => (authoritative(OptRcode::NOERROR, data), DnsOutcome::Answered),
     }
 }

@@ -99,14 +99,19 @@ enum Target<'a> {
     /// A member's address and tags.
     Member(IpAddr, &'a Tags),
     /// A service's instances.
-    Service(Vec<Instance<'a>>),
-    /// A service's instances, named as in RFC 2782. Has only SRV records.
-    Port(Vec<Instance<'a>>),
+    Service(Form, Vec<Instance<'a>>),
     /// The port and addresses of this agent's HTTP API.
-    Agent(u16, Vec<IpAddr>),
-    /// The same, named as in RFC 2782.
-    AgentPort(u16, Vec<IpAddr>),
+    Agent(Form, u16, Vec<IpAddr>),
     Unknown,
+}
+
+/// The two ways to name a service.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Form {
+    /// `web.service`, which has addresses and SRV records.
+    Plain,
+    /// `_web._tcp` (RFC 2782), which has only SRV records.
+    SrvOnly,
 }
 
 /// The network location of a service instance.
@@ -143,11 +148,13 @@ pub(super) fn look_up(cx: Context<'_>, catalog: Catalog<'_>, name: &DnsName, kin
         target => target,
     };
 
-    let is_port = matches!(target, Target::Port(_));
     let data = match target {
         Target::Unknown if !catalog.may_deny() => return Entry::Found(Found::Isolated),
         Target::Unknown => return Entry::Found(Found::NoName),
-        _ if kind == Rtype::ANY && !is_port => vec![Data::MinimalAny],
+        // A name such as `_web._tcp` exists only while it has healthy instances, which `look_up_service` decides.
+        _ if kind == Rtype::ANY && !matches!(target, Target::Service(Form::SrvOnly, _)) => {
+            vec![Data::MinimalAny]
+        }
         Target::Empty => Vec::new(),
         Target::Apex => at_apex(catalog, kind),
         Target::Member(_, tags) if kind == Rtype::TXT => tags
@@ -155,7 +162,7 @@ pub(super) fn look_up(cx: Context<'_>, catalog: Catalog<'_>, name: &DnsName, kin
             .map(|(key, value)| Data::Text(format!("{key}={value}")))
             .collect(),
         Target::Host(ip) | Target::Member(ip, _) => addresses([ip].into_iter(), kind),
-        Target::Agent(port, ips) | Target::AgentPort(port, ips) if kind == Rtype::SRV => {
+        Target::Agent(_, port, ips) if kind == Rtype::SRV => {
             let record = zone.host_name(CONSUL, SERVICE).map(|host| Data::Service {
                 priority: PRIORITY,
                 port,
@@ -165,40 +172,60 @@ pub(super) fn look_up(cx: Context<'_>, catalog: Catalog<'_>, name: &DnsName, kin
             });
             Vec::from_iter(record)
         }
-        Target::Agent(_, ips) => addresses(ips.into_iter(), kind),
-        Target::AgentPort(..) => Vec::new(),
-        Target::Service(mut found) | Target::Port(mut found) => {
-            found.retain(|instance| instance.indexed.address() != Some(address::PLACEHOLDER));
-            let is_nearby = relative
-                .last()
-                .is_some_and(|label| label == NEARBY.as_bytes());
-            let policy = Policy {
-                only_passing: cx.policy.only_passing,
-                nearby: is_nearby.then_some(Nearby::ANY),
-                ..Policy::default()
-            };
-            let decision = catalog.decide(found, policy);
-
-            let plain = is_nearby
-                .then(|| replace_label(name, relative.len() - 1, SERVICE))
-                .flatten();
-            let names = [name, plain.as_ref().unwrap_or(name)];
-
-            // A service with instances may lack a record type. Resolvers ask for A and AAAA together,
-            // and some fail if either query does.
-            return match decision.tier {
-                Some(_) if kind == Rtype::ANY => Entry::Found(Found::Data(vec![Data::MinimalAny])),
-                Some(_) if is_port && kind != Rtype::SRV => Entry::Found(Found::NoData),
-                Some(_) => service_entry(zone, names, &decision.into_offered(), kind),
-                // Such a name has only SRV records. HAProxy needs the NXDOMAIN, because it treats NODATA like
-                // SERVFAIL, for which it must keep its servers.
-                None if decision.may_be_empty && is_port => Entry::Found(Found::NoName),
-                None if decision.may_be_empty => Entry::Found(Found::NoData),
-                None => Entry::Found(Found::Isolated),
-            };
+        Target::Agent(Form::Plain, _, ips) => addresses(ips.into_iter(), kind),
+        Target::Agent(Form::SrvOnly, ..) => Vec::new(),
+        Target::Service(form, found) => {
+            return look_up_service(cx, catalog, name, relative, kind, form, found);
         }
     };
     Entry::Found(Found::of(data))
+}
+
+/// The entry of a `name` that selects the instances `found`. Its labels before the cluster and the zone are `relative`.
+fn look_up_service<'a>(
+    cx: Context<'_>,
+    catalog: Catalog<'a>,
+    name: &DnsName,
+    relative: &[Vec<u8>],
+    kind: Rtype,
+    form: Form,
+    mut found: Vec<Instance<'a>>,
+) -> Entry {
+    // The real address of such an instance is arbitrary text, which no record can hold.
+    found.retain(|instance| instance.indexed.address() != Some(address::PLACEHOLDER));
+    let is_nearby = relative
+        .last()
+        .is_some_and(|label| label == NEARBY.as_bytes());
+    let policy = Policy {
+        only_passing: cx.policy.only_passing,
+        nearby: is_nearby.then_some(Nearby::ANY),
+        ..Policy::default()
+    };
+    let decision = catalog.decide(found, policy);
+
+    let offers_none = decision.tier.is_none();
+    if offers_none {
+        return Entry::Found(match form {
+            _ if !decision.may_be_empty => Found::Isolated,
+            // HAProxy needs the NXDOMAIN, because it treats NODATA like SERVFAIL, for which it must keep its servers.
+            Form::SrvOnly => Found::NoName,
+            Form::Plain => Found::NoData,
+        });
+    }
+    if kind == Rtype::ANY {
+        return Entry::Found(Found::Data(vec![Data::MinimalAny]));
+    }
+    // A service with instances may lack a record type, which is never an error. Resolvers ask for A and AAAA together,
+    // and some fail if either query does.
+    if form == Form::SrvOnly && kind != Rtype::SRV {
+        return Entry::Found(Found::NoData);
+    }
+
+    let without_nearby = is_nearby
+        .then(|| replace_label(name, relative.len() - 1, SERVICE))
+        .flatten();
+    let names = [name, without_nearby.as_ref().unwrap_or(name)];
+    service_entry(cx.zone, names, &decision.into_offered(), kind)
 }
 
 /// Whether `name` is in the zone, or the query is a reverse lookup.
@@ -257,20 +284,19 @@ fn service_entry(
     let mut ips = Vec::new();
     let mut aliases = Vec::new();
     let mut demoted = Demoted::new();
-    // The marked instances come last, so the others have been seen by then.
+    // The instances behind a faulty link are marked and come last, so the others have been seen by then.
     for (instance, location) in located {
         match location {
             Location::Member(ip) | Location::Ip(ip) => {
-                demoted.extend(
-                    (instance.is_marked() && !ips.contains(&ip)).then_some(Data::Address(ip)),
-                );
+                if instance.is_marked() && !ips.contains(&ip) {
+                    demoted.insert(Data::Address(ip));
+                }
                 ips.push(ip);
             }
             Location::Name(name) => {
-                demoted.extend(
-                    (instance.is_marked() && !aliases.contains(&name))
-                        .then(|| Data::Alias(name.clone())),
-                );
+                if instance.is_marked() && !aliases.contains(&name) {
+                    demoted.insert(Data::Alias(name.clone()));
+                }
                 aliases.push(name);
             }
         }
@@ -329,6 +355,7 @@ fn name_of(zone: &Zone, catalog: Catalog<'_>, ip: IpAddr) -> Option<DnsName> {
     }
 }
 
+/// Finds what the `labels` before the cluster and the zone refer to.
 fn target<'a>(catalog: Catalog<'a>, labels: &[Vec<u8>]) -> Target<'a> {
     let Some((last, rest)) = labels.split_last() else {
         return Target::Apex;
@@ -345,17 +372,16 @@ fn target<'a>(catalog: Catalog<'a>, labels: &[Vec<u8>]) -> Target<'a> {
     if rest.iter().any(|label| label.contains('.')) {
         return Target::Unknown;
     }
-    labelled(catalog, last, &rest)
-}
 
-fn labelled<'a>(catalog: Catalog<'a>, last: &str, rest: &[&str]) -> Target<'a> {
-    match (last, rest) {
+    match (last, rest.as_slice()) {
         (NAME_SERVER, []) => own_address(catalog).map_or(Target::Empty, Target::Host),
         (NODE | SERVICE | NEARBY | ADDRESS, []) => Target::Empty,
         (NODE, rest) => of_member(catalog, &rest.join(".")),
         (ADDRESS, [hex]) => of_address(catalog, hex),
         (SERVICE | NEARBY, rest) => of_service(catalog, rest),
-        _ => of_short_form(catalog, last, rest),
+        // The form `_SERVICE._TAG` may omit the label `service`.
+        (_, rest) if last.starts_with('_') => of_service(catalog, &[rest, &[last]].concat()),
+        _ => Target::Unknown,
     }
 }
 
@@ -365,33 +391,25 @@ fn of_agent<'a>(cx: Context<'_>, catalog: Catalog<'_>, labels: &[Vec<u8>]) -> Op
         return None;
     }
     let labels: Vec<_> = labels.iter().map(Vec::as_slice).collect();
-    let target = |labels: &[&[u8]]| -> Option<fn(u16, Vec<IpAddr>) -> Target<'a>> {
-        match labels {
-            [b"consul", b"service" | b"nearby"] => Some(Target::Agent),
+    let target = |labels: &[&[u8]]| {
+        let form = match labels {
+            [b"consul", b"service" | b"nearby"] => Some(Form::Plain),
             [b"_consul", b"_tcp", b"service" | b"nearby"] | [b"_consul", b"_tcp"] => {
-                Some(Target::AgentPort)
+                Some(Form::SrvOnly)
             }
-            [b"_tcp", b"service" | b"nearby"] | [b"_tcp"] => Some(|_, _| Target::Empty),
-            _ => None,
-        }
+            // These names have no records, but exist as the ancestors of those above.
+            [b"_tcp", b"service" | b"nearby"] | [b"_tcp"] => None,
+            _ => return None,
+        };
+        let (port, ips) = consul_service::endpoint(cx, own_address(catalog))?;
+        Some(form.map_or(Target::Empty, |form| Target::Agent(form, port, ips)))
     };
-    let (last, rest) = labels.split_last()?;
-    let names_cluster = last.eq_ignore_ascii_case(catalog.cluster.as_bytes());
-    let target = match target(&labels) {
-        Some(target) => target,
-        None if names_cluster => target(rest)?,
-        None => return None,
-    };
-    let (port, ips) = consul_service::endpoint(cx, own_address(catalog))?;
-    Some(target(port, ips))
-}
 
-/// `_SERVICE._TAG` without the `service` label.
-fn of_short_form<'a>(catalog: Catalog<'a>, last: &str, rest: &[&str]) -> Target<'a> {
-    if last.starts_with('_') {
-        of_service(catalog, &[rest, &[last]].concat())
-    } else {
-        Target::Unknown
+    let (last, rest) = labels.split_last()?;
+    let ends_with_cluster = last.eq_ignore_ascii_case(catalog.cluster.as_bytes());
+    match target(&labels) {
+        None if ends_with_cluster => target(rest),
+        found => found,
     }
 }
 
@@ -425,15 +443,15 @@ fn of_address<'a>(catalog: Catalog<'a>, hex: &str) -> Target<'a> {
 /// Tags and service names may contain dots, so every split between them is tried. The shortest name
 /// wins, or else whoever may register `eu.db` could take over the tag `eu` of `db`.
 fn of_service<'a>(catalog: Catalog<'a>, labels: &[&str]) -> Target<'a> {
-    if let Some(found) = by_port(catalog, labels) {
-        return Target::Port(found);
+    if let Some(found) = of_srv_only_form(catalog, labels) {
+        return Target::Service(Form::SrvOnly, found);
     }
     for begin in (0..labels.len()).rev() {
         let name = labels[begin..].join(".");
         let wanted = labels[..begin].join(".");
         let found = instances(catalog, &name, &wanted);
         if !found.is_empty() {
-            return Target::Service(found);
+            return Target::Service(Form::Plain, found);
         }
     }
     if is_ancestor(catalog, labels) {
@@ -444,7 +462,7 @@ fn of_service<'a>(catalog: Catalog<'a>, labels: &[&str]) -> Target<'a> {
 }
 
 /// `_SERVICE._tcp` or `_SERVICE._TAG`.
-fn by_port<'a>(catalog: Catalog<'a>, labels: &[&str]) -> Option<Vec<Instance<'a>>> {
+fn of_srv_only_form<'a>(catalog: Catalog<'a>, labels: &[&str]) -> Option<Vec<Instance<'a>>> {
     let (last, rest) = labels.split_last()?;
     let wanted = last.strip_prefix('_')?;
     let name = rest.join(".");
@@ -461,7 +479,7 @@ fn instances<'a>(catalog: Catalog<'a>, name: &str, wanted: &str) -> Vec<Instance
     catalog.candidates(name).filter(tagged).collect()
 }
 
-/// Whether `fits` accepts any lower-case spelling of one of the service's tags.
+/// Whether `fits` accepts one of the service's tags in lower case. The `=` in a tag may also be written as `-` or `:`.
 fn has_tag(instance: &Instance<'_>, fits: impl Fn(&str) -> bool) -> bool {
     instance.service().tags().any(|tag| {
         let tag = tag.to_ascii_lowercase();
@@ -471,7 +489,8 @@ fn has_tag(instance: &Instance<'_>, fits: impl Fn(&str) -> bool) -> bool {
     })
 }
 
-/// Whether there are names of services below `labels`.
+/// Whether there are names of services below `labels`. Such a name must not get NXDOMAIN, which would deny all names
+/// below it (RFC 8020).
 fn is_ancestor(catalog: Catalog<'_>, labels: &[&str]) -> bool {
     // `TAG.NAME`, with a dot in the tag.
     let ends_tag = |begin: usize| {

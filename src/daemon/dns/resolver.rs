@@ -26,6 +26,7 @@ const LOOKUPS_MAX: usize = 128;
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Reach {
     Anywhere,
+    /// Only those in the zone, for an answer that needs no recursor.
     Zone,
 }
 
@@ -34,7 +35,8 @@ pub(super) enum Reach {
 pub(super) fn resolve(
     cx: Context<'_>,
     catalog: Catalog<'_>,
-    (name, kind): (&DnsName, Rtype),
+    name: &DnsName,
+    kind: Rtype,
     reach: Reach,
     seed: u64,
 ) -> Found {
@@ -48,6 +50,7 @@ pub(super) fn resolve(
         met_isolation: false,
     };
     match resolver.resolve(name, kind) {
+        // An answer that is empty only because isolation hides the target of an alias must fail too.
         Found::NoData if resolver.met_isolation => Found::Isolated,
         Found::Data(data) if resolver.met_isolation && is_negative(cx.zone, &data, kind) => {
             Found::Isolated
@@ -57,6 +60,7 @@ pub(super) fn resolve(
             Found::Data(data)
         }
         Found::Data(mut data) if let Some(limit) = cx.policy.addresses_max => {
+            // The aliases before the first address do not count towards the limit.
             if let Some(first) = data.iter().position(|it| matches!(it, Data::Address(_))) {
                 data.truncate(first + usize::from(limit.get()));
             }
@@ -115,11 +119,15 @@ impl Resolver<'_> {
                 demoted,
             ),
         };
+
+        // The stable sort moves the instances behind a faulty link to the end, and keeps the order otherwise random.
         data.shuffle(&mut self.rng);
         data.sort_by_key(|record| match record {
             Data::Service { priority, .. } => *priority,
             other => demoted.contains(other).into(),
         });
+
+        // An SRV target that is a host name gets the addresses that the zone has for it.
         for record in &mut data {
             if let Data::Service { host, ips, .. } = record
                 && ips.is_empty()
@@ -152,6 +160,7 @@ impl Resolver<'_> {
         chosen
     }
 
+    /// Adds the addresses of the host `names` to `data`. Those of a demoted name are demoted too.
     fn with_addresses_of(
         &mut self,
         mut data: Vec<Data>,
@@ -184,6 +193,7 @@ impl Resolver<'_> {
     /// The records that the zone has for a host name, or `None` for a loop, beyond a limit or out
     /// of reach.
     fn follow(&mut self, name: &DnsName, kind: Rtype) -> Option<Vec<Data>> {
+        // A query for the CNAME itself ends at the alias, and a name outside the zone is left to a recursor.
         if kind == Rtype::CNAME || !self.cx.zone.contains(name) {
             return (self.reach == Reach::Anywhere).then(Vec::new);
         }

@@ -106,6 +106,7 @@ async fn serve_udp(mut datagrams: Datagrams, address: SocketAddr, responder: Arc
                     }
                 };
 
+                // Only a wildcard socket reports the destination of a datagram.
                 let local = sender.to.or(Some(address.ip()));
                 match responder.start(query, Client::new(Transport::Udp, sender.from.ip(), local)) {
                     Step::Done(answer) => (answer, sender),
@@ -157,7 +158,8 @@ async fn serve_tcp(listener: TcpListener, streams: Streams, responder: Arc<Respo
 }
 
 /// Answers queries until the client disconnects, times out or sends something else. A query that
-/// waits for a recursor is overtaken by later ones (RFC 7766 6.2.1.1).
+/// waits for a recursor is overtaken by later ones (RFC 7766 6.2.1.1). The result exists only
+/// so that `?` can end the connection.
 async fn serve_connection(
     mut stream: TcpStream,
     peer: SocketAddr,
@@ -170,6 +172,7 @@ async fn serve_connection(
 
     let mut waiting = JoinSet::new();
     loop {
+        // The read must outlive each `select!`, because cancelling it would lose a partly received query.
         let mut next = pin!(timeout(TCP_TIMEOUT, framing::receive(&mut reader)));
         let received = loop {
             tokio::select! {

@@ -1,4 +1,8 @@
 //! Accepts connections and serves the routes on them, until told to stop.
+//!
+//! Each connection gets one of the [`slots`] and a task. hyper reads it through a [`Connection`], which times out a
+//! client that pauses in a message, then through TLS if that is configured, and through [`HalfClose`]. It hands each
+//! request to [`Exchanges`], which charges it to the memory budgets and calls the router.
 
 pub(crate) mod connection;
 mod exchange;
@@ -63,7 +67,7 @@ pub(crate) async fn run(
     });
 
     let mut connections = JoinSet::new();
-    let mut refusals = Refusals::new("an HTTP connection");
+    let mut accept_errors = Refusals::new("an HTTP connection");
     let mut shutdown = pin!(shutdown);
     loop {
         let accepted = tokio::select! {
@@ -73,11 +77,13 @@ pub(crate) async fn run(
         let (stream, peer) = match accepted {
             Ok(accepted) => accepted,
             Err(error) => {
-                refusals.endure(&error).await;
+                // The pause prevents a busy loop while the process has no free descriptors.
+                accept_errors.endure(&error).await;
                 continue;
             }
         };
 
+        // If all slots are taken, this waits until another connection ends or can be evicted.
         let slot = tokio::select! {
             slot = slots.admit(peer.ip) => slot,
             () = &mut shutdown => break,
@@ -89,12 +95,15 @@ pub(crate) async fn run(
                 slot,
             ));
         } else {
+            // The peer's address already has its share of the slots.
             server.app.metrics.counter(Refusal::Share).increment(1);
         }
 
+        // The set keeps each finished task until it is joined.
         while connections.try_join_next().is_some() {}
     }
 
+    // New clients are refused at once, instead of waiting in the backlog until the last request ends.
     drop(listener);
     while connections.join_next().await.is_some() {}
 }
@@ -105,10 +114,10 @@ impl Server {
         let state = slot.state();
         let connection = Connection::new(stream, state, self.pause_timeout, &self.app);
         let served = async {
-            // The boxes keep the large TLS state out of the task.
             let Some(config) = self.app.credentials.tls() else {
                 return self.serve_requests(connection, &peer, state).await;
             };
+            // The TLS state is large. Unboxed, it would enlarge the task of every plain connection too.
             if let Some(stream) = Box::pin(self.handshake(config.into(), connection, state)).await {
                 self.serve_requests(stream, &peer, state).await;
             }
@@ -134,7 +143,7 @@ impl Server {
         });
         let mut served = pin!(
             http1::Builder::new()
-                // It would also close idle connections. `Connection` limits the time for a head.
+                // hyper's timeout would also close idle connections, so `Connection` limits the time for a head.
                 .header_read_timeout(None)
                 .max_header_size(HEAD_BYTES_MAX)
                 .max_buf_size(HEAD_BYTES_MAX)
@@ -148,9 +157,11 @@ impl Server {
             _ = &mut served => return,
             () = self.app.stopping() => served.as_mut().graceful_shutdown(),
         }
+        // After `graceful_shutdown`, hyper still completes the request in progress.
         let _ = served.await;
     }
 
+    /// Performs the TLS handshake, and records the principal of the client's certificate.
     async fn handshake(
         &self,
         acceptor: TlsAcceptor,
@@ -160,7 +171,9 @@ impl Server {
         match timeout(HANDSHAKE_TIMEOUT, acceptor.accept(connection)).await {
             Ok(Ok(mut stream)) => {
                 let (connection, tls) = stream.get_mut();
-                connection.end_message(!tls.wants_read());
+                // The first request may have arrived together with the end of the handshake.
+                let has_request_begun = !tls.wants_read();
+                connection.end_message(has_request_begun);
                 tls.set_buffer_limit(Some(TLS_BUFFER_BYTES));
                 if let Some(certificate) = tls.peer_certificates().and_then(<[_]>::first) {
                     state.identify(principal_of(certificate));
@@ -168,7 +181,7 @@ impl Server {
                 return Some(Box::new(stream));
             }
             Ok(Err(error)) => tracing::debug!(%error, "a TLS handshake failed"),
-            Err(_) => {}
+            Err(_timeout) => {}
         }
         self.app.metrics.counter(Refusal::Handshake).increment(1);
         None

@@ -16,19 +16,18 @@ mod spec;
 mod tests;
 mod tls;
 
+use std::net::SocketAddr;
+use std::time::Duration;
+
 pub(crate) use self::definition::{Check, Kind, Target};
 pub(crate) use self::outcome::Outcome;
 pub(crate) use self::page::Page;
 pub(crate) use self::slots::{CheckSlots, Demand, History};
 pub(crate) use self::spec::{CheckSpec, InvalidField};
 pub(crate) use self::tls::{Certificates, TlsFiles};
-use crate::member::Health;
-
-use std::net::SocketAddr;
-use std::time::Duration;
-
 use crate::connector::within;
 use crate::daemon::credentials::redact::without_url_secrets;
+use crate::member::Health;
 
 /// Sent with every request of an HTTP check, so that an agent does not take it for a local client's.
 pub(crate) const MARKER_HEADER: &str = "rumord-check";
@@ -52,7 +51,8 @@ impl Target {
     pub(crate) fn cost(&self) -> u32 {
         match self {
             Target::Command(_) => COMMAND_COST,
-            _ => 1 + u32::from(self.backend().parse::<SocketAddr>().is_err()),
+            _ if self.backend().parse::<SocketAddr>().is_ok() => 1,
+            _ => 2,
         }
     }
 
@@ -78,14 +78,16 @@ impl Target {
             Target::Http(check) => check.run(timeout, certificates, &mut page).await,
             Target::Grpc(check) => within(timeout, check.run(certificates)).await,
             Target::Command(words) => {
-                let result = within(timeout, async { Ok(command::run(words).await) }).await;
-                result.map(|result| result.unwrap_or_else(|error| (Health::Critical, error)))
+                let critical = |error| (Health::Critical, error);
+                let run = async { Ok(command::run(words).await.unwrap_or_else(critical)) };
+                within(timeout, run).await
             }
             Target::Tcp(endpoint) => {
                 let connected = within(timeout, endpoint.connect()).await;
                 connected.map(|_| (Health::Passing, "Success".to_owned()))
             }
         };
+
         let (status, detail) = result.unwrap_or_else(|error| (Health::Critical, error.to_string()));
         let output = match self {
             Target::Http(check) => format!("HTTP {check}: {detail}"),

@@ -45,6 +45,7 @@ pub(crate) struct Requirement {
 struct Claim {
     required: Requirement,
     proof: Proof,
+    /// The name of the lock, if the route has the scope [`Scope::Locks`].
     lock: Option<String>,
 }
 
@@ -57,7 +58,8 @@ impl Claim {
             ..
         } = self.required;
         let credentials = &self.required.app.credentials;
-        // The other writes follow the settings alone, so that a token file or a read-only address binds root too.
+        // The agent's own admin token allows reads and restricted routes. The other writes follow the settings alone,
+        // so that a token file or a read-only address binds root too.
         if (is_read || restriction.is_some()) && self.proof.is_admin(credentials) {
             return Ok((Principal(AdminToken::PRINCIPAL.into()), Scopes::all()));
         }
@@ -75,6 +77,7 @@ impl Claim {
     /// Completes when the claim no longer holds.
     async fn revoked(self: Arc<Self>) -> ApiError {
         loop {
+            // Subscribing before the check ensures that no reload is missed.
             let reloaded = self.required.app.credentials.reloaded.notified();
             if let Err((_, error)) = self.check() {
                 return error;
@@ -90,12 +93,16 @@ impl Claim {
             let path = request.uri().path();
             tracing::debug!(client = principal.0, method, path, "write over HTTP");
         }
+
+        // A request that blocks or streams watches the revocation, and ends when its token is withdrawn.
         let app = self.required.app.clone();
         let claim = Arc::new(self);
         let revocation = Revocation(Arc::new(move || Box::pin(Arc::clone(&claim).revoked())));
         request.extensions_mut().insert(principal);
         request.extensions_mut().insert(scopes);
         request.extensions_mut().insert(revocation);
+
+        // A handler can refuse too: after a revocation, or for a service outside the client's scopes.
         let response = next.run(request).await;
         match response.status() {
             StatusCode::UNAUTHORIZED => app.metrics.counter(Refusal::WrongToken).increment(1),
@@ -114,20 +121,21 @@ pub(crate) async fn authorize(
     request: Request,
     next: Next,
 ) -> Response {
+    // By default, a local client may read everything without credentials.
     if required.is_read && required.app.access.reads == HttpReads::Auto && peer.is_local() {
         return next.run(request).await;
     }
 
     let metrics = required.app.metrics.clone();
     let name = path.map(|Path(name)| name).unwrap_or_default();
-    let network = if required.is_read {
+    let network_scopes = if required.is_read {
         None
     } else {
         required.app.access.anonymous.scopes_of(&peer, &request)
     };
     let (mut parts, body) = request.into_parts();
     let claim = Claim {
-        proof: Proof::take(&mut parts, required.token_in_query, network),
+        proof: Proof::take(&mut parts, required.token_in_query, network_scopes),
         lock: (required.scope == Scope::Locks).then_some(name),
         required,
     };

@@ -64,6 +64,15 @@ pub(crate) enum History {
     Silent,
 }
 
+/// The terms of an attempt in a trial slot.
+#[derive(Clone, Copy)]
+struct Trial<'a> {
+    quota: Option<&'a Semaphore>,
+    length: Duration,
+    /// The check's history if the attempt does not finish in time.
+    if_abandoned: History,
+}
+
 /// Slots and the quota that they count against. Dropping this frees both.
 type Held<'a> = [Option<SemaphorePermit<'a>>; 2];
 
@@ -89,6 +98,7 @@ impl CheckSlots {
         demand: &mut Demand,
         start: impl Fn() -> F,
     ) -> F::Output {
+        // A run that costs more than its quota would wait forever.
         let cost = demand.cost.min(self.cost_max);
         let quota = demand.is_critical.then_some(&self.critical);
         // The check keeps its place in this queue across attempts.
@@ -96,10 +106,10 @@ impl CheckSlots {
         let mut next_attempt = Instant::now();
 
         loop {
-            let (quota, length, if_abandoned) = self.trial_terms(demand.history);
+            let terms = self.trial_terms(demand.history);
             let trial = async move {
                 sleep_until(next_attempt).await;
-                acquire(quota, &self.trial, cost).await
+                acquire(terms.quota, &self.trial, cost).await
             };
             let (mut held, is_trial) = tokio::select! {
                 biased;
@@ -108,9 +118,10 @@ impl CheckSlots {
             };
 
             let started = Instant::now();
+            // If its full slot becomes free during an attempt, the run moves there and is never abandoned.
             let abandoned = async {
                 if is_trial {
-                    match timeout(length, &mut full).await {
+                    match timeout(terms.length, &mut full).await {
                         Ok(slots) => drop(std::mem::replace(&mut held, slots)),
                         Err(_) => return,
                     }
@@ -129,19 +140,24 @@ impl CheckSlots {
                 () = abandoned => {}
             }
 
-            demand.history = if_abandoned;
+            demand.history = terms.if_abandoned;
             next_attempt = started + demand.interval;
             self.warn();
         }
     }
 
-    /// The quota and the length of an attempt, and the check's history if it is abandoned.
-    fn trial_terms(&self, history: History) -> (Option<&Semaphore>, Duration, History) {
-        match history {
+    /// A check that has answered gets about twice the time that it needed.
+    fn trial_terms(&self, history: History) -> Trial<'_> {
+        let (quota, length, if_abandoned) = match history {
             History::Answered(time) if time <= QUICK => (None, 2 * QUICK, History::Unknown),
             History::Answered(time) => (Some(&self.slow), 2 * time, History::Silent),
             History::Unknown => (Some(&self.unknown), 2 * QUICK, History::Silent),
             History::Silent => (Some(&self.silent), SILENT_ATTEMPT, History::Silent),
+        };
+        Trial {
+            quota,
+            length,
+            if_abandoned,
         }
     }
 

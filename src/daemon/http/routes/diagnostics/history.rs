@@ -17,8 +17,9 @@ use crate::daemon::http::openapi::{Operation, integer};
 use crate::daemon::http::state::App;
 use crate::node::Page;
 
-/// Entries examined per read of the log, and per page.
+/// The entries in one read of the log.
 const CHUNK: usize = 1024;
+/// A page ends after examining this many entries, even if it is empty, which bounds the cost of a request.
 const EXAMINED_MAX: usize = 32 * CHUNK;
 /// A page ends at this many log entries, or bytes of their payloads.
 const ENTRIES_ENOUGH: usize = 1000;
@@ -27,6 +28,7 @@ const BYTES_ENOUGH: usize = 1 << 20;
 pub(crate) async fn list(State(app): State<App>, query: Parameters) -> Result<Response, ApiError> {
     let mut filter = Filter::from_query(&query, &app)?;
     let head = app.node.events().head();
+    // A cursor beyond the head is not from this log, so the search starts at the beginning.
     let after = query
         .integer("after")?
         .filter(|&after| after <= head)
@@ -40,6 +42,7 @@ pub(crate) async fn list(State(app): State<App>, query: Parameters) -> Result<Re
         ..
     } = search(&app, &mut filter, after).await?;
 
+    // A note follows the entry whose id is its `after`. Those behind the newest entry belong to the last page.
     let is_on_page =
         |note: &Note| (after..next).contains(&note.after) || (next, note.after) == (head, head);
     let notes = Vec::from_iter(
@@ -49,6 +52,7 @@ pub(crate) async fn list(State(app): State<App>, query: Parameters) -> Result<Re
     );
 
     let response = app.renderer.json(Lane::Plain, move |output| {
+        // The permit limits the pages in memory, so it lasts until this one is rendered.
         let _held = &permit;
         let entries = entries
             .iter()
@@ -57,6 +61,7 @@ pub(crate) async fn list(State(app): State<App>, query: Parameters) -> Result<Re
             .iter()
             .map(|note| HistoryEntry::Note(Note::clone(note)));
         let mut events = Vec::from_iter(entries.chain(notes));
+        // The sort is stable, so each note stays behind its entry.
         events.sort_by_key(|entry| match entry {
             HistoryEntry::Event(event) => event.id,
             HistoryEntry::Note(note) => note.after,
@@ -66,6 +71,7 @@ pub(crate) async fn list(State(app): State<App>, query: Parameters) -> Result<Re
     Ok(([(header::CACHE_CONTROL, "no-store")], response.await?).into_response())
 }
 
+/// The page of matching entries after the cursor `after`.
 async fn search(app: &App, filter: &mut Filter, after: u64) -> Result<Page, ApiError> {
     if after > 0
         && let Some(service) = filter.service.as_mut()
@@ -86,6 +92,7 @@ async fn search(app: &App, filter: &mut Filter, after: u64) -> Result<Page, ApiE
     Ok(page)
 }
 
+/// Reads the log in chunks until the page is full. The store's index skips the spans that cannot match.
 async fn scan(app: &App, filter: &mut Filter, after: u64) -> Result<Page, ApiError> {
     let log = app.node.events();
     let search = filter.search();

@@ -27,17 +27,9 @@ const JOIN_TIME: Duration = Duration::from_secs(2);
 const SHORT_LIST_MAX: usize = 32;
 
 pub(crate) async fn list(State(app): State<App>) -> Result<Response, ApiError> {
-    let uptime = app
-        .node
-        .snapshot()
-        .node
-        .started
-        .elapsed()
-        .unwrap_or(JOIN_TIME);
-    let mut changes = app.node.changes();
-    let joined =
-        async { while !app.node.snapshot().is_complete() && changes.changed().await.is_ok() {} };
-    let _ = tokio::time::timeout(JOIN_TIME.saturating_sub(uptime), joined).await;
+    let started = app.node.snapshot().node.started;
+    let uptime = started.elapsed().unwrap_or(JOIN_TIME);
+    let _ = tokio::time::timeout(JOIN_TIME.saturating_sub(uptime), joined(&app)).await;
 
     let mut all = Vec::new();
     #[cfg(feature = "locks")]
@@ -75,6 +67,12 @@ pub(crate) async fn list(State(app): State<App>) -> Result<Response, ApiError> {
             .await?
     };
     Ok(([(header::CACHE_CONTROL, "no-store")], response).into_response())
+}
+
+/// Completes when the node has the whole table, or has stopped.
+async fn joined(app: &App) {
+    let mut changes = app.node.changes();
+    while !app.node.snapshot().is_complete() && changes.changed().await.is_ok() {}
 }
 
 pub(crate) fn list_doc() -> Operation {
@@ -123,6 +121,7 @@ pub(crate) async fn known(app: &App, snapshot: &Snapshot) -> Vec<Problem> {
     all.extend(stalls.iter().map(events::stalled));
     all.extend(app.store.failing_calls().into_iter().map(events::failing));
 
+    // A loopback address of this node is wrong if one of its seeds is on another host.
     let attempts = match own.advertised {
         Some(address) if address.ip().is_loopback() => {
             app.node.join_attempts().await.unwrap_or_default()
@@ -134,6 +133,7 @@ pub(crate) async fn known(app: &App, snapshot: &Snapshot) -> Vec<Problem> {
     all
 }
 
+/// The problems of suspect and dead members, except for those whose silence is planned.
 pub(super) async fn of_members(app: &App, snapshot: &Snapshot) -> Vec<Problem> {
     let exited = app.node.exited_members().await.unwrap_or_default();
     let failed = snapshot
@@ -159,6 +159,7 @@ pub(super) async fn of_members(app: &App, snapshot: &Snapshot) -> Vec<Problem> {
             members.any(|member| member.status == Status::Alive && member.site() == site)
         })
     };
+    // `find_among` reports simultaneous failures as a partition, so it gets those found at the join one by one.
     found_at_join
         .chunks(1)
         .chain([&witnessed[..]])

@@ -30,28 +30,20 @@ pub(crate) async fn show(caller: Caller, query: Parameters) -> Result<Response, 
             "expected a duration from 50ms to 1s",
         ));
     }
-    let index = query.integer("checkpoint")?;
+    let checkpoint = query.integer("checkpoint")?;
     let wait = query.duration("wait")?.unwrap_or_default().min(WAIT_MAX);
 
-    let outcome = converge(&caller, index, wait, pause).await?;
+    let progress = converge(&caller, checkpoint, wait, pause).await?;
     let mut agreement = api::Agreement::new(&*caller.app.sampled().await);
-    agreement.checkpoint = index.map(|_| {
-        let mut laggards = agreement.laggards.clone();
+    if checkpoint.is_some() {
         // The members that hold the present table have reached every earlier one.
-        laggards.retain(|name| match &outcome {
-            Progress::Reached => false,
-            Progress::Behind(names) => {
-                names.is_empty()
-                    || names
-                        .binary_search_by_key(&&**name, NodeName::as_str)
-                        .is_ok()
-            }
-        });
-        api::Checkpoint {
-            reached: matches!(outcome, Progress::Reached) || agreement.converged,
+        let mut laggards = agreement.laggards.clone();
+        laggards.retain(|name| progress.may_lag(name));
+        agreement.checkpoint = Some(api::Checkpoint {
+            reached: matches!(progress, Progress::Reached) || agreement.converged,
             laggards,
-        }
-    });
+        });
+    }
 
     let head = [(header::CACHE_CONTROL, HeaderValue::from_static("no-store"))];
     Ok((head, Json(agreement)).into_response())
@@ -82,8 +74,21 @@ pub(crate) fn show_doc() -> Operation {
 
 enum Progress {
     Reached,
-    /// The members that lag behind the checkpoint. It is empty if they are not known.
+    /// These members, sorted by name, have not confirmed the checkpoint.
     Behind(Vec<NodeName>),
+    Unknown,
+}
+
+impl Progress {
+    fn may_lag(&self, member: &str) -> bool {
+        match self {
+            Progress::Reached => false,
+            Progress::Behind(names) => names
+                .binary_search_by_key(&member, NodeName::as_str)
+                .is_ok(),
+            Progress::Unknown => true,
+        }
+    }
 }
 
 /// Waits until the cluster converges or reaches the `checkpoint`, `wait` elapses, or the node or server
@@ -95,37 +100,40 @@ async fn converge(
     pause: Duration,
 ) -> Result<Progress, ApiError> {
     let app = &caller.app;
-    let unknown = || Progress::Behind(Vec::new());
     if app.node.snapshot().agreement.converged {
         return Ok(Progress::Reached);
-    } else if wait.is_zero() && checkpoint.is_none() {
-        return Ok(unknown());
+    }
+    if wait.is_zero() && checkpoint.is_none() {
+        return Ok(Progress::Unknown);
     }
 
     // An error means that the node has stopped.
     let agreed = async {
-        let mut converged = app.node.await_agreement(wait, pause).await.ok()?;
-        converged
-            .wait_for(|converged| *converged)
-            .await
-            .ok()
-            .map(drop)
+        if let Ok(mut converged) = app.node.await_agreement(wait, pause).await
+            && converged.wait_for(|converged| *converged).await.is_ok()
+        {
+            return Progress::Reached;
+        }
+        Progress::Unknown
     };
-    let reached = async {
-        let outcome = app.node.await_checkpoint(checkpoint?, wait).await;
-        match outcome {
-            Ok(Ok(())) => Some(Progress::Reached),
-            Ok(Err(laggards)) => Some(Progress::Behind(laggards)),
-            Err(_) => Some(unknown()),
+    // The node ends its wait for a checkpoint in time, and then names the laggards.
+    let checkpoint_or_timeout = async {
+        let Some(checkpoint) = checkpoint else {
+            tokio::time::sleep(wait).await;
+            return Progress::Unknown;
+        };
+        match app.node.await_checkpoint(checkpoint, wait).await {
+            Ok(Ok(())) => Progress::Reached,
+            Ok(Err(laggards)) if !laggards.is_empty() => Progress::Behind(laggards),
+            Ok(Err(_)) | Err(_) => Progress::Unknown,
         }
     };
 
-    let outcome = async {
+    let first = async {
         tokio::select! {
-            agreed = agreed => agreed.map_or_else(unknown, |()| Progress::Reached),
-            Some(outcome) = reached => outcome,
-            () = tokio::time::sleep(wait), if checkpoint.is_none() => unknown(),
+            progress = agreed => progress,
+            progress = checkpoint_or_timeout => progress,
         }
     };
-    Ok(caller.block(outcome).await?.unwrap_or_else(unknown))
+    Ok(caller.block(first).await?.unwrap_or(Progress::Unknown))
 }

@@ -2,7 +2,7 @@
 //!
 //! Checks often share a backend, so they must not all run at once. Each runs at its own phase of its
 //! interval. A new check does not wait for that phase: it also queues for an early run, and those
-//! of one backend are made one after another.
+//! of one backend take turns, under one mutex.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
@@ -57,7 +57,7 @@ struct Runner {
 struct Shared {
     slots: CheckSlots,
     certificates: Certificates,
-    /// A permit for each response that is being drained.
+    /// A permit for each slow HTTP response whose rest is still being read.
     pages: Semaphore,
     results: mpsc::Sender<Run>,
 }
@@ -92,7 +92,8 @@ impl Runners {
             if let (Some(old), Some(new)) = (old, new)
                 && Arc::ptr_eq(&old.definition, &new.definition)
             {
-                // A passing check keeps its schedule: services often register just before they listen.
+                // A repeated registration reruns a failing check. A passing one keeps its schedule, because services
+                // often register just before they listen.
                 if new.registrations != old.registrations
                     && new.status != Health::Passing
                     && let Some(runner) = self.running.get(id)
@@ -111,7 +112,7 @@ impl Runners {
         }
 
         while self.tasks.try_join_next().is_some() {}
-        // The scan pays once most turns are unused.
+        // Scanning only when most turns are unused keeps the cost of an update independent of the number of checks.
         if self.turns.len() > 2 * self.running.len() {
             self.turns.retain(|_, turn| turn.strong_count() > 0);
         }
@@ -159,7 +160,7 @@ struct Task {
 }
 
 impl Task {
-    /// Runs the check once per interval and on request. Runs never overlap.
+    /// Runs the check once per interval and on request. Runs never overlap. `initial` is its status before the first.
     async fn repeat(self, phase: f64, initial: Health) {
         let Kind::Periodic {
             ref target,
@@ -202,6 +203,7 @@ impl Task {
             let start = || Box::pin(target.run(limit, &self.shared.certificates));
             let (outcome, page) = {
                 let mut run = std::pin::pin!(self.shared.slots.run(&mut demand, start));
+                // A run that hangs gives up its turn, and continues.
                 let within_turn = timeout(TURN, &mut run).await;
                 drop(turn);
                 match within_turn {
@@ -216,6 +218,7 @@ impl Task {
             } else {
                 0
             };
+            // As in the registry, a check becomes critical only after `fall` failures in a row.
             demand.is_critical = failed && (demand.is_critical || failures >= self.definition.fall);
             let run = Run {
                 id: self.id.clone(),
@@ -226,13 +229,14 @@ impl Task {
                 return;
             }
 
-            // The service may handle only one request at a time, so the next run waits for the page.
+            // The service may handle only one request at a time, so the next run waits for the rest of a slow response.
             if let Some(page) = page
                 && let Ok(_permit) = self.shared.pages.try_acquire()
             {
                 Box::pin(page.drain()).await;
                 ticks.reset();
             }
+            // This keeps the next periodic run from following a rerun at once.
             if is_rerun {
                 sleep_until(started + RERUN_GAP.min(interval)).await;
             }

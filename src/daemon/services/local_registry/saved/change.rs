@@ -26,17 +26,20 @@ pub(crate) enum Change {
     Report(String, Option<Report>),
     Drain(String, Option<String>),
     NodeDrain(Option<String>),
-    /// An entry of [`Overrides`]. That of the settings is the value which the others override.
+    /// Sets an entry of [`Overrides`], in which `None` hides the tag. With [`Origin::Settings`], it records the
+    /// configured value that the other origins override.
     Override(Origin, String, Option<String>),
+    /// Removes such an entry.
     NoOverride(Origin, String),
     Window(Option<Window>),
     /// Only 0.10.0 has written this.
     Boot(Option<String>),
+    /// Replaces all entries.
     Everything(Box<Saved>),
 }
 
 impl Change {
-    /// Takes time only for the entries that the two states do not share.
+    /// The changes that lead from `old` to `new`. It takes time only for the entries that the two states do not share.
     pub(crate) fn between(old: &State, new: &State) -> Vec<Change> {
         let mut changes = Vec::new();
         for (key, old, new) in new.instances.changes_since(&old.instances) {
@@ -92,6 +95,7 @@ impl Change {
     }
 }
 
+/// Each origin is saved in a map of its own, so a change of origin is a removal and an addition.
 fn compare_instances(key: &str, pair: [Option<&LocalInstance>; 2], changes: &mut Vec<Change>) {
     for origin in ORIGINS {
         let [old, new] = pair.map(|local| {
@@ -103,6 +107,7 @@ fn compare_instances(key: &str, pair: [Option<&LocalInstance>; 2], changes: &mut
         }
     }
 
+    // The drain of a configured instance is saved too, although the instance is not.
     let [old, new] = pair.map(|local| {
         let local = local.filter(|local| local.origin != Origin::Leased)?;
         local.maintenance.as_ref()
@@ -126,6 +131,7 @@ fn compare_checks(id: &str, pair: [Option<&LocalCheck>; 2], changes: &mut Vec<Ch
         }
     }
 
+    // The state of a TTL check is saved, because only its client could tell it again.
     let [old, new] = pair.map(|local| {
         let local = local.filter(|local| local.is_ttl() && local.origin != Origin::Leased)?;
         Some(Report {

@@ -69,6 +69,7 @@ pub(super) fn merge(
     saved: &mut Saved,
 ) -> bool {
     let reports = read::<ReportsFile>(&dir.join(REPORTS_FILE_NAME));
+    // Reports that were written for another version of `services.json` are stale.
     let reports = reports.filter(|file| file.amends == *digest);
     // A run that did not read the file may have left it in place.
     let restart = read::<RestartFile>(&dir.join(RESTART_FILE_NAME)).filter(|file| {
@@ -108,6 +109,7 @@ fn read<T: DeserializeOwned>(path: &Path) -> Option<T> {
 impl RestartFile {
     fn into_transient(self) -> Transient {
         let mut transient = Transient::default();
+        // The other origins are restored from `services.json` and the settings.
         for RestartInstance { instance, origin } in self.instances {
             if origin == Origin::Transient {
                 transient.instances.insert(instance);

@@ -1,4 +1,5 @@
-//! Describes the effect of an edit. One that repeats the current state has none.
+//! Describes the effect of an edit for the history and the log, by comparing the states before and after it. An edit
+//! that repeats the current state is therefore not reported.
 
 use std::sync::Arc;
 
@@ -8,28 +9,30 @@ use crate::api::CheckState;
 /// Receives each change of a client, with the name of the service concerned.
 pub(crate) type Author = Arc<dyn Fn(Option<&str>, &str) + Send + Sync>;
 
+/// Tells `author` of the changed instances, drains and checks. Removals come after additions.
 pub(crate) fn report(old: &State, new: &State, author: &Author) {
     let changed = || new.instances.changes_since(&old.instances);
-    for (was, local) in changed().filter_map(|(_, was, local)| Some((was, local?))) {
-        let service = Some(&*local.instance.name);
-        let id = &local.instance.id;
-        match was {
-            None => author(service, &format!("registered {id}")),
-            Some(was) if (&was.instance, was.origin) != (&local.instance, local.origin) => {
-                author(service, &format!("changed {id}"))
+    for (_, before, after) in changed() {
+        let Some(after) = after else { continue };
+        let id = &after.instance.id;
+        let detail = match before {
+            None => format!("registered {id}"),
+            Some(before) if before.instance != after.instance || before.origin != after.origin => {
+                format!("changed {id}")
             }
-            Some(was) if was.maintenance != local.maintenance => {
-                author(service, &maintenance(id, local.maintenance.as_deref()))
+            Some(before) if before.maintenance != after.maintenance => {
+                maintenance(id, after.maintenance.as_deref())
             }
-            Some(_) => {}
-        }
+            Some(_) => continue,
+        };
+        author(Some(&after.instance.name), &detail);
     }
 
-    for gone in changed().filter_map(|(_, was, local)| was.filter(|_| local.is_none())) {
-        author(
-            Some(&gone.instance.name),
-            &format!("deregistered {}", gone.instance.id),
-        );
+    for (_, before, after) in changed() {
+        if let (Some(gone), None) = (before, after) {
+            let detail = format!("deregistered {}", gone.instance.id);
+            author(Some(&gone.instance.name), &detail);
+        }
     }
 
     if old.maintenance != new.maintenance {
@@ -44,32 +47,32 @@ pub(crate) fn report(old: &State, new: &State, author: &Author) {
 /// Omits the checks that come and go with their instance.
 fn report_checks(old: &State, new: &State, author: &Author) {
     let report = |verb, id, check: &LocalCheck| {
-        let owner = check
-            .service
-            .as_ref()
-            .and_then(|key| old.instances.get(key).and(new.instances.get(key)));
-        if owner.is_some() || check.service.is_none() {
-            author(
-                owner.map(|owner| &*owner.instance.name),
-                &format!("{verb} check {id}"),
-            );
+        let detail = format!("{verb} check {id}");
+        let Some(key) = &check.service else {
+            return author(None, &detail);
+        };
+        if let (Some(_), Some(owner)) = (old.instances.get(key), new.instances.get(key)) {
+            author(Some(&owner.instance.name), &detail);
         }
     };
 
     let changed = || new.checks.changes_since(&old.checks);
-    for (id, was, check) in changed().filter_map(|(id, was, check)| Some((id, was, check?))) {
-        match was {
-            None => report("added", id, check),
-            Some(was) if (&was.definition, &was.service) != (&check.definition, &check.service) => {
-                report("changed", id, check)
+    for (id, before, after) in changed() {
+        let Some(after) = after else { continue };
+        match before {
+            None => report("added", id, after),
+            Some(before)
+                if before.definition != after.definition || before.service != after.service =>
+            {
+                report("changed", id, after)
             }
             Some(_) => {}
         }
     }
 
-    for (id, was, check) in changed() {
-        if let (Some(was), None) = (was, check) {
-            report("removed", id, was);
+    for (id, before, after) in changed() {
+        if let (Some(gone), None) = (before, after) {
+            report("removed", id, gone);
         }
     }
 }

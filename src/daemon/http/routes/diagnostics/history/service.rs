@@ -1,7 +1,7 @@
 //! Selects the entries that concern one service: those that name it, and the statuses of its hosts.
 //!
-//! With `--service`, the API changes are those of the service's instances, and its hosts' maintenance, node checks,
-//! restarts, leaves and removals.
+//! Of the changes made through the API, it selects those of the service's instances, and its hosts' maintenance, node
+//! checks, restarts, leaves and removals.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -38,6 +38,8 @@ impl Service {
                     .insert(instance.id().to_owned());
             }
         }
+
+        // A former host may appear only in the notes.
         let kinds = [api::INSTANCE_LOST, api::INSTANCE_CHANGE];
         let notes = app.store.notes();
         for note in notes.filter(|note| kinds.contains(&&*note.kind)) {
@@ -76,10 +78,13 @@ impl Service {
     pub(super) fn concerns(&self, LogEntry { id, what, .. }: &LogEntry) -> bool {
         let is_of_host = |event: &MemberEvent| {
             // A leaver may withdraw its instances first.
-            let is_before = |end| *id < end || event.kind == EventKind::MemberLeft;
-            let logged = self.logged_hosts.get(&event.member);
-            self.hosts.contains_key(event.member.as_str())
-                || logged.is_some_and(|end| end.is_none_or(is_before))
+            let is_leave = event.kind == EventKind::MemberLeft;
+            let was_host = match self.logged_hosts.get(&event.member) {
+                Some(Some(removal)) => id < removal || is_leave,
+                Some(None) => true,
+                None => false,
+            };
+            was_host || self.hosts.contains_key(event.member.as_str())
         };
         self.change(what).is_some() || what.status_change().is_some_and(is_of_host)
     }
@@ -106,6 +111,7 @@ impl Service {
                     .instances
                     .iter()
                     .filter(|instance| self.is_named(&instance.service));
+                // The result is a removal only if all the changed instances were removed.
                 own.map(|instance| instance.change)
                     .min_by_key(|&change| change == Change::Removed)
             }

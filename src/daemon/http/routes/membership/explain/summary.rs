@@ -1,4 +1,7 @@
 //! The plain-language summary of why a member has its status.
+//!
+//! It has two sources. The [`Explanation`] has this node's own probes, with times as ages before the moment `at`. The
+//! [`Decision`] has the reasons of the node that decided the status.
 
 use std::fmt::Write;
 use std::time::{Duration, SystemTime};
@@ -22,10 +25,10 @@ const REFUTED_WITHIN: Duration = Duration::from_secs(600);
 pub(super) fn of(
     snapshot: &Snapshot,
     member: &MemberView,
-    known: Option<&Explained>,
+    explained: Option<&Explained>,
     decision: Option<&Decision>,
 ) -> String {
-    let mut text = verdict(snapshot, member, known, decision);
+    let mut text = verdict(snapshot, member, explained, decision);
     if decision.is_some_and(|decision| decision.exited) {
         text.push_str(" Its process exited: its host closed a connection and refused a new one.");
     }
@@ -37,11 +40,16 @@ pub(super) fn of(
         );
     }
 
-    let Some(Explained { at, what }) = known else {
+    let Some(Explained {
+        at,
+        what: explanation,
+    }) = explained
+    else {
         return text;
     };
-    if let Some(last) = what.refutations.last() {
-        let follows_verdict = what
+    if let Some(last) = explanation.refutations.last() {
+        // A refutation from before this node's last verdict does not explain the present status.
+        let follows_verdict = explanation
             .verdict
             .as_ref()
             .is_none_or(|verdict| verdict.ago >= last.ago);
@@ -52,14 +60,15 @@ pub(super) fn of(
             let _ = write!(text, " Its {status} status was refuted at {at}: {how}.");
         }
     }
-    text.push_str(&local_stall(what, *at));
+    text.push_str(&local_stall(explanation, *at));
     text
 }
 
+/// The first sentences of the summary: the status, and how this node has learnt it.
 fn verdict(
     snapshot: &Snapshot,
     member: &MemberView,
-    known: Option<&Explained>,
+    explained: Option<&Explained>,
     decision: Option<&Decision>,
 ) -> String {
     let name = member.name.as_str();
@@ -71,7 +80,7 @@ fn verdict(
         } else {
             ""
         };
-        if known.is_some_and(|known| known.what.rule == "degraded") {
+        if explained.is_some_and(|explained| explained.what.rule == "degraded") {
             return format!(
                 "{name} is the local node. It was evicted because most packets to or from it are \
                  lost, and will rejoin once its probes succeed."
@@ -87,28 +96,33 @@ fn verdict(
         );
     }
 
-    let what = known.map(|known| &known.what);
+    let explanation = explained.map(|explained| &explained.what);
     if let Some(decision) = decision
-        && what.is_none_or(is_received)
+        && explanation.is_none_or(is_received)
     {
-        let local = what.map_or_else(String::new, |what| local_view(member, what));
+        let local =
+            explanation.map_or_else(String::new, |explanation| local_view(member, explanation));
         return decided_elsewhere(member, decision) + &local;
     }
 
-    let Some(Explained { at, what }) = known else {
+    let Some(Explained {
+        at,
+        what: explanation,
+    }) = explained
+    else {
         return format!(
             "{name} is {} according to gossip received at {since}. This node has no probe \
              history for it.",
             member.status.as_str()
         );
     };
-    match (&*what.rule, what.verdict.as_ref()) {
-        ("isolated", _) => isolated(name, what, *at),
-        _ if is_received(what) => told(name, member, what, *at),
-        ("answered", _) => answered(name, what, *at),
+    match (&*explanation.rule, explanation.verdict.as_ref()) {
+        ("isolated", _) => isolated(name, explanation, *at),
+        _ if is_received(explanation) => received(name, member, explanation, *at),
+        ("answered", _) => answered(name, explanation, *at),
         (_, Some(verdict)) => {
             let time = before(*at, verdict.ago);
-            decided(member, &verdict.evidence, what, time)
+            decided(member, &verdict.evidence, explanation, time)
         }
         (rule, None) => {
             let status = member.status.as_str();
@@ -118,8 +132,8 @@ fn verdict(
 }
 
 /// Describes a member that appears dead because this node is isolated.
-fn isolated(name: &str, what: &Explanation, at: SystemTime) -> String {
-    let contact = match what.own.contact {
+fn isolated(name: &str, explanation: &Explanation, at: SystemTime) -> String {
+    let contact = match explanation.own.contact {
         Some(ago) => timestamp(before(at, ago)),
         None => "it started".to_owned(),
     };
@@ -130,13 +144,17 @@ fn isolated(name: &str, what: &Explanation, at: SystemTime) -> String {
     )
 }
 
-fn told(name: &str, member: &MemberView, what: &Explanation, at: SystemTime) -> String {
-    let who = what.told_by.as_ref().map_or("gossip", |by| by.as_str());
-    let time = match what.rule_ago {
+/// Describes a status that came from another node without its reasons.
+fn received(name: &str, member: &MemberView, explanation: &Explanation, at: SystemTime) -> String {
+    let who = explanation
+        .told_by
+        .as_ref()
+        .map_or("gossip", |by| by.as_str());
+    let time = match explanation.rule_ago {
         Some(ago) => timestamp(before(at, ago)),
         None => timestamp(member.since),
     };
-    let own = local_view(member, what);
+    let own = local_view(member, explanation);
     match member.status {
         Status::Left => format!("{name} has left gracefully, as reported by {who} at {time}."),
         status => format!(
@@ -147,8 +165,8 @@ fn told(name: &str, member: &MemberView, what: &Explanation, at: SystemTime) -> 
 }
 
 /// Whether the status came from another node.
-fn is_received(what: &Explanation) -> bool {
-    what.rule == "told" || what.told_by.is_some()
+fn is_received(explanation: &Explanation) -> bool {
+    explanation.rule == "told" || explanation.told_by.is_some()
 }
 
 fn decided_elsewhere(member: &MemberView, decision: &Decision) -> String {
@@ -178,20 +196,21 @@ fn decided_elsewhere(member: &MemberView, decision: &Decision) -> String {
 
 /// Describes what this node's own probes add to a received status. Their phi is left out, because it
 /// may be below the threshold that the deciding node has reached.
-fn local_view(member: &MemberView, what: &Explanation) -> String {
-    match (&what.case, member.status) {
+fn local_view(member: &MemberView, explanation: &Explanation) -> String {
+    match (&explanation.case, member.status) {
         (Some(case), _) => format!(" This node's probes are failing; {}.", witnesses(case)),
-        (None, _) if what.probes.is_empty() => " This node has not probed it.".to_owned(),
-        (None, Status::Dead) => local_evidence(what),
+        (None, _) if explanation.probes.is_empty() => " This node has not probed it.".to_owned(),
+        (None, Status::Dead) => local_evidence(explanation),
         (None, _) => String::new(),
     }
 }
 
 /// Describes this node's own evidence at the time it accepted a peer's report.
-fn local_evidence(what: &Explanation) -> String {
-    let told = what.rule_ago.unwrap_or_default();
-    let recent = |sample: &&PhiSample| sample.ago <= told + what.thresholds.pause_tolerance;
-    let Some(last) = what.phi.last().filter(recent) else {
+fn local_evidence(explanation: &Explanation) -> String {
+    let received_ago = explanation.rule_ago.unwrap_or_default();
+    let recent =
+        |sample: &&PhiSample| sample.ago <= received_ago + explanation.thresholds.pause_tolerance;
+    let Some(last) = explanation.phi.last().filter(recent) else {
         return String::new();
     };
     let others = match last.witnesses {
@@ -202,20 +221,22 @@ fn local_evidence(what: &Explanation) -> String {
     format!(" This node's probes also failed{others}.")
 }
 
-fn answered(name: &str, what: &Explanation, at: SystemTime) -> String {
-    let itself = |probe: &&ProbeReport| matches!(probe.way, ProbeWay::Direct | ProbeWay::Stream);
-    let mut probes = what.probes.iter().rev().filter(itself);
+/// Describes a member that is alive because it has answered this node.
+fn answered(name: &str, explanation: &Explanation, at: SystemTime) -> String {
+    let is_direct = |probe: &&ProbeReport| matches!(probe.way, ProbeWay::Direct | ProbeWay::Stream);
+    let mut probes = explanation.probes.iter().rev().filter(is_direct);
     let trip = probes.find_map(|probe| probe.round_trip);
     let trip = trip.map_or_else(String::new, |trip| {
         format!(" (round trip {:.1} ms)", trip.as_secs_f64() * 1000.0)
     });
-    let time = timestamp(before(at, what.rule_ago.unwrap_or_default()));
+    let time = timestamp(before(at, explanation.rule_ago.unwrap_or_default()));
 
-    let since = match (reached_by(what), &what.case) {
+    let since = match (reached_by(explanation), &explanation.case) {
         (Some((relay, ago)), _) => format!(
             " Since then only indirect probes have succeeded, most recently through {relay} at {}.",
             timestamp(before(at, ago))
         ),
+        // Its phi suffices for a suspicion, but that waits for the silence that its reported stalls explain.
         (None, Some(case)) if case.phi >= case.thresholds.phi_suspect && case.witness_count > 0 => {
             format!(
                 " Later probes have failed, but it may only be stalled; {}.",
@@ -229,21 +250,22 @@ fn answered(name: &str, what: &Explanation, at: SystemTime) -> String {
 }
 
 /// The peer and age of the latest indirect probe, if it succeeded after the last direct ack.
-fn reached_by(what: &Explanation) -> Option<(&str, Duration)> {
-    let said = |probe: &&ProbeReport| {
-        let known = matches!(probe.outcome, ProbeOutcome::Acked | ProbeOutcome::Nacked);
-        probe.way == ProbeWay::Relayed && known
+fn reached_by(explanation: &Explanation) -> Option<(&str, Duration)> {
+    let is_relayed_result = |probe: &&ProbeReport| {
+        let has_result = matches!(probe.outcome, ProbeOutcome::Acked | ProbeOutcome::Nacked);
+        probe.way == ProbeWay::Relayed && has_result
     };
-    let last = what.probes.iter().rev().find(said)?;
-    let later = what.rule_ago.is_none_or(|ago| last.ago < ago);
+    let last = explanation.probes.iter().rev().find(is_relayed_result)?;
+    let later = explanation.rule_ago.is_none_or(|ago| last.ago < ago);
     let relay = last.observer.as_ref()?;
     (later && last.outcome == ProbeOutcome::Acked).then_some((relay.as_str(), last.ago))
 }
 
+/// Describes a status that this node has decided itself, at `time`.
 fn decided(
     member: &MemberView,
     evidence: &Evidence,
-    what: &Explanation,
+    explanation: &Explanation,
     time: SystemTime,
 ) -> String {
     let name = &member.name;
@@ -273,6 +295,7 @@ fn decided(
         status.as_str(),
         timestamp(time)
     );
+    // The usual rule needs no mention, and an exit gets a sentence of its own.
     if evidence.rule != "own" && !evidence.is_exit() {
         let _ = write!(text, " (rule {:?})", evidence.rule);
     }
@@ -282,7 +305,7 @@ fn decided(
     text.push('.');
 
     if status == Status::Suspect && member.maintenance_until.is_none() {
-        let tolerance = what.thresholds.pause_tolerance.as_secs_f64();
+        let tolerance = explanation.thresholds.pause_tolerance.as_secs_f64();
         let _ = write!(
             text,
             " It will be declared dead if it is still silent {tolerance:.1} s after its first missed probe."
@@ -324,8 +347,8 @@ fn refuted(how: Refutation, by: Option<&str>) -> String {
 }
 
 /// Mentions the longest recent stall of this node.
-fn local_stall(what: &Explanation, at: SystemTime) -> String {
-    let late = what.own.lateness.iter();
+fn local_stall(explanation: &Explanation, at: SystemTime) -> String {
+    let late = explanation.own.lateness.iter();
     let late = late.filter(|&&(ago, by)| ago <= STALL_AGE_MAX && by >= STALL_MIN);
     let Some(&(ago, by)) = late.max_by_key(|(_, by)| *by) else {
         return String::new();
@@ -386,26 +409,26 @@ mod tests {
             round_trip,
         };
         let trip = |milliseconds| Some(Duration::from_millis(milliseconds));
-        let mut what = explanation(vec![
+        let mut explanation = explanation(vec![
             probe(ProbeWay::Direct, "n1", 10, ProbeOutcome::Acked, trip(2)),
             probe(ProbeWay::Relayed, "n3", 4, ProbeOutcome::Acked, trip(7)),
             probe(ProbeWay::Direct, "n1", 3, ProbeOutcome::Missed, None),
         ]);
         let now = SystemTime::UNIX_EPOCH + 60 * second;
-        let said = answered("n2", &what, now);
+        let said = answered("n2", &explanation, now);
         let expected = "n2 is alive: it last answered this node at 1970-01-01T00:00:50.000Z \
                         (round trip 2.0 ms). Since then only indirect probes have succeeded, most \
                         recently through n3 at 1970-01-01T00:00:56.000Z.";
         assert_eq!(said, expected);
         let nack = probe(ProbeWay::Relayed, "n4", 1, ProbeOutcome::Nacked, trip(9));
-        what.probes.push(nack);
-        assert!(!answered("n2", &what, now).contains("through n3"));
+        explanation.probes.push(nack);
+        assert!(!answered("n2", &explanation, now).contains("through n3"));
     }
 
     #[test]
     fn a_received_death_does_not_quote_a_lower_local_phi() {
-        let mut what = explanation(Vec::new());
-        what.phi.push(PhiSample {
+        let mut explanation = explanation(Vec::new());
+        explanation.phi.push(PhiSample {
             ago: Duration::from_secs(11),
             phi: 7.8,
             own_misses: 4.0,
@@ -416,6 +439,6 @@ mod tests {
             heartbeat_phi: 0.0,
         });
         let expected = " This node's probes also failed, as did those of 1 peer.";
-        assert_eq!(local_evidence(&what), expected);
+        assert_eq!(local_evidence(&explanation), expected);
     }
 }
