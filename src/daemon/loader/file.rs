@@ -22,6 +22,7 @@ use crate::daemon::settings::{
     Key, Kind, Phase, Profile, SettingsError, bulk, keys, suggest, targets, undecided,
 };
 use crate::member::metadata::tags::KEY_BYTES_MAX;
+use crate::member::{INSTANCES_MAX, TAGS_MAX};
 use crate::system::files::is_special;
 use crate::util::text::{self, Lines, Malformed};
 
@@ -176,6 +177,17 @@ pub(super) fn decode<'a>(path: &Path, bytes: &'a [u8]) -> Result<Cow<'a, str>, S
     Ok(text)
 }
 
+/// Validating each item of a huge list would take seconds. A small excess gets the validation's more precise error.
+fn refuse_huge_list(key: &Key, count: usize) -> Result<(), String> {
+    let limit = match key.name {
+        "tag" => TAGS_MAX,
+        "service" => INSTANCES_MAX,
+        _ => return Ok(()),
+    };
+    (count <= 2 * limit)
+        .ok_or_else(|| format!("{count} entries exceed the limit of {limit}; remove some"))
+}
+
 /// Looks up a setting by its name in a file.
 fn find(name: &str) -> Result<&'static Key, String> {
     match keys::all().find(|key| key.file_key() == name) {
@@ -250,6 +262,8 @@ impl<'a> File<'a> {
             let key = find(name.get_ref())
                 .map_err(|problem| SettingsError::at(&self.place(name.span()), problem))?;
             let values = self.values(key, value)?;
+            refuse_huge_list(key, values.len())
+                .map_err(|problem| key.error(&self.place(name.span()), &problem))?;
             let before = self.text.get(..name.span().start).unwrap_or_default();
             let is_table_header = before.trim_end_matches(' ').ends_with('[');
             if is_table_header {

@@ -542,9 +542,10 @@ fn checks_are_refused_at_the_first_surplus_one() {
         "x.toml:6145: check: 2049 health checks exceed the limit of 2048; remove some"
     );
 
-    // Only the parser would find the syntax error.
-    let problem = file_problem(&format!("?\n{}", checks(60_000)));
-    assert!(problem.contains("over 100,000 tables"), "{problem}");
+    // A far larger file does not reach the parser.
+    let huge = checks(60_000);
+    let error = file::decode(Path::new("x.toml"), huge.as_bytes()).expect_err("too large");
+    assert!(error.to_string().contains("over 100,000 tables"), "{error}");
 }
 
 /// A step that is quadratic in the number of entries would take minutes for these.
@@ -562,9 +563,7 @@ fn surplus_entries_just_within_the_caps_of_a_file_are_refused() {
         (&in_service("tags = ["), "'t@',", 740_000, "]"),
         (r#"{"services": ["#, r#"{"name":"s@"},"#, 99_000, "{}]}"),
     ] {
-        let started = std::time::Instant::now();
         let problem = file_problem(&format!("{start}{}{end}", numbered(entry, count)));
-        eprintln!("TIME {:?} {problem}", started.elapsed());
         assert!(problem.contains("remove some"), "{entry}: {problem}");
     }
 }
