@@ -1,6 +1,11 @@
 //! The names, limits and conventions of the host.
 
-pub(crate) use platform::*;
+#[cfg(feature = "metrics")]
+mod process;
+
+pub(crate) use self::platform::*;
+#[cfg(feature = "metrics")]
+pub(crate) use self::process::Process;
 
 /// Whether the system's name servers are those of `/etc/resolv.conf`, or a local one by default.
 #[cfg(feature = "srv")]
@@ -28,10 +33,7 @@ pub(crate) fn boot_id() -> Option<Vec<u8>> {
 /// The clock ticks from the boot to the start of process 1, on Linux. Each start of a container has a new process 1.
 #[cfg(feature = "daemon")]
 pub(crate) fn init_started() -> Option<u64> {
-    let stat = std::fs::read_to_string("/proc/1/stat").ok()?;
-    // The process's name is in parentheses, and may contain any character.
-    let (_, fields) = stat.rsplit_once(')')?;
-    fields.split_whitespace().nth(19)?.parse().ok()
+    Some(Process::read(1)?.start_ticks)
 }
 
 /// The home directory that the user database lists for a user id.

@@ -3,15 +3,12 @@
 use std::fmt::Write as _;
 use std::fs;
 
-use crate::system::host;
-
-/// Length of the kernel's accounting tick: /proc shows hundredths of a second on every Linux.
-const TICKS_PER_SECOND: f64 = 100.0;
+use crate::system::host::{self, Process};
 
 /// The usual `process_*` metrics as Prometheus text. What cannot be read is left out.
 pub(super) fn render() -> String {
     let mut text = String::new();
-    let stat = Stat::read();
+    let process = Process::own();
     let mut metric = |name, kind, help, value: Option<f64>| {
         if let Some(value) = value {
             // Writing to a string cannot fail.
@@ -22,7 +19,7 @@ pub(super) fn render() -> String {
         }
     };
 
-    let cpu = stat.as_ref().map(|stat| stat.cpu_seconds);
+    let cpu = process.map(|process| process.cpu_time.as_secs_f64());
     metric(
         "process_cpu_seconds_total",
         "counter",
@@ -61,7 +58,7 @@ pub(super) fn render() -> String {
         open_files(),
     );
 
-    let start = stat.and_then(|stat| Some(boot_seconds()? + stat.start_after_boot));
+    let start = process.and_then(|process| Some(boot_seconds()? + process.started().as_secs_f64()));
     metric(
         "process_start_time_seconds",
         "gauge",
@@ -69,31 +66,6 @@ pub(super) fn render() -> String {
         start,
     );
     text
-}
-
-struct Stat {
-    cpu_seconds: f64,
-    /// Seconds from boot to the start of the process.
-    start_after_boot: f64,
-}
-
-impl Stat {
-    fn read() -> Option<Self> {
-        Self::parse(&fs::read_to_string("/proc/self/stat").ok()?)
-    }
-
-    /// Fields are counted from the end of the parenthesised name, which may contain any character.
-    fn parse(text: &str) -> Option<Self> {
-        let (_, rest) = text.rsplit_once(')')?;
-        let fields: Vec<&str> = rest.split_whitespace().collect();
-        let seconds = |field: usize| -> Option<f64> {
-            Some(fields.get(field)?.parse::<f64>().ok()? / TICKS_PER_SECOND)
-        };
-        Some(Stat {
-            cpu_seconds: seconds(11)? + seconds(12)?,
-            start_after_boot: seconds(19)?,
-        })
-    }
 }
 
 fn status_field(key: &str) -> Option<f64> {
@@ -129,19 +101,10 @@ fn field(text: &str, key: &str) -> Option<f64> {
     line.split_whitespace().nth(1)?.parse().ok()
 }
 
-#[cfg(test)]
+#[cfg(all(test, target_os = "linux"))]
 mod tests {
     use super::*;
 
-    #[test]
-    fn a_name_with_brackets_and_blanks_does_not_shift_the_fields() {
-        let text = "7 (a) b) S 1 1 1 0 -1 0 0 0 0 0 250 50 0 0 20 0 4 0 12345 1 1";
-        let stat = Stat::parse(text).expect("parses");
-        assert!((stat.cpu_seconds - 3.0).abs() < 1e-9);
-        assert!((stat.start_after_boot - 123.45).abs() < 1e-9);
-    }
-
-    #[cfg(target_os = "linux")]
     #[test]
     fn process_metrics_are_rendered() {
         let text = render();

@@ -7,7 +7,6 @@ mod descendants;
 mod guard;
 mod holder;
 mod link;
-mod process;
 mod signals;
 mod waiter;
 mod witness;

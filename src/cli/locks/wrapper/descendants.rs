@@ -12,7 +12,7 @@ use rustix::process::{
     set_child_subreaper, wait, waitid,
 };
 
-use super::process::Process;
+use crate::system::host::Process;
 
 /// Bounds the search for new processes, because those of another user cannot be paused.
 const SEARCHES_MAX: usize = 8;
@@ -91,7 +91,7 @@ impl Descendants {
         let oldest = self
             .list()
             .into_iter()
-            .min_by_key(|process| (process.started, process.id));
+            .min_by_key(|process| (process.started(), process.id));
         oldest.map(|process| process.id)
     }
 

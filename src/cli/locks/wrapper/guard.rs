@@ -22,11 +22,11 @@ use signal_hook::iterator::Signals;
 use super::descendants::Descendants;
 use super::holder::{Holder, Identity, Renewal, print_later};
 use super::link::{Instruction, Link, Report};
-use super::process::Process;
 use super::signals::{self, FORWARDED, SUSPENDING, TERMINATING};
 use crate::cli::client::Target;
 use crate::cli::locks::arguments::EXIT_NOT_ACQUIRED;
 use crate::daemon::locks::lease::{Grant, now};
+use crate::system::host::Process;
 
 /// The guard polls, because ordinary timeouts do not count the time in which the host is suspended.
 const TICK: Duration = Duration::from_millis(20);
@@ -176,7 +176,7 @@ impl Guard {
                 && let Some((number, sent)) = self.interrupt.take()
             {
                 self.signal(Signal::TERM, |process| {
-                    process.ignores(number) && process.started < sent
+                    process.ignores(number) && process.started() < sent
                 });
             }
 
@@ -209,7 +209,7 @@ impl Guard {
             let is_with_command =
                 Some(process.group) == self.own_group && process.session == root.session;
             let is_addressed = TERMINATING.contains(&number) || is_in_job || is_with_command;
-            is_addressed && (!to_group || process.has_missed_signal(root.group, sent))
+            is_addressed && (!to_group || has_missed_signal(process, root.group, sent))
         });
     }
 
@@ -254,6 +254,12 @@ impl Guard {
             }
         }
     }
+}
+
+/// Whether a signal that went to `group` at the time `sent` must be passed on to `process`. A younger
+/// process may be the cleanup that the signal has started.
+fn has_missed_signal(process: &Process, group: i32, sent: Duration) -> bool {
+    process.group != group && process.started() < sent
 }
 
 fn exit_code(status: WaitStatus) -> Option<u8> {
@@ -323,5 +329,21 @@ impl StandIn {
 
     fn stop(&mut self) {
         self.running = None;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_an_older_process_of_another_group_has_missed_a_signal() {
+        let process = Process::own().unwrap();
+        let other_group = process.group + 1;
+        let later = process.started() + Duration::from_millis(10);
+
+        assert!(has_missed_signal(&process, other_group, later));
+        assert!(!has_missed_signal(&process, process.group, later));
+        assert!(!has_missed_signal(&process, other_group, process.started()));
     }
 }

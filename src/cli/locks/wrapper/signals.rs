@@ -26,8 +26,8 @@ use signal_hook::consts::{
 use signal_hook::flag;
 use signal_hook::iterator::Signals;
 
-use super::process::Process;
 use crate::daemon::locks::lease::now;
+use crate::system::host::Process;
 
 pub(super) const FORWARDED: [i32; 6] = [SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2];
 /// The signals that ask the whole job to end. SIGHUP is not one, because it often asks for a reload.
