@@ -1,5 +1,6 @@
 //! The commands that send and read events and queries.
 
+pub(super) mod entry;
 pub(super) mod event;
 pub(super) mod history;
 pub(super) mod outbox;

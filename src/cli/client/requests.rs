@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use serde::Deserialize;
+use serde::de::{DeserializeOwned, Error};
+use serde::{Deserialize, Deserializer};
 use serde_json::Value;
 
 use super::Client;
@@ -20,6 +21,30 @@ pub(crate) type AgentInfo = api::AgentInfo<'static>;
 pub(crate) type Instance = api::ServiceInstance<'static>;
 pub(crate) type Member = api::Member<'static>;
 pub(crate) type Table = api::Table<'static>;
+
+/// A value together with the JSON that it was read from. JSON output prints the latter, which keeps the
+/// fields that only a newer agent knows.
+pub(crate) struct WithJson<T> {
+    pub(crate) value: T,
+    pub(crate) json: Value,
+}
+
+impl<T: DeserializeOwned> WithJson<T> {
+    /// # Errors
+    /// As [`read`].
+    pub(crate) fn read(json: Value) -> Result<Self, Failure> {
+        let value = read(&json)?;
+        Ok(WithJson { value, json })
+    }
+}
+
+impl<'de, T: DeserializeOwned> Deserialize<'de> for WithJson<T> {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let json = Value::deserialize(deserializer)?;
+        let value = T::deserialize(&json).map_err(D::Error::custom)?;
+        Ok(WithJson { value, json })
+    }
+}
 
 impl Member {
     /// The unshortened name.

@@ -6,7 +6,7 @@ use clap::Args;
 use serde_json::{Map, Value, json};
 
 use crate::api::ServiceInstances;
-use crate::cli::client::requests::{AgentInfo, read};
+use crate::cli::client::requests::{AgentInfo, WithJson};
 use crate::cli::client::{Client, Target};
 use crate::cli::display::table::align;
 use crate::cli::output::{Format, escape};
@@ -43,13 +43,25 @@ pub(crate) struct Arguments {
 /// Prints the fields of `/v1/self`, and the health of the node's services.
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let client = arguments.target.client()?;
-    let mut body: Value = client.get("/v1/self")?;
-    let name = read::<AgentInfo>(&body)?.name;
-    add_services(&mut body, &own_services(&client, name)?, arguments.format);
-    match arguments.format {
-        Format::Json => print(&format!("{body:#}\n")),
-        Format::Text => print(&text(&body)),
+    let WithJson::<AgentInfo> {
+        value: own,
+        mut json,
+    } = client.get("/v1/self")?;
+    let groups = own_services(&client, own.name.clone())?;
+
+    let health = groups.iter().map(|group| match arguments.format {
+        Format::Json => (group.name.clone(), json!(group)),
+        Format::Text => (group.name.clone(), describe_health(group).into()),
+    });
+    json["service_health"] = Map::from_iter(health).into();
+    if arguments.format == Format::Json {
+        return print(&format!("{json:#}\n"));
     }
+
+    if let Some(Value::Array(services)) = json.get_mut("services") {
+        services.extend(unlisted_services(&own, &groups));
+    }
+    print(&text(&json))
 }
 
 fn own_services(client: &Client, name: String) -> Result<Vec<Group>, Failure> {
@@ -58,42 +70,31 @@ fn own_services(client: &Client, name: String) -> Result<Vec<Group>, Failure> {
     Ok(Group::all(list.instances))
 }
 
-/// Adds `service_health`. The API's `services` omits critical instances, so the text, but not the
-/// JSON, also gains the services that are missing there.
-fn add_services(body: &mut Value, groups: &[Group], format: Format) {
-    let health = |group: &Group| match format {
-        Format::Json => json!(group),
-        Format::Text => {
-            let status = group.status.as_str();
-            let healthy = group.healthy;
-            let total = group.total;
-            let text = format!("{status}, {healthy} of {total} healthy");
-            match group.instances.first() {
-                Some(worst) if !worst.reason.is_empty() => {
-                    format!("{text} ({})", worst.brief_reason()).into()
-                }
-                _ => text.into(),
-            }
-        }
-    };
-    let health: Map<_, _> = groups
-        .iter()
-        .map(|group| (group.name.clone(), health(group)))
-        .collect();
-    body["service_health"] = health.into();
-    if let (Format::Text, Some(Value::Array(services))) = (format, body.get_mut("services")) {
-        let listed = |service: &Value| service["name"].as_str().map(str::to_ascii_lowercase);
-        let listed: Vec<_> = services.iter().filter_map(listed).collect();
-        let missing = groups
-            .iter()
-            .filter(|group| !listed.contains(&group.name.to_ascii_lowercase()));
-        services.extend(missing.filter_map(|group| {
-            let best = group.instances.last()?;
-            Some(json!({
-                "name": group.name, "port": best.port, "tags": *best.meta, "health": best.health,
-            }))
-        }));
+/// `degraded, 1 of 2 healthy (disk full)`
+fn describe_health(group: &Group) -> String {
+    let text = format!(
+        "{}, {} of {} healthy",
+        group.status.as_str(),
+        group.healthy,
+        group.total
+    );
+    match group.instances.first() {
+        Some(worst) if !worst.reason.is_empty() => format!("{text} ({})", worst.brief_reason()),
+        _ => text,
     }
+}
+
+/// The entries that the API's `services` lacks, because it omits critical instances.
+fn unlisted_services(own: &AgentInfo, groups: &[Group]) -> impl Iterator<Item = Value> {
+    let is_listed = |group: &Group| {
+        own.services
+            .iter()
+            .any(|service| service.name.eq_ignore_ascii_case(&group.name))
+    };
+    groups.iter().filter(move |group| !is_listed(group)).filter_map(|group| {
+        let best = group.instances.last()?;
+        Some(json!({"name": group.name, "port": best.port, "tags": *best.meta, "health": best.health}))
+    })
 }
 
 fn text(body: &Value) -> String {

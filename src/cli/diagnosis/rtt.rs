@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use clap::Args;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::api::{Coordinates, MemberCoordinate};
-use crate::cli::client::requests::{Member, read};
+use crate::cli::client::requests::{Member, WithJson, read};
 use crate::cli::client::{Client, Target, member_path};
 use crate::cli::output::{Format, escape, print_stderr, show};
 use crate::cli::{EXIT_FAILED, Failure};
@@ -33,9 +33,8 @@ pub(crate) struct Arguments {
 /// The response of `/v1/coordinates`.
 pub(crate) struct Locations {
     near: String,
-    members: Vec<MemberCoordinate>,
-    /// The response as it was sent, for JSON output.
-    body: Value,
+    /// The nearest member comes first.
+    members: Vec<WithJson<MemberCoordinate>>,
 }
 
 /// Prints the predicted round-trip time.
@@ -71,20 +70,19 @@ impl Locations {
             let member: Member = client.get(&member_path(name)?)?;
             query.push(("near", member.name.into_owned()));
         }
-        let body = client.get_blocking("/v1/coordinates", &query, Duration::from_secs(5))?;
-        let Coordinates { near, members } = read(&body)?;
-        Ok(Locations {
-            near,
-            members,
-            body,
-        })
+
+        let mut members = Vec::new();
+        let wait = Duration::from_secs(5);
+        let rest = client.get_items("/v1/coordinates", &query, wait, "members", |member| {
+            members.push(member)
+        })?;
+        let Coordinates { near, .. } = read(&rest)?;
+        Ok(Locations { near, members })
     }
 
     fn get(&self, name: &str) -> Result<&MemberCoordinate, Failure> {
-        let location = self
-            .members
-            .iter()
-            .find(|member| member.name == name && member.coordinate.is_some());
+        let mut members = self.members.iter().map(|member| &member.value);
+        let location = members.find(|member| member.name == name && member.coordinate.is_some());
         location.ok_or_else(|| {
             let message = format!(
                 "{name:?} has no network coordinate; check that it is reachable and up to date"
@@ -93,39 +91,41 @@ impl Locations {
         })
     }
 
-    /// Adds `coordinate` and `estimated_rtt_ms` to the `members` that have a coordinate.
-    pub(crate) fn annotate(&self, members: &mut [Value]) {
-        let rank = self.ranks();
+    /// Replaces the measured round trips of `members` with the estimates. The JSON keeps them, and gains
+    /// `coordinate` and `estimated_rtt_ms` for each member that has a coordinate.
+    pub(crate) fn annotate(&self, members: &mut [WithJson<Member>]) {
+        let ranks = self.ranks();
         for member in members {
-            let location = &self.body["members"][rank(member)];
-            if !location["coordinate"].is_null() {
+            let location = ranks
+                .get(&*member.value.name)
+                .map(|&rank| &self.members[rank]);
+            member.value.rtt_ms = location.and_then(|location| location.value.estimated_rtt_ms);
+
+            if let Some(location) = location.filter(|location| location.value.coordinate.is_some())
+            {
                 for field in ["coordinate", "estimated_rtt_ms"] {
-                    member[field] = location[field].clone();
+                    member.json[field] = location.json[field].clone();
                 }
             }
         }
     }
 
-    /// Sorts `members` nearest first.
-    pub(crate) fn sort(&self, members: &mut [Value]) -> Result<(), Failure> {
+    /// Sorts `members` nearest first. Fails if the member from which distances count has no coordinate.
+    pub(crate) fn sort(&self, members: &mut [WithJson<Member>]) -> Result<(), Failure> {
         self.get(&self.near)?;
-        members.sort_by_cached_key(self.ranks());
+        let ranks = self.ranks();
+        members.sort_by_cached_key(|member| {
+            ranks
+                .get(&*member.value.name)
+                .copied()
+                .unwrap_or(usize::MAX)
+        });
         Ok(())
     }
 
-    /// Maps a member's JSON to its index here, or to `usize::MAX`.
-    fn ranks(&self) -> impl Fn(&Value) -> usize {
-        let ranks: BTreeMap<&str, usize> = self
-            .members
-            .iter()
-            .map(|member| member.name.as_str())
-            .zip(0..)
-            .collect();
-        move |member| {
-            let rank = member["name"]
-                .as_str()
-                .and_then(|name| ranks.get(name).copied());
-            rank.unwrap_or(usize::MAX)
-        }
+    /// The index of each name in `self.members`.
+    fn ranks(&self) -> BTreeMap<&str, usize> {
+        let names = self.members.iter().map(|member| member.value.name.as_str());
+        names.zip(0..).collect()
     }
 }

@@ -3,8 +3,6 @@
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde_json::Value;
-
 use crate::cli::client::requests::Member;
 use crate::cli::client::{Client, member_path};
 use crate::cli::output::escape;
@@ -34,17 +32,6 @@ impl FullNames {
             }
             let short = std::mem::replace(name, member.display_name().into());
             self.0.insert(short, name.clone());
-        }
-    }
-
-    /// Expands the subject or origin of each event.
-    pub(crate) fn expand_events(&mut self, client: &Client, events: &mut [Value]) {
-        for event in events {
-            for field in ["member", "origin"] {
-                if let Some(Value::String(name)) = event.get_mut(field) {
-                    self.expand(client, name);
-                }
-            }
         }
     }
 }

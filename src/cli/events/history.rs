@@ -3,15 +3,15 @@
 use std::time::{Duration, SystemTime};
 
 use clap::Args;
-use serde_json::Value;
+use serde::Deserialize;
 
+use super::entry::Entry;
 use super::watch;
 use super::watch::Page;
-use crate::api::{NOTE_KINDS, describe_drain};
+use crate::api::{NOTE_KINDS, Note};
 use crate::cli::client::Target;
 use crate::cli::display::names::FullNames;
 use crate::cli::output::{Format, escape, print_stderr};
-use crate::cli::service::short_reason;
 use crate::cli::{EXIT_USAGE, Failure, print};
 use crate::util::moment;
 
@@ -110,10 +110,11 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let client = arguments.target.as_admin().client()?;
     let mut names = FullNames::default();
     let mut after = 0;
+    // The first page fixes the end, because a busy agent may log faster than this command reads.
     let mut end = u64::MAX;
     let mut count = 0;
     while after <= end {
-        let mut page: Page = client.get_blocking(
+        let page: Page = client.get_blocking(
             "/v1/history",
             &arguments.query(&period, after),
             Duration::ZERO,
@@ -122,12 +123,16 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         end = end.min(page.head);
         count += page.events.len();
 
-        let lines = if arguments.format == Format::Text {
-            names.expand_events(&client, &mut page.events);
-            String::from_iter(page.events.iter().map(line))
-        } else {
-            String::from_iter(page.events.iter().map(|entry| format!("{entry}\n")))
-        };
+        let mut lines = String::new();
+        for json in &page.events {
+            lines += &match arguments.format {
+                Format::Json => format!("{json}\n"),
+                Format::Text => {
+                    let entry = Entry::read(json)?.with_full_names(&mut names, &client);
+                    line(&entry, Note::deserialize(json).ok())
+                }
+            };
+        }
         print(&lines)?;
 
         if page.next >= page.head {
@@ -147,53 +152,21 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
 }
 
 /// `2026-12-28T09:20:04.512Z api-change       n3 by deploy: drained db for maintenance`
-fn line(entry: &Value) -> String {
-    let text = |field: &str| escape(entry[field].as_str().unwrap_or_default());
-    let subject = text("member")
-        + &match (&*text("client"), &*text("detail")) {
-            (_, "") => match health_change(entry) {
-                Some(change) => format!(" {}{change}", text("instance")),
-                None => watch::details(entry) + &changes(entry),
-            },
-            ("", detail) => format!(" {detail}"),
-            (client, detail) => format!(" by {client}: {detail}"),
-        };
+fn line(entry: &Entry, note: Option<Note>) -> String {
+    let details = match note {
+        Some(Note {
+            client: Some(client),
+            detail,
+            ..
+        }) => escape(&format!(" by {client}: {detail}")),
+        Some(note) => escape(&format!(" {}", note.detail)),
+        None => entry.summary(),
+    };
+    let text = entry.subjects().join(" ") + &details;
     format!(
         "{} {:<16} {}\n",
-        text("time"),
-        text("kind"),
-        subject.trim_start()
+        escape(&entry.time),
+        escape(&entry.kind),
+        text.trim_start()
     )
-}
-
-/// The change in a `service-health` entry, such as ` passing -> critical disk full`.
-pub(crate) fn health_change(entry: &Value) -> Option<String> {
-    let text = |field: &str| entry[field].as_str();
-    let id = text("instance")?;
-    let previous = text("previous")?;
-    let reason = text("reason")?;
-
-    let state = match text("drain_note") {
-        Some(note) => describe_drain(note),
-        None => format!("{} {}", text("health")?, short_reason(reason, id)),
-    };
-    Some(escape(format!(" {previous} -> {state}").trim_end()))
-}
-
-/// The changed keys of a `member-updated` entry, such as ` tag:zone added instance:db-1`.
-pub(crate) fn changes(entry: &Value) -> String {
-    let list = |field: &str| entry[field].as_array().into_iter().flatten();
-    let describe = |key: &str| {
-        let id = key.strip_prefix("instance:");
-        let instances =
-            list("instances").filter(|instance| id.is_some() && instance["id"].as_str() == id);
-        let words = instances.filter_map(|instance| instance["change"].as_str());
-        let words = Vec::from_iter(words).join(" and ");
-        format!(" {}", escape(format!("{words} {key}").trim_start()))
-    };
-
-    list("keys")
-        .filter_map(Value::as_str)
-        .map(describe)
-        .collect()
 }

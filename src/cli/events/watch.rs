@@ -6,20 +6,18 @@ use clap::Args;
 use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
 use serde_json::{Value, json};
 
-use crate::api;
-use crate::api::{Events, GAP_KIND};
+use super::entry::Entry;
+use crate::api::{self, Events};
 use crate::cli::client::reconnect::Reconnect;
 use crate::cli::client::{Client, Patience, Target};
 use crate::cli::display::names::FullNames;
 use crate::cli::output::{Format, escape};
-use crate::cli::{EXIT_FAILED, Failure, print};
+use crate::cli::{Failure, print};
 
 /// Wait time of each blocking query.
 const READ_WAIT: Duration = Duration::from_secs(30);
 /// Maximum events per request.
 const PAGE: u64 = 1000;
-/// Characters of a payload that are shown on a line.
-const PAYLOAD_SHOWN: usize = 80;
 
 /// Arguments of `rumord watch`.
 #[derive(Args, Debug)]
@@ -58,6 +56,7 @@ fn kinds(more: &'static [&str]) -> impl Iterator<Item = PossibleValue> {
     })
 }
 
+/// Parses a kind or one of its aliases into the name that the API uses.
 pub(super) fn kind_parser(more: &'static [&str]) -> impl TypedValueParser<Value = String> {
     PossibleValuesParser::new(kinds(more)).map(move |text| {
         let kind = kinds(more).find(|kind| kind.matches(&text, true));
@@ -65,7 +64,7 @@ pub(super) fn kind_parser(more: &'static [&str]) -> impl TypedValueParser<Value 
     })
 }
 
-/// One page of the event log.
+/// One page of the event log. Its events stay JSON, so that JSON output keeps what only a newer agent knows.
 pub(crate) type Page = Events<Value>;
 
 /// Prints events until interrupted, reconnecting if the agent restarts.
@@ -86,13 +85,12 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
 
     let mut reconnect = Reconnect::default();
     let mut names = FullNames::default();
+    // The first read does not wait, so that a reset or a refusal shows at once.
     let mut wait = Duration::ZERO;
     loop {
-        if let Some(mut page) = reconnect.take(read(&client, &filter, after, PAGE, wait))? {
-            if arguments.format == Format::Text {
-                names.expand_events(&client, &mut page.events);
-            }
-            print(&format_page(&page, arguments.format)?)?;
+        if let Some(page) = reconnect.take(read(&client, &filter, after, PAGE, wait))? {
+            let expand = |entry: Entry| entry.with_full_names(&mut names, &client);
+            print(&format_page(&page, arguments.format, expand)?)?;
             after = page.next;
             wait = READ_WAIT;
         }
@@ -118,7 +116,11 @@ pub(crate) fn read(
     client.get_blocking("/v1/events", &[filter, &query].concat(), wait)
 }
 
-fn format_page(page: &Page, format: Format) -> Result<String, Failure> {
+fn format_page(
+    page: &Page,
+    format: Format,
+    mut expand_names: impl FnMut(Entry) -> Entry,
+) -> Result<String, Failure> {
     let mut text = String::new();
     if let Some(reason) = &page.reset {
         text.push_str(&reset_line(reason, page.next, format));
@@ -126,7 +128,7 @@ fn format_page(page: &Page, format: Format) -> Result<String, Failure> {
     for event in &page.events {
         match format {
             Format::Json => text.push_str(&event.to_string()),
-            Format::Text => text.push_str(&line(event)?),
+            Format::Text => text.push_str(&line(&expand_names(Entry::read(event)?))),
         }
         text.push('\n');
     }
@@ -148,117 +150,35 @@ fn reset_line(reason: &str, next: u64, format: Format) -> String {
 }
 
 /// `2026-11-30T15:20:04.512Z 17 member-dead n3 127.0.0.1:7493 suspect -> dead phi=9.8 rule=own`
-///
-/// # Errors
-/// Required fields are missing.
-pub(crate) fn line(event: &Value) -> Result<String, Failure> {
-    let text = |field: &str| event.get(field).and_then(Value::as_str);
-    let (Some(id), Some(time), Some(kind)) = (event["id"].as_u64(), text("time"), text("kind"))
-    else {
-        let message = "unexpected event format; check --http";
-        return Err(Failure::new(EXIT_FAILED, message));
-    };
-
-    let mut line = format!("{} {id} {:<16}", escape(time), escape(kind));
-    for field in ["member", "address"].into_iter().filter_map(text) {
-        line.push(' ');
-        line.push_str(&escape(field));
-    }
-    Ok(line + &details(event))
-}
-
-/// The part of a line after the member and its address. It starts with a space unless it is empty.
-pub(crate) fn details(event: &Value) -> String {
-    let text = |field: &str| event.get(field).and_then(Value::as_str);
-    let mut line = String::new();
-
-    if let Some(to) = text("to") {
-        let from = text("from").unwrap_or("new");
-        let change = if from == to {
-            format!(" {to}")
-        } else {
-            format!(" {from} -> {to}")
-        };
-        line.push_str(&escape(&change));
-    }
-
-    if let [Some(instance), Some(previous), Some(health), Some(reason)] =
-        ["instance", "previous", "health", "reason"].map(text)
-    {
-        line.push_str(escape(&format!(" {instance} {previous} -> {health} {reason}")).trim_end());
-    }
-
-    line.push_str(&user_details(event));
-    if let (Some(GAP_KIND), Some(origin)) = (text("kind"), text("origin")) {
-        let (first, last) = (&event["first_sequence"], &event["last_sequence"]);
-        let generation = &event["origin_generation"];
-        let lost = format!(" lost #{first} to #{last} from {origin} (generation {generation})");
-        line.push_str(&escape(&lost));
-    }
-
-    if let (Some(name), Some(origin)) = (event["rejected"]["name"].as_str(), text("origin")) {
-        let number = &event["first_sequence"];
-        let winner = &event["rejected"]["winner_id"];
-        let lost = format!(" {name} from {origin} #{number} lost its key to event {winner}");
-        line.push_str(&escape(&lost));
-    }
-
-    if let Some(evidence) = event.get("evidence") {
-        let rule = evidence["rule"].as_str().unwrap_or("unknown");
-        line.push_str(&format!(" phi={} rule={}", evidence["phi"], escape(rule)));
-        if let Some(reporter) = evidence["told_by"].as_str() {
-            line.push_str(&format!(" told-by={}", escape(reporter)));
-        }
-        if evidence["phase"].is_string() || evidence["decided_by"].is_string() {
-            let witnesses = &evidence["witnesses"];
-            let silence = &evidence["silence_ms"];
-            line.push_str(&format!(" witnesses={witnesses} silence={silence}ms"));
-        }
-    }
-    line
-}
-
-/// ` deploy from n1 #4 at-least-once: v1`, for a user event.
-fn user_details(event: &Value) -> String {
-    let text = |field: &str| event.get(field).and_then(Value::as_str);
-    let (Some(name), Some(origin)) = (text("name"), text("origin")) else {
-        return String::new();
-    };
-
-    let number = event["sequence"].as_u64().unwrap_or(0);
-    let delivery = text("delivery").unwrap_or("unknown");
-    let mut user_details = format!(" {name} from {origin} #{number} {delivery}");
-    if let Some(id) = event["overruled"]["id"].as_u64() {
-        user_details.push_str(&format!(" overrules event {id}"));
-    }
-
-    match (text("payload"), text("payload_base64")) {
-        (Some(""), _) | (None, None) => {}
-        (Some(payload), _) => {
-            user_details.push_str(": ");
-            user_details.extend(payload.chars().take(PAYLOAD_SHOWN));
-            if payload.chars().count() > PAYLOAD_SHOWN {
-                user_details.push_str("...");
-            }
-        }
-        (None, Some(bytes)) => {
-            let padding = bytes.bytes().rev().take_while(|byte| *byte == b'=').count();
-            user_details.push_str(&format!(": {} bytes", bytes.len() / 4 * 3 - padding));
-        }
-    }
-    escape(&user_details)
+fn line(entry: &Entry) -> String {
+    let member = entry.member.as_ref().map(|name| format!(" {name}"));
+    let head = format!(
+        "{} {} {:<16}{}",
+        entry.time,
+        entry.id,
+        entry.kind,
+        member.unwrap_or_default()
+    );
+    escape(&head) + &entry.details()
 }
 
 #[cfg(test)]
 mod tests {
+    use std::convert::identity;
+
     use super::*;
+
+    fn line(event: &Value) -> Result<String, Failure> {
+        Entry::read(event).map(|entry| super::line(&entry))
+    }
 
     fn page() -> Page {
         let page = json!({
             "events": [
                 {"id": 17, "time": "2026-11-30T15:20:04.512Z", "kind": "member-dead",
                  "member": "n3", "address": "127.0.0.1:7493", "generation": 1, "incarnation": 0,
-                 "from": "suspect", "to": "dead", "evidence": {"phi": 9.8, "rule": "own"}},
+                 "from": "suspect", "to": "dead",
+                 "evidence": {"phi": 9.8, "rule": "own", "witnesses": 0, "silence_ms": 0}},
                 {"id": 18, "time": "2026-11-30T15:20:05.000Z", "kind": "member-up",
                  "member": "n\u{1b}4", "generation": 1, "incarnation": 0, "to": "alive"},
             ],
@@ -269,7 +189,7 @@ mod tests {
 
     #[test]
     fn each_event_is_one_escaped_line() {
-        let text = format_page(&page(), Format::Text).expect("events");
+        let text = format_page(&page(), Format::Text, identity).expect("events");
         let lines: Vec<&str> = text.lines().collect();
         assert!(lines[0].starts_with("-- reset (gap)"), "{text}");
         assert_eq!(
@@ -296,7 +216,7 @@ mod tests {
 
     #[test]
     fn json_is_one_object_for_each_line() {
-        let text = format_page(&page(), Format::Json).expect("events");
+        let text = format_page(&page(), Format::Json, identity).expect("events");
         let lines: Vec<Value> = text
             .lines()
             .map(|line| serde_json::from_str(line).expect("JSON"))
@@ -313,7 +233,7 @@ mod tests {
         let event = |more: Value| {
             let mut event = json!({
                 "id": 18, "time": "T", "kind": "user", "uid": "n1/7/4", "name": "deploy",
-                "origin": "n1", "sequence": 4, "delivery": "at-least-once",
+                "origin": "n1", "origin_generation": 7, "sequence": 4, "delivery": "at-least-once", "sent": "T",
             });
             let fields = more.as_object().expect("fields").clone();
             event.as_object_mut().expect("fields").extend(fields);
@@ -331,17 +251,34 @@ mod tests {
             event(json!({"payload_base64": "AJ+Slg=="})),
             format!("{head}: 4 bytes")
         );
-        let overruled = event(json!({"payload": "a", "overruled": {"id": 17}}));
+        let loser = json!({"id": 17, "origin": "n2", "origin_generation": 7, "sequence": 1});
+        let overruled = event(json!({"payload": "a", "overruled": loser}));
         assert_eq!(overruled, format!("{head} overrules event 17: a"));
     }
 
     #[test]
     fn a_rejected_event_names_its_winner() {
-        let rejected = json!({"name": "deploy", "winner_id": 17});
-        let event = json!({"origin": "n2", "first_sequence": 4, "rejected": rejected});
+        let event = json!({
+            "id": 18, "time": "T", "kind": "conflict", "origin": "n2", "origin_generation": 7,
+            "first_sequence": 4, "last_sequence": 4,
+            "rejected": {"name": "deploy", "delivery": "at-least-once", "winner_id": 17},
+        });
+        let expected = "T 18 conflict         deploy from n2 #4 lost its key to event 17";
+        assert_eq!(line(&event).expect("an event"), expected);
+    }
+
+    #[test]
+    fn unknown_kinds_and_fields_are_tolerated() {
+        let mut event =
+            json!({"id": 18, "time": "T", "kind": "new-kind", "member": "n1", "new_field": [1]});
+        assert_eq!(line(&event).expect("an event"), "T 18 new-kind         n1");
+
+        event["generation"] = 1.into();
+        event["incarnation"] = 0.into();
+        event["to"] = "new-status".into();
         assert_eq!(
-            details(&event),
-            " deploy from n2 #4 lost its key to event 17"
+            line(&event).expect("an event"),
+            "T 18 new-kind         n1 new -> new-status"
         );
     }
 }

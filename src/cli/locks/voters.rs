@@ -1,14 +1,16 @@
-//! `rumord voters`.
+//! `rumord voters`: shows the lock group, and forms or changes it.
 
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
+use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::cli::Failure;
+use crate::cli::client::requests::read;
 use crate::cli::client::{Request, Target};
 use crate::cli::display::table::align;
-use crate::cli::output::{Format, escape, show};
+use crate::cli::output::{Format, escape, or_dash, show};
 
 /// Longer than the agent's own timeouts for all steps.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(90);
@@ -70,9 +72,30 @@ enum Change {
     },
 }
 
+/// The response of `/v1/voters`. The agent's own type would refuse a role or a state of a newer release.
+#[derive(Deserialize)]
+struct Overview {
+    group: Option<String>,
+    problem: Option<String>,
+    changing: bool,
+    voters: Vec<Voter>,
+}
+
+#[derive(Deserialize)]
+struct Voter {
+    name: String,
+    role: String,
+    id: String,
+    applied: Option<u64>,
+    problem: Option<String>,
+}
+
 pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
-    let (common, change) = match &arguments.change {
-        None => (&arguments.common, None),
+    match &arguments.change {
+        None => {
+            let client = arguments.common.target.as_admin().client()?;
+            arguments.common.show(&client.get("/v1/voters")?)
+        }
         Some(Change::Init {
             voters,
             replaces,
@@ -80,60 +103,59 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
             common,
         }) => {
             let body = json!({"voters": voters, "replaces": replaces, "token_floor": token_floor});
-            (common, Some(("/v1/voters/init", body)))
+            common.change("/v1/voters/init", &body)
         }
-        Some(Change::Replace { old, new, common }) => (
-            common,
-            Some(("/v1/voters/replace", json!({"old": old, "new": new}))),
-        ),
+        Some(Change::Replace { old, new, common }) => {
+            common.change("/v1/voters/replace", &json!({"old": old, "new": new}))
+        }
         Some(Change::Set { voters, common }) => {
-            (common, Some(("/v1/voters/set", json!({"voters": voters}))))
+            common.change("/v1/voters/set", &json!({"voters": voters}))
         }
-    };
-
-    let client = common.target.as_admin().client()?;
-    let overview = match change {
-        Some((path, body)) => {
-            client
-                .send(Request::post(path, &body, CHANGE_TIMEOUT))?
-                .done()?
-                .body
-        }
-        None => client.get("/v1/voters")?,
-    };
-    show(common.format, &overview, describe)
+    }
 }
 
-fn describe(overview: &Value) -> String {
-    let cell = |value: &Value| match value {
-        Value::Null => "-".into(),
-        Value::String(text) => escape(text),
-        other => other.to_string(),
-    };
-
-    let columns = ["name", "role", "id", "applied"];
-    let mut rows = vec![columns.map(str::to_uppercase)];
-    for voter in overview["voters"].as_array().into_iter().flatten() {
-        rows.push(columns.map(|column| cell(&voter[column])));
+impl Common {
+    /// Posts a change, and shows the resulting group.
+    fn change(&self, path: &str, body: &Value) -> Result<(), Failure> {
+        let client = self.target.as_admin().client()?;
+        let answer = client.send(Request::post(path, body, CHANGE_TIMEOUT))?;
+        self.show(&answer.done()?.body)
     }
-    let mut text = if rows.len() > 1 {
-        align(&rows)
-    } else {
-        String::new()
-    };
 
-    if let Some(group) = overview["group"].as_str() {
+    fn show(&self, body: &Value) -> Result<(), Failure> {
+        let overview = read(body)?;
+        show(self.format, body, |_| describe(&overview))
+    }
+}
+
+fn describe(overview: &Overview) -> String {
+    let mut text = String::new();
+    if !overview.voters.is_empty() {
+        let mut rows = vec![["NAME", "ROLE", "ID", "APPLIED"].map(String::from)];
+        rows.extend(overview.voters.iter().map(|voter| {
+            [
+                escape(&voter.name),
+                escape(&voter.role),
+                escape(&voter.id),
+                or_dash(voter.applied),
+            ]
+        }));
+        text = align(&rows);
+    }
+
+    if let Some(group) = &overview.group {
         text += &format!("group {}: ", escape(group));
     }
-    let state = overview["problem"].as_str().unwrap_or("ready");
+    // The agent's message may refer to this very command.
+    let state = overview.problem.as_deref().unwrap_or("ready");
     text += &escape(state.trim_end_matches("; see `rumord voters`"));
-    if overview["changing"] == true {
+    if overview.changing {
         text += "\na change is unfinished; repeat `rumord voters replace` or `set`";
     }
 
-    for voter in overview["voters"].as_array().into_iter().flatten() {
-        if let Some(problem) = voter["problem"].as_str() {
-            text += &format!("\n{}: {}", cell(&voter["name"]), escape(problem));
+    for voter in &overview.voters {
+        if let Some(problem) = &voter.problem {
+            text += &format!("\n{}: {}", escape(&voter.name), escape(problem));
         }
     }
     text + "\n"

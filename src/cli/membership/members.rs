@@ -6,12 +6,11 @@ use std::io;
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
-use serde_json::Value;
 
 pub(super) use self::patterns::Patterns;
 use crate::cli::client::reconnect::Reconnect;
-use crate::cli::client::requests::blocking;
-use crate::cli::client::{Client, Patience, Target, requests};
+use crate::cli::client::requests::{AgentInfo, Member, Table, WithJson, blocking};
+use crate::cli::client::{Client, Patience, Target};
 use crate::cli::diagnosis::rtt::Locations;
 use crate::cli::display::{colours, table};
 use crate::cli::input::tag_filter::{self, Equals, TagFilter};
@@ -80,43 +79,77 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let tags = TagFilter::parse_all(&arguments.tag, Equals::Exact)?;
     let filter = arguments.filter(&tags);
     let patterns = Patterns::new(arguments.name.as_deref(), &tags)?;
-    let read = |after| arguments.locate(&client, read(&client, &filter, &patterns, after)?);
+    let read = |after| arguments.read(&client, &filter, &patterns, after);
 
     if !arguments.watch {
-        let body = read(0)?;
-        print(&render(&body, arguments)?)?;
-        arguments.explain_if_empty(&body, &tags);
-        warn_if_unreliable(&client, &body);
+        let table = read(0)?;
+        print(&arguments.render(&table))?;
+        arguments.explain_if_empty(&table.value, &tags);
+        warn_if_unreliable(&client, &table.value);
         return Ok(());
     }
 
-    let mut shown = 0;
+    let mut shown_index = 0;
     let mut reconnect = Reconnect::default();
     loop {
-        let Some(body) = reconnect.take(read(shown))? else {
+        let Some(table) = reconnect.take(read(shown_index))? else {
             continue;
         };
-
-        let index = body.get("index").and_then(Value::as_u64).unwrap_or(0);
-        if index != shown {
-            redraw(&body, arguments)?;
-            warn_if_unreliable(&client, &body);
-            if shown == 0 {
-                arguments.explain_if_empty(&body, &tags);
-            }
+        // A lower index is a change too: the agent has restarted without its data.
+        if table.value.index == shown_index {
+            continue;
         }
 
-        // The index can decrease if the agent restarts without its data.
-        shown = index;
+        match arguments.format {
+            ListFormat::Json => print(&format!("{}\n", table.json))?,
+            ListFormat::Table => refresh(&arguments.render(&table))?,
+        }
+        warn_if_unreliable(&client, &table.value);
+        if shown_index == 0 {
+            arguments.explain_if_empty(&table.value, &tags);
+        }
+        shown_index = table.value.index;
     }
 }
 
 impl Arguments {
-    /// Adds network coordinates if the output needs them, and applies `--near`.
-    fn locate(&self, client: &Client, mut table: Value) -> Result<Value, Failure> {
-        let Some(Value::Array(members)) = table.get_mut("members") else {
-            return Ok(table);
+    /// Waits for the table to change from index `after`, and returns it with the matching members. Index 0
+    /// returns immediately.
+    fn read(
+        &self,
+        client: &Client,
+        filter: &[(&str, String)],
+        patterns: &Patterns<'_>,
+        after: u64,
+    ) -> Result<WithJson<Table>, Failure> {
+        let wait = if after == 0 {
+            Duration::ZERO
+        } else {
+            WATCH_WAIT
         };
+        let query = [filter, &blocking(after, wait)].concat();
+
+        let mut members = Vec::new();
+        let keep_if_matching = |member: WithJson<Member>| {
+            if patterns.matches(&member.value) {
+                members.push(member);
+            }
+        };
+        let rest = client.get_items("/v1/members", &query, wait, "members", keep_if_matching)?;
+        let mut table = WithJson::<Table>::read(rest)?;
+        self.locate(client, &mut members)?;
+
+        let (values, json): (_, Vec<_>) = members
+            .into_iter()
+            .map(|member| (member.value, member.json))
+            .unzip();
+        table.value.members = values;
+        table.json["members"] = json.into();
+        Ok(table)
+    }
+
+    /// Adds network coordinates if the output needs them, and applies `--near`.
+    fn locate(&self, client: &Client, members: &mut [WithJson<Member>]) -> Result<(), Failure> {
         if let Some(near) = &self.near {
             let locations = Locations::fetch(client, near.as_deref())?;
             locations.sort(members)?;
@@ -127,12 +160,23 @@ impl Arguments {
                 locations.annotate(members);
             }
         }
-        Ok(table)
+        Ok(())
+    }
+
+    fn render(&self, table: &WithJson<Table>) -> String {
+        let coloured = colours::enabled(&io::stdout());
+        match self.format {
+            ListFormat::Json => format!("{:#}\n", table.json),
+            ListFormat::Table if self.near.is_some() => {
+                table::members_in_order(&table.value.members, coloured)
+            }
+            ListFormat::Table => table::members(&table.value, coloured),
+        }
     }
 
     /// Names a filter that may not mean what the user expects.
-    fn explain_if_empty(&self, table: &Value, tags: &[TagFilter<'_>]) {
-        if !table["members"].as_array().is_some_and(Vec::is_empty) {
+    fn explain_if_empty(&self, table: &Table, tags: &[TagFilter<'_>]) {
+        if !table.members.is_empty() {
             return;
         }
         let service = if self.format == ListFormat::Table {
@@ -148,6 +192,7 @@ impl Arguments {
         }
     }
 
+    /// The query parameters for the filters that the agent can apply.
     fn filter(&self, tags: &[TagFilter<'_>]) -> Vec<(&'static str, String)> {
         let mut filter = parameters(&self.status, tags);
         filter.extend(
@@ -156,7 +201,7 @@ impl Arguments {
                 .map(|service| ("service", service.clone())),
         );
 
-        // The dot is the only character of a name that has a meaning in a pattern.
+        // The agent can apply a pattern that is a plain name. Of the characters in names, only the dot is special.
         let is_literal = |name: &&String| !name.contains('.') && NodeName::shorten(name).is_ok();
         let name = self.name.as_ref().filter(is_literal);
         filter.extend(name.map(|name| ("name", name.clone())));
@@ -174,7 +219,7 @@ pub(super) fn parameters(
         filter.push(("status", status.get_name().to_owned()));
     }
     for tag in tags {
-        // For a pattern, the agent selects the members that have the key.
+        // For a pattern, the agent selects the members that have the key, unless a colon makes the key ambiguous.
         let key = tag.with_colon_in_key.is_none().then_some(tag.condition.key);
         let parameter = tag.parameter().or(key.map(String::from));
         filter.extend(parameter.map(|parameter| ("tag", parameter)));
@@ -182,80 +227,27 @@ pub(super) fn parameters(
     filter
 }
 
-fn read(
-    client: &Client,
-    filter: &[(&str, String)],
-    patterns: &Patterns<'_>,
-    after: u64,
-) -> Result<Value, Failure> {
-    let mut query = filter.to_vec();
-    // The first read does not wait.
-    let wait = if after == 0 {
-        Duration::ZERO
-    } else {
-        WATCH_WAIT
-    };
-    query.extend(blocking(after, wait));
-
-    let mut members = Vec::new();
-    let mut table = client.get_items("/v1/members", &query, wait, "members", |member: Value| {
-        if patterns.matches(&member) {
-            members.push(member);
-        }
-    })?;
-    if let Some(list) = table.get_mut("members") {
-        *list = members.into();
-    }
-    Ok(table)
-}
-
 /// Warns if the agent's `table` does not describe the cluster.
-fn warn_if_unreliable(client: &Client, table: &Value) {
-    // An isolated agent lists its peers as dead, but a filter may hide their rows.
-    if table["incomplete"] != true && table["counts"]["dead"] == 0 {
+fn warn_if_unreliable(client: &Client, table: &Table) {
+    // An isolated agent lists its peers as dead. The counts include the rows that a filter hides.
+    if !table.incomplete && table.counts.dead == 0 {
         return;
     }
-    let Ok(own) = client.get::<Value>("/v1/self") else {
+    let Ok(own) = client.get::<AgentInfo>("/v1/self") else {
         return;
     };
 
-    let problem = match own["readiness"].as_str() {
-        None | Some("leaving") => return,
-        Some("ready") if own["isolated"] == true => "is isolated, so these statuses may be wrong",
-        Some("ready") if table["incomplete"] == true => {
+    let problem = match own.readiness.as_str() {
+        "ready" if own.isolated => "is isolated, so these statuses may be wrong",
+        "ready" if table.incomplete => {
             "does not have the whole table yet, so members may be missing"
         }
-        Some("ready") => return,
-        Some(_) => "has not joined a cluster",
+        "ready" | "leaving" => return,
+        _ => "has not joined a cluster",
     };
     print_stderr(&format!(
         "warning: the agent {problem}; run `rumord doctor`"
     ));
-}
-
-/// Prints an updated table.
-fn redraw(body: &Value, arguments: &Arguments) -> Result<(), Failure> {
-    match arguments.format {
-        ListFormat::Json => print(&format!("{body}\n")),
-        ListFormat::Table => refresh(&render(body, arguments)?),
-    }
-}
-
-fn render(body: &Value, arguments: &Arguments) -> Result<String, Failure> {
-    match arguments.format {
-        ListFormat::Json => Ok(format!("{body:#}\n")),
-        ListFormat::Table => {
-            let mut table: requests::Table = requests::read(body)?;
-            let coloured = colours::enabled(&io::stdout());
-            if arguments.near.is_none() {
-                return Ok(table::members(&table, coloured));
-            }
-            for (index, member) in table.members.iter_mut().enumerate() {
-                member.rtt_ms = body["members"][index]["estimated_rtt_ms"].as_f64();
-            }
-            Ok(table::members_in_order(&table.members, coloured))
-        }
-    }
 }
 
 #[cfg(test)]

@@ -9,7 +9,7 @@ use serde_json::Value;
 use super::groups;
 use super::groups::{Group, Status, Summary};
 use crate::api::ServiceInstances;
-use crate::cli::client::requests::{Instance, read};
+use crate::cli::client::requests::{Instance, WithJson};
 use crate::cli::client::{Client, Target};
 use crate::cli::display::names;
 use crate::cli::display::table::align;
@@ -98,7 +98,8 @@ fn json(client: &Client, query: &[(&str, String)]) -> Result<String, Failure> {
         text += "\n  ";
     }
 
-    let rest = format!("{rest:#}\n");
+    // The rest of the response has an empty list, between whose brackets the instances belong.
+    let rest = format!("{:#}\n", rest.json);
     let (before, after) = rest.split_at(rest.find(OPENING).map_or(0, |at| at + OPENING.len()));
     text.insert_str(0, before);
     Ok(text + after)
@@ -137,9 +138,10 @@ pub(super) fn fetch<T: DeserializeOwned>(
     client: &Client,
     query: &[(&str, String)],
     on_instance: impl FnMut(T),
-) -> Result<Value, Failure> {
+) -> Result<WithJson<ServiceInstances<'static>>, Failure> {
     let rest = client.get_items(PATH, query, Duration::ZERO, "instances", on_instance)?;
-    if !read::<ServiceInstances<'_>>(&rest)?.complete {
+    let rest = WithJson::<ServiceInstances<'static>>::read(rest)?;
+    if !rest.value.complete {
         print_stderr("warning: the agent is not ready or is isolated; the list may be incomplete");
     }
     Ok(rest)

@@ -34,7 +34,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let rest = list::fetch(&client, &query, |instance| summary.add(instance))?;
     let groups = summary.into_groups();
 
-    let body = json!({"complete": rest["complete"], "services": groups});
+    let body = json!({"complete": rest.value.complete, "services": groups});
     show(arguments.format, &body, |_| {
         let mut rows = vec![Group::HEADING.map(String::from)];
         rows.extend(groups.iter().map(Group::cells));

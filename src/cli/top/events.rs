@@ -1,10 +1,8 @@
 //! Events, shortened to one line of the terminal.
 
-use serde_json::Value;
-
+use crate::api::EventFields;
 use crate::cli::display::names::abbreviate;
-use crate::cli::events::history::{changes, health_change};
-use crate::cli::events::watch;
+use crate::cli::events::entry::Entry;
 use crate::cli::output::escape;
 
 /// An entry of the events panel. Unlike `rumord watch`, it has no date, ID or address.
@@ -24,21 +22,16 @@ pub(super) enum Event {
 }
 
 impl Event {
-    pub(super) fn new(event: &Value) -> Option<Self> {
-        if repeats_health(event) {
+    pub(super) fn new(entry: &Entry) -> Option<Self> {
+        if repeats_health(entry) {
             return None;
         }
-        let (_, time) = event["time"].as_str()?.split_once('T')?;
+        let (_, time) = entry.time.split_once('T')?;
         let time = time.get(.."00:00:00".len())?;
-        let kind = event["kind"].as_str()?;
-        let text = |field: &str| event[field].as_str();
-        let details =
-            health_change(event).unwrap_or_else(|| watch::details(event) + &changes(event));
-        let names = ["member", "instance"].into_iter().filter_map(text);
         Some(Event::Logged {
-            head: escape(&format!("{time} {kind:<16}")),
-            names: names.map(escape).collect(),
-            details,
+            head: escape(&format!("{time} {:<16}", entry.kind)),
+            names: entry.subjects(),
+            details: entry.summary(),
         })
     }
 
@@ -50,13 +43,14 @@ impl Event {
     }
 }
 
-/// Whether `event` is an update of nothing but health, which `service-health` events describe.
-fn repeats_health(event: &Value) -> bool {
-    let is_health = |key: &Value| key.as_str().is_some_and(|key| key.starts_with("health:"));
-    event["from"] == event["to"]
-        && event["keys"]
-            .as_array()
-            .is_some_and(|keys| keys.iter().all(is_health))
+/// Whether `entry` is an update of nothing but health, which `service-health` events describe.
+fn repeats_health(entry: &Entry) -> bool {
+    let Some(EventFields::Member(event)) = &entry.fields else {
+        return false;
+    };
+    event.from.as_ref() == Some(&event.to)
+        && !event.keys.is_empty()
+        && event.keys.iter().all(|key| key.starts_with("health:"))
 }
 
 /// One line for each event. A name takes at most a fifth of `width`.
@@ -94,9 +88,14 @@ mod tests {
     #[test]
     fn a_health_change_takes_one_line_and_other_updates_name_their_keys() {
         let time = "2026-01-01T10:00:00.000Z";
-        let update = |from, key| json!({"time": time, "kind": "member-updated", "member": "n1", "from": from, "to": "alive", "keys": [key]});
+        let update = |from, key| {
+            json!({
+                "time": time, "kind": "member-updated", "member": "n1", "generation": 1, "incarnation": 0,
+                "from": from, "to": "alive", "keys": [key],
+            })
+        };
         let drain = json!({
-            "time": time, "kind": "service-health", "member": "n1", "instance": "web",
+            "time": time, "kind": "service-health", "member": "n1", "service": "web", "instance": "web",
             "previous": "passing", "health": "critical", "reason": "_service_maintenance:web: deploy",
             "drain_note": "deploy",
         });
@@ -106,7 +105,11 @@ mod tests {
             update("alive", "tag:a"),
             update("suspect", "health:web"),
         ];
-        let events = Vec::from_iter(events.iter().filter_map(Event::new));
+        let events = Vec::from_iter(
+            events
+                .iter()
+                .filter_map(|event| Event::new(&Entry::read(event).unwrap())),
+        );
         assert_eq!(
             lines(events.iter(), 100),
             [

@@ -14,6 +14,7 @@ use crate::cli::client::requests::{AgentInfo, blocking};
 use crate::cli::client::{Client, problems};
 use crate::cli::diagnosis::explain;
 use crate::cli::display::names::FullNames;
+use crate::cli::events::entry::Entry;
 use crate::cli::events::watch;
 use crate::cli::output::escape;
 use crate::cli::service::list;
@@ -214,7 +215,7 @@ fn follow_events(client: &Client, sender: &Sender<Message>) {
             None => last_events(client),
             Some(after) => watch::read(client, &[], after, PAGE, EVENTS_WAIT),
         };
-        let mut page = match read {
+        let page = match read {
             Ok(page) => page,
             Err(failure) => {
                 // The header reports an agent that cannot be reached.
@@ -228,9 +229,10 @@ fn follow_events(client: &Client, sender: &Sender<Message>) {
             }
         };
 
-        names.expand_events(client, &mut page.events);
         let missed = (after.is_some() && page.reset.is_some()).then_some(Event::Missed);
-        let events = page.events.iter().filter_map(Event::new);
+        let entries = page.events.iter().filter_map(|json| Entry::read(json).ok());
+        let events =
+            entries.filter_map(|entry| Event::new(&entry.with_full_names(&mut names, client)));
         let events = missed.into_iter().chain(events).collect();
         after = Some(page.next);
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 use clap::Args;
 
 use crate::cli::client::Client;
-use crate::cli::client::requests::{Member, Table, read};
+use crate::cli::client::requests::{Member, Table};
 use crate::cli::input::tag_filter::{self, Equals, TagFilter};
 use crate::cli::membership::members::{Patterns, Status, parameters};
 use crate::cli::output::print_stderr;
@@ -39,8 +39,10 @@ impl Filters {
         let tags = TagFilter::parse_all(&self.tag, Equals::Exact)?;
         let query = parameters(self.statuses()?, &tags);
         let patterns = Patterns::new(self.pattern.as_deref(), &tags)?;
-        let body = client.get_blocking("/v1/members", &query, Duration::ZERO)?;
-        let Table { mut members, .. } = read(&patterns.apply(body))?;
+
+        let Table { mut members, .. } =
+            client.get_blocking("/v1/members", &query, Duration::ZERO)?;
+        members.retain(|member| patterns.matches(member));
         if members.is_empty()
             && let Some(hint) = tag_filter::hint(&tags)
         {

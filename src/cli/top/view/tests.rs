@@ -14,6 +14,7 @@ use super::*;
 use crate::api::tests::example;
 use crate::api::{Problem, ProblemKind};
 use crate::cli::client::requests::Instance;
+use crate::cli::events::entry::Entry;
 use crate::cli::service::groups::tests::instance;
 
 fn drawn(model: &Model, (width, height): (u16, u16), coloured: bool) -> Buffer {
@@ -71,9 +72,15 @@ fn suspicion_of(member: &str) -> Update {
     let event = json!({
         "id": 3_675_923_594_346_503_u64, "time": "2026-01-01T12:00:01.000Z",
         "kind": "member-suspect", "member": member, "address": "[2001:db8::17]:7480",
-        "from": "alive", "to": "suspect", "evidence": {"phi": 7.2, "rule": "own"},
+        "generation": 1, "incarnation": 0, "from": "alive", "to": "suspect",
+        "evidence": {"phi": 7.2, "rule": "own", "witnesses": 0, "silence_ms": 0},
     });
-    Update::Events(Vec::from_iter(events::Event::new(&event)))
+    logged(&event)
+}
+
+fn logged(event: &serde_json::Value) -> Update {
+    let entry = Entry::read(event).expect("an event");
+    Update::Events(Vec::from_iter(events::Event::new(&entry)))
 }
 
 fn catalog(instances: impl IntoIterator<Item = Instance>) -> Update {
@@ -320,11 +327,10 @@ fn events_and_key_hints_fit_80_columns() {
     let id = "web-3f2b8c1e-7a44-4e0b-9d51-000000000017";
     let health = json!({
         "time": "2026-01-01T12:00:02.000Z", "kind": "service-health", "member": "n1",
-        "instance": id, "previous": "passing", "health": "critical",
+        "service": "web", "instance": id, "previous": "passing", "health": "critical",
         "reason": format!("service:{id}: disk full"),
     });
-    let health = Vec::from_iter(events::Event::new(&health));
-    model.update(Update::Events(health), at(60));
+    model.update(logged(&health), at(60));
     let lines = lines(&model, (80, 24));
     assert_eq!(
         lines[18..22],
