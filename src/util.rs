@@ -2,6 +2,8 @@
 
 #[cfg(feature = "daemon")]
 pub(crate) mod choice;
+#[cfg(feature = "runtime")]
+pub(crate) mod diagnosis;
 #[cfg(feature = "daemon")]
 pub(crate) mod moment;
 pub(crate) mod mutex;

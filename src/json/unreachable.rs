@@ -4,6 +4,7 @@ use super::format::timestamp;
 use crate::api;
 use crate::node::UnreachedView;
 use crate::protocol::ReachCause;
+use crate::util::diagnosis::Diagnosis;
 
 impl api::UnreachablePair {
     pub(crate) fn new(pair: &UnreachedView) -> Self {
@@ -20,35 +21,45 @@ impl api::UnreachablePair {
     }
 }
 
-/// The likely cause, in a sentence that says where to look.
-fn detail(pair: &UnreachedView) -> String {
+/// The likely cause, and where to look.
+fn detail(pair: &UnreachedView) -> Diagnosis {
     let (observer, subject) = (&pair.observer, &pair.subject);
-    match pair.cause {
-        ReachCause::UdpBlocked => format!(
-            "UDP blocked: TCP works between {observer} and {subject} but UDP does not; check the \
-             firewall rules for UDP"
+    let (cause, remedy) = match pair.cause {
+        ReachCause::UdpBlocked => (
+            format!("UDP blocked: TCP works between {observer} and {subject} but UDP does not"),
+            "check the firewall rules for UDP",
         ),
-        ReachCause::TcpBlocked => format!(
-            "TCP blocked: UDP works from {observer} to {subject} but TCP does not; check the \
-             firewall rules for TCP"
+        ReachCause::TcpBlocked => (
+            format!("TCP blocked: UDP works from {observer} to {subject} but TCP does not"),
+            "check the firewall rules for TCP",
         ),
-        ReachCause::OneWayThere => format!(
-            "one-way: packets from {observer} to {subject} are lost but the reverse direction \
-             works; check routes and firewalls"
+        ReachCause::OneWayThere => (
+            format!(
+                "one-way: packets from {observer} to {subject} are lost but the reverse direction works"
+            ),
+            "check routes and firewalls",
         ),
-        ReachCause::OneWayBack => format!(
-            "one-way: packets from {subject} to {observer} are lost but the reverse direction \
-             works; check routes and firewalls"
+        ReachCause::OneWayBack => (
+            format!(
+                "one-way: packets from {subject} to {observer} are lost but the reverse direction works"
+            ),
+            "check routes and firewalls",
         ),
-        ReachCause::Mtu => format!(
-            "MTU: small UDP packets pass between {observer} and {subject} but full-size ones do \
-             not; look for a link with a smaller MTU"
+        ReachCause::Mtu => (
+            format!(
+                "MTU: small UDP packets pass between {observer} and {subject} but full-size ones do not"
+            ),
+            "look for a link with a smaller MTU",
         ),
-        ReachCause::NoPath => format!(
-            "no path: neither UDP nor TCP works between {observer} and {subject}, although other \
-             members reach {subject}; check routes and firewalls"
+        ReachCause::NoPath => (
+            format!(
+                "no path: neither UDP nor TCP works between {observer} and {subject}, although other \
+                 members reach {subject}"
+            ),
+            "check routes and firewalls",
         ),
-    }
+    };
+    Diagnosis::new(cause, remedy)
 }
 
 #[cfg(test)]
@@ -70,7 +81,7 @@ mod tests {
                 since: SystemTime::UNIX_EPOCH,
                 cause,
             };
-            let said = detail(&pair);
+            let said = detail(&pair).cause;
             assert!(said.contains("db1") && said.contains("web7"), "{said}");
         }
     }

@@ -125,7 +125,9 @@ impl Problem {
         }
     }
 
-    /// Like [`new`](Self::new), for a `message` of the form `cause; remedy`.
+    /// Like [`new`](Self::new), for the `message` of an error, which by convention ends in `; remedy`.
+    ///
+    /// Errors have no field for the remedy. Any other text should keep the two parts separate.
     pub(crate) fn from_message(kind: ProblemKind, title: impl Into<String>, message: &str) -> Self {
         let (detail, remedy) = message.rsplit_once("; ").unwrap_or((message, ""));
         Problem::new(kind, title, detail, remedy)

@@ -5,6 +5,7 @@ use utoipa::ToSchema;
 
 use crate::api::schema::{labels, one_of, schemas};
 use crate::protocol;
+use crate::util::diagnosis::Diagnosis;
 
 #[derive(Serialize, Deserialize, Debug, ToSchema)]
 pub(crate) struct Reachability {
@@ -33,7 +34,8 @@ pub(crate) struct UnreachablePair {
     #[schema(value_type = ReachCause)]
     pub(crate) cause: String,
     /// The likely cause and what to check.
-    pub(crate) detail: String,
+    #[schema(value_type = String)]
+    pub(crate) detail: Diagnosis,
 }
 
 /// The number of pairs in `GET /v1/reachability`, for UDP (`datagram`) and TCP (`stream`).

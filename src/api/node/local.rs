@@ -102,6 +102,12 @@ pub(crate) struct JoinAttempt {
     pub(crate) outcome: String,
     /// The cause and remedy, for people to read.
     pub(crate) detail: String,
+    /// The part of `detail` before the remedy. Absent before release 0.11.
+    #[schema(nullable = false)]
+    pub(crate) cause: Option<String>,
+    /// The remedy in `detail`. Absent if there is none, and before release 0.11.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub(crate) remedy: String,
 }
 
 /// The result of reloading the configuration.

@@ -111,7 +111,7 @@ fn pairs(report: &Reachability) -> String {
             escape(&pair.datagram),
             escape(&pair.stream),
             escape(&pair.since),
-            escape(&pair.detail),
+            escape(&pair.detail.to_string()),
         ]
     }));
     align(&rows)

@@ -287,7 +287,7 @@ impl Recorder {
                 record(
                     api::PATH_BROKEN,
                     ends.clone(),
-                    UnreachablePair::new(pair).detail,
+                    UnreachablePair::new(pair).detail.to_string(),
                 );
             }
             broken.insert(ends, pair.cause);

@@ -9,6 +9,7 @@ use crate::member::{NodeName, WireRange};
 use crate::node::net::address::DEFAULT_GOSSIP_PORT;
 use crate::node::net::stream::ExchangeFault;
 use crate::protocol::{JoinOutcome, RefusalReason};
+use crate::util::diagnosis::Diagnosis;
 
 /// The `tracing` target of the lines on joins and members. Operators' log filters name it.
 pub(in crate::node) const JOURNAL: &str = "rumord::telemetry::journal";
@@ -26,20 +27,24 @@ pub struct JoinAttempt {
 }
 
 impl JoinAttempt {
-    /// Describes the outcome. That of a failure has the form `cause; remedy`.
-    pub(crate) fn detail(&self) -> String {
+    /// Describes the outcome. Only a failure has a remedy.
+    pub(crate) fn detail(&self) -> Diagnosis {
         match &self.outcome {
-            None if self.resolved.is_none() => {
-                "the name is being resolved; check the DNS server if this lasts".into()
-            }
-            None => "no response yet; check the address and the firewalls if this lasts".into(),
-            Some(Err(error)) => format!(
-                "the name cannot be resolved ({}); check its spelling and the DNS server",
-                error.reason
+            None if self.resolved.is_none() => Diagnosis::new(
+                "the name is being resolved",
+                "check the DNS server if this lasts",
             ),
-            Some(Ok(JoinOutcome::Joined { .. })) => "joined".into(),
-            Some(Ok(JoinOutcome::Itself)) => "this is the node's own address".into(),
-            Some(Ok(JoinOutcome::Refused(reason))) => refusal(*reason).into(),
+            None => Diagnosis::new(
+                "no response yet",
+                "check the address and the firewalls if this lasts",
+            ),
+            Some(Err(error)) => Diagnosis::new(
+                format!("the name cannot be resolved ({})", error.reason),
+                "check its spelling and the DNS server",
+            ),
+            Some(Ok(JoinOutcome::Joined { .. })) => Diagnosis::new("joined", ""),
+            Some(Ok(JoinOutcome::Itself)) => Diagnosis::new("this is the node's own address", ""),
+            Some(Ok(JoinOutcome::Refused(reason))) => refusal(*reason),
             Some(Ok(JoinOutcome::Unreachable)) => unreachable(self.fault),
         }
     }
@@ -88,51 +93,61 @@ pub(in crate::node) fn log_incompatible(member: &NodeName, address: SocketAddr, 
     );
 }
 
-fn unreachable(fault: Option<ExchangeFault>) -> String {
+fn unreachable(fault: Option<ExchangeFault>) -> Diagnosis {
     match fault {
-        None => "no response; check the address, and that the firewalls pass TCP and UDP to it".into(),
-        Some(ExchangeFault::Connect(ErrorKind::ConnectionRefused)) => {
-            "the connection was refused; check that a member listens there, and that no firewall rejects it".into()
-        }
-        Some(ExchangeFault::Connect(kind)) => {
-            format!("the connection failed ({kind}); check the address, the routes and the firewalls")
-        }
-        Some(ExchangeFault::NoGossip) => format!(
-            "the peer accepted the connection but sent no gossip; give its gossip port \
-             ({DEFAULT_GOSSIP_PORT} by default) and not its HTTP port"
+        None => Diagnosis::new(
+            "no response",
+            "check the address, and that the firewalls pass TCP and UDP to it",
+        ),
+        Some(ExchangeFault::Connect(ErrorKind::ConnectionRefused)) => Diagnosis::new(
+            "the connection was refused",
+            "check that a member listens there, and that no firewall rejects it",
+        ),
+        Some(ExchangeFault::Connect(kind)) => Diagnosis::new(
+            format!("the connection failed ({kind})"),
+            "check the address, the routes and the firewalls",
+        ),
+        Some(ExchangeFault::NoGossip) => Diagnosis::new(
+            "the peer accepted the connection but sent no gossip",
+            format!(
+                "give its gossip port ({DEFAULT_GOSSIP_PORT} by default) and not its HTTP port"
+            ),
         ),
     }
 }
 
-/// Why a join was refused and what to do, in one line.
-pub(crate) const fn refusal(reason: RefusalReason) -> &'static str {
-    match reason {
-        RefusalReason::Cluster => {
-            "the peer belongs to another cluster; correct the join address, or give both nodes the same \
-             cluster name (--cluster for an agent)"
-        }
-        RefusalReason::NameConflict => {
-            "a running node already uses this name, which defaults to the host name; choose another \
-             (--name for an agent), or stop that node"
-        }
-        RefusalReason::FutureGeneration => {
-            "this node's generation is more than a day ahead of the peer's clock; check the \
-             clock on both hosts"
-        }
-        RefusalReason::Record => {
-            "the peer rejected this node's record or its wire version; look for the reason in the \
-             peer's log, and run the same release on both"
-        }
-        RefusalReason::Version => {
-            "the peer has no wire version in common with this node; run the same release on both"
-        }
-        RefusalReason::Forgotten => {
-            "this node was removed from the cluster; restart it, or run rumord join ADDRESS"
-        }
-        RefusalReason::Key => {
-            "the peer encrypts with another key, or only one side uses encryption; correct the key \
-             (--key-file for an agent) of the node that has the wrong one, and restart it"
-        }
-        RefusalReason::Unavailable => "the peer is leaving or busy; the join will be retried",
-    }
+/// Why a join was refused and what to do.
+pub(crate) fn refusal(reason: RefusalReason) -> Diagnosis {
+    let (cause, remedy) = match reason {
+        RefusalReason::Cluster => (
+            "the peer belongs to another cluster",
+            "correct the join address, or give both nodes the same cluster name (--cluster for an agent)",
+        ),
+        RefusalReason::NameConflict => (
+            "a running node already uses this name, which defaults to the host name",
+            "choose another (--name for an agent), or stop that node",
+        ),
+        RefusalReason::FutureGeneration => (
+            "this node's generation is more than a day ahead of the peer's clock",
+            "check the clock on both hosts",
+        ),
+        RefusalReason::Record => (
+            "the peer rejected this node's record or its wire version",
+            "look for the reason in the peer's log, and run the same release on both",
+        ),
+        RefusalReason::Version => (
+            "the peer has no wire version in common with this node",
+            "run the same release on both",
+        ),
+        RefusalReason::Forgotten => (
+            "this node was removed from the cluster",
+            "restart it, or run rumord join ADDRESS",
+        ),
+        RefusalReason::Key => (
+            "the peer encrypts with another key, or only one side uses encryption",
+            "correct the key (--key-file for an agent) of the node that has the wrong one, and restart it",
+        ),
+        RefusalReason::Unavailable => ("the peer is leaving or busy", "the join will be retried"),
+    };
+    Diagnosis::new(cause, remedy)
 }

@@ -82,10 +82,9 @@ fn joins(facts: &Facts) -> Vec<Check> {
 
     let check = |attempt: &JoinAttempt| {
         let address = &attempt.address;
-        let (cause, remedy) = attempt
-            .detail
-            .rsplit_once("; ")
-            .unwrap_or((&attempt.detail, ""));
+        // An agent of release 0.10 sends only `detail`, which includes the remedy.
+        let cause = attempt.cause.as_ref().unwrap_or(&attempt.detail);
+        let remedy = &attempt.remedy;
         let detail = match attempt.resolved {
             Some(resolved) if resolved.to_string() != *address => {
                 format!("{address} ({resolved}): {cause}")

@@ -13,6 +13,7 @@ use super::*;
 use crate::api::Path;
 use crate::api::tests::example;
 use crate::daemon::diagnostics::problems as rules;
+use crate::util::diagnosis::Diagnosis;
 
 fn path(changes: Value) -> Path {
     let mut path = json!({
@@ -367,8 +368,8 @@ fn a_member_in_maintenance_need_not_respond() {
 #[test]
 fn conditions_of_the_node_fail_with_their_remedy() {
     let mut facts = healthy();
-    let message = "no join address has admitted this node yet; check them";
-    facts.problems = Vec::from_iter(rules::conditions::Condition::Join.problem(message));
+    let diagnosis = Diagnosis::new("no join address has admitted this node yet", "check them");
+    facts.problems = Vec::from_iter(rules::conditions::Condition::Join.problem(diagnosis));
     let words = ["join: no join address has admitted this node yet; check them"];
     only_failure(&facts, ("state", "-", "state"), &words);
 }

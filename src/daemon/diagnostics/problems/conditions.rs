@@ -8,31 +8,26 @@ use crate::json::timestamp;
 use crate::member::Status;
 use crate::node::{Readiness, Snapshot};
 use crate::protocol::{ClusterView, GENERATION_AHEAD_MAX};
+use crate::util::diagnosis::Diagnosis;
 
-const JOINING: &str = "this node has not joined a cluster yet and keeps retrying; check the join \
-                       addresses and that an agent is running at one of them, with the same \
-                       cluster name and key";
-const CLOCK_AHEAD: &str = "this node's generation is more than a day ahead of its seed's clock, \
-                           so the join was refused; set the clock that is wrong. If it was this \
-                           host's, restart the agent afterwards";
-const LEAVING: &str = "this node is leaving or has left; start the agent again to rejoin";
-const ISOLATED: &str = "no contact with the rest of the cluster; check this host's network (UDP and \
-                        TCP), or run `rumord forget --force NAME` for each member that \
-                        is gone for good";
-const EVICTED: &str = "this node was evicted for heavy packet loss and will rejoin once its \
-                       probes succeed, after a minute at the earliest; check this host's network";
-const SEARCHING: &str = "this node does not have its cluster's whole member table yet; retry in a few \
-                         seconds, and if this lasts, check TCP and the MTU between the members";
-
+/// A requirement that `/readyz?verbose` lists. Only the first four decide the readiness.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Condition {
+    /// The node has joined a cluster.
     Join,
+    /// No seed has refused the node's generation.
     Clock,
+    /// No other process has the node's name.
     Name,
+    /// The node is not leaving.
     Serving,
+    /// The node has the whole member table.
     Cluster,
+    /// The node is not isolated.
     Contact,
+    /// The cluster has not evicted the node for packet loss.
     Network,
+    /// The data directory can be written.
     Store,
 }
 
@@ -76,35 +71,62 @@ impl Condition {
     pub(crate) fn fails(self, snapshot: &Snapshot) -> bool {
         let mut members = snapshot.members.iter();
         match self {
+            // The winner of a conflict stays ready, but its operator should hear of the other process too.
             Self::Name => snapshot.node.rival.is_some(),
             Self::Cluster => snapshot.view() == ClusterView::Searching,
             Self::Contact => snapshot.view() == ClusterView::Alone,
             Self::Network => members.any(|member| member.local && member.status == Status::Dead),
             Self::Store => snapshot.node.store.failure.is_some(),
-            _ => Self::unready(snapshot) == Some(self),
+            Self::Join | Self::Clock | Self::Serving => Self::unready(snapshot) == Some(self),
         }
     }
 
-    /// The description of a failure, in the form `cause; remedy`.
+    /// The description of a failure, as one text.
     pub(crate) fn message(self, snapshot: &Snapshot) -> String {
+        self.diagnosis(snapshot).into()
+    }
+
+    fn diagnosis(self, snapshot: &Snapshot) -> Diagnosis {
         match self {
-            Self::Join => JOINING.into(),
+            Self::Join => Diagnosis::new(
+                "this node has not joined a cluster yet and keeps retrying",
+                "check the join addresses and that an agent is running at one of them, with the same cluster name \
+                 and key",
+            ),
             Self::Clock => clock_ahead(snapshot),
             Self::Name => conflict(snapshot),
-            Self::Serving => LEAVING.into(),
-            Self::Cluster => SEARCHING.into(),
-            Self::Contact => ISOLATED.into(),
-            Self::Network => EVICTED.into(),
-            Self::Store => format!(
-                "the data directory cannot be written ({}), so the node is serving from memory; \
-                 free space or repair the disk",
-                snapshot.node.store.failure.as_deref().unwrap_or_default()
+            Self::Serving => Diagnosis::new(
+                "this node is leaving or has left",
+                "start the agent again to rejoin",
             ),
+            Self::Cluster => Diagnosis::new(
+                "this node does not have its cluster's whole member table yet",
+                "retry in a few seconds, and if this lasts, check TCP and the MTU between the members",
+            ),
+            Self::Contact => Diagnosis::new(
+                "no contact with the rest of the cluster",
+                "check this host's network (UDP and TCP), or run `rumord forget --force NAME` for each member that \
+                 is gone for good",
+            ),
+            Self::Network => Diagnosis::new(
+                "this node was evicted for heavy packet loss and will rejoin once its probes succeed, after a minute \
+                 at the earliest",
+                "check this host's network",
+            ),
+            Self::Store => {
+                let error = snapshot.node.store.failure.as_deref().unwrap_or_default();
+                Diagnosis::new(
+                    format!(
+                        "the data directory cannot be written ({error}), so the node is serving from memory"
+                    ),
+                    "free space or repair the disk",
+                )
+            }
         }
     }
 
-    /// The problem of a failure with this `message`. Leaving is planned, and so has none.
-    pub(crate) fn problem(self, message: &str) -> Option<Problem> {
+    /// The problem of a failure with this `diagnosis`. Leaving is planned, and so has none.
+    pub(crate) fn problem(self, diagnosis: Diagnosis) -> Option<Problem> {
         let (kind, title) = match self {
             Self::Join | Self::Clock => (Kind::NotJoined, "This node has not joined a cluster"),
             Self::Cluster => (Kind::NotJoined, "This node is waiting for the member table"),
@@ -120,8 +142,8 @@ impl Condition {
             ),
             Self::Serving => return None,
         };
-        let message = format!("{}: {message}", self.name());
-        Some(Problem::from_message(kind, title, &message))
+        let detail = format!("{}: {}", self.name(), diagnosis.cause);
+        Some(Problem::new(kind, title, detail, diagnosis.remedy))
     }
 }
 
@@ -129,31 +151,37 @@ pub(crate) fn find(snapshot: &Snapshot) -> impl Iterator<Item = Problem> {
     let failed = Condition::ALL
         .into_iter()
         .filter(|condition| condition.fails(snapshot));
-    failed.filter_map(|condition| condition.problem(&condition.message(snapshot)))
+    failed.filter_map(|condition| condition.problem(condition.diagnosis(snapshot)))
 }
 
 /// Describes a refused generation. Once the clock has been corrected, setting it is no remedy any more.
-fn clock_ahead(snapshot: &Snapshot) -> String {
+fn clock_ahead(snapshot: &Snapshot) -> Diagnosis {
     let own = snapshot.members.iter().find(|member| member.local);
+    // A generation is a Unix time, which peers accept once their clocks are close enough to it.
     let accepted_from = own.and_then(|member| {
         let seconds = member.generation.0.saturating_sub(GENERATION_AHEAD_MAX);
         SystemTime::UNIX_EPOCH.checked_add(Duration::from_secs(seconds))
     });
 
     match accepted_from.filter(|&time| time > SystemTime::now()) {
-        Some(time) => format!(
-            "this node's generation is more than a day ahead of its own clock and its seed's, so the join \
-             was refused. Unless both clocks are behind, the agent started once while its clock was \
-             wrong; if the clocks are right, restart the agent. If it is still refused, empty its data \
-             directory, or wait until it rejoins with its data at {}",
-            timestamp(time)
+        Some(time) => Diagnosis::new(
+            "this node's generation is more than a day ahead of its own clock and its seed's, so the join was \
+             refused. Unless both clocks are behind, the agent started once while its clock was wrong",
+            format!(
+                "if the clocks are right, restart the agent. If it is still refused, empty its data directory, or \
+                 wait until it rejoins with its data at {}",
+                timestamp(time)
+            ),
         ),
-        None => CLOCK_AHEAD.into(),
+        None => Diagnosis::new(
+            "this node's generation is more than a day ahead of its seed's clock, so the join was refused",
+            "set the clock that is wrong. If it was this host's, restart the agent afterwards",
+        ),
     }
 }
 
 /// Describes a name conflict and its remedy.
-fn conflict(snapshot: &Snapshot) -> String {
+fn conflict(snapshot: &Snapshot) -> Diagnosis {
     let place = |address: Option<SocketAddr>| match address {
         Some(address) => format!("at {address}"),
         None => "at an unknown address".to_owned(),
@@ -168,8 +196,10 @@ fn conflict(snapshot: &Snapshot) -> String {
     } else {
         "give one of them another --name or stop it"
     };
-    format!(
-        "two processes are called {name}, this one {here} and one {there}; {remedy}. The \
-         conflict is rechecked periodically, or immediately by `rumord join`"
+    Diagnosis::new(
+        format!("two processes are called {name}, this one {here} and one {there}"),
+        format!(
+            "{remedy}. The conflict is rechecked periodically, or immediately by `rumord join`"
+        ),
     )
 }

@@ -288,9 +288,14 @@ pub(crate) fn blame_loopback_addresses(
 
 pub(crate) fn broken_path(pair: &UnreachablePair) -> Problem {
     let title = format!("{} cannot fully reach {}", pair.observer, pair.subject);
-    Problem::from_message(Kind::PathBroken, title, &pair.detail)
-        .about(&pair.subject)
-        .about(&pair.observer)
+    Problem::new(
+        Kind::PathBroken,
+        title,
+        &pair.detail.cause,
+        &pair.detail.remedy,
+    )
+    .about(&pair.subject)
+    .about(&pair.observer)
 }
 
 pub(crate) fn missing_metadata(member: &NodeName) -> Problem {

@@ -96,9 +96,12 @@ impl api::JoinAttempt {
             Some(Ok(JoinOutcome::Unreachable)) => "unreachable",
             Some(Err(_)) => "unresolvable",
         };
+        let diagnosis = attempt.detail();
         api::JoinAttempt {
             outcome: outcome.into(),
-            detail: attempt.detail(),
+            detail: diagnosis.to_string(),
+            cause: Some(diagnosis.cause),
+            remedy: diagnosis.remedy,
             resolved: attempt.resolved,
             address: attempt.address,
         }

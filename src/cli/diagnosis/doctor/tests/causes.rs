@@ -3,6 +3,7 @@
 use super::*;
 use crate::api::{Problem, ProblemKind as Kind};
 use crate::daemon::diagnostics::problems::conditions::Condition;
+use crate::util::diagnosis::Diagnosis;
 
 fn address(number: u8) -> String {
     format!("10.0.0.{number}:7480")
@@ -20,9 +21,10 @@ fn add_path(facts: &mut Facts, number: u8, mut changes: Value) {
     facts.paths.paths.push(path(changes));
 }
 
-fn add_seed(facts: &mut Facts, number: u8, outcome: &str, detail: &str) {
+fn add_seed(facts: &mut Facts, number: u8, outcome: &str, cause: &str, remedy: &str) {
     let attempt = json!({
-        "address": address(number), "resolved": address(number), "outcome": outcome, "detail": detail,
+        "address": address(number), "resolved": address(number), "outcome": outcome,
+        "detail": Diagnosis::new(cause, remedy), "cause": cause, "remedy": remedy,
     });
     facts
         .own
@@ -49,7 +51,9 @@ fn add_problem(facts: &mut Facts, kind: Kind, members: &[&str]) {
 }
 
 fn add_condition(facts: &mut Facts, condition: Condition) {
-    facts.problems.extend(condition.problem("fails; a remedy"));
+    facts
+        .problems
+        .extend(condition.problem(Diagnosis::new("fails", "a remedy")));
 }
 
 /// A node that has restarted, and has not met the members n2 to n5 of its last run.
@@ -94,13 +98,13 @@ fn a_wrong_key_explains_the_failed_joins_but_not_a_seed_that_is_down() {
     add_condition(&mut facts, Condition::Join);
     add_condition(&mut facts, Condition::Cluster);
     for seed in [2, 3] {
-        add_seed(&mut facts, seed, "refused", "another key; compare them");
+        add_seed(&mut facts, seed, "refused", "another key", "compare them");
         add_stranger(&mut facts, seed);
     }
     let remedy = "correct the key file on this host and restart";
     assert_faults(&facts, &[remedy]);
 
-    add_seed(&mut facts, 4, "unreachable", "no response; check it");
+    add_seed(&mut facts, 4, "unreachable", "no response", "check it");
     assert_faults(&facts, &[remedy, "10.0.0.4:7480: no response"]);
 }
 
@@ -136,15 +140,15 @@ fn seeds_with_one_outcome_share_a_line() {
     let mut facts = returning("joining");
     add_condition(&mut facts, Condition::Join);
     add_condition(&mut facts, Condition::Cluster);
-    add_seed(&mut facts, 2, "unreachable", "no response; check it");
-    add_seed(&mut facts, 3, "unreachable", "no response; check it");
-    add_seed(&mut facts, 4, "refused", "another cluster; check it");
+    add_seed(&mut facts, 2, "unreachable", "no response", "check it");
+    add_seed(&mut facts, 3, "unreachable", "no response", "check it");
+    add_seed(&mut facts, 4, "refused", "another cluster", "check it");
     let silent = "2 addresses (10.0.0.2:7480, 10.0.0.3:7480): no response";
     assert_faults(&facts, &[silent, "another cluster"]);
 
     // Once a seed has admitted the node, the others no longer explain the missing table.
     facts.problems.remove(0);
-    add_seed(&mut facts, 5, "joined", "joined");
+    add_seed(&mut facts, 5, "joined", "joined", "");
     assert_faults(&facts, &[silent, "another cluster", "cluster: fails"]);
 }
 
@@ -157,7 +161,7 @@ fn a_refusal_explains_everything_but_a_fault_of_the_host() {
         let mut facts = returning(readiness);
         add_condition(&mut facts, condition);
         add_condition(&mut facts, Condition::Cluster);
-        add_seed(&mut facts, 2, "refused", "refused; a remedy");
+        add_seed(&mut facts, 2, "refused", "refused", "a remedy");
         assert_faults(&facts, &[condition.name()]);
 
         add_condition(&mut facts, Condition::Store);
@@ -382,4 +386,15 @@ fn a_loopback_address_explains_no_death_that_the_cluster_has_reported() {
     let earlier = json!({"status": "dead", "since": "2025-12-31T00:00:00.000Z"});
     add_member(&mut facts, 5, earlier);
     assert_faults(&facts, &["set --bind", "rumord forget n5"]);
+}
+
+#[test]
+fn a_join_attempt_of_the_last_release_shows_its_remedy() {
+    let mut facts = returning("joining");
+    let attempt = json!({
+        "address": address(2), "resolved": address(2), "outcome": "unreachable", "detail": "no response; check it",
+    });
+    facts.own.join_attempts = vec![serde_json::from_value(attempt).unwrap()];
+    let (_, text) = failures(&facts);
+    assert!(text.contains("no response; check it"), "{text}");
 }
