@@ -301,13 +301,11 @@ impl Client {
 
         let endpoint = self.endpoint.load();
         let hint = match status {
-            401 | 403 if body["detail"].is_string() => {
-                if endpoint.token.is_none() {
-                    endpoint.sudo_hint.clone()
-                } else {
-                    None
-                }
-            }
+            // Only a problem document shows that the refusal is from an agent. Sudo helps only if no token was sent.
+            401 | 403 if body["detail"].is_string() => endpoint
+                .sudo_hint
+                .clone()
+                .filter(|_| endpoint.token.is_none()),
             _ => url::port_hint(&endpoint.base),
         };
         Ok(Answer {

@@ -10,6 +10,7 @@ use super::local::{LocalAgent, default_config, is_denied};
 use super::url::HTTPS;
 use super::{admin, url};
 use crate::cli::{EXIT_CONFIG, EXIT_USAGE, Failure};
+use crate::daemon::credentials::secret::Secret;
 use crate::daemon::settings::client_address;
 
 const DEFAULT_URL: &str = "http://127.0.0.1:7481";
@@ -51,30 +52,12 @@ impl Target {
         // The token of an agent with TLS is never sent without it.
         let login = login.filter(|login| !login.has_tls() || base.starts_with(HTTPS));
 
-        let admin = (self.wants_admin && !self.auth.is_chosen()).then(|| {
-            let of_local = local.as_ref().filter(|local| local.url() == base);
-            let named = of_local.and_then(|local| local.admin_token.clone());
-            named
-                .map(|token| (base.clone(), token))
-                .or_else(|| admin::find(&base))
-        });
-        let (base, token) = match admin.flatten() {
+        let (base, token) = match self.admin_token(&base, local.as_ref()) {
             Some((base, token)) => (base, Some(token)),
             None => (base, self.auth.token(login)?),
         };
 
-        let denied_file = match &local {
-            Some(local) => local.denied_file.clone(),
-            None if self.has_address() => None,
-            None => Some(default_config()).filter(|path| is_denied(path)),
-        };
-        let sudo_hint = denied_file.map(|path| {
-            format!(
-                "this user may not read {}, so run the command with sudo",
-                path.display()
-            )
-        });
-
+        let sudo_hint = self.sudo_hint(local.as_ref());
         let tls = base.starts_with(HTTPS).then(|| self.auth.tls(login));
         let tls = tls.transpose().map_err(|failure| match &sudo_hint {
             Some(hint) => Failure::new(failure.code, format!("{hint} ({})", failure.message)),
@@ -87,7 +70,33 @@ impl Target {
         })
     }
 
-    /// Whether [`Target::client`] can be called again.
+    /// The admin token for the agent at `base`, and the URL to which it may be sent. Credentials that the user has
+    /// chosen take precedence.
+    fn admin_token(&self, base: &str, local: Option<&LocalAgent>) -> Option<(String, Secret)> {
+        if !self.wants_admin || self.auth.is_chosen() {
+            return None;
+        }
+        let at_base = local.filter(|local| local.url() == base);
+        match at_base.and_then(|local| local.admin_token.clone()) {
+            Some(token) => Some((base.to_owned(), token)),
+            None => admin::find(base),
+        }
+    }
+
+    /// Explains a later failure to authenticate, if this user may not read a file of the local agent.
+    fn sudo_hint(&self, local: Option<&LocalAgent>) -> Option<String> {
+        let denied_file = match local {
+            Some(local) => local.denied_file.clone(),
+            None if self.has_address() => None,
+            None => Some(default_config()).filter(|path| is_denied(path)),
+        }?;
+        let path = denied_file.display();
+        Some(format!(
+            "this user may not read {path}, so run the command with sudo"
+        ))
+    }
+
+    /// Whether [`Target::client`] can be called again. A pipe can be read only once.
     pub(in crate::cli) fn can_reread(&self) -> bool {
         self.auth.can_reread()
             && self
@@ -96,7 +105,7 @@ impl Target {
                 .all(|path| path.is_file() || path.is_dir())
     }
 
-    /// The local agent's token goes to another address only if `--config` asks for it.
+    /// The local agent whose settings apply. Its token goes to another address only if `--config` asks for it.
     fn local_agent(&self) -> Result<Option<LocalAgent>, Failure> {
         if !self.config.is_empty() {
             let url = self
@@ -116,6 +125,7 @@ impl Target {
         self.http.is_some() || std::env::var_os(URL_VARIABLE).is_some_and(|url| !url.is_empty())
     }
 
+    /// The URL from `--http`, or else from the variable, or else the default.
     fn url(&self) -> Result<String, Failure> {
         let variable = std::env::var_os(URL_VARIABLE).filter(|url| !url.is_empty());
         let (text, source, code) = match (&self.http, &variable) {

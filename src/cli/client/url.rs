@@ -16,6 +16,7 @@ pub(crate) fn parse(text: &str) -> Result<String, String> {
     const EXPECTED: &str = "expected HOST[:PORT], http://HOST:PORT or https://HOST:PORT";
 
     let text = text.trim();
+    // An agent takes `off` in the shared variable, where it would otherwise pass for a host name.
     if text.eq_ignore_ascii_case("off") {
         return Err(
             "the HTTP API is turned off; use --http to select an agent that serves it".into(),
@@ -30,6 +31,7 @@ pub(crate) fn parse(text: &str) -> Result<String, String> {
         Some(slash) if is_url || rest.parse::<AddressSpec>().is_err() => rest.split_at(slash),
         _ => (rest, ""),
     };
+    // The user information keeps its `@`, and is empty if there is none.
     let (user, address) = authority.split_at(authority.rfind('@').map_or(0, |at| at + 1));
 
     let is_http = matches!(scheme.as_str(), "http" | "https");
@@ -43,13 +45,13 @@ pub(crate) fn parse(text: &str) -> Result<String, String> {
     let with_port = spec
         .authority(DEFAULT_HTTP_PORT)
         .map_err(|error| error.to_string())?;
-    let host = with_port.rsplit_once(':').map_or("", |(host, _)| host);
-
+    let without_port = with_port.rsplit_once(':').map_or("", |(host, _)| host);
     let address = match spec.port() {
         Some(0) => return Err("the port must be a number from 1 to 65535".into()),
-        None if is_url => host,
+        None if is_url => without_port,
         _ => &with_port,
     };
+
     let base = format!("{scheme}://{user}{address}{}", prefix.trim_end_matches('/'));
     base.parse::<Uri>().map_err(|_| EXPECTED)?;
     Ok(base)

@@ -20,7 +20,7 @@ const ISOLATED: &str = "this node is isolated from all other members; check its 
 
 /// Maximum unreachable members that are named.
 const NAMED_MAX: usize = 10;
-/// The agent refreshes the report once a second.
+/// The route has no blocking query, and the agent refreshes the report once a second.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Arguments of `rumord reachability`.
@@ -45,7 +45,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let fetch = || client.get::<Value>("/v1/reachability");
 
     let mut names = FullNames::default();
-    let mut parse = |body: &Value| -> Result<Reachability, Failure> {
+    let mut read_with_full_names = |body: &Value| -> Result<Reachability, Failure> {
         let mut report: Reachability = read(body)?;
         for pair in &mut report.pairs {
             names.expand(&client, &mut pair.observer);
@@ -56,7 +56,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
 
     if !arguments.watch {
         let body = fetch()?;
-        let report = parse(&body)?;
+        let report = read_with_full_names(&body)?;
         return show(arguments.format, &body, |_| text(&report));
     }
 
@@ -69,7 +69,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         if body != shown {
             match arguments.format {
                 ListFormat::Json => print(&format!("{body}\n"))?,
-                ListFormat::Table => refresh(&text(&parse(&body)?))?,
+                ListFormat::Table => refresh(&text(&read_with_full_names(&body)?))?,
             }
             shown = body;
         }

@@ -17,11 +17,7 @@ pub(crate) struct FullNames(BTreeMap<String, String>);
 impl FullNames {
     /// Replaces a shortened `name`. It is left as it is if the member is no longer listed.
     pub(crate) fn expand(&mut self, client: &Client, name: &mut String) {
-        let is_hash = |text: &str| text.len() == 12 && u64::from_str_radix(text, 16).is_ok();
-        if !name
-            .rsplit_once('-')
-            .is_some_and(|(_, suffix)| is_hash(suffix))
-        {
+        if !is_shortened(name) {
             return;
         }
         if let Some(full) = self.0.get(name) {
@@ -36,8 +32,16 @@ impl FullNames {
     }
 }
 
+/// A shortened name ends in a hyphen and 12 hexadecimal digits of a hash.
+fn is_shortened(name: &str) -> bool {
+    name.rsplit_once('-')
+        .is_some_and(|(_, hash)| hash.len() == 12 && u64::from_str_radix(hash, 16).is_ok())
+}
+
 /// Compares runs of digits by value, so that `n2` sorts before `n10`.
 pub(crate) fn natural_order(a: &str, b: &str) -> Ordering {
+    // Numbers of any size compare by their length without leading zeros, and then by their digits. Text sorts
+    // after every number.
     fn runs(text: &str) -> impl Iterator<Item = (usize, &[u8])> {
         let runs = text
             .as_bytes()
@@ -75,6 +79,7 @@ pub(crate) fn abbreviate<'a>(
 ) -> BTreeMap<&'a str, String> {
     let part = |name: &str, start, count| name.chars().skip(start).take(count).collect::<String>();
 
+    // First keep both ends of each name.
     let mut by_ends: BTreeMap<String, Vec<&str>> = BTreeMap::new();
     let long: BTreeSet<_> = names.filter(|name| name.chars().count() > width).collect();
     for name in long {
@@ -87,6 +92,7 @@ pub(crate) fn abbreviate<'a>(
             .push(name);
     }
 
+    // Where the ends are equal, show the first difference, with a little of the text before it.
     let mut by_label: BTreeMap<String, Vec<&str>> = BTreeMap::new();
     for (ends, group) in by_ends {
         if group.len() == 1 {
@@ -108,6 +114,7 @@ pub(crate) fn abbreviate<'a>(
         }
     }
 
+    // Number the labels that are still equal.
     let mut labels = BTreeMap::new();
     for (label, group) in by_label {
         for &name in &group {

@@ -69,18 +69,15 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     client.post_lines("/v1/queries", &request, wait, |body| {
         let reply: QueryReply = read(&body)?;
         let mut member = reply.member.clone();
-        if arguments.format == Format::Text {
-            full_names.expand(&client, &mut member);
-            print_reply(&escape(&member), &reply)?;
+        let status = escape(&reply.status);
+        match arguments.format {
+            Format::Text => {
+                full_names.expand(&client, &mut member);
+                print_reply(&escape(&member), &reply)?;
+            }
+            Format::Json => replies.push((reply.member, body)),
         }
-
-        by_status
-            .entry(escape(&reply.status))
-            .or_default()
-            .push(member);
-        if arguments.format == Format::Json {
-            replies.push((reply.member, body));
-        }
+        by_status.entry(status).or_default().push(member);
         Ok(())
     })?;
 
@@ -108,6 +105,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
 }
 
 impl Arguments {
+    /// The request. It has one pattern for each tag key, so an ambiguous key is resolved here.
     fn body(&self, client: &Client, filters: &[TagFilter<'_>]) -> Result<Value, Failure> {
         let mut tags = BTreeMap::new();
         for filter in filters {
@@ -136,6 +134,7 @@ fn print_reply(member: &str, reply: &QueryReply) -> Result<(), Failure> {
     } else if let Some(base64) = &reply.payload_base64 {
         print(&format!("{member} (base64): {}\n", escape(base64)))?;
     } else if let Some(payload) = &reply.payload {
+        // An empty response still gets a line, and tabs survive the escaping so that tables stay aligned.
         for line in payload.lines().chain(payload.is_empty().then_some("")) {
             let cells: Vec<_> = line.split('\t').map(escape).collect();
             print(&format!("{member}: {}\n", cells.join("\t")))?;
@@ -155,6 +154,7 @@ fn summarize(mut by_status: BTreeMap<String, Vec<String>>) -> Result<String, Fai
     for (status, members) in &by_status {
         summary += &format!("; {status}: {}", names::list(members, NAMES_MAX));
     }
+
     if by_status.keys().any(|status| status != "no-handler") {
         failed(summary)
     } else if responded == 0 {

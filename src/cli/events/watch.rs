@@ -85,7 +85,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
 
     let mut reconnect = Reconnect::default();
     let mut names = FullNames::default();
-    // The first read does not wait, so that a reset or a refusal shows at once.
+    // The first read does not wait, because `reconnect` retries only once a read has succeeded.
     let mut wait = Duration::ZERO;
     loop {
         if let Some(page) = reconnect.take(read(&client, &filter, after, PAGE, wait))? {

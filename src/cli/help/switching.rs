@@ -136,10 +136,12 @@ pub(crate) fn advice(root: &Command, mut words: &[String]) -> Option<String> {
         (command, words) = (subcommand, rest);
     }
     let path = path.join(" ");
+
     let first = words.first()?;
     if let Some(advice) = find(section(COMMANDS, &path), first) {
         return Some(format!("unknown command {first}: {advice}"));
     }
+
     // Flags after a name and a program belong to that program, even if the `--` is missing.
     let runs_program = command
         .get_arguments()
@@ -148,6 +150,7 @@ pub(crate) fn advice(root: &Command, mut words: &[String]) -> Option<String> {
     if runs_program && let Some(end) = words.windows(2).position(are_operands) {
         words = &words[..end];
     }
+
     let is_end = |word: &str| matches!(word, "--" | "-h" | "--help" | "-help");
     let mut notes = Vec::new();
     for word in words.iter().take_while(|word| !is_end(word)) {
@@ -158,6 +161,7 @@ pub(crate) fn advice(root: &Command, mut words: &[String]) -> Option<String> {
     (!notes.is_empty()).then(|| format!("unknown flag {}", notes.join("; ")))
 }
 
+/// Advice for one `flag` of the command at `path`. Serf and Consul write long flags with a single dash.
 fn for_flag(command: &Command, path: &str, flag: &str) -> Option<String> {
     let name = flag.strip_prefix("--").or(flag.strip_prefix('-'))?;
     let is_known = has_flag(command, name);
@@ -165,15 +169,10 @@ fn for_flag(command: &Command, path: &str, flag: &str) -> Option<String> {
     if is_known && flag.starts_with("--") {
         return None;
     }
-    let of_clients = || {
-        let is_client = has_flag(command, "token-file");
-        if is_client {
-            find(CLIENT_FLAGS, name)
-        } else {
-            None
-        }
-    };
-    match find(section(FLAGS, path), name).or_else(of_clients) {
+
+    let is_client = has_flag(command, "token-file");
+    let of_clients = if is_client { CLIENT_FLAGS } else { &[] };
+    match find(section(FLAGS, path), name).or_else(|| find(of_clients, name)) {
         Some(advice) => Some(advice.into()),
         // The flag `-n` of `ring` also has the long form `--n`.
         None => (is_known && name.len() > 1).then(|| format!("use --{name}")),
@@ -183,6 +182,7 @@ fn for_flag(command: &Command, path: &str, flag: &str) -> Option<String> {
 /// Whether `command` or one of its subcommands has the flag `--name`.
 fn has_flag(command: &Command, name: &str) -> bool {
     let mut flags = command.get_arguments();
+    // Clap adds `--version` only when it builds the command.
     name == "version"
         || flags.any(|flag| flag.get_long() == Some(name))
         || command

@@ -39,10 +39,12 @@ enum Event {
     Acquired(Box<Holder>, Result<Grant, Refusal>),
     Renewal(Renewal),
     Signals(Burst),
+    /// `None` means that the guard has closed the link.
     FromGuard(Option<Report>),
 }
 
 pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
+    // The guard and the witness are this program again, with a hidden flag.
     if arguments.guard {
         // A suspended job serves nobody, so its name must move to the next holder.
         let target = arguments.service()?.is_none().then_some(&arguments.target);
@@ -80,7 +82,9 @@ fn not_started(error: io::Error) -> Failure {
     )
 }
 
-/// Whether a signal counts as the reason why the command has exited with `code`.
+/// Whether a signal counts as the reason why the command has exited with `code`, which cancels `--min-hold`.
+///
+/// A command may handle an interrupt and then finish its work, and SIGHUP often only asks for a reload.
 fn has_ended(signal: i32, code: u8) -> bool {
     match signal {
         SIGTERM => true,
@@ -107,13 +111,11 @@ impl Wrapper<'_> {
         let acquired = now();
         let outcome = match self.supervise(&holder, grant) {
             Ok(Report::Exited { code }) => {
-                if !self.forwarded.iter().any(|number| has_ended(*number, code)) {
-                    let hold = self.arguments.min_hold.unwrap_or_default();
-                    let end = acquired.saturating_add(hold);
-                    if now() < end {
-                        holder.withdraw_service(grant.token);
-                        self.hold_until(end);
-                    }
+                let was_interrupted = self.forwarded.iter().any(|&signal| has_ended(signal, code));
+                let hold_end = acquired.saturating_add(self.arguments.min_hold.unwrap_or_default());
+                if !was_interrupted && now() < hold_end {
+                    holder.withdraw_service(grant.token);
+                    self.hold_until(hold_end);
                 }
                 match code {
                     0 => Ok(()),
@@ -174,6 +176,7 @@ impl Wrapper<'_> {
             match self.events.recv() {
                 Ok(Event::Acquired(holder, Ok(grant))) => return Ok((*holder, grant)),
                 Ok(Event::Acquired(_, Err(refusal))) => break refusal,
+                // Any other event is a signal. After the first, the waiter gets time to release a grant.
                 _ if was_signalled => self.check_signal()?,
                 _ => was_signalled = true,
             }
@@ -183,6 +186,7 @@ impl Wrapper<'_> {
         let reason = with_flag_name(Failure::new(EXIT_NOT_ACQUIRED, refusal.reason())).message;
         let message = format!("not acquired: {reason}");
         let failure = match (refusal, arguments.conflict_exit_code) {
+            // With `--conflict-exit-code 0`, a held lock is no failure and needs no message.
             (Refusal::Held(_), 0) => Failure::new(0, ""),
             (Refusal::Held(_), code) => Failure::new(code, message),
             _ => Failure::new(EXIT_NOT_ACQUIRED, message),
@@ -202,6 +206,7 @@ impl Wrapper<'_> {
         link.listen(move |report| drop(sender.send(Event::FromGuard(report))))
             .map_err(not_started)?;
 
+        // The guard gets the arguments that follow `rumord lock`.
         let mut guard = Command::new(OWN_PROGRAM)
             .arg0("rumord")
             .args(["lock", "--guard"])
@@ -254,7 +259,10 @@ impl Wrapper<'_> {
                 }
                 Event::Signals(Burst { numbers, sent }) => {
                     let seen = witness.as_mut().and_then(|witness| witness.ask().ok());
-                    witness.take_if(|_| seen.is_none());
+                    // A witness that has failed must not be asked again.
+                    if seen.is_none() {
+                        witness = None;
+                    }
                     for number in numbers {
                         self.forwarded.insert(number);
                         let to_group = seen.unwrap_or_default().contains(number);

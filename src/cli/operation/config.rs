@@ -6,12 +6,12 @@ use std::path::PathBuf;
 
 use clap::{Subcommand, ValueHint};
 
-use crate::daemon::loader::{Flags, ImportMode, default_file};
-use crate::daemon::settings::{Import, Product};
-
+use crate::cli::client::local::{default_config, named_config};
 use crate::cli::client::unit::Unit;
 use crate::cli::output::{count, escape, print_stderr};
-use crate::cli::{Failure, print};
+use crate::cli::{EXIT_CONFIG, Failure, print};
+use crate::daemon::loader::{Flags, ImportMode, default_file};
+use crate::daemon::settings::{Import, Product};
 use crate::util::text::shorten;
 
 /// Subcommands of `rumord config`.
@@ -59,26 +59,7 @@ pub(crate) enum Command {
 /// Exit code 78 for an invalid file, or 1 if stdout cannot be written.
 pub(crate) fn run(command: &Command) -> Result<(), Failure> {
     match command {
-        Command::Check { paths } => {
-            let unit = Unit::installed().unwrap_or_default();
-            let paths = or_default(paths, &unit)?;
-            let (warnings, config) = check::examine(&paths, &unit)?;
-            for warning in warnings {
-                warn(&warning);
-            }
-            if paths.is_empty() {
-                print(&format!("{}: ok\n", check::source_name(None)))?;
-            }
-            paths.iter().chain(&config.link.paths).try_for_each(|path| {
-                let external = config.definitions.external.values();
-                let waiting = external.filter(|file| file.starts_with(path)).count();
-                let verdict = match config.skipped.count_in(path) + waiting {
-                    0 => "ok".into(),
-                    skipped => format!("incomplete: {} skipped", count(skipped, "part")),
-                };
-                print(&format!("{}: {verdict}\n", path.display()))
-            })
-        }
+        Command::Check { paths } => check_files(paths),
         Command::Import { paths, from, link } => {
             let mode = if *link {
                 ImportMode::Link
@@ -95,22 +76,48 @@ pub(crate) fn run(command: &Command) -> Result<(), Failure> {
     }
 }
 
+/// Prints the warnings, and a verdict for each path.
+fn check_files(paths: &[PathBuf]) -> Result<(), Failure> {
+    let unit = Unit::installed().unwrap_or_default();
+    let paths = or_default(paths, &unit)?;
+    let (warnings, config) = check::examine(&paths, &unit)?;
+    for warning in warnings {
+        warn(&warning);
+    }
+
+    // A unit may configure its agent with flags and variables alone.
+    if paths.is_empty() {
+        print(&format!("{}: ok\n", check::source_name(None)))?;
+    }
+    for path in paths.iter().chain(&config.link.paths) {
+        // A check for an instance that no file defines does not run until a client registers that instance.
+        let external = config.definitions.external.values();
+        let waiting = external.filter(|file| file.starts_with(path)).count();
+        let verdict = match config.skipped.count_in(path) + waiting {
+            0 => "ok".into(),
+            skipped => format!("incomplete: {} skipped", count(skipped, "part")),
+        };
+        print(&format!("{}: {verdict}\n", path.display()))?;
+    }
+    Ok(())
+}
+
 fn warn(warning: &str) {
     print_stderr(&format!("warning: {}", escape(&shorten(warning))));
 }
 
-/// The given `paths`, or else the local agent's configuration.
+/// The given `paths`, or else those of `RUMORD_CONFIG`, or else those of the systemd unit, or else the default.
 fn or_default(paths: &[PathBuf], unit: &Unit) -> Result<Vec<PathBuf>, Failure> {
     if !paths.is_empty() {
         return Ok(paths.into());
     }
 
     let flags = unit.flags();
-    if flags != Flags::default() && crate::cli::client::local::named_config().is_none() {
+    if flags != Flags::default() && named_config().is_none() {
         return Ok(flags.config_paths().iter().map(PathBuf::from).collect());
     }
 
-    let default = crate::cli::client::local::default_config();
+    let default = default_config();
     if default.exists() {
         return Ok(vec![default]);
     }
@@ -118,5 +125,5 @@ fn or_default(paths: &[PathBuf], unit: &Unit) -> Result<Vec<PathBuf>, Failure> {
         "no path was given, and {} does not exist; pass one, or set RUMORD_CONFIG",
         default.display()
     );
-    Err(Failure::new(crate::cli::EXIT_CONFIG, escape(&message)))
+    Err(Failure::new(EXIT_CONFIG, escape(&message)))
 }

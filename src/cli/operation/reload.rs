@@ -1,7 +1,7 @@
 //! `rumord reload`: reloads the agent's configuration and reports the result.
 
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::{Args, ValueHint};
@@ -39,26 +39,14 @@ pub(crate) struct Arguments {
 /// Reloads the agent and waits for the result.
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let body = match &arguments.socket {
-        Some(path) => local::ask(path, socket::RELOAD, RESULT_WAIT).map_err(|error| {
-            let cause = match error.kind() {
-                io::ErrorKind::WouldBlock => "in time; check the agent's log".to_owned(),
-                io::ErrorKind::UnexpectedEof => {
-                    "before the agent closed the connection; it may be stopping".to_owned()
-                }
-                _ => format!(
-                    "({error}); check that the agent runs with this RUMORD_RELOAD_SOCKET, and that \
-                     you are root or its user"
-                ),
-            };
-            let message = format!("no result from {} {cause}", path.display());
-            Failure::new(EXIT_UNREACHABLE, escape(&message))
-        })?,
+        Some(path) => over_socket(path)?,
         None => over_http(&arguments.target)?,
     };
     let result: Reload = read(&body)?;
     if let Some(failure) = result.failure() {
         return Err(Failure::new(EXIT_FAILED, escape(&failure)));
     }
+
     for warning in &result.warnings {
         print_stderr(&format!("warning: {}", escape(warning)));
     }
@@ -67,6 +55,24 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         print_stderr(&format!("warning: restart the agent to apply {settings}"));
     }
     show(arguments.format, &body, |_| "reloaded\n".to_owned())
+}
+
+fn over_socket(path: &Path) -> Result<Value, Failure> {
+    local::ask(path, socket::RELOAD, RESULT_WAIT).map_err(|error| {
+        let cause = match error.kind() {
+            // A socket's read timeout has this kind on Unix.
+            io::ErrorKind::WouldBlock => "in time; check the agent's log".to_owned(),
+            io::ErrorKind::UnexpectedEof => {
+                "before the agent closed the connection; it may be stopping".to_owned()
+            }
+            _ => format!(
+                "({error}); check that the agent runs with this RUMORD_RELOAD_SOCKET, and that \
+                 you are root or its user"
+            ),
+        };
+        let message = format!("no result from {} {cause}", path.display());
+        Failure::new(EXIT_UNREACHABLE, escape(&message))
+    })
 }
 
 fn over_http(target: &Target) -> Result<Value, Failure> {

@@ -42,12 +42,14 @@ pub(crate) struct Arguments {
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let client = arguments.target.client()?;
     let before: AgentInfo<'_> = client.get("/v1/self")?;
+
     let progress = Progress::start("waiting for the members to acknowledge");
     let answer = client.send(Request::post("/v1/restart", &json!({}), ANNOUNCEMENT_WAIT))?;
     let answer = answer.done()?;
     let result: LeaveResult = read(&answer.body)?;
     let acknowledged = result.acknowledged;
     let expected = result.expected;
+
     progress.set_message("waiting for the agent to return");
     await_return(
         &arguments.target,
@@ -56,6 +58,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         arguments.timeout,
     )?;
     drop(progress);
+
     show(arguments.format, &answer.body, |_| {
         let warning = handover_warning(&result).map_or_else(String::new, |warning| warning + "\n");
         format!("restarted; acknowledged by {acknowledged} of {expected} members\n{warning}")
@@ -76,17 +79,12 @@ fn await_return(
             Ok(info) if info.generation <= previous => "it has not stopped".to_owned(),
             Ok(info) if info.readiness == "ready" => return Ok(()),
             Ok(info) => format!("its state is {}", escape(&info.readiness)),
-            // While the agent is down, only its files can be read. They may be invalid or name another
-            // agent without its flags.
-            Err(failure) if target.can_reread() => match target.client() {
-                Ok(next) if next.is_confirmed() || !client.is_confirmed() => {
-                    client = next;
-                    failure.message
-                }
-                Err(cause) if !client.is_confirmed() => cause.message,
-                _ => failure.message,
-            },
-            Err(failure) => failure.message,
+            Err(failure) => {
+                relocate(target, &mut client)
+                    .err()
+                    .unwrap_or(failure)
+                    .message
+            }
         };
         if start.elapsed() >= timeout {
             let message = format!("timed out waiting for the agent ({state}); check its log");
@@ -94,4 +92,20 @@ fn await_return(
         }
         thread::sleep(POLL_INTERVAL);
     }
+}
+
+/// Points `client` to the address and credentials that `target` has now.
+///
+/// While the agent is down, only its files can be read. They may be invalid, or name another agent because they lack
+/// its flags. They therefore never overrule an address that the running agent has confirmed.
+fn relocate(target: &Target, client: &mut Client) -> Result<(), Failure> {
+    if !target.can_reread() {
+        return Ok(());
+    }
+    match target.client() {
+        Ok(next) if next.is_confirmed() || !client.is_confirmed() => *client = next,
+        Err(failure) if !client.is_confirmed() => return Err(failure),
+        _ => {}
+    }
+    Ok(())
 }

@@ -110,12 +110,14 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let id = arguments.instance.id.as_deref().unwrap_or(name);
     let body = arguments.instance.body(name, port)?;
     let path = path(id) + if arguments.persist { "?persist" } else { "" };
+
     let answer = arguments
         .target
         .client()?
         .send(Request::put(&path, &body, WAIT))?
         .done()
         .map_err(with_flag_name)?;
+
     let done = if answer.status == StatusCode::CREATED {
         "added"
     } else {
@@ -134,6 +136,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
 /// Names the flag in an error about a field of the check, such as `checks[0].ttl: expected ...`.
 pub(in crate::cli) fn with_flag_name(failure: Failure) -> Failure {
     let message = match failure.message.strip_prefix("checks[0].") {
+        // This is the only flag of a check without the prefix.
         Some(rest) if rest.starts_with("deregister_after") => {
             format!("--{}", rest.replacen('_', "-", 1))
         }
@@ -144,15 +147,20 @@ pub(in crate::cli) fn with_flag_name(failure: Failure) -> Failure {
 }
 
 impl InstanceOptions {
-    /// Omits unused fields. The agent then keeps the instance's checks, and derives its meta from the tags.
+    /// The body of a registration. It omits unused fields, so that the agent keeps the instance's checks and
+    /// derives its meta from the tags.
     pub(in crate::cli) fn body(&self, name: &str, port: u16) -> Result<Value, Failure> {
-        // Simple tags are pairs, which are sorted and have unique keys. Any others stay as written.
+        // Tags with ordinary keys are sent as a map, and an empty or repeated key is a usage error. Any other tag
+        // turns them into a list, which the agent keeps as written.
         let mut keys = self.tag.iter().map(|tag| split_tag(tag).0);
         let tags = if keys.all(|key| key.is_empty() || is_wire_key(key)) {
             json!(input::tags(&self.tag)?)
         } else {
             json!(self.tag)
         };
+        let meta = input::tags(&self.meta)?;
+        let has_check = self.check != CheckArguments::default();
+
         let fields = [
             ("port", json!(port)),
             ("tags", tags),
@@ -160,18 +168,10 @@ impl InstanceOptions {
             ("id", json!(self.id)),
             ("address", json!(self.address)),
             ("weight", json!(self.weight)),
-            (
-                "meta",
-                json!(Some(input::tags(&self.meta)?).filter(|meta| !meta.is_empty())),
-            ),
-            (
-                "checks",
-                json!((self.check != CheckArguments::default()).then_some([&self.check])),
-            ),
+            ("meta", json!((!meta.is_empty()).then_some(meta))),
+            ("checks", json!(has_check.then_some([&self.check]))),
         ];
-        Ok(fields
-            .into_iter()
-            .filter(|(_, value)| !value.is_null())
-            .collect())
+        let used = fields.into_iter().filter(|(_, value)| !value.is_null());
+        Ok(used.collect())
     }
 }

@@ -108,6 +108,7 @@ fn json(client: &Client, query: &[(&str, String)]) -> Result<String, Failure> {
 fn warn_of_down_services(arguments: &Arguments, groups: &[Group]) {
     let is_nearby = arguments.nearby.count.is_some();
     let down = match groups {
+        // `--nearby` selects only healthy instances, so a service that is down has no group.
         [] if is_nearby => Vec::from_iter(arguments.name.clone()),
         _ => groups::names(groups, Status::Down),
     };
@@ -117,6 +118,7 @@ fn warn_of_down_services(arguments: &Arguments, groups: &[Group]) {
 
     let down = names::list(&down, NAMES_MAX);
     print_stderr(&format!("warning: no healthy instance of {down}"));
+    // In `--nearby 2`, the number is taken for the name of a service.
     if is_nearby && down.parse::<u32>().is_ok() {
         print_stderr(&format!(
             "if {down} is a number of instances, write --nearby={down}"
@@ -148,6 +150,7 @@ pub(super) fn fetch<T: DeserializeOwned>(
 }
 
 impl Instance {
+    /// The service, ID, member, address, health and reason.
     pub(in crate::cli) fn cells(&self) -> [String; 6] {
         let address = match (&self.address, self.port) {
             (host, 0) => host.clone(),
@@ -157,6 +160,7 @@ impl Instance {
             (host, port) => format!("{host}:{port}"),
         };
         let reason = match &self.drain_note {
+            // The health column already says "drained".
             Some(note) if self.drained => String::from(note),
             _ => self.brief_reason(),
         };

@@ -26,33 +26,42 @@ pub(super) struct Namesakes {
 impl Namesakes {
     /// Finds none if the catalog cannot be read, as with a token that may only write.
     pub(super) fn find(client: &Client, id: &str) -> Self {
-        let search = |query: &[(&str, String)], on_match: &mut dyn FnMut(Instance)| {
-            let on_instance = |instance: Instance| {
+        Self::search(client, id).unwrap_or_default()
+    }
+
+    fn search(client: &Client, id: &str) -> Result<Self, Failure> {
+        let matching = |query: &[(&str, String)]| {
+            let mut found = Vec::new();
+            let keep_if_matching = |instance: Instance| {
                 if instance.id.eq_ignore_ascii_case(id) || instance.service.eq_ignore_ascii_case(id)
                 {
-                    on_match(instance);
+                    found.push(instance);
                 }
             };
-            client
-                .get_items(list::PATH, query, Duration::ZERO, "instances", on_instance)
-                .ok()
+            let rest = client.get_items(
+                list::PATH,
+                query,
+                Duration::ZERO,
+                "instances",
+                keep_if_matching,
+            );
+            rest.map(|_| found)
         };
-        let read = || {
-            let own: AgentInfo = client.get("/v1/self").ok()?;
-            let mut local = Vec::new();
-            search(&[("name", own.name)], &mut |instance| local.push(instance))?;
 
-            // The agent has no filter for an ID, so only an error is worth reading the whole catalog.
-            let mut remote = BTreeSet::new();
-            if local.is_empty() {
-                search(&[], &mut |instance| {
-                    remote.insert(instance.member.into_owned());
-                })?;
-            }
-            let id = id.to_owned();
-            Some(Namesakes { id, local, remote })
-        };
-        read().unwrap_or_default()
+        let own: AgentInfo = client.get("/v1/self")?;
+        let local = matching(&[("name", own.name)])?;
+
+        // The agent has no filter for an ID, so only an error is worth reading the whole catalog.
+        let mut remote = BTreeSet::new();
+        if local.is_empty() {
+            remote.extend(
+                matching(&[])?
+                    .into_iter()
+                    .map(|instance| instance.member.into_owned()),
+            );
+        }
+        let id = id.to_owned();
+        Ok(Namesakes { id, local, remote })
     }
 
     /// The only TTL check of the local instance with this ID, or `None` without such an instance.
@@ -64,6 +73,8 @@ impl Namesakes {
         let Some(instance) = self.local.iter().find(has_id) else {
             return Ok(None);
         };
+
+        // The list includes the checks of the node, which have no instance.
         let checks = instance.checks.iter();
         let checks = checks.filter(|check| check.kind == "ttl" && check.instance.is_some());
         let mut checks: Vec<_> = checks.map(|check| check.id.to_string()).collect();

@@ -65,6 +65,7 @@ fn follow(client: &Client, selection: &Selection, updates: &Updates) -> Result<!
     let mut cursor = Cursor::default();
     let mut reconnect = Reconnect::default();
     let mut sent: Option<ServiceInstances<'static>> = None;
+    // The reason that was last printed, so that it is not repeated.
     let mut refusal = None;
     let mut has_lost_agent = false;
     let mut hold = Hold::default();
@@ -115,10 +116,12 @@ fn follow(client: &Client, selection: &Selection, updates: &Updates) -> Result<!
 struct Hold {
     /// Whether no list has been accepted since a lookup failed.
     follows_failure: bool,
+    /// When the first list was held back.
     since: Option<Instant>,
 }
 
 impl Hold {
+    /// Whether to hold back the result of a `lookup`, which is `None` if the agent was unreachable.
     fn applies(
         &mut self,
         sent: Option<&ServiceInstances<'_>>,
@@ -133,9 +136,10 @@ impl Hold {
 
         let kept = BTreeSet::from_iter(list.instances.iter().map(|new| (&*new.member, &*new.id)));
         let mut earlier = sent.iter().flat_map(|sent| &sent.instances);
-        let is_held = (self.follows_failure || !list.complete)
-            && earlier.any(|old| !kept.contains(&(&*old.member, &*old.id)))
-            && now < *self.since.get_or_insert(now) + HOLD;
+        let removes_any = earlier.any(|old| !kept.contains(&(&*old.member, &*old.id)));
+        let is_doubtful = self.follows_failure || !list.complete;
+
+        let is_held = removes_any && is_doubtful && now < *self.since.get_or_insert(now) + HOLD;
         if !is_held {
             *self = Hold::default();
         }

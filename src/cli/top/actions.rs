@@ -60,9 +60,11 @@ pub(super) const HELP: [(&str, &str); 10] = [
 
 /// The action bound to `key`. `editing` is true while the user types a filter.
 pub(super) fn of(key: KeyEvent, editing: bool) -> Option<Action> {
+    // A terminal that reports releases too would otherwise trigger each action twice.
     if key.kind == KeyEventKind::Release {
         return None;
     }
+    // In raw mode, Ctrl-C arrives as a key and not as a signal.
     if key.modifiers.contains(KeyModifiers::CONTROL) {
         return (key.code == KeyCode::Char('c')).then_some(Action::Quit);
     }

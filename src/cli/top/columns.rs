@@ -6,7 +6,7 @@ use ratatui::text::{Line, Span};
 
 use super::history::SAMPLES_MAX;
 use super::model::Model;
-use super::rows::Order;
+use super::rows::{Order, Sorting};
 use super::services::Services;
 use super::style::Palette;
 use crate::cli::client::requests::Member;
@@ -17,6 +17,7 @@ use crate::cli::output::{escape, or_dash};
 pub(super) const GAP: u16 = 2;
 /// Names may use this many characters or half of the terminal, whichever is more.
 const NAME_WIDTH: u16 = 32;
+/// The length of the longest IPv6 address with brackets and a port.
 const ADDRESS_MAX: usize = 47;
 /// Minimum width of the tags column.
 const TAGS_MIN: u16 = 17;
@@ -48,7 +49,7 @@ const DISPLAY_ORDER: [Column; 9] = [
     Column::Tags,
 ];
 
-/// Columns are dropped from the end of this list until the rest fit. The first three always stay.
+/// Columns are dropped from the end of this list until the rest fit. The first [`ALWAYS_SHOWN`] stay in any case.
 const BY_PRIORITY: [Column; 9] = [
     Column::Name,
     Column::Status,
@@ -60,7 +61,7 @@ const BY_PRIORITY: [Column; 9] = [
     Column::RttBars,
     Column::Tags,
 ];
-const ALWAYS: usize = 3;
+const ALWAYS_SHOWN: usize = 3;
 
 impl Column {
     const fn title(self) -> &'static str {
@@ -90,8 +91,8 @@ impl Column {
     }
 
     /// The heading, with a mark on the column by which the members are sorted.
-    pub(super) fn heading(self, (order, reversed): (Order, bool)) -> String {
-        let mark = match (self.order() == Some(order), reversed) {
+    pub(super) fn heading(self, sorting: Sorting) -> String {
+        let mark = match (self.order() == Some(sorting.order), sorting.is_reversed) {
             (false, _) => "",
             (true, false) => "↓",
             (true, true) => "↑",
@@ -100,27 +101,29 @@ impl Column {
     }
 
     fn width(self, members: &[Member], terminal: u16) -> u16 {
-        let longest = |length: &dyn Fn(&Member) -> usize, title: usize, most: usize| {
+        // The width of the longest cell, up to `limit`. The title and its sort mark always fit.
+        let longest = |length: &dyn Fn(&Member) -> usize, limit: usize| {
             let longest = members.iter().map(length).max().unwrap_or(0);
-            u16::try_from(longest.min(most).max(title + 1)).unwrap_or(u16::MAX)
+            u16::try_from(longest.min(limit).max(self.title().len() + 1)).unwrap_or(u16::MAX)
         };
 
         match self {
             Column::Name => {
+                // A long name must not push out the other columns that are always shown.
                 let required = [Column::Status, Column::Phi]
                     .map(|column| GAP + column.width(members, terminal));
                 let room = terminal.saturating_sub(required.iter().sum());
                 let limit = NAME_WIDTH.max(terminal / 2).min(room);
-                longest(&|member| member.display_name().len(), 4, limit.into())
+                longest(&|member| member.display_name().len(), limit.into())
             }
             Column::Address => {
                 let length = |member: &Member| or_dash(member.address).len();
-                longest(&length, 7, ADDRESS_MAX)
+                longest(&length, ADDRESS_MAX)
             }
-            Column::Status => longest(&|member| status(member).len(), 6, "suspect (maint)".len()),
-            Column::Since => 7,
-            Column::Phi => 6,
-            Column::Rtt => 8,
+            Column::Status => longest(&|member| status(member).len(), "suspect (maint)".len()),
+            Column::Since => "365d23h".len() as u16,
+            Column::Phi => "1000.0".len() as u16,
+            Column::Rtt => "1000.0ms".len() as u16,
             Column::PhiBars | Column::RttBars => SAMPLES_MAX as u16,
             Column::Tags => TAGS_MIN,
         }
@@ -134,12 +137,14 @@ pub(super) fn fitting(width: u16, members: &[Member]) -> Vec<(Column, u16)> {
     for (number, column) in BY_PRIORITY.into_iter().enumerate() {
         let gap = if number > 0 { GAP } else { 0 };
         let needed = used + gap + column.width(members, width);
-        if number >= ALWAYS && needed > width {
+        if number >= ALWAYS_SHOWN && needed > width {
             break;
         }
         used = needed;
         kept.push(column);
     }
+
+    // The tags take whatever width is left.
     let column_width = |column: Column| match column {
         Column::Tags => TAGS_MIN + width.saturating_sub(used),
         _ => column.width(members, width),
@@ -257,7 +262,7 @@ mod tests {
                 last = kept.len();
             }
         }
-        let expected: Vec<Column> = BY_PRIORITY[ALWAYS..].iter().rev().copied().collect();
+        let expected: Vec<Column> = BY_PRIORITY[ALWAYS_SHOWN..].iter().rev().copied().collect();
         assert_eq!(lost, expected);
         assert_eq!(fit(0), [Column::Name, Column::Status, Column::Phi]);
     }

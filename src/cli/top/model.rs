@@ -8,7 +8,7 @@ use ratatui::crossterm::event::KeyEvent;
 use super::actions::Action;
 use super::events::Event;
 use super::history::Histories;
-use super::rows::Order;
+use super::rows::{Order, Sorting};
 use super::selection::Move;
 use super::services::{Catalog, Services};
 use super::{actions, rows};
@@ -82,6 +82,12 @@ pub(super) struct Lost {
     pub(super) reason: String,
 }
 
+#[derive(Debug)]
+struct Explanation {
+    member: String,
+    text: String,
+}
+
 /// The complete state of the view.
 #[derive(Debug)]
 pub(super) struct Model {
@@ -103,16 +109,17 @@ pub(super) struct Model {
     pub(super) events: VecDeque<Event>,
     /// The panels that are open.
     pub(super) open: Open,
-    /// The sort order, and whether it is reversed.
-    pub(super) order: (Order, bool),
+    pub(super) sorting: Sorting,
     /// Text that the listed members must contain.
     pub(super) filter: String,
     /// The first line of the explanation that is shown.
     pub(super) scroll: u16,
     /// The present time.
     pub(super) now: Now,
+    /// The selected member. It is kept by name, because its row moves.
     selected: Option<String>,
-    explanation: Option<(String, String)>,
+    /// The latest explanation, which may be of a member that is no longer selected.
+    explanation: Option<Explanation>,
 }
 
 impl Model {
@@ -128,7 +135,7 @@ impl Model {
             histories: Histories::default(),
             events: VecDeque::new(),
             open: Open::default(),
-            order: (order, false),
+            sorting: Sorting::by(order),
             filter,
             scroll: 0,
             now: Now {
@@ -161,8 +168,11 @@ impl Model {
                 let surplus = self.events.len().saturating_sub(EVENTS_MAX);
                 self.events.drain(..surplus);
             }
-            Update::Explained { member, text } => self.explanation = Some((member, text)),
+            Update::Explained { member, text } => {
+                self.explanation = Some(Explanation { member, text })
+            }
             Update::Lost(reason) => {
+                // The header counts from the first of the failed requests.
                 let since = self.lost.take().map_or(now.elapsed, |lost| lost.since);
                 self.lost = Some(Lost { since, reason });
             }
@@ -191,12 +201,13 @@ impl Model {
             Action::Explain if self.open.services && self.services.opened.is_none() => {
                 self.services.open(&self.filter);
             }
+            // The services have a fixed order, and the hidden members must keep theirs.
             Action::Sort(_) if self.open.services => {}
             Action::Select(to) => self.select(to),
-            Action::Sort(order) => {
-                let (current, is_reversed) = self.order;
-                self.order = (order, current == order && !is_reversed);
+            Action::Sort(order) if order == self.sorting.order => {
+                self.sorting = self.sorting.reversed()
             }
+            Action::Sort(order) => self.sorting = Sorting::by(order),
             Action::Explain => {
                 self.open.explanation = !self.open.explanation;
                 self.scroll = 0;
@@ -223,7 +234,7 @@ impl Model {
         Step::Continue
     }
 
-    /// Closes the topmost panel.
+    /// Closes the topmost panel or the filter, and quits if nothing is open.
     fn close(&mut self) -> Step {
         if self.open.help {
             self.open.help = false;
@@ -244,7 +255,7 @@ impl Model {
     /// The members that are shown, in their order.
     pub(super) fn rows(&self) -> Vec<&Member> {
         let members = self.table.as_ref().map_or(&[][..], |table| &table.members);
-        rows::shown(members, &self.services, &self.filter, self.order)
+        rows::shown(members, &self.services, &self.filter, self.sorting)
     }
 
     /// The index of the selected member in `rows`.
@@ -282,7 +293,7 @@ impl Model {
 
     /// The selected member's explanation, once it has arrived.
     pub(super) fn explanation(&self) -> Option<&str> {
-        let (member, text) = self.explanation.as_ref()?;
+        let Explanation { member, text } = self.explanation.as_ref()?;
         (Some(member.as_str()) == self.selected()).then_some(text)
     }
 }

@@ -23,6 +23,29 @@ pub(super) enum Order {
     Change,
 }
 
+/// An order and its direction.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) struct Sorting {
+    pub(super) order: Order,
+    pub(super) is_reversed: bool,
+}
+
+impl Sorting {
+    pub(super) const fn by(order: Order) -> Self {
+        Sorting {
+            order,
+            is_reversed: false,
+        }
+    }
+
+    pub(super) const fn reversed(self) -> Self {
+        Sorting {
+            is_reversed: !self.is_reversed,
+            ..self
+        }
+    }
+}
+
 impl Order {
     /// The label shown in the table's title.
     pub(super) const fn as_str(self) -> &'static str {
@@ -41,6 +64,7 @@ impl Order {
             Order::Name => Ordering::Equal,
             Order::Phi => other.phi.total_cmp(&one.phi),
             Order::Rtt => {
+                // A member without a measurement comes last.
                 let rtt = |member: &Member| member.rtt_ms.unwrap_or(-1.0);
                 rtt(other).total_cmp(&rtt(one))
             }
@@ -66,17 +90,17 @@ pub(super) fn shown<'a>(
     members: &'a [Member],
     services: &Services,
     filter: &str,
-    (order, reversed): (Order, bool),
+    sorting: Sorting,
 ) -> Vec<&'a Member> {
     let wanted = filter.to_lowercase();
     let mut shown: Vec<&Member> = members
         .iter()
         .filter(|member| matches(member, services, &wanted))
         .collect();
-    shown.sort_by(|one, other| {
-        let by = order.compare(one, other);
-        if reversed { by.reverse() } else { by }
-    });
+    shown.sort_by(|one, other| sorting.order.compare(one, other));
+    if sorting.is_reversed {
+        shown.reverse();
+    }
     shown
 }
 
@@ -127,7 +151,14 @@ mod tests {
     #[test]
     fn unhealthy_members_sort_first_and_orders_reverse() {
         let all = some();
-        let by = |order, reversed| names(&shown(&all, &Services::default(), "", (order, reversed)));
+        let by = |order, is_reversed| {
+            names(&shown(
+                &all,
+                &Services::default(),
+                "",
+                Sorting { order, is_reversed },
+            ))
+        };
         assert_eq!(by(Order::Status, false), ["n3", "n4", "n1", "n5", "n2"]);
         assert_eq!(by(Order::Name, true), ["n5", "n4", "n3", "n2", "n1"]);
         assert_eq!(by(Order::Phi, false)[..2], ["n4", "n1"]);
@@ -147,7 +178,7 @@ mod tests {
                 &all,
                 &Services::default(),
                 filter,
-                (Order::Name, false),
+                Sorting::by(Order::Name),
             ))
         };
         assert_eq!(left("DEAD"), ["n4"]);

@@ -123,7 +123,7 @@ fn draw_members(frame: &mut Frame<'_>, area: Rect, model: &Model, palette: Palet
 
     let headings = columns
         .iter()
-        .map(|(column, _)| column.heading(model.order));
+        .map(|(column, _)| column.heading(model.sorting));
     let table = Table::new(
         shown.iter().enumerate().map(row),
         columns.iter().map(|(_, width)| *width),
@@ -146,8 +146,12 @@ fn visible(selected: usize, count: usize, area: Rect) -> Range<usize> {
 
 /// `members 1 to 20 of 1000, by status, matching "web"`
 fn title(model: &Model, range: &Range<usize>, total: usize) -> String {
-    let (order, reversed) = model.order;
-    let reversed = if reversed { " (reversed)" } else { "" };
+    let order = model.sorting.order;
+    let reversed = if model.sorting.is_reversed {
+        " (reversed)"
+    } else {
+        ""
+    };
     let rows = range_title("member", range, total);
     format!("{rows}, by {}{reversed}{}", order.as_str(), matching(model))
 }

@@ -55,23 +55,16 @@ fn own_address(facts: &Facts) -> Check {
     }
 
     let detail = format!("listening on {}, advertising {advertised}", facts.own.bound);
-    let role = Role::of(Fault::Alone, Subject::ThisNode);
-    let paths = &facts.paths.paths;
     if facts.paths.advertised_here == Some(false) {
         let detail = format!("{detail}, which no interface of this host has");
         let remedy = "this works only if the address is forwarded to this host";
         return Check::note("address", detail, remedy);
     }
-    if paths.iter().any(|path| path.back) {
-        Check::ok("address", detail)
-    } else {
-        Check::note(
-            "address",
-            format!("{detail}, not confirmed by any member"),
-            "",
-        )
-        .with_role(role)
+    if facts.paths.paths.iter().any(|path| path.back) {
+        return Check::ok("address", detail);
     }
+    let detail = format!("{detail}, not confirmed by any member");
+    Check::note("address", detail, "").with_role(Role::of(Fault::Alone, Subject::ThisNode))
 }
 
 /// Whether the agent's `problem` is that of its own loopback address.
@@ -80,7 +73,8 @@ pub(super) fn is_own_loopback(problem: &Problem, facts: &Facts) -> bool {
         && problem.members.contains(&facts.own.name)
 }
 
-/// Fails if a member is on another host. The agent also knows whether a join address is.
+/// The failure of a loopback address, if another host needs it. That host may be a tested member, or a join address
+/// for which the agent lists a problem.
 fn own_loopback(facts: &Facts, advertised: &SocketAddr) -> Option<Check> {
     let is_remote = |address: SocketAddr| !address.ip().is_loopback();
     let remote_path = facts
@@ -111,13 +105,7 @@ fn own_loopback(facts: &Facts, advertised: &SocketAddr) -> Option<Check> {
     });
     let role = Role::new(fault)
         .affecting([Subject::ThisNode])
-        .affecting(
-            facts
-                .paths
-                .paths
-                .iter()
-                .map(|path| Subject::member(&path.member)),
-        )
+        .affecting(facts.tested())
         .affecting(cut_off)
         .affecting(facts.seeds(|attempt| attempt.resolved.is_some_and(is_remote)));
 

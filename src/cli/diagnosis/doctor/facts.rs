@@ -73,6 +73,14 @@ impl Facts {
             .collect()
     }
 
+    /// The members whose paths this run has tested.
+    pub(super) fn tested(&self) -> impl Iterator<Item = Subject> {
+        self.paths
+            .paths
+            .iter()
+            .map(|path| Subject::member(&path.member))
+    }
+
     /// The join addresses that are `wanted`.
     pub(super) fn seeds(&self, wanted: impl Fn(&JoinAttempt) -> bool) -> Vec<Subject> {
         let attempts = self.own.join_attempts.iter();

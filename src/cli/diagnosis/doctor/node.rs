@@ -4,7 +4,8 @@ use super::check::Check;
 use super::facts::{Facts, is_out_of_sight};
 use super::fault::{Fault, Role, Subject};
 use super::problems::identify;
-use crate::api::{JoinAttempt, Keys, Path, RejectedSource};
+use crate::api::{JoinAttempt, Keys, RejectedSource};
+use crate::cli::output::local_health;
 use crate::daemon::diagnostics::problems::named;
 use crate::daemon::diagnostics::problems::node::{
     CLOCK_OFF_FROM, CLOCK_REMEDY, key_mismatch, rejection,
@@ -44,12 +45,10 @@ fn daemon(facts: &Facts) -> Check {
     }
 }
 
+/// Confirms the state, unless one of the agent's problems takes its place.
 fn state(facts: &Facts) -> Option<Check> {
-    let health = match facts.own.local_health {
-        0 => "good".to_owned(),
-        score => format!("degraded ({score}/8)"),
-    };
-    let detail = format!("{}, local health: {health}, store ok", facts.own.readiness);
+    let health = local_health(facts.own.local_health);
+    let detail = format!("{}, {health}, store ok", facts.own.readiness);
 
     let mut failed = facts
         .problems
@@ -69,12 +68,9 @@ fn joins(facts: &Facts) -> Vec<Check> {
 
     // A seed that started later may have joined through this agent instead.
     let is_member = |attempt: &JoinAttempt| {
-        let mut alive = facts
-            .table
-            .members
-            .iter()
-            .filter(|member| member.status == "alive");
-        attempt.resolved.is_some() && alive.any(|member| member.address == attempt.resolved)
+        attempt
+            .resolved
+            .is_some_and(|seed| facts.is_at(seed, |member| member.status == "alive"))
     };
     let is_settled = |attempt: &JoinAttempt| {
         matches!(&*attempt.outcome, "joined" | "itself") || (has_joined && is_member(attempt))
@@ -97,6 +93,7 @@ fn joins(facts: &Facts) -> Vec<Check> {
             Check::fail("join", "state", detail, remedy)
         };
 
+        // Once any seed has admitted this node, a failed one no longer explains its state.
         let role = Role::new(Fault::Join)
             .on(attempt.resolved.map(Subject::Seed))
             .affecting((!is_admitted).then_some(Subject::ThisNode));
@@ -133,48 +130,44 @@ fn reload(facts: &Facts) -> Option<Check> {
 
 /// Compares clocks, and blames those that differ from the majority.
 fn clocks(facts: &Facts) -> Vec<Check> {
-    let known: Vec<(&Path, i32)> = facts
-        .paths
-        .paths
-        .iter()
-        .filter_map(|path| Some((path, path.clock_ahead_s?)))
-        .collect();
-    let off = |&&(_, ahead): &&(&Path, i32)| ahead.unsigned_abs() >= CLOCK_OFF_FROM;
-    let wrong: Vec<&(&Path, i32)> = known.iter().filter(off).collect();
-    let skew = facts.own.clock_skew_s;
-
-    match (&known[..], &wrong[..]) {
-        ([], _) => {
-            let check = Check::note("clock", "no member has reported its time yet", "");
-            vec![check.with_role(Role::of(Fault::Alone, Subject::ThisNode))]
-        }
-        (_, []) => {
-            let detail = format!("within 10 s of {}", counted(known.len()));
-            vec![Check::ok("clock", detail)]
-        }
-        // Two clocks have no majority.
-        ([(peer, ahead)], [_]) => {
-            let detail = format!("its clock is {} this node's", differs(*ahead));
-            let remedy = format!("check which of the two is wrong and {CLOCK_REMEDY}");
-            vec![Check::fail("clock", "clock", detail, remedy).about(&peer.member)]
-        }
-        _ if skew.unsigned_abs() >= CLOCK_OFF_FROM => {
-            let names: Vec<&str> = wrong.iter().map(|(path, _)| path.member.as_str()).collect();
-            let detail = format!(
-                "this node's clock is {} those of {}",
-                differs(skew),
-                named(&names)
-            );
-            vec![Check::fail("clock", "clock", detail, CLOCK_REMEDY)]
-        }
-        _ => wrong
-            .into_iter()
-            .map(|(path, ahead)| {
-                let detail = format!("its clock is {} this node's", differs(*ahead));
-                Check::fail("clock", "clock", detail, CLOCK_REMEDY).about(&path.member)
-            })
-            .collect(),
+    let paths = facts.paths.paths.iter();
+    let offsets =
+        Vec::from_iter(paths.filter_map(|path| Some((&*path.member, path.clock_ahead_s?))));
+    if offsets.is_empty() {
+        let check = Check::note("clock", "no member has reported its time yet", "");
+        return vec![check.with_role(Role::of(Fault::Alone, Subject::ThisNode))];
     }
+
+    let is_off = |seconds: i32| seconds.unsigned_abs() >= CLOCK_OFF_FROM;
+    let wrong = Vec::from_iter(offsets.iter().filter(|(_, ahead)| is_off(*ahead)));
+    if wrong.is_empty() {
+        let detail = format!("within {CLOCK_OFF_FROM} s of {}", counted(offsets.len()));
+        return vec![Check::ok("clock", detail)];
+    }
+
+    // Two clocks have no majority.
+    let has_majority = offsets.len() > 1;
+    let own_skew = facts.own.clock_skew_s;
+    if has_majority && is_off(own_skew) {
+        let names = Vec::from_iter(wrong.iter().map(|(member, _)| *member));
+        let detail = format!(
+            "this node's clock is {} those of {}",
+            differs(own_skew),
+            named(&names)
+        );
+        return vec![Check::fail("clock", "clock", detail, CLOCK_REMEDY)];
+    }
+
+    let remedy = if has_majority {
+        CLOCK_REMEDY.to_owned()
+    } else {
+        format!("check which of the two is wrong and {CLOCK_REMEDY}")
+    };
+    let blame = |&(member, ahead): &(&str, i32)| {
+        let detail = format!("its clock is {} this node's", differs(ahead));
+        Check::fail("clock", "clock", detail, &remedy).about(member)
+    };
+    wrong.into_iter().map(blame).collect()
 }
 
 fn differs(seconds: i32) -> String {
@@ -191,7 +184,8 @@ fn counted(members: usize) -> String {
     }
 }
 
-/// Reports traffic from other versions or clusters.
+/// Reports traffic from other versions or clusters. It fails the command only while it keeps arriving, because the
+/// counters never decrease.
 fn versions(facts: &Facts) -> Vec<Check> {
     let mut all = Vec::new();
     for (reason, what, remedy) in [
@@ -277,6 +271,7 @@ fn missing_keys(ring: &Keys) -> Vec<Check> {
             let id = &key.id;
             let detail = format!("does not have key {id}");
             let remedy = format!("install {id} again: `rumord keys install -`");
+            // Gossip is encrypted only with the primary key, so another one is not missed yet.
             let check = if key.primary {
                 Check::fail("key", "key", detail, remedy)
             } else {

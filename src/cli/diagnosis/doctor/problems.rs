@@ -15,11 +15,12 @@ const DEAD_MEMBERS_REMEDY: &str = "check their hosts and the network, and `rumor
                                    that are gone for good; start hosts that never return with \
                                    --ephemeral";
 
-/// Omits the problems that one of the `tests` of this run has found, with more detail. They are no
-/// consequences but duplicates, so the JSON must not count them either.
+/// One check for each of the agent's problems, except those that the `tests` of this run report with more detail.
+/// Such a duplicate is left out of the JSON too, unlike a consequence of another failure.
 pub(super) fn checks(facts: &Facts, tests: &[Check]) -> Vec<Check> {
     let failed = Vec::from_iter(tests.iter().filter(|test| test.outcome == Outcome::Fail));
     let is_reported = |problem: &Problem| match problem.kind() {
+        // The checks of the node report every rejected peer.
         Some(Kind::KeyMismatch) => true,
         Some(Kind::ClockSkew) => failed.iter().any(|test| test.check == "clock"),
         Some(Kind::AddressUnreachable) => failed.iter().any(|test| test.check == "advertise"),
@@ -77,7 +78,8 @@ pub(super) fn identify(kind: Kind) -> (&'static str, Option<&'static str>) {
     (check, Some(cause))
 }
 
-/// The relation of `problem` to the other checks.
+/// The relation of `problem` to the other checks: what it depends on, and what it can explain. See
+/// [`causes`](super::causes) for the rule.
 fn role(problem: &Problem, facts: &Facts) -> Option<Role> {
     let members = || problem.members.iter().map(|name| Subject::member(name));
     let this_node = |fault| Role::of(fault, Subject::ThisNode);
@@ -102,14 +104,11 @@ fn role(problem: &Problem, facts: &Facts) -> Option<Role> {
         Kind::AddressUnreachable => this_node(Fault::Unprobed),
         Kind::UdpSendsFailing => this_node(Fault::FailedSends).affecting(everybody()),
         Kind::PacketLoss => Role::new(Fault::PacketLoss)
-            .on(facts
-                .paths
-                .paths
-                .iter()
-                .map(|path| Subject::member(&path.member)))
+            .on(facts.tested())
             .affecting([Subject::ThisNode])
             .affecting(everybody()),
         Kind::ReloadFailed => this_node(Fault::Reload),
+        // One invalid file fails both the reload and the next start.
         Kind::StartBlocked if is_reload_error(problem, facts) => this_node(Fault::NextStart),
         Kind::MemberDead => of_members(Fault::Dead),
         Kind::MemberSuspect => of_members(Fault::Suspect),
@@ -118,6 +117,7 @@ fn role(problem: &Problem, facts: &Facts) -> Option<Role> {
         Kind::PathBroken => Role::new(Fault::Silence).on(members().filter(|end| *end != own_row)),
         Kind::VoterUnreachable => of_members(Fault::SilentVoter),
         Kind::ServiceDown => of_members(Fault::Outage),
+        // The locks depend on the voters that are missing.
         Kind::LocksUnavailable => {
             let problems = facts.problems.iter();
             let voters = problems
@@ -155,7 +155,9 @@ fn is_reload_error(problem: &Problem, facts: &Facts) -> bool {
     errors.any(|error| error.contains(&problem.detail))
 }
 
+/// The checks for `problem`. A partition gets one for each member, so that each can explain that member's symptoms.
 fn convert(problem: &Problem, facts: &Facts) -> Vec<Check> {
+    // A kind that only a newer agent knows fails the command.
     let (name, cause) = problem.kind().map_or(("other", Some("other")), identify);
     let Problem {
         title,

@@ -35,6 +35,8 @@ const STRAGGLER_TIME: Duration = Duration::from_secs(1);
 const EXIT_NOT_EXECUTABLE: u8 = 126;
 const EXIT_NOT_FOUND: u8 = 127;
 
+/// Runs `command` once the wrapper says so, and reports its end.
+///
 /// Without a `target`, nobody renews the lease of a suspended job.
 pub(super) fn run(target: Option<&Target>, command: &[OsString]) -> io::Result<()> {
     // A service manager signals every process, and the guard must outlive the command.
@@ -54,6 +56,7 @@ pub(super) fn run(target: Option<&Target>, command: &[OsString]) -> io::Result<(
         return Ok(());
     };
 
+    // A signal or the end of the lease may have overtaken the instruction.
     let started = match caught.pending().next() {
         Some(number) => Err((signals::exit_code(number), String::new())),
         None if now() >= grant.lease.terminate_at() => Err((
@@ -71,6 +74,7 @@ pub(super) fn run(target: Option<&Target>, command: &[OsString]) -> io::Result<(
 
     let report = match started {
         Ok(child) => {
+            // The guard leaves the job only now, so that the command has inherited the wrapper's group.
             setsid()?;
             let command = Pid::from_child(&child);
             let guard = Guard {
@@ -142,23 +146,14 @@ impl Guard {
     fn supervise(mut self, instructions: &Receiver<Option<Instruction>>) -> Report {
         loop {
             match instructions.recv_timeout(TICK) {
-                Ok(Some(Instruction::Lease(lease))) if lease.sent > self.grant.lease.sent => {
-                    self.grant.lease = lease;
-                }
-                Ok(Some(Instruction::Signal {
-                    number,
-                    to_group,
-                    sent,
-                })) => {
-                    self.forward(number, to_group, sent);
-                }
-                Ok(Some(Instruction::Lost)) => self.stop(now() + self.grant.lease.ttl / 10),
-                Ok(None) => self.stop(Duration::MAX),
-                Ok(Some(Instruction::Lease(_) | Instruction::Start(..))) | Err(_) => {}
+                Ok(Some(instruction)) => self.obey(instruction),
+                // The wrapper has died, so nobody renews the lease.
+                Ok(None) => self.stop(self.grant.lease.kill_at()),
+                Err(_) => {}
             }
 
             if now() >= self.grant.lease.terminate_at() {
-                self.stop(Duration::MAX);
+                self.stop(self.grant.lease.kill_at());
             }
             if self.kill_at.is_some_and(|time| now() >= time) {
                 self.descendants.kill();
@@ -171,15 +166,7 @@ impl Guard {
                 };
             }
 
-            // A command that succeeds has handled the interrupt.
-            if self.code.is_some_and(|code| code != 0)
-                && let Some((number, sent)) = self.interrupt.take()
-            {
-                self.signal(Signal::TERM, |process| {
-                    process.ignores(number) && process.started() < sent
-                });
-            }
-
+            self.end_interrupted_descendants();
             if self.explain_at.take_if(|time| now() >= *time).is_some() && self.kill_at.is_none() {
                 print_later(
                     "the command has exited, but the lock is held until its descendants have too; start \
@@ -187,6 +174,35 @@ impl Guard {
                 );
             }
             self.cover_suspension();
+        }
+    }
+
+    fn obey(&mut self, instruction: Instruction) {
+        match instruction {
+            // The wrapper and the stand-in both renew, so leases can arrive out of order.
+            Instruction::Lease(lease) if lease.sent > self.grant.lease.sent => {
+                self.grant.lease = lease
+            }
+            Instruction::Signal {
+                number,
+                to_group,
+                sent,
+            } => self.forward(number, to_group, sent),
+            // A lease that runs out leaves the same tenth of the TTL between SIGTERM and SIGKILL.
+            Instruction::Lost => self.stop(now() + self.grant.lease.ttl / 10),
+            Instruction::Lease(_) | Instruction::Start(..) => {}
+        }
+    }
+
+    /// Once an interrupt has ended the command, terminates the descendants that ignored it and would keep the lock.
+    fn end_interrupted_descendants(&mut self) {
+        // A command that succeeds has handled the interrupt.
+        if self.code.is_some_and(|code| code != 0)
+            && let Some((number, sent)) = self.interrupt.take()
+        {
+            self.signal(Signal::TERM, |process| {
+                process.ignores(number) && process.started() < sent
+            });
         }
     }
 
@@ -198,11 +214,15 @@ impl Guard {
         if [Signal::INT, Signal::QUIT].contains(&signal) {
             self.interrupt = Some((number, if to_group { sent } else { now() }));
         }
+
         self.received.extend(self.caught.pending());
         if self.received.remove(&number) && to_group {
             // The sender reached beyond the session, so it has signalled every process.
             return;
         }
+
+        // A request to end goes to all descendants. Other signals, such as a reload, spare those that have left
+        // the command's group.
         let root = self.descendants.root;
         self.signal(signal, |process| {
             let is_in_job = process.group == root.group;

@@ -52,6 +52,7 @@ impl Filters {
         Ok(members)
     }
 
+    /// The statuses to select. At least one filter is required, so that a bare `rumord forget` removes nobody.
     fn statuses(&self) -> Result<&[Status], Failure> {
         let usage = |message: &str| Err(Failure::new(EXIT_USAGE, message));
         let is_active = |status: &Status| matches!(status, Status::Alive | Status::Suspect);
@@ -72,6 +73,7 @@ impl Filters {
     }
 
     fn is_old_enough(&self, member: &Member) -> bool {
+        // If the agent's clock is ahead of this one, the age counts as zero.
         let since = humantime::parse_rfc3339(&member.since).ok();
         let age = since.and_then(|since| since.elapsed().ok());
         self.older_than

@@ -159,10 +159,10 @@ fn an_outage_lasts_from_the_first_failure_to_the_next_response() {
 fn repeating_a_sort_key_reverses_and_events_are_bounded() {
     let mut model = three();
     type_in(&mut model, "nn");
-    assert_eq!(model.order, (Order::Name, true));
+    assert_eq!(model.sorting, Sorting::by(Order::Name).reversed());
     assert_eq!(model.rows()[0].name, "n3");
     type_in(&mut model, "p");
-    assert_eq!(model.order, (Order::Phi, false));
+    assert_eq!(model.sorting, Sorting::by(Order::Phi));
     for n in 0..3 {
         let events = (0..EVENTS_MAX).map(|line| Event::Logged {
             head: format!("{n} {line}"),

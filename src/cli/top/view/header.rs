@@ -27,29 +27,20 @@ pub(super) fn extra_lines(model: &Model) -> usize {
 
 /// Renders the header to fit the height of `area`.
 pub(super) fn of(model: &Model, palette: Palette, area: Rect) -> Paragraph<'static> {
-    let mut lines = match area.height {
-        // Show only the most important line.
-        0 | 1 => vec![match &model.lost {
-            Some(lost) => lost_line(lost, model, palette),
-            None => {
-                let mut line = cluster_line(model, palette);
-                if let Some(first) = model.problems.iter().flatten().next() {
-                    let title = Span::styled(escape(&first.title) + "  ", severity(first, palette));
-                    line.spans.insert(0, title);
-                }
-                line
-            }
-        }],
-        _ => vec![
-            identity_line(model, palette),
-            cluster_line(model, palette),
-            match &model.lost {
-                Some(lost) => lost_line(lost, model, palette),
-                None => node_line(model, palette),
-            },
-        ],
-    };
+    let lost = model
+        .lost
+        .as_ref()
+        .map(|lost| lost_line(lost, model, palette));
+    // In a single line, a lost connection comes first, because everything else is stale then.
+    if area.height <= 1 {
+        return Paragraph::new(lost.unwrap_or_else(|| compact_line(model, palette)));
+    }
 
+    let mut lines = vec![
+        identity_line(model, palette),
+        cluster_line(model, palette),
+        lost.unwrap_or_else(|| node_line(model, palette)),
+    ];
     if !model.services.groups().is_empty() {
         lines.push(services_line(model, palette));
     }
@@ -64,6 +55,16 @@ pub(super) fn of(model: &Model, palette: Palette, area: Rect) -> Paragraph<'stat
     Paragraph::new(Text::from(lines))
 }
 
+/// The title of the most urgent problem, if there is one, followed by the [`cluster_line`].
+fn compact_line(model: &Model, palette: Palette) -> Line<'static> {
+    let mut line = cluster_line(model, palette);
+    if let Some(first) = model.problems.iter().flatten().next() {
+        let title = Span::styled(escape(&first.title) + "  ", severity(first, palette));
+        line.spans.insert(0, title);
+    }
+    line
+}
+
 fn lost_line(lost: &Lost, model: &Model, palette: Palette) -> Line<'static> {
     let ago = short(model.now.elapsed.saturating_sub(lost.since));
     // Omit the remedy, because top retries by itself.
@@ -72,7 +73,7 @@ fn lost_line(lost: &Lost, model: &Model, palette: Palette) -> Line<'static> {
     Line::styled(text, palette.alarm())
 }
 
-/// `rumord top 0.1.0  cluster lab  node n1 ready  http://127.0.0.1:7481`
+/// `rumord top  cluster lab  node n1 ready 0.1.0  http://127.0.0.1:7481`
 fn identity_line(model: &Model, palette: Palette) -> Line<'static> {
     let mut parts = vec![Span::styled("rumord top", palette.title())];
     if let Some(table) = &model.table {
@@ -117,20 +118,20 @@ fn cluster_line(model: &Model, palette: Palette) -> Line<'static> {
     Line::from(parts)
 }
 
-/// `1 passing  1 degraded  2 down`, after the number of services and before the names of those down.
+/// `4 services:  1 passing  1 degraded  2 down (api, db)`
 fn services_line(model: &Model, palette: Palette) -> Line<'static> {
     let services = &model.services;
     let is_complete = services
         .catalog
         .as_ref()
         .is_none_or(|catalog| catalog.complete);
-    let doubt = match (&services.error, is_complete) {
+    let caveat = match (&services.error, is_complete) {
         (Some(_), _) => " (out of date)",
         (None, false) => " (incomplete)",
         (None, true) => "",
     };
     let total = count(services.groups().len(), "service");
-    let mut parts = vec![Span::raw(format!("{total}{doubt}:"))];
+    let mut parts = vec![Span::raw(format!("{total}{caveat}:"))];
 
     for status in [Status::Passing, Status::Degraded, Status::Down] {
         let named = groups::names(services.groups(), status);
@@ -148,6 +149,7 @@ fn services_line(model: &Model, palette: Palette) -> Line<'static> {
     Line::from(parts)
 }
 
+/// `in sync ████████░░ 4 of 5, waiting for n3`
 fn agreement(agreement: &Agreement, palette: Palette) -> [Span<'static>; 3] {
     let Agreement { agree, alive, .. } = *agreement;
     let full = (GAUGE_WIDTH * agree).checked_div(alive).unwrap_or(0);

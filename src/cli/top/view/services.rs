@@ -26,6 +26,7 @@ struct List {
     title: String,
     /// The heading, and one line for each row.
     text: String,
+    /// One style for each row.
     styles: Vec<Style>,
     /// The position of the selection among the visible rows.
     selected: usize,
@@ -41,11 +42,13 @@ pub(super) fn draw(frame: &mut Frame<'_>, area: Rect, model: &Model, palette: Pa
         let paragraph = Paragraph::new(why_empty(model)).wrap(Wrap { trim: true });
         return frame.render_widget(paragraph.block(block), area);
     }
+
     let mut styles = list.styles;
     if let Some(style) = styles.get_mut(list.selected) {
         *style = style.patch(palette.selected());
     }
     let styles = std::iter::once(palette.title()).chain(styles);
+    // The padding extends the highlight of the selected row to the edge.
     let line = |(text, style): (&str, Style)| {
         let padding = " ".repeat(usize::from(area.width).saturating_sub(text.width()));
         Line::styled(clipped(text, area.width) + &padding, style)
@@ -92,7 +95,8 @@ fn instances(name: &str, area: Rect, model: &Model, palette: Palette) -> List {
 
     let mut cells = vec![["ID", "MEMBER", "ADDRESS", "HEALTH", "REASON"].map(String::from)];
     cells.extend(shown.iter().map(|instance| {
-        let [_, rest @ ..] = instance.cells();
+        // The title names the service.
+        let [_service, rest @ ..] = instance.cells();
         rest
     }));
     shorten(&mut cells, 0..2, area.width / 4);
@@ -119,7 +123,7 @@ fn instances(name: &str, area: Rect, model: &Model, palette: Palette) -> List {
             .iter()
             .map(|instance| {
                 if instance.drained {
-                    palette.status("left")
+                    palette.dim()
                 } else {
                     palette.health(instance.severity())
                 }

@@ -78,7 +78,7 @@ pub(crate) fn packet_loss(share: f64, fault: Option<&str>) -> Problem {
     )
 }
 
-/// The reason why the gossip of `stranger` is rejected, as a predicate.
+/// The reason why the gossip of `stranger` is rejected, worded to follow "gossip from ADDRESS".
 pub(crate) fn rejection(stranger: &RejectedSource) -> &'static str {
     match stranger.reason.as_str() {
         "key" => "is encrypted with a key that this node does not have",
@@ -87,12 +87,15 @@ pub(crate) fn rejection(stranger: &RejectedSource) -> &'static str {
     }
 }
 
-/// The smaller side probably has the wrong key. Installing a key from there would spread it.
+/// Names the host whose key file to correct. The smaller side probably has the wrong key, so the remedy never
+/// suggests installing its key in the cluster.
 fn wrong_key_remedy(own: &AgentInfo<'_>) -> &'static str {
     let strangers = own.sealing.strangers.len();
     let is_outsider = own.readiness != "ready" || own.isolated;
+    // A founder that is alone and rejects one newcomer is not outnumbered.
+    let is_outnumbered = own.counts.alive <= 1 && (is_outsider || strangers > 1);
 
-    if own.counts.alive <= 1 && (is_outsider || strangers > 1) {
+    if is_outnumbered {
         "correct the key file on this host and restart the agent, unless this host is the one with the right \
          key; `rumord info` shows each host's key id as sealing.primary"
     } else if own.counts.alive > strangers {
@@ -123,8 +126,8 @@ pub(crate) fn key_mismatch(stranger: &RejectedSource, own: &AgentInfo<'_>) -> Pr
     .about(peer)
 }
 
-/// Adds the members that an isolated node waits for to its remedy. Those that had `left` before its
-/// restart are listed nowhere else.
+/// Adds the members that an isolated node waits for to its remedy. If its table has no other member, it waits for
+/// those that had `left` before its restart.
 pub(crate) fn name_absent(problem: &mut Problem, snapshot: &Snapshot, left: &[NodeName]) {
     let listed = snapshot
         .members

@@ -38,7 +38,7 @@ pub(crate) struct Plans {
     is_ephemeral: bool,
     is_local: bool,
     /// Whether it is not alive, or has only just become so.
-    comes_or_goes: bool,
+    is_down_or_new: bool,
     /// Whether it has just left or announced a restart.
     is_restarting: bool,
     /// Whether it has announced a restart and not returned, which is a problem of its own.
@@ -55,7 +55,7 @@ impl Plans {
         match symptom {
             Symptom::Silence => self.is_ephemeral || self.is_awaited,
             Symptom::FailingChecks => {
-                (self.is_ephemeral && self.comes_or_goes) || self.is_restarting || self.is_awaited
+                (self.is_ephemeral && self.is_down_or_new) || self.is_restarting || self.is_awaited
             }
             #[cfg(feature = "locks")]
             Symptom::MissingVote => self.is_restarting,
@@ -64,6 +64,7 @@ impl Plans {
         }
     }
 
+    /// The circumstances that the agent knows.
     pub(crate) fn of(member: &MemberView, incidents: &Incidents) -> Self {
         let is_new = member
             .since
@@ -73,7 +74,7 @@ impl Plans {
             in_maintenance: member.maintenance_until.is_some(),
             is_ephemeral: member.is_ephemeral(),
             is_local: member.local,
-            comes_or_goes: member.status != Status::Alive || is_new,
+            is_down_or_new: member.status != Status::Alive || is_new,
             is_restarting: incidents.is_restarting(&member.name),
             is_awaited: incidents
                 .awaited_for(&member.name)

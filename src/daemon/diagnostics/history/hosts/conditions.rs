@@ -87,18 +87,25 @@ impl Conditions {
 
         for check in checks {
             let id = check.id.clone();
-            let mut text = match check.output.trim_end() {
+            let current = match check.output.trim_end() {
                 "" => id.clone(),
                 output => format!("{id}: {output}"),
             };
-            match earlier.iter().rfind(|failure| failure.is_of(&id)) {
-                Some(noted) if noted.text != id || text == id => text.clone_from(&noted.text),
-                _ => notes.push(format!("{FAILS}{text}")),
-            }
+
+            let noted = earlier.iter().rfind(|failure| failure.is_of(&id));
+            let is_first_output = |noted: &Failure| noted.text == id && current != id;
+            let text = match noted {
+                Some(noted) if !is_first_output(noted) => noted.text.clone(),
+                _ => {
+                    notes.push(format!("{FAILS}{current}"));
+                    current
+                }
+            };
             self.failures.push(Failure { id, text });
         }
 
         earlier.retain(|old| !self.failures.iter().any(|new| old.is_of(&new.id)));
+        // A restored failure appears twice if its first output had a note of its own.
         let recovered = BTreeSet::from_iter(earlier.iter().map(|failure| &failure.id));
         notes.extend(recovered.iter().map(|id| format!("{RECOVERED}{id}")));
         notes
@@ -106,7 +113,8 @@ impl Conditions {
 }
 
 impl Failure {
-    /// An ID may contain the separator, so that of a restored failure can be too short.
+    /// Whether this is a failure of the check `id`. It compares the text, because `restore` cuts an ID short that
+    /// contains ": ".
     fn is_of(&self, id: &str) -> bool {
         self.text
             .strip_prefix(id)
