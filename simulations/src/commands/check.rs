@@ -128,7 +128,7 @@ fn search_parameters(initial_state: InitialState, arguments: &CheckArguments) ->
         nodes: arguments.nodes as usize,
         budget: arguments.faults,
         heal_one_in: arguments.heal_one_in,
-        tampering: arguments.broken,
+        injected_bug: arguments.broken,
     }
 }
 

@@ -1,8 +1,8 @@
 //! The commands `swarm`, which runs random faults from many seeds, and `replay`, which traces one run.
 //!
-//! A seed determines a [`Plan`]: a cluster and its numbered faults. A [`Script`] lists the steps of a
-//! run, and can be saved as text. *Shrinking* removes faults for as long as the run fails in the same
-//! way. *Coverage* counts which faults and situations arose.
+//! A seed determines a [`Script`], which lists the steps of a run and can be saved as text. Its main
+//! faults are numbered. *Shrinking* removes faults for as long as the run fails in the same way.
+//! *Coverage* counts which faults and situations arose.
 //!
 //! While the faults are injected, members run the following workload. Each item says what is checked
 //! during the run, and what is checked *afterwards*, when the faults have ended.
@@ -59,7 +59,7 @@ use super::measurement::{Measurement, Output};
 use super::{CommandError, files};
 use crate::engine::trace::Tracing;
 use crate::engine::world::{INJECTED_BUG_NAMES, InjectedBug};
-use crate::swarm::{COVERING_SEEDS, Coverage, Plan, RunOptions, Script, attempt, shrink};
+use crate::swarm::{COVERING_SEEDS, Coverage, RunOptions, Script, minimal_faults, numbered_faults};
 
 #[derive(Debug, Args, Serialize, Deserialize)]
 pub struct SwarmArguments {
@@ -97,7 +97,7 @@ pub struct ReplayArguments {
     shrink: bool,
 }
 
-/// The result for one seed. The plan is regenerated from the seed when needed.
+/// The result for one seed. The script is drawn again from the seed when needed.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Finding {
@@ -125,15 +125,13 @@ impl Measurement for SwarmArguments {
     }
 
     fn measure(&self, &seed: &u64) -> Finding {
-        let options = RunOptions {
-            tampering: self.broken,
-            ..RunOptions::PLAIN
-        };
-        let plan = Plan::draw(seed);
-        let outcome = attempt(&plan, options);
+        let options = RunOptions::with_injected_bug(self.broken);
+        let outcome = Script::draw(seed).run(options);
 
         let minimal_faults = match &outcome.failure {
-            Some(failure) if !self.no_shrink => Some(shrink(&plan, options, &failure.invariant)),
+            Some(failure) if !self.no_shrink => {
+                Some(minimal_faults(seed, options, &failure.invariant))
+            }
             _ => None,
         };
         Finding {
@@ -146,11 +144,10 @@ impl Measurement for SwarmArguments {
 
     fn show(&self, found: &[(u64, Finding)], output: &mut Output) -> Result<(), CommandError> {
         let (seed, finding) = &found[found.len() - 1];
-        let plan = Plan::draw(*seed);
-        writeln!(output.text, "{plan}")?;
+        print_script(*seed, output)?;
 
         if let Some(failure) = &finding.failure {
-            return print_failure(&plan, failure, finding, self.broken, output);
+            return print_failure(*seed, failure, finding, self.broken, output);
         }
         match finding.agreed_seconds {
             Some(agreed) => writeln!(output.text, "  converged after {agreed:.1} s")?,
@@ -219,23 +216,37 @@ fn total_coverage(found: &[(u64, Finding)]) -> Coverage {
 
 /// The exported record of one seed.
 fn record((seed, finding): &(u64, Finding)) -> Value {
-    let plan = Plan::draw(*seed);
+    let script = Script::draw(*seed);
     json!({
         "seed": seed,
-        "nodes": plan.starts.len(),
-        "profile": plan.profile,
-        "schedule": plan.config.schedule.as_str(),
-        "faults": plan.faults.len(),
-        // The core is the set of nodes that never fail.
-        "core": plan.core.len(),
+        "nodes": script.nodes,
+        "profile": script.profile.as_str(),
+        "schedule": script.config.schedule.as_str(),
+        "faults": numbered_faults(*seed).len(),
+        "core": script.core().len(),
         "agreed_seconds": finding.agreed_seconds,
         "failure": finding.failure,
     })
 }
 
+/// Prints the script of `seed`, with the numbers that `replay --faults` takes.
+fn print_script(seed: u64, output: &mut Output) -> Result<(), CommandError> {
+    let script = Script::draw(seed);
+    writeln!(output.text, "seed {seed}: {} nodes", script.nodes)?;
+
+    let mut faults = numbered_faults(seed).into_iter().enumerate().peekable();
+    for statement in script.statements() {
+        match faults.next_if(|(_, fault)| *fault == statement) {
+            Some((number, _)) => writeln!(output.text, "  #{number} {statement}")?,
+            None => writeln!(output.text, "  {statement}")?,
+        }
+    }
+    Ok(())
+}
+
 /// Prints a failure with the command that replays it, and writes its script and failure file.
 fn print_failure(
-    plan: &Plan,
+    seed: u64,
     failure: &str,
     finding: &Finding,
     broken: InjectedBug,
@@ -244,14 +255,15 @@ fn print_failure(
     let out = &mut *output.text;
     writeln!(out, "  FAILED {failure}")?;
 
-    let all = || (0..plan.faults.len()).collect();
+    let faults = numbered_faults(seed);
+    let all = || (0..faults.len()).collect();
     let selected: BTreeSet<usize> = finding.minimal_faults.clone().unwrap_or_else(all);
     if finding.minimal_faults.is_some() {
         writeln!(out, "  minimal faults:")?;
     }
     for &number in finding.minimal_faults.iter().flatten() {
-        if let Some(planned) = plan.faults.get(number) {
-            writeln!(out, "  #{number} at {:?}: {}", planned.at, planned.fault)?;
+        if let Some(fault) = faults.get(number) {
+            writeln!(out, "  #{number} {fault}")?;
         }
     }
 
@@ -266,13 +278,12 @@ fn print_failure(
         InjectedBug::None => String::new(),
         _ => format!(" --broken {word}"),
     };
-    let seed = plan.seed;
     writeln!(
         out,
         "  rumord-sim replay --seed {seed} --faults {numbers}{bug_flag}"
     )?;
 
-    let script = plan.keeping(&selected).script().to_string();
+    let script = Script::draw_keeping(seed, &selected).to_string();
     files::write(output.directory, &format!("seed-{seed}.script"), &script)?;
     let saved = json!({"seed": seed, "faults": selected, "broken": word});
     let name = format!("seed-{seed}.json");
@@ -293,10 +304,7 @@ pub fn replay(arguments: &ReplayArguments, out: &mut impl Write) -> Result<(), C
             arguments.broken,
         ),
     };
-    let mut options = RunOptions {
-        tampering: bug,
-        ..RunOptions::PLAIN
-    };
+    let mut options = RunOptions::with_injected_bug(bug);
 
     if arguments.shrink {
         let passes = || CommandError::Usage("this run passes; give --shrink one that fails".into());
@@ -339,16 +347,15 @@ pub fn replay(arguments: &ReplayArguments, out: &mut impl Write) -> Result<(), C
 
 /// The script of `seed`, with only these faults if any are given.
 fn draw_script(seed: u64, faults: Option<&BTreeSet<usize>>) -> Result<Script, CommandError> {
-    let plan = Plan::draw(seed);
     let Some(selected) = faults else {
-        return Ok(plan.script());
+        return Ok(Script::draw(seed));
     };
-    let count = plan.faults.len();
+    let count = numbered_faults(seed).len();
     if let Some(wrong) = selected.iter().find(|&&number| number >= count) {
         let text = format!("seed {seed} has no fault {wrong}; its {count} faults count from 0");
         return Err(CommandError::Usage(text));
     }
-    Ok(plan.keeping(selected).script())
+    Ok(Script::draw_keeping(seed, selected))
 }
 
 /// Reads a script, or a failure file, which names its own injected bug.

@@ -112,7 +112,7 @@ pub struct Options {
     /// The reaction to a violated invariant.
     pub on_violation: OnViolation,
     /// The injected bug, if any.
-    pub tampering: InjectedBug,
+    pub injected_bug: InjectedBug,
     /// The encryption mode. Keyrings are replicated in every mode.
     pub sealing: SealingMode,
 }
@@ -129,7 +129,7 @@ impl Options {
             keeping: Recording::Events,
             checking: Checking::Everything,
             on_violation: OnViolation::Panic,
-            tampering: InjectedBug::None,
+            injected_bug: InjectedBug::None,
             sealing: SealingMode::Accept,
         }
     }

@@ -25,7 +25,7 @@ pub struct Search {
     /// Liveness is checked from one in this many states, chosen by hash.
     pub heal_one_in: u64,
     /// The injected bug, if any.
-    pub tampering: InjectedBug,
+    pub injected_bug: InjectedBug,
 }
 
 /// Statistics of a search to one depth.
@@ -138,7 +138,7 @@ pub fn follow(
     mut show: impl FnMut(&str, &Cluster),
 ) -> Result<(), Violation> {
     let invalid_path = || Violation::new("the-path-exists", path.to_string());
-    let mut cluster = search.opening.play(search.nodes, search.tampering)?;
+    let mut cluster = search.opening.play(search.nodes, search.injected_bug)?;
     show(search.opening.story, &cluster);
 
     let mut budget = search.budget;
@@ -190,7 +190,7 @@ struct Explorer<'a> {
 impl Explorer<'_> {
     fn run(&mut self, depth: usize) -> Result<(), Violation> {
         let search = self.search;
-        let cluster = search.opening.play(search.nodes, search.tampering)?;
+        let cluster = search.opening.play(search.nodes, search.injected_bug)?;
         let budget = search.budget;
         self.visit(cluster, Remaining { budget, depth })
     }
@@ -279,7 +279,7 @@ mod tests {
             nodes: 3,
             budget: Budget::ONE_OF_EACH,
             heal_one_in: 1,
-            tampering: injected_bug,
+            injected_bug,
         }
     }
 

@@ -12,12 +12,11 @@ use rumord::internals::protocol::{
 use rumord::internals::wire::MessageKind;
 use serde::{Deserialize, Serialize};
 
-use super::plan::events::PlannedEvents;
+use super::plan::events::Batch;
 use super::plan::fault::{ANNOUNCE_RESTART, Fault};
-use super::plan::key_changes::Step as KeyChange;
+use super::plan::key_changes::KeyChange;
 use super::plan::metadata::MetadataEdit;
 use super::plan::operations::{FleetOperation, OperationKind};
-use super::plan::reports::PlannedReport;
 use crate::engine::world::World;
 use crate::net::network::Dropped;
 
@@ -212,9 +211,9 @@ fn required_events() -> Vec<Item> {
 /// Every kind of user event, keyring change and traffic report.
 fn required_workloads() -> Vec<Item> {
     [
-        items("sending", PlannedEvents::WORDS),
+        items("sending", Batch::WORDS),
         items("rekeying", KeyChange::WORDS),
-        items("reporting", PlannedReport::WORDS),
+        items("reporting", ["failed", "answered"]),
     ]
     .concat()
 }

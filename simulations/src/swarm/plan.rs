@@ -1,27 +1,21 @@
 //! Describes a run before it begins. Nothing here touches a simulated node.
 //!
-//! A [`Script`](script::Script) lists everything that happens in a run. Only scripts are executed,
-//! and they can also be written by hand.
-//!
-//! A [`Plan`](definition::Plan) is the first stage of drawing a script from a seed. It holds the
-//! cluster, and keeps the faults in a list of their own, so that a failing run can be repeated with
-//! fewer of them. Expanding it into a script draws the rest, such as commands, sites and outages.
+//! A [`Script`](script::Script) lists everything that happens in a run. It is drawn from a seed, or
+//! written by hand.
 //!
 //! Each module imports only from those before it:
 //!
-//! 1. The faults and workloads: `fault`, `metadata`, `events`, `key_changes`, `reports`,
-//!    `operations`.
+//! 1. The faults and commands: `fault`, `metadata`, `events`, `key_changes`, `operations`.
 //! 2. The script: `script` is the type, `phrase` makes printers and parsers from tables, and
 //!    `grammar` holds the tables of the text form.
-//! 3. The generators of faults: `random_faults`, `crash_loop`, `storage`, `outages`, `sites`.
-//! 4. The plan: `definition` is the type, `turnover` adds members that leave or join late, `draw`
-//!    makes a plan from a seed, and `expand` makes a script from a plan.
+//! 3. The generators, which each add their steps to a script: `workloads`, `random_faults`,
+//!    `crash_loop`, `turnover`, `storage`, `outages`, `sites`. Each has its own random stream, so a
+//!    change to one leaves the draws of the others alone.
+//! 4. `draw` makes a script from a seed, by calling the generators.
 
 mod crash_loop;
-pub(super) mod definition;
-mod draw;
+pub(super) mod draw;
 pub(super) mod events;
-mod expand;
 pub(super) mod fault;
 mod grammar;
 pub(super) mod key_changes;
@@ -30,8 +24,8 @@ pub(super) mod operations;
 mod outages;
 mod phrase;
 mod random_faults;
-pub(super) mod reports;
 pub(super) mod script;
 mod sites;
 mod storage;
 mod turnover;
+mod workloads;

@@ -2,21 +2,20 @@
 
 use std::collections::BTreeSet;
 
-use super::execution::phases::{Outcome, attempt};
 use super::execution::run::RunOptions;
-use super::plan::definition::Plan;
+use super::plan::draw::numbered_faults;
 use super::plan::script::Script;
 
-/// The most runs that are spent on shrinking one plan.
-const PLAN_ATTEMPTS: usize = 150;
-/// The most runs that are spent on shrinking one script.
-const SCRIPT_ATTEMPTS: usize = 600;
+/// The most runs that are spent on finding the faults that a seed needs.
+const FAULT_ATTEMPTS: usize = 150;
+/// The most runs that are spent on finding the statements that a script needs.
+const STATEMENT_ATTEMPTS: usize = 600;
 
-/// The indices of a minimal set of faults with which `plan` still breaks `invariant`.
+/// The numbers of a minimal set of faults with which the run of `seed` still breaks `invariant`.
 #[must_use]
-pub fn shrink(plan: &Plan, options: RunOptions, invariant: &str) -> BTreeSet<usize> {
-    minimise(plan.faults.len(), PLAN_ATTEMPTS, |kept| {
-        breaks(&attempt(&plan.keeping(kept), options), invariant)
+pub fn minimal_faults(seed: u64, options: RunOptions, invariant: &str) -> BTreeSet<usize> {
+    minimise(numbered_faults(seed).len(), FAULT_ATTEMPTS, |kept| {
+        Script::draw_keeping(seed, kept).breaks(invariant, options)
     })
 }
 
@@ -30,8 +29,8 @@ impl Script {
             String::from_iter(lines).parse::<Script>()
         };
 
-        let kept = minimise(all.len(), SCRIPT_ATTEMPTS, |kept| {
-            keeping(kept).is_ok_and(|script| breaks(&script.run(options), invariant))
+        let kept = minimise(all.len(), STATEMENT_ATTEMPTS, |kept| {
+            keeping(kept).is_ok_and(|script| script.breaks(invariant, options))
         });
         let shrunk = keeping(&kept).unwrap_or_else(|_| self.clone());
         Script {
@@ -39,13 +38,11 @@ impl Script {
             ..shrunk
         }
     }
-}
 
-fn breaks(outcome: &Outcome, invariant: &str) -> bool {
-    outcome
-        .failure
-        .as_ref()
-        .is_some_and(|failure| failure.invariant == invariant)
+    fn breaks(&self, invariant: &str, options: RunOptions) -> bool {
+        let failure = self.run(options).failure;
+        failure.is_some_and(|failure| failure.invariant == invariant)
+    }
 }
 
 /// Delta debugging: removes ever smaller chunks of the indices below `count` while the rest still

@@ -5,10 +5,9 @@ mod scripts;
 
 use std::ops::ControlFlow;
 
-use rumord_sim::engine::trace::Tracing;
 use rumord_sim::engine::world::InjectedBug;
 use rumord_sim::parallel::in_order;
-use rumord_sim::swarm::{Failure, Plan, RunOptions, attempt, shrink};
+use rumord_sim::swarm::{Failure, RunOptions, Script, minimal_faults};
 
 use crate::support::printed;
 
@@ -37,14 +36,11 @@ fn a_replay_is_deterministic() {
 }
 
 /// The failures of the first `seeds` seeds with this injected bug.
-fn failures(tampering: InjectedBug, seeds: u64) -> Vec<(u64, Failure)> {
-    let manner = RunOptions {
-        tracing: Tracing::Off,
-        tampering,
-    };
+fn failures(injected_bug: InjectedBug, seeds: u64) -> Vec<(u64, Failure)> {
+    let options = RunOptions::with_injected_bug(injected_bug);
     let seeds: Vec<u64> = (1..=seeds).collect();
     let mut failures = Vec::new();
-    let work = |&seed: &u64| attempt(&Plan::draw_base(seed), manner).failure;
+    let work = |&seed: &u64| Script::draw(seed).run(options).failure;
     in_order(&seeds, 2, work, |&seed, failure| {
         failures.extend(failure.map(|failure| (seed, failure)));
         ControlFlow::Continue(())
@@ -62,32 +58,28 @@ fn injected_bugs_violate_the_expected_invariants() {
         (InjectedBug::RefutationsRaiseNothing, "the-core-agrees"),
         (InjectedBug::SuspicionIsAVerdict, "nobody-alive-is-buried"),
     ];
-    for (tampering, invariant) in mistakes {
-        let failures = failures(tampering, 16);
+    for (injected_bug, invariant) in mistakes {
+        let failures = failures(injected_bug, 16);
         let caught = failures
             .iter()
             .filter(|(_, failure)| failure.invariant == invariant);
-        assert!(caught.count() >= 3, "{tampering:?}: {failures:?}");
+        assert!(caught.count() >= 3, "{injected_bug:?}: {failures:?}");
     }
 }
 
 #[test]
 fn a_failing_schedule_is_shrunk() {
-    let manner = RunOptions {
-        tracing: Tracing::Off,
-        tampering: InjectedBug::HeartbeatsReviveTheDead,
-    };
+    let options = RunOptions::with_injected_bug(InjectedBug::HeartbeatsReviveTheDead);
     let mut sizes = Vec::new();
-    for (seed, failure) in failures(manner.tampering, 6).iter().take(3) {
-        let plan = Plan::draw_base(*seed);
-        let enough = shrink(&plan, manner, &failure.invariant);
+    for (seed, failure) in failures(options.injected_bug, 6).iter().take(3) {
+        let enough = minimal_faults(*seed, options, &failure.invariant);
         for fault in &enough {
             let fewer = enough.iter().copied().filter(|it| it != fault).collect();
-            let other = attempt(&plan.keeping(&fewer), manner).failure;
+            let other = Script::draw_keeping(*seed, &fewer).run(options).failure;
             let is_needed = other.is_none_or(|it| it.invariant != failure.invariant);
-            assert!(is_needed, "#{fault} of {plan}");
+            assert!(is_needed, "#{fault} of seed {seed}");
         }
-        let again = attempt(&plan.keeping(&enough), manner).failure;
+        let again = Script::draw_keeping(*seed, &enough).run(options).failure;
         assert_eq!(
             again.map(|again| again.invariant),
             Some(failure.invariant.clone())

@@ -45,8 +45,8 @@ const SWARM_LAYERS: Layers = &[
     ("crate::swarm", "plan coverage checks execution shrink"),
     (
         "crate::swarm::plan",
-        "fault metadata events key_changes reports operations script phrase grammar random_faults \
-         crash_loop storage outages sites definition turnover draw expand",
+        "fault metadata events key_changes operations script phrase grammar workloads random_faults \
+         crash_loop turnover storage outages sites draw",
     ),
     (
         "crate::swarm::checks",

@@ -181,7 +181,7 @@ impl World {
     fn rewrite_frame(&self, id: ProcessId, frame: &[u8], carrier: Carrier) -> Option<Vec<u8>> {
         let Process { node, cluster, .. } = &self.processes[id.0];
         self.options
-            .tampering
+            .injected_bug
             .rewrite(node, cluster, frame, carrier)
     }
 

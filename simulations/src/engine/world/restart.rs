@@ -1,7 +1,5 @@
 //! The identity that a node keeps across a restart.
 
-use std::fmt;
-
 use rumord::member::Generation;
 
 /// The generation of a restarted node.
@@ -42,24 +40,6 @@ pub struct Restart {
     pub node_id: NodeIdChoice,
     /// The choice of address.
     pub address: AddressChoice,
-}
-
-impl fmt::Display for Restart {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self.address {
-            AddressChoice::Kept => "at its address",
-            AddressChoice::Fresh => "at another address",
-        })?;
-        f.write_str(match self.node_id {
-            NodeIdChoice::Kept => " with its node id",
-            NodeIdChoice::Fresh => " with another node id",
-        })?;
-        match self.generation {
-            GenerationChoice::Next => f.write_str(" and the next generation"),
-            GenerationChoice::Clock => f.write_str(" and the clock's generation"),
-            GenerationChoice::Exactly(generation) => write!(f, " and generation {generation}"),
-        }
-    }
 }
 
 impl Default for Restart {

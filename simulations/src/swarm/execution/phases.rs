@@ -15,7 +15,6 @@ use crate::swarm::checks::failure::Failure;
 use crate::swarm::checks::liveness::Convergence;
 use crate::swarm::checks::{delivery, idempotency, liveness, verdicts};
 use crate::swarm::coverage::Coverage;
-use crate::swarm::plan::definition::Plan;
 use crate::swarm::plan::script::Script;
 
 /// The interval at which a node that waits for convergence gossips its progress.
@@ -34,12 +33,6 @@ pub struct Outcome {
     pub trace: String,
 }
 
-/// Runs a plan and the commands drawn from its seed. A panic in the protocol counts as a failure.
-#[must_use]
-pub fn attempt(plan: &Plan, options: RunOptions) -> Outcome {
-    plan.script().run(options)
-}
-
 impl Script {
     /// Runs the script. A panic in the protocol counts as a failure.
     #[must_use]
@@ -49,6 +42,18 @@ impl Script {
             outcome.coverage.count("situation", label);
         }
         outcome
+    }
+
+    /// Runs the script, and returns the digest of its trace.
+    ///
+    /// # Errors
+    /// The run broke an invariant.
+    pub fn digest(&self) -> Result<Digest, Failure> {
+        let mut run = Run::new(self, RunOptions::PLAIN);
+        run.world.digest = Some(Digest::default());
+        run.run_faults()?;
+        run.heal_and_agree()?;
+        Ok(run.world.final_digest().unwrap_or_default())
     }
 
     /// The first expected situation that did not arise in a run.
@@ -98,19 +103,6 @@ fn run_phases(script: &Script, options: RunOptions) -> Outcome {
         coverage: run.coverage,
         trace: run.world.trace().to_owned(),
     }
-}
-
-/// Carries out `plan` and returns the digest of the run.
-///
-/// # Errors
-/// The run broke an invariant.
-pub fn digest(plan: &Plan) -> Result<Digest, Failure> {
-    let script = plan.script();
-    let mut run = Run::new(&script, RunOptions::PLAIN);
-    run.world.digest = Some(Digest::default());
-    run.run_faults()?;
-    run.heal_and_agree()?;
-    Ok(run.world.final_digest().unwrap_or_default())
 }
 
 impl Run<'_> {

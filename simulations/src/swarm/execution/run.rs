@@ -35,21 +35,30 @@ const FORGED_EXIT_INTERVAL: Duration = Duration::from_secs(3);
 /// The interval between checks.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Options for running a plan.
+/// Options for running a script.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct RunOptions {
     /// Whether to write a trace.
     pub tracing: Tracing,
     /// The injected bug, if any.
-    pub tampering: InjectedBug,
+    pub injected_bug: InjectedBug,
 }
 
 impl RunOptions {
     /// No injected bug and no trace.
     pub const PLAIN: RunOptions = RunOptions {
         tracing: Tracing::Off,
-        tampering: InjectedBug::None,
+        injected_bug: InjectedBug::None,
     };
+
+    /// A run with this bug, and without a trace.
+    #[must_use]
+    pub fn with_injected_bug(injected_bug: InjectedBug) -> Self {
+        RunOptions {
+            injected_bug,
+            ..Self::PLAIN
+        }
+    }
 }
 
 /// Something that the run does at a scheduled time.
@@ -118,7 +127,7 @@ impl<'a> Run<'a> {
             keeping: Recording::Events,
             checking: Checking::Everything,
             on_violation: OnViolation::Keep,
-            tampering: options.tampering,
+            injected_bug: options.injected_bug,
             sealing: SealingMode::Accept,
         });
         world.keep_output();

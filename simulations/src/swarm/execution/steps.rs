@@ -14,10 +14,9 @@ use crate::swarm::checks::delivery::PublishedBatch;
 use crate::swarm::checks::failure::Failure;
 use crate::swarm::plan::events::Batch;
 use crate::swarm::plan::fault::{Slot, first_address, name};
-use crate::swarm::plan::key_changes;
+use crate::swarm::plan::key_changes::KeyChange;
 use crate::swarm::plan::metadata::MetadataEdit;
 use crate::swarm::plan::operations::{FleetOperation, OperationKind};
-use crate::swarm::plan::reports::PlannedReport;
 use crate::swarm::plan::script::Step;
 
 impl Run<'_> {
@@ -118,7 +117,7 @@ impl Run<'_> {
         self.coverage.count("sending", batch.word());
     }
 
-    fn change_keys(&mut self, slot: Slot, step: key_changes::Step) {
+    fn change_keys(&mut self, slot: Slot, step: KeyChange) {
         let Some(id) = self.healthy(slot) else {
             return;
         };
@@ -134,8 +133,8 @@ impl Run<'_> {
             let successes = u32::from(answered);
             let failures = u32::from(!answered);
             self.world.report_traffic(id, about, successes, failures);
-            self.coverage
-                .count("reporting", PlannedReport::WORDS[usize::from(answered)]);
+            let label = if answered { "answered" } else { "failed" };
+            self.coverage.count("reporting", label);
         }
     }
 

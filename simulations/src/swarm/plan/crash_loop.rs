@@ -4,10 +4,10 @@
 use std::time::Duration;
 
 use rand::RngExt;
-use rumord::member::Delivery;
 
-use super::events::{PlannedEvents, draw_small_or_large};
-use super::fault::{Fault, Planned};
+use super::events::{Batch, draw_small_or_large};
+use super::fault::Fault;
+use super::script::{Script, Step};
 use crate::engine::world::{NodeIdChoice, Restart};
 use crate::rng::{Consumer, fork};
 
@@ -23,60 +23,35 @@ const PARTITIONED_SHARE: f64 = 0.5;
 const SHORT_RETENTION: Duration = Duration::from_secs(60);
 const SHORT_RETENTION_SHARE: f64 = 0.3;
 
-/// The faults and events of one crash loop.
-pub struct CrashLoop {
-    pub faults: Vec<Planned>,
-    pub sendings: Vec<PlannedEvents>,
-    /// The event retention, if it replaces that of the plan.
-    pub retention: Option<Duration>,
-    pub ends: Duration,
-}
-
-/// Draws a crash loop that starts at `begin`, if this run has one.
-pub fn draw(seed: u64, nodes: usize, begin: Duration) -> Option<CrashLoop> {
+/// Adds a crash loop to the end of some scripts.
+pub fn append(script: &mut Script) {
     // The inverted seed gives a stream that is independent of the event workload's.
-    let mut rng = fork(!seed, Consumer::Sendings);
+    let mut rng = fork(!script.seed, Consumer::Sendings);
     if !rng.random_bool(SHARE) {
-        return None;
+        return;
     }
 
-    let sender = rng.random_range(0..nodes);
-    let absent = (sender + rng.random_range(1..nodes)) % nodes;
+    let sender = rng.random_range(0..script.nodes);
+    let absent = (sender + rng.random_range(1..script.nodes)) % script.nodes;
     let wipe_chance = if rng.random_bool(WIPING_SHARE) {
         WIPE_CHANCE
     } else {
         0.0
     };
-    let mut faults = Vec::new();
-    let mut sendings = Vec::new();
+    let begin = script.ends;
     let mut at = begin;
 
     // The sender restarts again and again, and publishes once in each run.
     for _ in 0..rng.random_range(2..=12) {
-        let node_id = if rng.random_bool(wipe_chance) {
-            NodeIdChoice::Fresh
-        } else {
-            NodeIdChoice::Kept
-        };
-        faults.push(Planned {
-            at,
-            fault: Fault::Restart(
-                sender,
-                Restart {
-                    node_id,
-                    ..Restart::default()
-                },
-            ),
-        });
+        let mut restart = Restart::default();
+        if rng.random_bool(wipe_chance) {
+            restart.node_id = NodeIdChoice::Fresh;
+        }
+        script.add_fault(at, Fault::Restart(sender, restart));
 
         at += Duration::from_millis(rng.random_range(500..4000));
-        sendings.push(PlannedEvents {
-            at,
-            slot: sender,
-            delivery: Delivery::AtLeastOnce,
-            events: rng.random_range(1..=3),
-            bytes: draw_small_or_large(&mut rng),
-        });
+        let batch = Batch::at_least_once(rng.random_range(1..=3), draw_small_or_large(&mut rng));
+        script.add(at, Step::Publish(sender, batch));
         // The next restart comes anywhere from before the first broadcast to well after it.
         at += Duration::from_micros(1 << rng.random_range(6..20));
     }
@@ -84,28 +59,14 @@ pub fn draw(seed: u64, nodes: usize, begin: Duration) -> Option<CrashLoop> {
     // The other node is absent from the first restart until some time after the last.
     at += Duration::from_secs(rng.random_range(0..80));
     if rng.random_bool(PARTITIONED_SHARE) {
-        faults.push(Planned {
-            at: begin,
-            fault: Fault::Partition([absent].into(), at - begin),
-        });
+        script.add_fault(begin, Fault::Partition([absent].into(), at - begin));
     } else {
-        faults.push(Planned {
-            at: begin,
-            fault: Fault::Crash(absent),
-        });
-        faults.push(Planned {
-            at,
-            fault: Fault::Restart(absent, Restart::default()),
-        });
+        script.add_fault(begin, Fault::Crash(absent));
+        script.add_fault(at, Fault::Restart(absent, Restart::default()));
     }
 
-    faults.sort_by_key(|planned| planned.at);
-    Some(CrashLoop {
-        faults,
-        sendings,
-        retention: rng
-            .random_bool(SHORT_RETENTION_SHARE)
-            .then_some(SHORT_RETENTION),
-        ends: at + Duration::from_secs(1),
-    })
+    if rng.random_bool(SHORT_RETENTION_SHARE) {
+        script.config.event_retention = SHORT_RETENTION;
+    }
+    script.ends = at + Duration::from_secs(1);
 }

@@ -1,7 +1,6 @@
 //! The faults that a swarm can inject, and the names and addresses of the nodes that they strike.
 
 use std::collections::BTreeSet;
-use std::fmt;
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -14,15 +13,6 @@ pub type Slot = usize;
 
 /// The coverage label of an announced restart.
 pub(crate) const ANNOUNCE_RESTART: &str = "announce-restart";
-
-/// A fault and its time.
-#[derive(Clone, PartialEq, Debug)]
-pub struct Planned {
-    /// The time since the start of the run.
-    pub at: Duration,
-    /// The fault.
-    pub fault: Fault,
-}
 
 /// A fault. It refers to slots rather than processes, so removing one does not affect the others.
 #[derive(Clone, PartialEq, Debug)]
@@ -127,63 +117,6 @@ impl Fault {
     }
 }
 
-impl fmt::Display for Fault {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.word())?;
-        match self {
-            Fault::Crash(slot) | Fault::Leave(slot) | Fault::Crowd(slot) => {
-                write!(f, " {}", name(*slot))
-            }
-            Fault::Restart(slot, restart) => write!(f, " {} {restart}", name(*slot)),
-            Fault::Pause(slot, length)
-            | Fault::Outage(slot, length)
-            | Fault::BlockIo(slot, length)
-            | Fault::Starve(slot, length)
-            | Fault::Twin(slot, length) => write!(f, " {} {length:?}", name(*slot)),
-            Fault::DeafSlots(slot, times) => write!(f, " {} {times} times", name(*slot)),
-            Fault::SlowTimers(slot, lateness, length) => {
-                write!(f, " {} {lateness} {length:?}", name(*slot))
-            }
-            Fault::StepClock(slot, step) => write!(f, " {} {step:+} s", name(*slot)),
-            Fault::Deploy(gap, restart) => write!(f, " all, one per {gap:?}, {restart}"),
-            Fault::OneWayCut(from, to, transport, length) => {
-                let transport = transport_label(*transport);
-                write!(
-                    f,
-                    " {} to {} {transport} {length:?}",
-                    name(*from),
-                    name(*to)
-                )
-            }
-            Fault::Cut(one, other, transport, length) => {
-                let transport = transport_label(*transport);
-                write!(f, " {} {} {transport} {length:?}", name(*one), name(*other))
-            }
-            Fault::Partition(side, length) => {
-                let side: Vec<_> = side.iter().map(|&slot| name(slot)).collect();
-                write!(f, " {} {length:?}", side.join("+"))
-            }
-            Fault::Deafen(slot, transport, length) | Fault::Mute(slot, transport, length) => {
-                write!(
-                    f,
-                    " {} {} {length:?}",
-                    name(*slot),
-                    transport_label(*transport)
-                )
-            }
-            Fault::Hold(from, to, length) => {
-                write!(f, " {} to {} {length:?}", name(*from), name(*to))
-            }
-            Fault::Forget(node, member) => {
-                write!(f, " by {} of {}", name(*node), name(*member))
-            }
-            Fault::Lossy(slot, share, length) => {
-                write!(f, " {} {:.0} % {length:?}", name(*slot), share * 100.0)
-            }
-        }
-    }
-}
-
 /// The member's name at a slot.
 #[must_use]
 pub fn name(slot: Slot) -> String {
@@ -199,12 +132,4 @@ pub(crate) fn slot_of(name: &str) -> Option<Slot> {
 /// The address of a slot's first process.
 pub(crate) fn first_address(slot: Slot) -> SocketAddr {
     ([10, 99, 0, slot as u8 + 1], 7480).into()
-}
-
-fn transport_label(transport: TransportFilter) -> &'static str {
-    match transport {
-        TransportFilter::Datagrams => "datagrams",
-        TransportFilter::Streams => "streams",
-        TransportFilter::Everything => "everything",
-    }
 }

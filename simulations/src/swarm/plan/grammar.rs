@@ -12,7 +12,7 @@ use rumord::protocol::Schedule;
 
 use super::events::Batch;
 use super::fault::{Fault, name, slot_of};
-use super::key_changes::Step as KeyChange;
+use super::key_changes::KeyChange;
 use super::metadata::MetadataEdit;
 use super::operations::{Edit, FleetOperation, OperationKind};
 use super::phrase::{Phrase, phrases};
@@ -141,9 +141,9 @@ phrases! { OperationKind:
 }
 
 phrases! { MetadataEdit:
-    [Self::Tags(bytes)]     ["sets" {bytes} "bytes of tags"]
-    [Self::Absence(length)] ["begins maintenance for" length]
-    [Self::Presence]        ["ends maintenance"]
+    [Self::Tags(bytes)]              ["sets" {bytes} "bytes of tags"]
+    [Self::BeginMaintenance(length)] ["begins maintenance for" length]
+    [Self::EndMaintenance]           ["ends maintenance"]
 }
 
 phrases! { KeyChange:

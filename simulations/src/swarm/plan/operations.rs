@@ -4,12 +4,11 @@
 //! A *series* is a run of changes to one member's services and tags. A *fleet operation* is something
 //! that operators or their infrastructure do to a host, such as cloning it.
 
-use std::fmt;
 use std::time::Duration;
 
 use rand::{Rng, RngExt};
 
-use super::fault::{Slot, name};
+use super::fault::Slot;
 use crate::rng::{Consumer, fork};
 
 /// Maximum series of catalog changes per run.
@@ -150,18 +149,7 @@ impl Operation {
     }
 }
 
-impl fmt::Display for Operation {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} runs {}", name(self.slot), self.kind.label())?;
-        match self.kind {
-            OperationKind::Edit(Edit::Register(count @ 2..)) => write!(f, " {count}"),
-            OperationKind::ForceForget(slot) => write!(f, " {}", name(slot)),
-            _ => Ok(()),
-        }
-    }
-}
-
-/// Generates the workload up to `ends`, in time order.
+/// Generates the workload up to `ends`.
 pub fn draw_operations(seed: u64, nodes: usize, ends: Duration) -> Vec<Operation> {
     // The inverted seed gives a stream that is independent of the metadata workload's.
     let rng = &mut fork(!seed, Consumer::Sayings);
@@ -180,7 +168,6 @@ pub fn draw_operations(seed: u64, nodes: usize, ends: Duration) -> Vec<Operation
     }
 
     operations.extend(draw_fleet_operations(nodes, ends, rng));
-    operations.sort_by_key(|operation| operation.at);
     operations
 }
 

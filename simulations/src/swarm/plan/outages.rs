@@ -131,7 +131,7 @@ impl Outages<'_> {
 
     fn restart(&mut self, at: Duration, node: Slot) {
         self.script
-            .add(at, Step::Fault(Fault::Restart(node, Restart::default())));
+            .add_fault(at, Fault::Restart(node, Restart::default()));
         self.script.ends = self.script.ends.max(at);
     }
 

@@ -8,7 +8,8 @@ use rand::rngs::Xoshiro256PlusPlus;
 use rumord::internals::protocol::RELEASE_UNIX_SECONDS;
 use rumord::member::Generation;
 
-use super::fault::{Fault, Planned, Slot};
+use super::fault::{Fault, Slot};
+use super::script::Script;
 use crate::engine::process::Lateness;
 use crate::engine::world::{AddressChoice, GenerationChoice, NodeIdChoice, Restart};
 use crate::net::rules::TransportFilter;
@@ -38,37 +39,27 @@ const EARLY_GENERATION: Generation = Generation(RELEASE_UNIX_SECONDS + 60);
 /// The share of runs with recurring stalls.
 const STALLING_RUNS_SHARE: f64 = 0.3;
 const STALLING_MEMBERS_MAX: usize = 3;
-/// The most stalls of one member, which keeps a plan small enough to shrink.
+/// The most stalls of one member, which keeps a script small enough to shrink.
 const STALLS_MAX: usize = 12;
 
-/// Draws faults for a cluster of `nodes`, from `begin` on, in time order.
-pub fn draw_faults(
-    nodes: usize,
-    begin: Duration,
-    tolerance: Duration,
-    rng: &mut Xoshiro256PlusPlus,
-) -> Vec<Planned> {
-    let mut faults = Vec::new();
+/// Adds faults from `begin` on, and returns the time of the last.
+pub fn add(script: &mut Script, begin: Duration, rng: &mut Xoshiro256PlusPlus) -> Duration {
     let mut at = begin;
+    let mut last_restart = begin;
     for _ in 0..rng.random_range(1..=FAULTS_MAX) {
         at += Duration::from_millis(rng.random_range(1..GAP_MS_MAX));
-        let fault = draw_fault(nodes, tolerance, rng);
+        let fault = draw_fault(script.nodes, script.config.pause_tolerance, rng);
 
         if let Fault::Crash(slot) | Fault::Leave(slot) | Fault::StepClock(slot, _) = fault
             && rng.random_bool(RESTARTED_SHARE)
         {
-            let down = Duration::from_millis(rng.random_range(1..DOWN_MS_MAX));
-            let fault = Fault::Restart(slot, draw_restart(rng));
-            faults.push(Planned {
-                at: at + down,
-                fault,
-            });
+            let back = at + Duration::from_millis(rng.random_range(1..DOWN_MS_MAX));
+            script.add_fault(back, Fault::Restart(slot, draw_restart(rng)));
+            last_restart = last_restart.max(back);
         }
-        faults.push(Planned { at, fault });
+        script.add_fault(at, fault);
     }
-
-    faults.sort_by_key(|planned| planned.at);
-    faults
+    at.max(last_restart)
 }
 
 fn draw_fault(nodes: usize, tolerance: Duration, rng: &mut Xoshiro256PlusPlus) -> Fault {
@@ -175,23 +166,19 @@ fn draw_restart(rng: &mut Xoshiro256PlusPlus) -> Restart {
     }
 }
 
-/// Draws a series of pauses for a few members, if this run has any. All are over by `ends`.
+/// Adds a series of pauses for a few members to some scripts. All are over by the script's end.
 ///
 /// They let the other faults strike members whose stalls the detector has learned.
-pub fn draw_recurring_stalls(
-    seed: u64,
-    nodes: usize,
-    tolerance: Duration,
-    ends: Duration,
-) -> Vec<Planned> {
-    let mut rng = fork(!seed, Consumer::Hosts);
-    let mut pauses = Vec::new();
+pub fn add_recurring_stalls(script: &mut Script) {
+    let mut rng = fork(!script.seed, Consumer::Hosts);
     if !rng.random_bool(STALLING_RUNS_SHARE) {
-        return pauses;
+        return;
     }
 
+    let tolerance = script.config.pause_tolerance;
+    let ends = script.ends;
     for _ in 0..rng.random_range(1..=STALLING_MEMBERS_MAX) {
-        let slot = rng.random_range(0..nodes);
+        let slot = rng.random_range(0..script.nodes);
         // Some stalls exceed half the tolerance, which is the most that the detector allows.
         let longest_ms = tolerance.mul_f64(rng.random_range(0.02..0.7)).as_millis() as u64;
         let gap_ms_max = rng.random_range(2000..20_000);
@@ -202,12 +189,8 @@ pub fn draw_recurring_stalls(
             if at + length > ends {
                 break;
             }
-            pauses.push(Planned {
-                at,
-                fault: Fault::Pause(slot, length),
-            });
+            script.add_fault(at, Fault::Pause(slot, length));
             at += length + Duration::from_millis(rng.random_range(gap_ms_max / 10..gap_ms_max));
         }
     }
-    pauses
 }

@@ -8,7 +8,7 @@ use rumord::protocol::{Config, Schedule};
 
 use super::events::Batch;
 use super::fault::{Fault, Slot};
-use super::key_changes;
+use super::key_changes::KeyChange;
 use super::metadata::MetadataEdit;
 use super::operations::{FleetOperation, OperationKind};
 use crate::net::link::{Latency, Link, Loss};
@@ -78,6 +78,14 @@ pub(crate) enum Profile {
 }
 
 impl Profile {
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Profile::Local => "local",
+            Profile::Lan => "lan",
+            Profile::Wan => "wan",
+        }
+    }
+
     pub fn config(self) -> Config {
         match self {
             Profile::Local => Config::local(),
@@ -139,7 +147,7 @@ pub(crate) enum Step {
     /// Cuts off a host, even if its node is down.
     Firewall(Slot, FirewallPolicy, Duration),
     ImpairLinks(LinkFault),
-    ChangeKeys(Slot, key_changes::Step),
+    ChangeKeys(Slot, KeyChange),
     /// The application on `slot` reports whether the member `about` has answered it.
     Report {
         slot: Slot,
@@ -249,6 +257,11 @@ impl Script {
     pub(crate) fn add(&mut self, at: Duration, step: Step) {
         let index = self.steps.partition_point(|&(time, _)| time <= at);
         self.steps.insert(index, (at, step));
+    }
+
+    /// Adds a fault after all other steps of its time.
+    pub(crate) fn add_fault(&mut self, at: Duration, fault: Fault) {
+        self.add(at, Step::Fault(fault));
     }
 
     /// Adds a statement to the script.

@@ -6,13 +6,12 @@ use std::time::Duration;
 
 use rand::RngExt;
 use rand::rngs::Xoshiro256PlusPlus;
-use rumord::internals::member::{Delivery, EVENT_PAYLOAD_BYTES_MAX};
+use rumord::internals::member::EVENT_PAYLOAD_BYTES_MAX;
 
-use super::events::{Batch, draw_small_or_large};
+use super::events::{Batch, EVENTS_MAX, draw_small_or_large};
 use super::fault::{Fault, Slot};
-use super::script::{Statement, Step};
+use super::script::{Script, Step};
 use crate::engine::world::Restart;
-use crate::net::link::Link;
 use crate::rng::{Consumer, fork};
 
 /// The shortest retention that the settings allow.
@@ -20,37 +19,22 @@ const RETENTION_MIN: Duration = Duration::from_secs(60);
 /// Bursts and long absences take long to simulate, so they occur only up to this cluster size.
 const SMALL_CLUSTER: usize = 8;
 /// The two kinds of batch of which a burst consists.
-const MANY_TINY_EVENTS: Batch = at_least_once(3000, 1);
-const LARGEST_EVENTS: Batch = at_least_once(48, EVENT_PAYLOAD_BYTES_MAX);
+const MANY_TINY_EVENTS: Batch = Batch::at_least_once(3000, 1);
+const LARGEST_EVENTS: Batch = Batch::at_least_once(48, EVENT_PAYLOAD_BYTES_MAX);
 
-/// Collects the statements of the workload.
-struct StorageWorkload {
+/// Adds the workload to a script.
+struct StorageWorkload<'a> {
+    script: &'a mut Script,
     rng: Xoshiro256PlusPlus,
-    nodes: usize,
-    is_lossy: bool,
-    ends: Duration,
-    statements: Vec<Statement>,
 }
 
-/// Generates the workload for a run whose other faults end at `ends`. A `Heal` statement
-/// in the result postpones that end.
-pub(crate) fn draw(seed: u64, nodes: usize, link: Link, ends: Duration) -> Vec<Statement> {
+/// Adds the workload to `script`. A long absence postpones the script's end.
+pub(crate) fn add(script: &mut Script) {
     // The altered seed gives a stream that is independent of the other event workloads'.
-    let rng = fork(seed.rotate_left(48) ^ 2, Consumer::Sendings);
-    let mut workload = StorageWorkload {
-        rng,
-        nodes,
-        is_lossy: link.loss.share() > 0.0,
-        ends,
-        statements: Vec::new(),
-    };
-    let if_small = |share| {
-        if (2..=SMALL_CLUSTER).contains(&nodes) {
-            share
-        } else {
-            0.0
-        }
-    };
+    let rng = fork(script.seed.rotate_left(48) ^ 2, Consumer::Sendings);
+    let is_small = script.nodes <= SMALL_CLUSTER;
+    let if_small = |share| if is_small { share } else { 0.0 };
+    let mut workload = StorageWorkload { script, rng };
 
     // Each part occurs independently, in the given share of runs.
     workload.sometimes(0.7, StorageWorkload::slow_disks);
@@ -61,10 +45,9 @@ pub(crate) fn draw(seed: u64, nodes: usize, link: Link, ends: Duration) -> Vec<S
     workload.sometimes(if_small(0.5), StorageWorkload::burst);
     workload.sometimes(if_small(0.3), StorageWorkload::long_absence);
     workload.sometimes(0.25, StorageWorkload::simultaneous_leaves);
-    workload.statements
 }
 
-impl StorageWorkload {
+impl StorageWorkload<'_> {
     fn sometimes(&mut self, share: f64, part: fn(&mut Self)) {
         if self.rng.random_bool(share) {
             part(self);
@@ -72,8 +55,7 @@ impl StorageWorkload {
     }
 
     fn slow_disks(&mut self) {
-        let latency = self.draw_delay(9);
-        self.statements.push(Statement::DiskLatency(latency));
+        self.script.disk_latency = self.draw_delay(9);
     }
 
     /// Events arrive at a node whose disk hangs, and which may crash meanwhile.
@@ -136,8 +118,7 @@ impl StorageWorkload {
     }
 
     fn short_retention(&mut self) {
-        self.statements
-            .push(Statement::EventRetention(RETENTION_MIN));
+        self.script.config.event_retention = RETENTION_MIN;
     }
 
     /// More events or bytes than a node may have waiting for its disk, while one
@@ -145,7 +126,7 @@ impl StorageWorkload {
     fn burst(&mut self) {
         let at = self.draw_time();
         let origin = self.draw_node();
-        let slow = (origin + self.rng.random_range(1..self.nodes)) % self.nodes;
+        let slow = (origin + self.rng.random_range(1..self.script.nodes)) % self.script.nodes;
         let length = Duration::from_secs(self.rng.random_range(5..20));
         let stalls_disk = self.rng.random_bool(0.7);
         let stall = if stalls_disk {
@@ -156,7 +137,8 @@ impl StorageWorkload {
         self.add(at, stall);
 
         // Simulated TCP is too slow on a lossy link to carry large events within the time limit.
-        let batch = if self.rng.random() || self.is_lossy {
+        let is_lossy = self.script.link.loss.share() > 0.0;
+        let batch = if self.rng.random() || is_lossy {
             MANY_TINY_EVENTS
         } else {
             LARGEST_EVENTS
@@ -169,15 +151,13 @@ impl StorageWorkload {
 
     /// A publisher returns when some or all retentions have passed, and publishes again.
     fn long_absence(&mut self) {
-        self.statements
-            .push(Statement::DeadRetention(RETENTION_MIN));
-        let at = self.ends;
+        self.script.config.dead_retention = RETENTION_MIN;
+        let at = self.script.ends;
         let absent = self.draw_node();
         let other = self.draw_node();
         let second = Duration::from_secs(1);
         let back = at + second * self.rng.random_range(30..300);
-        self.ends = back + 10 * second;
-        self.statements.push(Statement::Heal(self.ends));
+        self.script.ends = back + 10 * second;
         self.short_retention();
 
         self.publish(at, absent);
@@ -197,7 +177,7 @@ impl StorageWorkload {
 
     fn publish(&mut self, at: Duration, origin: Slot) {
         let bytes = draw_small_or_large(&mut self.rng);
-        let batch = at_least_once(self.rng.random_range(1..=6), bytes);
+        let batch = Batch::at_least_once(self.rng.random_range(1..=EVENTS_MAX), bytes);
         self.add(at, Step::Publish(origin, batch));
     }
 
@@ -207,29 +187,24 @@ impl StorageWorkload {
 
     /// Adds a step, unless it would fall after the end of the faults.
     fn add(&mut self, at: Duration, step: Step) {
-        if at <= self.ends {
-            self.statements.push(Statement::At(at, step));
+        if at <= self.script.ends {
+            self.script.add(at, step);
         }
     }
 
     fn draw_node(&mut self) -> Slot {
-        self.rng.random_range(0..self.nodes)
+        self.rng.random_range(0..self.script.nodes)
     }
 
     fn draw_time(&mut self) -> Duration {
-        Duration::from_millis(self.rng.random_range(0..=self.ends.as_millis() as u64))
+        Duration::from_millis(
+            self.rng
+                .random_range(0..=self.script.ends.as_millis() as u64),
+        )
     }
 
     /// Draws a power of two, from 1 ms to 2^`log2_max` ms.
     fn draw_delay(&mut self, log2_max: u32) -> Duration {
         Duration::from_millis(1 << self.rng.random_range(0..=log2_max))
-    }
-}
-
-const fn at_least_once(events: usize, bytes: usize) -> Batch {
-    Batch {
-        delivery: Delivery::AtLeastOnce,
-        events,
-        bytes,
     }
 }

@@ -1,37 +1,36 @@
 //! Plans publishers that leave for good, and a member that joins late. Independent random faults
 //! almost never produce the orders of events that make these hard.
 //!
-//! An *origin* is a member that publishes events. A plan's `core` is the set of nodes that run after
-//! all faults have ended.
+//! An *origin* is a member that publishes events. The *survivors* are the nodes that run after all
+//! faults have ended.
 
 use std::time::Duration;
 
 use rand::RngExt;
 use rand::rngs::Xoshiro256PlusPlus;
 use rand::seq::IndexedRandom;
-use rumord::member::Delivery;
 
-use super::definition::Plan;
-use super::events::{PlannedEvents, draw_small_or_large};
-use super::fault::{Fault, Planned, Slot};
+use super::events::{Batch, EVENTS_MAX, draw_small_or_large};
+use super::fault::{Fault, Slot};
+use super::script::{Script, Step};
 use crate::engine::world::{NodeIdChoice, Restart};
 use crate::rng::{Consumer, fork};
 
 /// The share of runs with each of the three endings: a late join, a departure and a hasty leave.
 const SHARE: f64 = 0.25;
 
-/// Appends faults to a plan, some time apart.
+/// Appends faults to a script, some time apart.
 struct Turnover<'a> {
-    plan: &'a mut Plan,
+    script: &'a mut Script,
     rng: Xoshiro256PlusPlus,
 }
 
-/// Adds turnover to the end of some plans.
-pub(crate) fn append(plan: &mut Plan) {
+/// Adds turnover to the end of some scripts.
+pub(crate) fn append(script: &mut Script) {
     // The altered seed gives a stream that is independent of the other event workloads'.
-    let rng = fork(plan.seed.rotate_left(32) ^ 1, Consumer::Sendings);
-    let slots: Vec<Slot> = (0..plan.starts.len()).collect();
-    let mut turnover = Turnover { plan, rng };
+    let rng = fork(script.seed.rotate_left(32) ^ 1, Consumer::Sendings);
+    let slots: Vec<Slot> = (0..script.nodes).collect();
+    let mut turnover = Turnover { script, rng };
 
     let chosen: Vec<Slot> = slots.sample(&mut turnover.rng, 3).copied().collect();
     if turnover.rng.random_bool(SHARE) {
@@ -45,11 +44,11 @@ pub(crate) fn append(plan: &mut Plan) {
         turnover.departure(origin, absent, holder);
     }
 
-    // The leaver drops out of the core, which must keep at least two nodes.
-    let core: Vec<Slot> = turnover.plan.core.iter().copied().collect();
-    if let Some(&origin) = core.choose(&mut turnover.rng)
+    // The leaver stays down, and at least two nodes must survive.
+    let survivors = Vec::from_iter(turnover.script.core());
+    if let Some(&origin) = survivors.choose(&mut turnover.rng)
         && turnover.rng.random_bool(SHARE)
-        && core.len() > 2
+        && survivors.len() > 2
     {
         turnover.hasty_leave(origin);
     }
@@ -90,8 +89,9 @@ impl Turnover<'_> {
         self.inject(Fault::Restart(absent, Restart::default()));
         self.wait(1..2);
 
-        self.plan.core.remove(&origin);
-        self.plan.core.extend([absent, holder]);
+        self.script.down.insert(origin);
+        self.script.down.remove(&absent);
+        self.script.down.remove(&holder);
     }
 
     /// An origin publishes and leaves at once, during an outage that may outlast its leave timeout.
@@ -99,10 +99,10 @@ impl Turnover<'_> {
         let outage = Duration::from_millis(self.rng.random_range(1..1500));
         self.inject(Fault::Partition([origin].into(), outage));
         self.publish(origin);
-        self.plan.ends += Duration::from_millis(1 << self.rng.random_range(0..8));
+        self.script.ends += Duration::from_millis(1 << self.rng.random_range(0..8));
         self.inject(Fault::Leave(origin));
         self.wait(2..4);
-        self.plan.core.remove(&origin);
+        self.script.down.insert(origin);
     }
 
     fn publish_and_wait(&mut self, slot: Slot) {
@@ -111,23 +111,19 @@ impl Turnover<'_> {
     }
 
     fn publish(&mut self, slot: Slot) {
-        self.plan.sendings.push(PlannedEvents {
-            at: self.plan.ends,
-            slot,
-            delivery: Delivery::AtLeastOnce,
-            events: self.rng.random_range(1..=6),
-            bytes: draw_small_or_large(&mut self.rng),
-        });
+        let events = self.rng.random_range(1..=EVENTS_MAX);
+        let batch = Batch::at_least_once(events, draw_small_or_large(&mut self.rng));
+        self.script
+            .add(self.script.ends, Step::Publish(slot, batch));
     }
 
     fn inject(&mut self, fault: Fault) {
-        let at = self.plan.ends;
-        self.plan.faults.push(Planned { at, fault });
+        self.script.add_fault(self.script.ends, fault);
     }
 
-    /// Moves the end of the plan, at which the next step is added, by a random time.
+    /// Moves the end of the script, at which the next step is added, by a random time.
     fn wait(&mut self, seconds: std::ops::Range<u64>) {
         let millis = 1000 * seconds.start..1000 * seconds.end;
-        self.plan.ends += Duration::from_millis(self.rng.random_range(millis));
+        self.script.ends += Duration::from_millis(self.rng.random_range(millis));
     }
 }

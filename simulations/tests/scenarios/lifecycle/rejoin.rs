@@ -28,9 +28,9 @@ fn a_generation_that_was_declared_dead_is_superseded_once() {
             };
             let back = world.restart(nodes[1], way);
             let seen = world.run_until(seconds(3.0), World::all_alive);
-            assert!(seen.is_some(), "{way}: {:?}", world.matrix());
+            assert!(seen.is_some(), "{way:?}: {:?}", world.matrix());
             world.run_for(seconds(60.0));
-            assert!(world.all_alive(), "{way}: {:?}", world.matrix());
+            assert!(world.all_alive(), "{way:?}: {:?}", world.matrix());
             assert_each_said(&world, back, EventKind::MemberUp, 1, since);
             assert_each_said(&world, back, EventKind::MemberDead, 0, since);
         }

@@ -137,11 +137,11 @@ fn a_node_years_behind_rejoins_once_its_clock_is_corrected() {
         world.step_wall_clock(nodes[2], -10 * YEAR);
         let back = come_back(&mut world, nodes[2], seconds(15.0), way);
         world.run_for(seconds(60.0));
-        assert_eq!(other_deaths(&world, since, &[back]), [""; 0], "{way}");
+        assert_eq!(other_deaths(&world, since, &[back]), [""; 0], "{way:?}");
         world.correct_wall_clock(back);
         let seen = world.run_until(seconds(45.0), World::all_alive);
-        assert!(seen.is_some(), "{way}: {:?}", world.matrix());
-        assert_eq!(other_deaths(&world, since, &[back]), [""; 0], "{way}");
+        assert!(seen.is_some(), "{way:?}: {:?}", world.matrix());
+        assert_eq!(other_deaths(&world, since, &[back]), [""; 0], "{way:?}");
     }
 }
 
@@ -162,23 +162,26 @@ fn a_generation_years_ahead_is_refused_and_the_reason_is_shown() {
         let said = &world.process(ahead).events;
         let told =
             |event: &Event| matches!(event, Event::Join { outcome, .. } if *outcome == refused);
-        assert!(said.iter().any(|(_, event)| told(event)), "{way}: {said:?}");
+        assert!(
+            said.iter().any(|(_, event)| told(event)),
+            "{way:?}: {said:?}"
+        );
         let state = world.process(ahead).node.state();
-        assert!(state.clock_ahead && !state.ready, "{way}: {state:?}");
+        assert!(state.clock_ahead && !state.ready, "{way:?}: {state:?}");
         let name = world.process(ahead).name.clone();
         for process in world.up().filter(|process| process.id != ahead) {
             let held = process
                 .node
                 .record_of(&name)
                 .expect("the earlier generation is listed");
-            assert!(held.claim.generation < state.generation, "{way}");
+            assert!(held.claim.generation < state.generation, "{way:?}");
         }
         world.correct_wall_clock(ahead);
         let back = come_back(&mut world, ahead, seconds(1.1), BY_THE_CLOCK);
         let seen = world.run_until(seconds(3.0), World::all_alive);
-        assert!(seen.is_some(), "{way}: {:?}", world.matrix());
+        assert!(seen.is_some(), "{way:?}: {:?}", world.matrix());
         assert_each_said(&world, back, EventKind::MemberUp, 1, since);
-        assert_eq!(other_deaths(&world, since, &[back]), [""; 0], "{way}");
+        assert_eq!(other_deaths(&world, since, &[back]), [""; 0], "{way:?}");
     }
 }
 

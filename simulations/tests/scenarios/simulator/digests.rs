@@ -8,7 +8,7 @@
 use std::path::Path;
 
 use rumord_sim::scenarios::SCENARIOS;
-use rumord_sim::swarm::{self, COVERING_SEEDS, Plan};
+use rumord_sim::swarm::{COVERING_SEEDS, Script};
 
 use super::LARGE;
 
@@ -46,7 +46,7 @@ fn compare_or_record(file: &str, lines: &[String]) {
 
 #[test]
 fn swarm_runs_match_their_digests() {
-    let line = |seed| match swarm::digest(&Plan::draw(seed)) {
+    let line = |seed| match Script::draw(seed).digest() {
         Ok(digest) => format!("{digest} {seed}"),
         Err(failure) => panic!("seed {seed}: {failure}"),
     };

@@ -1,6 +1,6 @@
 //! Recurring stalls in `detect`, `tune`, `report` and the swarm.
 
-use rumord_sim::swarm::{Fault, Plan};
+use rumord_sim::swarm::Script;
 use serde_json::Value;
 
 use super::workspace::{Workspace, assert_contains, figure};
@@ -147,19 +147,15 @@ fn the_report_shows_what_a_higher_threshold_gains_and_costs() {
 }
 
 #[test]
-fn some_swarm_plans_pause_a_member_repeatedly() {
-    let has_recurring_stalls = |plan: &Plan| {
-        let mut pauses = vec![0; plan.starts.len()];
-        for planned in &plan.faults {
-            if let Fault::Pause(slot, _) = planned.fault {
-                pauses[slot] += 1;
-            }
-        }
-        pauses.iter().any(|&count| count >= 5)
+fn some_swarm_runs_pause_a_member_repeatedly() {
+    let has_recurring_stalls = |script: &Script| {
+        let text = script.to_string();
+        let pauses = |node| text.matches(&format!(" pause n{node} for ")).count();
+        (1..=u8::MAX).any(|node| pauses(node) >= 5)
     };
 
     let count = (1..=100)
-        .map(Plan::draw)
+        .map(Script::draw)
         .filter(has_recurring_stalls)
         .count();
     assert!((15..45).contains(&count), "{count}");

@@ -1,13 +1,13 @@
 //! The text form of a run.
 
-use rumord_sim::swarm::{Plan, RunOptions, Script};
+use rumord_sim::swarm::{RunOptions, Script};
 
 const PAIR: &str = "at 0s start n1\nat 0s start n2 joining n1\nheal at 9s\n";
 
 #[test]
 fn the_text_holds_everything_that_a_seed_draws() {
     for seed in 1..=300 {
-        let script = Plan::draw(seed).script();
+        let script = Script::draw(seed);
         assert_eq!(script.to_string().parse(), Ok(script));
     }
 }
