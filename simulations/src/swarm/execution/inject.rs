@@ -70,128 +70,104 @@ impl Run<'_> {
 
     /// Injects `fault` if it applies to its target.
     pub(super) fn inject(&mut self, fault: &Fault) {
-        if self.inject_fault(fault).is_some() {
+        if self.try_inject(fault).is_some() {
             self.coverage.count("fault", fault.word());
         } else {
             self.coverage.count("skipped", fault.word());
         }
     }
 
-    /// Injects a fault of a process, and passes other kinds on. Returns `None` if the fault does
-    /// not apply, as the next two functions do.
-    fn inject_fault(&mut self, fault: &Fault) -> Option<()> {
-        match fault {
-            Fault::Crash(slot) => {
-                let id = self.running(*slot)?;
-                self.world.crash(id);
-            }
-            Fault::Restart(slot, restart) => self.restart(*slot, *restart)?,
-            Fault::Leave(slot) => {
-                let id = self.healthy(*slot)?;
-                self.depart(id, World::leave);
-                self.application.catalog.note_leave(&self.world, id);
-            }
-            Fault::Pause(slot, length) => {
-                let id = self.begin_stall(*slot, *length)?;
-                self.world.pause(id, *length);
-            }
-            Fault::Outage(slot, length) => {
-                let id = self.begin_stall(*slot, *length)?;
-                self.world.outage(id, *length);
-            }
-            Fault::BlockIo(slot, length) => {
-                let id = self.begin_stall(*slot, *length)?;
-                self.world.block_io(id, *length);
-            }
-            Fault::DeafSlots(slot, times) => {
-                self.healthy(*slot)?;
-                self.repeat_outage(*slot, *times);
-            }
-            _ => return self.inject_host_fault(fault),
-        }
-        Some(())
-    }
+    /// Returns `None` if the fault does not apply.
+    fn try_inject(&mut self, fault: &Fault) -> Option<()> {
+        match *fault {
+            Fault::Crash(slot) => self.world.crash(self.running(slot)?),
+            Fault::Restart(slot, restart) => self.restart(slot, restart)?,
+            Fault::Leave(slot) => self.leave(self.healthy(slot)?),
+            Fault::Deploy(gap, restart) => self.deploy(0, gap, restart),
+            Fault::Twin(slot, length) => self.start_duplicate(slot, length)?,
+            Fault::Crowd(slot) => self.join_all_through(slot)?,
+            Fault::Forget(node, member) => self.forget(self.healthy(node)?, self.slots[member]?),
 
-    fn inject_host_fault(&mut self, fault: &Fault) -> Option<()> {
-        match fault {
-            Fault::Starve(slot, length) => {
-                let id = self.healthy(*slot)?;
-                self.world.starve(id, *length);
+            Fault::Pause(slot, length) => self.stall(slot, length, World::pause)?,
+            Fault::Outage(slot, length) => self.stall(slot, length, World::outage)?,
+            Fault::BlockIo(slot, length) => self.stall(slot, length, World::block_io)?,
+            Fault::DeafSlots(slot, times) => {
+                self.healthy(slot)?;
+                self.repeat_outage(slot, times);
             }
+            Fault::Starve(slot, length) => self.world.starve(self.healthy(slot)?, length),
             Fault::SlowTimers(slot, lateness, length) => {
-                let id = self.healthy(*slot)?;
-                self.world.delay_timers(id, *lateness);
-                self.schedule(self.world.now() + *length, Action::TimersOnTime(id));
+                let id = self.healthy(slot)?;
+                self.world.delay_timers(id, lateness);
+                self.schedule(self.world.now() + length, Action::TimersOnTime(id));
             }
             Fault::StepClock(slot, seconds) => {
-                let id = self.slots[*slot]?;
-                self.world.step_wall_clock(id, *seconds);
+                self.world.step_wall_clock(self.slots[slot]?, seconds)
             }
-            Fault::Deploy(gap, restart) => self.deploy(0, *gap, *restart),
-            Fault::Forget(node, member) => {
-                let id = self.healthy(*node)?;
-                let member = self.slots[*member]?;
-                let member = self.world.process(member).name.clone();
-                self.answers.told_to_forget.insert(id);
-                self.world.forget(id, &member);
-            }
-            _ => return self.inject_network_fault(fault),
-        }
-        Some(())
-    }
 
-    fn inject_network_fault(&mut self, fault: &Fault) -> Option<()> {
-        match fault {
             Fault::OneWayCut(from, to, transport, length) => {
-                let rule = self.cut(*from, *to, *transport)?;
-                self.remove_rules_after(vec![rule], *length);
+                let rule = self.cut(from, to, transport)?;
+                self.remove_rules_after(vec![rule], length);
             }
             Fault::Cut(one, other, transport, length) => {
-                let forth = self.cut(*one, *other, *transport)?;
-                let back = self.cut(*other, *one, *transport)?;
-                self.remove_rules_after(vec![forth, back], *length);
+                let forth = self.cut(one, other, transport)?;
+                let back = self.cut(other, one, transport)?;
+                self.remove_rules_after(vec![forth, back], length);
             }
-            Fault::Partition(side, length) => {
+            Fault::Partition(ref side, length) => {
                 let ids: Vec<_> = side.iter().filter_map(|&slot| self.running(slot)).collect();
-                let rules = self.world.partition(&ids).to_vec();
-                self.remove_rules_after(rules, *length);
+                let rules = self.world.partition(&ids);
+                self.remove_rules_after(rules.to_vec(), length);
             }
             Fault::Deafen(slot, transport, length) => {
-                let rule = self.world.block_inbound(self.running(*slot)?, *transport);
-                self.remove_rules_after(vec![rule], *length);
+                let rule = self.world.block_inbound(self.running(slot)?, transport);
+                self.remove_rules_after(vec![rule], length);
             }
             Fault::Mute(slot, transport, length) => {
-                let rule = self.world.block_outbound(self.running(*slot)?, *transport);
-                self.remove_rules_after(vec![rule], *length);
+                let rule = self.world.block_outbound(self.running(slot)?, transport);
+                self.remove_rules_after(vec![rule], length);
             }
             Fault::Hold(from, to, length) => {
-                let [from_host, to_host] = [*from, *to].map(|slot| self.host(slot));
                 let rule = self.world.add_rule(Rule {
-                    from: from_host?,
-                    to: to_host?,
+                    from: self.host(from)?,
+                    to: self.host(to)?,
                     carried: TransportFilter::Datagrams,
                     effect: Effect::Hold,
                 });
-                self.remove_rules_after(vec![rule], *length);
+                self.remove_rules_after(vec![rule], length);
             }
             Fault::Lossy(slot, share, length) => {
-                let rules = self.lose(*slot, *share)?;
-                self.remove_rules_after(rules, *length);
+                let rules = self.world.lose(self.running(slot)?, share);
+                self.remove_rules_after(rules.to_vec(), length);
             }
-            Fault::Twin(slot, length) => self.start_duplicate(*slot, *length)?,
-            Fault::Crowd(slot) => self.join_all_through(*slot)?,
-            _ => return None,
         }
         Some(())
     }
 
-    /// Records a stall of the process of `slot` and returns that process, if it is healthy.
-    fn begin_stall(&mut self, slot: Slot, length: Duration) -> Option<ProcessId> {
+    fn leave(&mut self, id: ProcessId) {
+        self.depart(id, World::leave);
+        self.application.catalog.note_leave(&self.world, id);
+    }
+
+    fn forget(&mut self, id: ProcessId, member: ProcessId) {
+        let member = self.world.process(member).name.clone();
+        self.answers.told_to_forget.insert(id);
+        self.world.forget(id, &member);
+    }
+
+    /// Stalls the process of `slot` if it is healthy, and records that for the checks.
+    fn stall(
+        &mut self,
+        slot: Slot,
+        length: Duration,
+        begin: fn(&mut World, ProcessId, Duration),
+    ) -> Option<()> {
         let id = self.healthy(slot)?;
         let now = self.world.now();
         let host = self.world.address(id);
         self.history.record_stall(now..now + length, host);
-        Some(id)
+        begin(&mut self.world, id, length);
+        Some(())
     }
 
     fn host(&self, slot: Slot) -> Option<Hosts> {
@@ -202,11 +178,6 @@ impl Run<'_> {
         let from = self.running(from)?;
         let to = self.running(to)?;
         Some(self.world.cut(from, to, transport))
-    }
-
-    fn lose(&mut self, slot: Slot, share: f64) -> Option<Vec<RuleId>> {
-        let one = self.running(slot)?;
-        Some(self.world.lose(one, share).to_vec())
     }
 
     /// Records new rules, and removes them after `length`.
@@ -223,9 +194,7 @@ impl Run<'_> {
 
     /// Starts a short outage and schedules `remaining - 1` more.
     pub(super) fn repeat_outage(&mut self, slot: Slot, remaining: u32) {
-        if let Some(id) = self.begin_stall(slot, SHORT_OUTAGE) {
-            self.world.outage(id, SHORT_OUTAGE);
-        }
+        self.stall(slot, SHORT_OUTAGE, World::outage);
         if remaining > 1 {
             let next = Action::RepeatOutage(slot, remaining - 1);
             self.schedule(self.world.now() + SHORT_OUTAGE_PERIOD, next);
