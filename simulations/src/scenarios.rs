@@ -15,7 +15,6 @@ mod flapping_links;
 mod join_storm;
 mod joins_at_loss;
 mod key_rotation;
-pub(crate) mod labels;
 mod large_cluster;
 mod large_event;
 mod long_pauses;

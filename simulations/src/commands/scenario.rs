@@ -17,7 +17,6 @@ use super::{CommandError, files};
 use crate::environment::Environment;
 use crate::scenarios::cold_start::{self, ColdStart};
 use crate::scenarios::file::{Overrides, Script};
-use crate::scenarios::labels::reword;
 use crate::scenarios::{SCENARIOS, Scenario, Stage, source};
 
 /// Longer labels do not widen their column.
@@ -87,7 +86,6 @@ pub fn scenario(arguments: &ScenarioArguments, out: &mut impl Write) -> Result<(
 
     let mut records = Vec::new();
     let mut failures = Vec::new();
-    let is_built_in = name == "all" || SCENARIOS.iter().any(|scenario| scenario.name == name);
     let progress = Progress::of("scenario", selected.len() as u64);
     for (name, scenario) in selected {
         let mut stage = Stage::new(arguments.seed);
@@ -100,7 +98,7 @@ pub fn scenario(arguments: &ScenarioArguments, out: &mut impl Write) -> Result<(
 
         progress.suspend(|| {
             writeln!(out, "{name}: {}", scenario.description())?;
-            print_figures(&stage, is_built_in, out)?;
+            print_figures(&stage, out)?;
             match &failure {
                 None => writeln!(out, "  all checks passed")?,
                 Some(reason) => writeln!(out, "  FAILED {reason}")?,
@@ -129,16 +127,8 @@ pub fn scenario(arguments: &ScenarioArguments, out: &mut impl Write) -> Result<(
     }
 }
 
-fn print_figures(
-    stage: &Stage,
-    is_built_in: bool,
-    out: &mut impl Write,
-) -> Result<(), CommandError> {
-    let label = |label: &String| match is_built_in {
-        true => reword(label),
-        false => label.clone(),
-    };
-    let labels: Vec<String> = stage.labels.iter().map(label).collect();
+fn print_figures(stage: &Stage, out: &mut impl Write) -> Result<(), CommandError> {
+    let labels = &stage.labels;
     let width = labels.iter().map(|label| label.chars().count()).max();
     let width = width.unwrap_or(0).min(LABEL_WIDTH_MAX);
     for (label, (_, figure)) in labels.iter().zip(&stage.figures) {

@@ -38,11 +38,15 @@ fn play(stage: &mut Stage) -> Result<(), String> {
     let for_small_steps = &rest[rest.len() - SMALL_STEPS.len()..];
 
     let slightly_off = step_and_restart(stage, for_small_steps, &SMALL_STEPS)?;
-    stage.wait_until("set by less than a day, back after", seconds(5), |world| {
-        slightly_off
-            .iter()
-            .all(|&node| world.everyone_sees_process(node))
-    })?;
+    stage.wait_until(
+        "clock stepped by less than a day, rejoined after",
+        seconds(5),
+        |world| {
+            slightly_off
+                .iter()
+                .all(|&node| world.everyone_sees_process(node))
+        },
+    )?;
 
     let far_off = step_and_restart(stage, for_large_steps, &LARGE_STEPS)?;
     stage.world.run_for(seconds(60));
@@ -50,7 +54,7 @@ fn play(stage: &mut Stage) -> Result<(), String> {
     // The last of `LARGE_STEPS` is the one forwards.
     let year_ahead = far_off[2];
     stage.record(
-        "a year ahead, refused and told so",
+        "restart with a clock a year ahead is refused",
         reports_clock_ahead(&stage.world, year_ahead)?,
     );
 
@@ -59,7 +63,7 @@ fn play(stage: &mut Stage) -> Result<(), String> {
     }
     restart(&mut stage.world, year_ahead);
     stage.wait_until(
-        "clocks right, all alive after",
+        "clocks corrected, all alive after",
         seconds(45),
         World::all_alive,
     )?;

@@ -39,7 +39,7 @@ fn play(stage: &mut Stage) -> Result<(), String> {
     // Each change ran for one second, so this is a rate per member and second.
     let sent = (stage.world.tally().sent - sent_before) as f64 / (MEMBERS * CHANGES) as f64;
     stage.record(
-        "slowest known to all after",
+        "slowest change reached all members after",
         format!("{:.3} ms", millis(slowest)),
     );
     stage.record("datagrams per member and second", format!("{sent:.1}"));

@@ -28,7 +28,7 @@ fn play(stage: &mut Stage) -> Result<(), String> {
 
     // An event is lost if only its origin has it at the crash.
     let one_has_all = |world: &World| others.iter().any(|&id| stored_events(world, id) == EVENTS);
-    stage.wait_until("one has all after", seconds(5), one_has_all)?;
+    stage.wait_until("one member has all events after", seconds(5), one_has_all)?;
     stage.world.crash(nodes[0]);
     stage.world.set_usual_link(Link::LAN);
 
@@ -43,9 +43,12 @@ fn play(stage: &mut Stage) -> Result<(), String> {
         members_with_at_least(1),
         members_with_at_least(EVENTS)
     );
-    stage.record("have some, all at its death", figure);
+    stage.record(
+        "members with some, and with all events at the crash",
+        figure,
+    );
 
-    stage.wait_until("all have all after", seconds(20), |world| {
+    stage.wait_until("all members have all events after", seconds(20), |world| {
         world.everyone_has(&last_event)
     })?;
     stage.world.run_for(seconds(5));

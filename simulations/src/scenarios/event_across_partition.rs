@@ -34,7 +34,7 @@ fn play(stage: &mut Stage) -> Result<(), String> {
     }
     let pending_acks = stage.world.process(left_sender).node.delivery(&left_event);
     let pending_acks = pending_acks.map_or(0, |state| state.owed.len());
-    stage.record("members owed an event across", pending_acks);
+    stage.record("acks pending across the partition", pending_acks);
     if pending_acks != right.len() {
         return Err(format!(
             "{pending_acks} acks are pending, but {} members lack the event",
@@ -46,10 +46,16 @@ fn play(stage: &mut Stage) -> Result<(), String> {
         stage.world.remove_rule(rule);
     }
     stage.wait_until("one cluster again after", seconds(10), World::all_alive)?;
-    await_delivery(stage, "of one side", left_sender, &left_event, seconds(5))?;
     await_delivery(
         stage,
-        "of the other",
+        "events of one side",
+        left_sender,
+        &left_event,
+        seconds(5),
+    )?;
+    await_delivery(
+        stage,
+        "events of the other side",
         right_sender,
         &right_event,
         seconds(5),

@@ -67,7 +67,7 @@ fn play(stage: &mut Stage) -> Result<(), String> {
     }
 
     let rate = (most_bytes_sent(stage) - bytes_before) / FLOOD_SECONDS as u64;
-    stage.record("bytes a second of the busiest member", rate);
+    stage.record("bytes per second of the busiest member", rate);
     stage.record(
         "most events that waited for their first round",
         largest_backlog,
@@ -84,9 +84,9 @@ fn play(stage: &mut Stage) -> Result<(), String> {
             .map(|&id| world.process(id).store.events().len());
         counts.all(|count| count == published)
     };
-    stage.wait_until("all have all after", seconds(2), has_all)?;
+    stage.wait_until("all members have all events after", seconds(2), has_all)?;
     stage.record(
-        "members asked directly",
+        "members asked directly for an ack",
         event_total(stage, EventCount::Asked),
     );
 

@@ -39,11 +39,11 @@ fn play(stage: &mut Stage) -> Result<(), String> {
     }
     let converged_after = converged_after.ok_or("not converged after 30 s")?;
     stage.record(
-        "all know all after",
+        "all members list each other after",
         format!("{:.2} s", converged_after.as_secs_f64()),
     );
 
     let all_ready = |world: &World| world.up().all(|process| process.node.state().ready);
-    stage.wait_until("all ready after another", seconds(5), all_ready)?;
+    stage.wait_until("all members ready after a further", seconds(5), all_ready)?;
     stage.no_deaths(since)
 }

@@ -90,7 +90,7 @@ fn play(stage: &mut Stage) -> Result<(), String> {
 
     let undecrypted = stage.world.unopened(nodes[0]) + stage.world.unopened(nodes[1]);
     stage.record(
-        "frames of the late member that two others could not open",
+        "frames of the late member that two peers could not decrypt",
         undecrypted,
     );
     // The late member must list nobody but itself.

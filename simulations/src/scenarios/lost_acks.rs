@@ -53,7 +53,7 @@ fn play(stage: &mut Stage) -> Result<(), String> {
         stage.world.run_for(milliseconds(3000));
     }
 
-    stage.record("members asked directly, at most", most_retries);
+    stage.record("members asked directly for an ack, at most", most_retries);
     match most_retries > RETRIES_MAX {
         true => Err(format!("{most_retries} were asked directly")),
         false => Ok(()),

@@ -31,7 +31,10 @@ pub(super) const SCENARIO: Scenario = Scenario {
 fn play(stage: &mut Stage) -> Result<(), String> {
     for (loss, bound) in [(0.0, ALL_WITHIN), (0.1, ALL_WITHIN_LOSSY)] {
         let nodes = start_large_cluster(stage, loss);
-        for (case, missing) in [("one lacks it", Missing::One), ("one has it", Missing::All)] {
+        for (case, missing) in [
+            ("repair when one member lacks the update", Missing::One),
+            ("repair when only the origin has the update", Missing::All),
+        ] {
             let before = SyncCounts::of(stage);
             let mut repair_times = Vec::new();
             for trial in 0..TRIALS {
@@ -56,7 +59,7 @@ fn play(stage: &mut Stage) -> Result<(), String> {
                 (after.all - before.all) as f64 / TRIALS as f64,
                 (after.needless - before.needless) as f64 / TRIALS as f64
             );
-            stage.record("exchanges for each (needless)", text);
+            stage.record("anti-entropy syncs per update (needless)", text);
 
             if worst > bound || median > MEDIAN_WITHIN {
                 return Err(format!("{label}: median {median:?}, worst {worst:?}"));

@@ -40,7 +40,7 @@ fn play(stage: &mut Stage) -> Result<(), String> {
         .member_events()
         .filter(|observed| observed.event.kind == EventKind::MemberSuspect && observed.at >= since);
     let count = suspicions.count();
-    stage.record("suspicions said, by all", count);
+    stage.record("suspicions raised", count);
 
     for rule in rules {
         stage.world.remove_rule(rule);

@@ -27,7 +27,7 @@ fn play(stage: &mut Stage) -> Result<(), String> {
 
     for &sender in &nodes[..EARLY_SENDERS] {
         let before = publish(stage, sender, EARLY_EVENTS_EACH, BytesEach(100))?;
-        await_delivery(stage, "before", sender, &before, seconds(1))?;
+        await_delivery(stage, "event before a restart", sender, &before, seconds(1))?;
     }
 
     // Two receivers are down while more events are published.
@@ -43,10 +43,12 @@ fn play(stage: &mut Stage) -> Result<(), String> {
         ..Restart::default()
     };
     let without_data = stage.world.restart(nodes[9], new_identity);
-    stage.wait_until("the restarted one has all after", seconds(5), |world| {
-        world.process(with_data).store.has(&meanwhile)
-    })?;
-    stage.wait_until("the sender knows after", seconds(10), |world| {
+    stage.wait_until(
+        "the restarted member has all events after",
+        seconds(5),
+        |world| world.process(with_data).store.has(&meanwhile),
+    )?;
+    stage.wait_until("the sender has all acks after", seconds(10), |world| {
         world.sender_knows(nodes[0], &meanwhile)
     })?;
     let published = EARLY_SENDERS * EARLY_EVENTS_EACH + MISSED_EVENTS;
@@ -55,7 +57,13 @@ fn play(stage: &mut Stage) -> Result<(), String> {
 
     // Both receive the events that are published after their return.
     let after = publish(stage, nodes[1], LATE_EVENTS, BytesEach(100))?;
-    await_delivery(stage, "after", nodes[1], &after, seconds(2))?;
+    await_delivery(
+        stage,
+        "event after the restarts",
+        nodes[1],
+        &after,
+        seconds(2),
+    )?;
     stage.world.run_for(seconds(10));
     check_event_count(stage, &[without_data], LATE_EVENTS)?;
     check_event_count(

@@ -30,9 +30,11 @@ fn play(stage: &mut Stage) -> Result<(), String> {
         address: Some(address),
         ..green_node("g6").joining(join)
     });
-    stage.wait_until("the former owner is buried after", seconds(10), |world| {
-        world.everyone_marks_dead(blue[3])
-    })?;
+    stage.wait_until(
+        "the former owner is dead on all members after",
+        seconds(10),
+        |world| world.everyone_marks_dead(blue[3]),
+    )?;
 
     stage.world.run_for(seconds(60));
     let foreign = count_foreign_members(&stage.world);

@@ -27,7 +27,13 @@ fn play(stage: &mut Stage) -> Result<(), String> {
     let last_event = publish(stage, nodes[0], EVENTS_PER_KIND, BytesEach(100))?;
     let bodies = (0..EVENTS_PER_KIND).map(|n| vec![n as u8; 50]).collect();
     stage.world.publish(nodes[0], Delivery::AtMostOnce, bodies);
-    await_delivery(stage, "at first", nodes[0], &last_event, seconds(1))?;
+    await_delivery(
+        stage,
+        "events before the replay",
+        nodes[0],
+        &last_event,
+        seconds(1),
+    )?;
     stage.world.run_for(seconds(1));
     check_event_count(stage, &nodes, EVENTS)?;
 
@@ -37,7 +43,7 @@ fn play(stage: &mut Stage) -> Result<(), String> {
     stage.world.crash(nodes[4]);
     stage.world.run_for(seconds(1));
     let restarted = stage.world.restart(nodes[4], Restart::default());
-    stage.wait_until("it is back after", seconds(5), |world| {
+    stage.wait_until("the restarted member is alive after", seconds(5), |world| {
         world.everyone_sees_process(restarted)
     })?;
     replay(stage, nodes[0], &[restarted]);

@@ -28,7 +28,7 @@ fn play(stage: &mut Stage) -> Result<(), String> {
         member = stage.world.restart(member, Restart::default());
 
         let since = stage.world.now();
-        let label = format!("gone for {downtime_ms} ms: its new life is known after");
+        let label = format!("gone for {downtime_ms} ms: the new generation is known after");
         stage.wait_until(&label, seconds(5), |world| {
             world.everyone_sees_process(member)
         })?;

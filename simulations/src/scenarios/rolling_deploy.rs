@@ -54,7 +54,7 @@ fn play(stage: &mut Stage) -> Result<(), String> {
             .member_events()
             .filter(|observed| observed.at >= since && observed.event.kind == kind)
             .count();
-        stage.record(&format!("announced as {}", kind.as_str()), count);
+        stage.record(&format!("events of kind {}", kind.as_str()), count);
     }
     stage.no_deaths(since)
 }

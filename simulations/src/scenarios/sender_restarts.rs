@@ -25,7 +25,13 @@ fn play(stage: &mut Stage) -> Result<(), String> {
     stage.world.crash(nodes[0]);
     stage.world.run_for(seconds(3));
     let first_sender = stage.world.restart(nodes[0], Restart::default());
-    await_delivery(stage, "never told", first_sender, &unsent, seconds(5))?;
+    await_delivery(
+        stage,
+        "event unsent at the crash",
+        first_sender,
+        &unsent,
+        seconds(5),
+    )?;
 
     // Some members are cut off during gossip, and the sender crashes before they return.
     let rules = stage.world.partition(&nodes[15..]);
@@ -40,7 +46,7 @@ fn play(stage: &mut Stage) -> Result<(), String> {
     }
     await_delivery(
         stage,
-        "told to some",
+        "event sent during the partition",
         second_sender,
         &partly_sent,
         seconds(15),
@@ -48,7 +54,13 @@ fn play(stage: &mut Stage) -> Result<(), String> {
 
     // The new generation can publish too.
     let later = publish(stage, second_sender, LATER_EVENTS, BytesEach(100))?;
-    await_delivery(stage, "of the new life", second_sender, &later, seconds(5))?;
+    await_delivery(
+        stage,
+        "event of the new generation",
+        second_sender,
+        &later,
+        seconds(5),
+    )?;
 
     let mut all = nodes[2..].to_vec();
     all.extend([first_sender, second_sender]);

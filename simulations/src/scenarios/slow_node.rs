@@ -92,10 +92,6 @@ fn run_and_record(
     });
 
     let kind = anomaly.as_str();
-    let key = format!(
-        "{slow_members} {kind} {stall_ms} ms, not {gap_ms} ms: {}",
-        protocol.word()
-    );
     let label = format!(
         "{}, {slow_members} members stall ({kind}) for {stall_ms} ms with gaps of {gap_ms} ms",
         protocol.as_str()
@@ -106,7 +102,7 @@ fn run_and_record(
         finding.held_healthy,
         detection_time(&finding)
     );
-    stage.record_as(&key, &label, figure);
+    stage.record(&label, figure);
     finding
 }
 

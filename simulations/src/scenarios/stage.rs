@@ -107,7 +107,7 @@ impl Stage {
         let needless = self.world.total(|stats| stats.exchanges_needless);
         let failed = self.world.total(|stats| stats.exchanges_failed);
         let text = format!("{all}, {needless} needless, {failed} failed");
-        self.record("exchanges", text);
+        self.record("anti-entropy syncs", text);
     }
 
     /// Runs until `holds` is true and records the time taken. Fails if that takes over `bound`.

@@ -40,15 +40,19 @@ fn release_after_restart(stage: &mut Stage, nodes: &[ProcessId]) -> Result<(), S
     stage.world.run_for(seconds(5));
     stage.world.crash(restarted);
     let successor: ProcessId = stage.world.restart(restarted, Restart::default());
-    stage.wait_until("its new life is known after", seconds(5), |world| {
+    stage.wait_until("the new generation is known after", seconds(5), |world| {
         world.everyone_sees_process(successor)
     })?;
     stage.world.run_for(seconds(10));
 
-    stage.record("datagrams kept back", stage.world.held());
+    stage.record("datagrams delayed", stage.world.held());
     stage.world.remove_rule(rule);
     stage.world.run_for(seconds(5));
-    stage.wait_until("all alive after they came", seconds(1), World::all_alive)?;
+    stage.wait_until(
+        "all alive after the delayed datagrams",
+        seconds(1),
+        World::all_alive,
+    )?;
     stage.no_deaths(since)
 }
 
@@ -67,7 +71,7 @@ fn release_after_crash(
     stage.world.crash(victim);
     stage.world.run_for(seconds(release_after));
 
-    let label = format!("kept back until {release_after} s after a crash");
+    let label = format!("datagrams delayed until {release_after} s after a crash");
     stage.record(&label, stage.world.held());
     stage.world.remove_rule(rule);
     stage.world.run_for(seconds(20));

@@ -64,7 +64,7 @@ fn play(stage: &mut Stage) -> Result<(), String> {
         let worst = spread_times[changes - 1];
         let text = format!("{:.0} ms, worst {:.0} ms", ms(median), ms(worst));
         stage.record(&format!("known to all after, {loss}"), text);
-        stage.record("bytes sent by each per second", format!("{byte_rate:.0}"));
+        stage.record("bytes per member and second", format!("{byte_rate:.0}"));
         let label = format!("all tables equal after the last, {loss}");
         stage.record(&label, format!("{:.2} s", converged_after.as_secs_f64()));
         stage.record_syncs();

@@ -45,8 +45,8 @@ fn play(stage: &mut Stage) -> Result<(), String> {
         let stats = stage.world.process(seed).node.stats();
         let sent_kb = stats.bytes.get((Direction::Sent, Transport::Stream)) / 1000;
         let redirected = stats.busy;
-        stage.record("sent by the one over streams", format!("{sent_kb} KB"));
-        stage.record("sent elsewhere by the one", redirected);
+        stage.record("sent by the seed over TCP", format!("{sent_kb} KB"));
+        stage.record("joins that the seed redirected", redirected);
 
         if converged_after > bound {
             return Err(format!("{label}: {converged_after:?}, more than {bound:?}"));

@@ -42,7 +42,7 @@ fn play(stage: &mut Stage) -> Result<(), String> {
     stage.wait_until("all alive after the last", seconds(10), World::all_alive)?;
     stage.world.run_for(seconds(60));
     stage.record(
-        "strangers a minute later",
+        "members listed by the other cluster a minute later",
         count_foreign_members(&stage.world),
     );
     if count_foreign_members(&stage.world) > 0 || !stage.world.all_alive() {

@@ -26,7 +26,7 @@ pub(super) fn publish(
 }
 
 /// Waits until all members have `event` and `sender` has their acks. Each of the two waits
-/// may take `bound`, and is recorded under a key that starts with `prefix`.
+/// may take `bound`, and is recorded under a label that starts with `prefix`.
 pub(super) fn await_delivery(
     stage: &mut Stage,
     prefix: &str,
@@ -34,11 +34,13 @@ pub(super) fn await_delivery(
     event: &EventRef,
     bound: Duration,
 ) -> Result<Duration, String> {
-    let delivered_key = format!("{prefix}: all have it after");
-    stage.wait_until(&delivered_key, bound, |world| world.everyone_has(event))?;
+    let delivered_label = format!("{prefix}: all members have the event after");
+    stage.wait_until(&delivered_label, bound, |world| world.everyone_has(event))?;
 
-    let acked_key = format!("{prefix}: and the sender knows after");
-    stage.wait_until(&acked_key, bound, |world| world.sender_knows(sender, event))
+    let acked_label = format!("{prefix}: the sender has all acks after");
+    stage.wait_until(&acked_label, bound, |world| {
+        world.sender_knows(sender, event)
+    })
 }
 
 /// Checks that each of `nodes` has exactly `count` events.
