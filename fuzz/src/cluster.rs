@@ -1,13 +1,12 @@
-//! A small in-memory cluster that records its traffic.
+//! The unit tests' in-memory cluster, with checks of the invariants and a record of its traffic.
 //!
 //! The `peers` and `patches` targets tamper with its messages in flight, and the recorded traffic
 //! seeds other targets. Members are numbered from 1, and a number determines the name and address.
-//!
-//! A TCP connection is an *exchange* to the node that opened it, and a *stream* to the node that
-//! accepted it. A *watch* is a connection that stays open, so that its opener notices when the other
-//! member's process exits.
 
-use std::collections::{BTreeMap, VecDeque};
+#[path = "../../src/protocol/dispatch/tests/cluster.rs"]
+mod shared;
+
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
@@ -23,6 +22,8 @@ use rumord::internals::protocol::{
 use rumord::internals::wire::ClusterTag;
 use rumord::time::Instant;
 
+pub use self::shared::Arrival;
+use self::shared::{Driver, HostState, InFlight};
 use super::commands::{self, Call, Opcode};
 use super::cursor::Cursor;
 use super::invariants::Checker;
@@ -66,6 +67,19 @@ pub enum Bootstrap {
     Join,
 }
 
+/// The identity of the member with this number, without tags.
+pub fn identity(number: u16) -> Identity {
+    Identity {
+        name: name(number),
+        cluster: "default".into(),
+        generation: GENERATION,
+        node_id: NodeId(number.into()),
+        address: address(number),
+        tags: Tags::new(),
+        services: Vec::new(),
+    }
+}
+
 /// Creates a node without peers.
 pub fn node(number: u16, bootstrap: Bootstrap, tags: Tags) -> Node {
     restarted_node(number, bootstrap, tags, SavedState::default())
@@ -74,13 +88,8 @@ pub fn node(number: u16, bootstrap: Bootstrap, tags: Tags) -> Node {
 /// Creates a node from the state of an earlier run.
 pub fn restarted_node(number: u16, bootstrap: Bootstrap, tags: Tags, saved: SavedState) -> Node {
     let identity = Identity {
-        name: name(number),
-        cluster: "default".into(),
-        generation: GENERATION,
-        node_id: NodeId(number.into()),
-        address: address(number),
         tags,
-        services: Vec::new(),
+        ..identity(number)
     };
 
     let mut startup = Startup::new(number.into(), Duration::from_secs(GENERATION.0));
@@ -155,62 +164,49 @@ pub struct SentFrame {
     pub frame: Vec<u8>,
 }
 
-/// A message, or the end of a stream, on its way to member `to`.
-#[derive(Clone)]
-pub struct InFlight {
-    arrives_at: Instant,
-    to: u16,
-    arrival: Arrival,
-}
-
-/// An input that a node receives from the network.
-#[derive(Clone)]
-pub enum Arrival {
-    /// A datagram and its source.
-    Datagram(SocketAddr, Vec<u8>),
-    /// A frame on an incoming stream, and its source.
-    Request(StreamId, SocketAddr, Vec<u8>),
-    /// The end of an incoming stream.
-    Closed(StreamId),
-    /// A frame on an outgoing stream.
-    Reply(ExchangeId, Vec<u8>),
-    /// The end of an outgoing stream.
-    Ended(ExchangeId),
-    /// The end of an outgoing watch.
-    WatchEnded(ExchangeId, WatchEnd),
-}
-
-impl Arrival {
-    /// The message's bytes, unless it is the end of a stream.
-    pub fn frame(&mut self) -> Option<&mut Vec<u8>> {
-        match self {
-            Self::Datagram(_, frame) | Self::Request(_, _, frame) | Self::Reply(_, frame) => {
-                Some(frame)
-            }
-            Self::Closed(_) | Self::Ended(_) | Self::WatchEnded(..) => None,
-        }
+impl SentFrame {
+    fn of(message: &InFlight) -> Option<Self> {
+        let (channel, frame) = match &message.arrival {
+            Arrival::Datagram(_, frame) => (Channel::Datagram, frame),
+            Arrival::Request(_, _, frame) => (Channel::Request, frame),
+            Arrival::Reply(_, frame) => (Channel::Reply, frame),
+            Arrival::Closed(_) | Arrival::Ended(_) | Arrival::WatchEnded(..) => return None,
+        };
+        Some(SentFrame {
+            from: number_of(message.from),
+            to: number_of(message.to),
+            channel,
+            frame: frame.clone(),
+        })
     }
 }
 
 /// Nodes whose invariants are checked after every input.
-#[derive(Clone)]
-pub struct Cluster {
-    nodes: BTreeMap<u16, Node>,
-    now: Instant,
+pub type Cluster = shared::Cluster<Observer>;
+
+/// Checks and records what the nodes do.
+#[derive(Clone, Default)]
+pub struct Observer {
     checkers: BTreeMap<u16, Checker>,
-    /// Ordered by the time of arrival.
-    pub in_flight: VecDeque<InFlight>,
-    last_stream_id: u64,
-    /// The caller and exchange id of each open stream.
-    openers: BTreeMap<StreamId, (u16, ExchangeId)>,
-    /// The watched member of each stream that is a watch.
-    watched: BTreeMap<StreamId, u16>,
     /// The notifications of all nodes, in order.
     pub notifications: Vec<Notification>,
-    /// The events of all nodes, in order.
-    pub events: Vec<Event>,
-    /// Every frame that was sent, in order.
-    pub traffic: Vec<SentFrame>,
+    /// Every frame that was sent to a member, in order.
+    traffic: Vec<SentFrame>,
+}
+
+impl Driver for Observer {
+    fn handle(cluster: &mut Cluster, index: usize, input: Input<'_>) {
+        cluster.execute(number_of(index), input);
+    }
+}
+
+/// The index of the host of the member with this number.
+pub fn index_of(number: u16) -> usize {
+    usize::from(number) - 1
+}
+
+fn number_of(index: usize) -> u16 {
+    index as u16 + 1
 }
 
 impl Cluster {
@@ -224,30 +220,10 @@ impl Cluster {
             (0..tag_count).map(tag).collect()
         };
 
-        let mut cluster = Cluster {
-            nodes: BTreeMap::new(),
-            now: START,
-            in_flight: VecDeque::new(),
-            checkers: BTreeMap::new(),
-            watched: BTreeMap::new(),
-            notifications: Vec::new(),
-            events: Vec::new(),
-            last_stream_id: 0,
-            openers: BTreeMap::new(),
-            traffic: Vec::new(),
-        };
-
-        for number in 1..=count {
-            let bootstrap = match number {
-                1 => Bootstrap::Alone,
-                _ => Bootstrap::Join,
-            };
-            cluster
-                .nodes
-                .insert(number, node(number, bootstrap, tags(number)));
-        }
-
+        let mut cluster = Cluster::empty(Observer::default(), START, LATENCY);
+        cluster.add_host(node(1, Bootstrap::Alone, tags(1)), address(1));
         for number in 2..=count {
+            cluster.add_host(node(number, Bootstrap::Join, tags(number)), address(number));
             let addresses = &[address(1)][..];
             cluster.execute(number, Input::Join { addresses });
         }
@@ -260,10 +236,10 @@ impl Cluster {
             static FORMED: Cluster = {
                 let mut cluster = Cluster::with_services();
                 // Long enough for cached coordinates to expire.
-                cluster.run(Duration::from_secs(20));
-                cluster.traffic.clear();
-                cluster.notifications.clear();
-                cluster.events.clear();
+                cluster.run_for(Duration::from_secs(20));
+                cluster.driver.traffic.clear();
+                cluster.driver.notifications.clear();
+                cluster.hosts.iter_mut().for_each(|host| host.events.clear());
                 cluster
             };
         }
@@ -288,73 +264,40 @@ impl Cluster {
 
     /// The node with this number.
     pub fn node(&self, number: u16) -> &Node {
-        &self.nodes[&number]
+        &self.hosts[index_of(number)].node
     }
 
-    /// The current virtual time.
-    pub fn now(&self) -> Instant {
-        self.now
-    }
-
-    /// Crashes one node, which closes the watches on it.
-    pub fn crash(&mut self, number: u16) {
-        self.nodes.remove(&number);
-
-        // An empty answer closes a stream.
-        for (stream, member) in self.watched.clone() {
-            if member == number {
-                self.transmit(
-                    number,
-                    Transmit::Answer {
-                        stream,
-                        frames: Vec::new(),
-                    },
-                );
-            }
-        }
-    }
-
-    /// Runs a command on a node and applies its effects.
+    /// Runs a command on a node, unless it has crashed, and applies its effects.
     pub fn execute<'a>(&mut self, number: u16, command: impl Into<Call<'a>>) {
-        let Some(node) = self.nodes.get_mut(&number) else {
+        let index = index_of(number);
+        let host = &mut self.hosts[index];
+        if host.state == HostState::Crashed {
             return;
-        };
-        let checker = self.checkers.entry(number).or_default();
-        let Effects {
-            outbox,
-            notifications,
-            ..
-        } = checker.execute(node, self.now, command.into());
-
-        for transmit in outbox.transmits {
-            self.transmit(number, transmit);
         }
+        let checker = self.driver.checkers.entry(number).or_default();
+        let effects = checker.execute(&mut host.node, self.now, command.into());
+
+        let user_event = |event: &Event| match event {
+            Event::User(event) => Some(event.event_ref()),
+            _ => None,
+        };
+        let events = &Vec::from_iter(effects.outbox.events.iter().filter_map(user_event));
+
+        let sent_earlier = self.in_flight.len();
+        let notifications = self.apply(index, effects);
+        let sent = self.in_flight.range(sent_earlier..);
+        self.driver.traffic.extend(sent.filter_map(SentFrame::of));
+
         for notification in notifications {
-            if let Notification::Watch(action) = &notification {
-                self.apply_watch_action(number, action.clone());
-            } else if let Some(answer) = echo(&notification) {
+            if let Some(answer) = echo(&notification) {
                 self.execute(number, answer);
             }
-            self.notifications.push(notification);
+            self.driver.notifications.push(notification);
         }
 
         // The harness has no store, so user events count as durable at once.
-        let user_events: Vec<_> = outbox
-            .events
-            .iter()
-            .filter_map(|event| match event {
-                Event::User(event) => Some(event.event_ref()),
-                _ => None,
-            })
-            .collect();
-        self.events.extend(outbox.events);
-        if !user_events.is_empty() {
-            self.execute(
-                number,
-                Input::Stored {
-                    events: &user_events,
-                },
-            );
+        if !events.is_empty() {
+            self.execute(number, Input::Stored { events });
         }
     }
 
@@ -366,215 +309,9 @@ impl Cluster {
         });
     }
 
-    /// Runs the cluster for `length`.
-    pub fn run(&mut self, length: Duration) {
-        let end = self.now + length;
-        while self.step_until(end) {}
-        self.now = end;
-    }
-
     /// Handles the next message or deadline. Returns false if all nodes have crashed.
     pub fn step(&mut self) -> bool {
         self.step_until(Instant::FAR_FUTURE)
-    }
-
-    /// Handles the next message or deadline. Returns false if there is none until `end`.
-    fn step_until(&mut self, end: Instant) -> bool {
-        let deadlines = self
-            .nodes
-            .iter()
-            .map(|(&number, node)| (node.next_deadline(), number));
-        let Some((due, number)) = deadlines.min() else {
-            return false;
-        };
-
-        // A message goes first if it arrives at the same time as the deadline.
-        let due = due.max(self.now);
-        let message_at = self
-            .in_flight
-            .front()
-            .map(|next| next.arrives_at)
-            .filter(|&at| at <= due);
-        let at = message_at.unwrap_or(due).max(self.now);
-        if at > end {
-            return false;
-        }
-
-        self.now = at;
-        if message_at.is_some() {
-            let next = self.in_flight.pop_front().expect("a message is in flight");
-            self.deliver(next.to, next.arrival);
-        } else {
-            self.execute(number, Input::Deadline);
-        }
-        true
-    }
-
-    fn deliver(&mut self, to: u16, arrival: Arrival) {
-        match arrival {
-            Arrival::Datagram(from, payload) => {
-                let payload = &payload[..];
-                self.execute(to, Input::Datagram { from, payload });
-            }
-            Arrival::Request(stream, from, frame) => {
-                let frame = &frame[..];
-                self.execute(
-                    to,
-                    Input::Request {
-                        stream,
-                        from,
-                        frame,
-                    },
-                );
-            }
-            Arrival::Closed(stream) => self.execute(to, Input::StreamClosed { stream }),
-            Arrival::Reply(exchange, frame) => {
-                let frame = &frame[..];
-                self.execute(to, Input::Reply { exchange, frame });
-            }
-            Arrival::WatchEnded(exchange, end) => {
-                self.execute(to, Input::WatchEnded { exchange, end })
-            }
-            Arrival::Ended(exchange) => self.execute(to, Input::ExchangeEnded { exchange }),
-        }
-    }
-
-    /// Puts what member `from` has sent in flight.
-    fn transmit(&mut self, from: u16, transmit: Transmit) {
-        match transmit {
-            Transmit::Datagram { to, payload } => {
-                let to = number_at(to);
-                self.record(from, to, Channel::Datagram, &payload);
-                self.send(to, Arrival::Datagram(address(from), payload));
-            }
-            Transmit::Open {
-                exchange,
-                to,
-                frames,
-                ..
-            } => {
-                let to = number_at(to);
-                // No node runs at that address, so the connection fails.
-                if !self.nodes.contains_key(&to) {
-                    self.send(from, Arrival::Ended(exchange));
-                    return;
-                }
-
-                let stream = self.open_stream(from, exchange);
-                for frame in frames {
-                    self.send_request(from, to, stream, frame);
-                }
-            }
-            Transmit::Answer { stream, frames } => {
-                // A stream closes with its first answer, so any later one is dropped.
-                let Some((opener, exchange)) = self.openers.remove(&stream) else {
-                    return;
-                };
-                for frame in frames {
-                    self.send_reply(from, opener, exchange, frame);
-                }
-
-                let end = match self.watched.remove(&stream) {
-                    Some(_) => Arrival::WatchEnded(exchange, WatchEnd::Closed),
-                    None => Arrival::Ended(exchange),
-                };
-                self.send(opener, end);
-                self.send(from, Arrival::Closed(stream));
-            }
-        }
-    }
-
-    fn apply_watch_action(&mut self, from: u16, action: WatchAction) {
-        match action {
-            WatchAction::Connect {
-                exchange,
-                to,
-                frame,
-            } => {
-                let to = number_at(to);
-                if !self.nodes.contains_key(&to) {
-                    return self.send(from, Arrival::WatchEnded(exchange, WatchEnd::Refused));
-                }
-
-                let stream = self.open_stream(from, exchange);
-                self.watched.insert(stream, to);
-                self.send_request(from, to, stream, frame);
-            }
-            WatchAction::Confirm {
-                exchange, frame, ..
-            } => {
-                if let Some((stream, to)) = self.find_watch(from, exchange) {
-                    self.send_request(from, to, stream, frame);
-                }
-            }
-            WatchAction::Accept { stream, frame } => {
-                if let Some(&(opener, exchange)) = self.openers.get(&stream) {
-                    self.send_reply(from, opener, exchange, frame);
-                }
-            }
-            WatchAction::Close { exchange } => {
-                if let Some((stream, to)) = self.find_watch(from, exchange) {
-                    self.openers.remove(&stream);
-                    self.watched.remove(&stream);
-                    self.send(to, Arrival::Closed(stream));
-                }
-            }
-            other => panic!("the harness does not support {other:?}"),
-        }
-    }
-
-    /// The stream and the watched member of an open watch.
-    fn find_watch(&self, watcher: u16, exchange: ExchangeId) -> Option<(StreamId, u16)> {
-        let mut watches = self
-            .watched
-            .iter()
-            .map(|(&stream, &member)| (stream, member));
-        watches.find(|(stream, _)| self.openers[stream] == (watcher, exchange))
-    }
-
-    fn open_stream(&mut self, from: u16, exchange: ExchangeId) -> StreamId {
-        self.last_stream_id += 1;
-        let stream = StreamId(self.last_stream_id);
-        self.openers.insert(stream, (from, exchange));
-        stream
-    }
-
-    fn send_request(&mut self, from: u16, to: u16, stream: StreamId, frame: Vec<u8>) {
-        self.record(from, to, Channel::Request, &frame);
-        self.send(to, Arrival::Request(stream, address(from), frame));
-    }
-
-    fn send_reply(&mut self, from: u16, to: u16, exchange: ExchangeId, frame: Vec<u8>) {
-        self.record(from, to, Channel::Reply, &frame);
-        self.send(to, Arrival::Reply(exchange, frame));
-    }
-
-    fn send(&mut self, to: u16, arrival: Arrival) {
-        self.in_flight.push_back(InFlight {
-            arrives_at: self.now + LATENCY,
-            to,
-            arrival,
-        });
-    }
-
-    fn record(&mut self, from: u16, to: u16, channel: Channel, frame: &[u8]) {
-        self.traffic.push(SentFrame {
-            from,
-            to,
-            channel,
-            frame: frame.to_vec(),
-        });
-    }
-}
-
-/// The member number for an address; an unused number if it belongs to no member.
-pub fn number_at(address: SocketAddr) -> u16 {
-    match address {
-        SocketAddr::V4(v4) => {
-            let [_, _, high, low] = v4.ip().octets();
-            u16::from_be_bytes([high, low])
-        }
-        SocketAddr::V6(_) => 0,
     }
 }
 
@@ -588,11 +325,11 @@ fn record_traffic() -> Vec<SentFrame> {
     let mut cluster = Cluster::with_services();
 
     // Ask for coordinates before any probe has delivered them.
-    cluster.run(Duration::from_millis(20));
+    cluster.run_for(Duration::from_millis(20));
     for number in [1, OWNER] {
         cluster.execute(number, Command::RefreshCoordinates);
     }
-    cluster.run(Duration::from_secs(3));
+    cluster.run_for(Duration::from_secs(3));
 
     // The third query is too large for a datagram.
     let timeout_seconds = 3;
@@ -612,7 +349,7 @@ fn record_traffic() -> Vec<SentFrame> {
     let length = Duration::from_secs(2);
     let pause = Duration::from_millis(200);
     cluster.execute(4, Command::AwaitAgreement { length, pause });
-    cluster.run(Duration::from_secs(3));
+    cluster.run_for(Duration::from_secs(3));
 
     // Node 1 waits for a checkpoint, while its tags outgrow a record and shrink again.
     let wait_seconds = 10;
@@ -623,15 +360,15 @@ fn record_traffic() -> Vec<SentFrame> {
         (Opcode::SetTags, 0),
     ] {
         cluster.execute_opcode(1, opcode, number, b"");
-        cluster.run(Duration::from_millis(1100));
+        cluster.run_for(Duration::from_millis(1100));
     }
 
     // Member 4 crashes, and later member 3 leaves.
-    cluster.crash(4);
-    cluster.run(Duration::from_secs(12));
+    cluster.crash(index_of(4));
+    cluster.run_for(Duration::from_secs(12));
 
     let timeout = Duration::from_secs(1);
     cluster.execute(3, Command::Leave { timeout });
-    cluster.run(Duration::from_secs(3));
-    cluster.traffic
+    cluster.run_for(Duration::from_secs(3));
+    cluster.driver.traffic
 }

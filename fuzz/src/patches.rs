@@ -46,7 +46,7 @@ pub fn run(bytes: &[u8]) {
     *frame.expect("the announcement is in flight") = wire::encode(tag(), &Message::News(news));
 
     let owner = name(OWNER);
-    let deadline = cluster.now() + Duration::from_secs(10);
+    let deadline = cluster.now + Duration::from_secs(10);
     for number in 1..=MEMBERS {
         loop {
             let record = cluster.node(number).record_of(&owner);
@@ -56,7 +56,7 @@ pub fn run(bytes: &[u8]) {
             }
             assert_eq!(*stored, old, "a patch produced wrong metadata");
             assert!(
-                cluster.step() && cluster.now() < deadline,
+                cluster.step() && cluster.now < deadline,
                 "node {number} missed the change"
             );
         }

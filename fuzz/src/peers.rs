@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use rumord::internals::wire::HEADER_BYTES;
 
-use super::cluster::{Arrival, Cluster, MEMBERS, OWNER};
+use super::cluster::{Arrival, Cluster, MEMBERS, OWNER, index_of};
 use super::commands::{self, OPCODES, Opcode};
 use super::cursor::{Cursor, put_chunk};
 use super::script::{NON_MEMBER, source};
@@ -64,7 +64,7 @@ pub fn play(bytes: &[u8]) -> Cluster {
             step(&mut cluster, &mut script);
         }
     }
-    cluster.run(Duration::from_secs(1));
+    cluster.run_for(Duration::from_secs(1));
     cluster
 }
 
@@ -105,7 +105,7 @@ fn step(cluster: &mut Cluster, script: &mut Cursor<'_>) {
             }
         }
         Step::Drop => drop(cluster.in_flight.pop_front()),
-        Step::Crash => cluster.crash(node(script.byte())),
+        Step::Crash => cluster.crash(index_of(node(script.byte()))),
     }
 }
 

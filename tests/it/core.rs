@@ -14,20 +14,19 @@ use std::time::Duration;
 
 use rumord::internals::member::{
     Generation, Incarnation, Metadata, NodeId, NodeName, Record, SharedTags, Status, StatusClaim,
-    Tags, Version, WireRange,
+    Version, WireRange,
 };
 use rumord::internals::protocol::{
-    Command, Config, Effects, Identity, Input, Node, Outgoing, RELEASE_UNIX_SECONDS, Rejection,
-    Startup, Transmit,
+    Command, Config, Effects, Identity, Input, Node, Outgoing, Rejection, Startup, Transmit,
 };
 use rumord::internals::wire::{
-    self, Age, Announcement, Carrier, ClusterTag, Gossip, Message, MetadataDigest, News,
-    PeriodPhase, Ping, ProbeSeq, RecordUpdate, Sender, StatusUpdate, Target, Update,
+    self, Age, Announcement, Carrier, Gossip, Message, MetadataDigest, News, PeriodPhase, Ping,
+    ProbeSeq, RecordUpdate, Sender, StatusUpdate, Target, Update,
 };
 use rumord::time::Instant;
 
-pub const NOW: Instant = Instant::from_nanos(1_000_000_000);
-pub const GENERATION: Generation = Generation(RELEASE_UNIX_SECONDS);
+use crate::cases::cluster::identity;
+pub use crate::cases::cluster::{GENERATION, START as NOW, tag as cluster};
 
 pub fn name(text: &str) -> NodeName {
     text.parse().unwrap()
@@ -35,10 +34,6 @@ pub fn name(text: &str) -> NodeName {
 
 pub fn address(port: u16) -> SocketAddr {
     ([127, 0, 0, 1], port).into()
-}
-
-pub fn cluster() -> ClusterTag {
-    ClusterTag::of("default")
 }
 
 /// Runs a core one call at a time.
@@ -58,13 +53,8 @@ impl Feed for Node {
 /// The node n1, alone.
 pub fn node() -> Node {
     let identity = Identity {
-        name: name("n1"),
-        cluster: "default".into(),
-        generation: GENERATION,
-        node_id: NodeId(1),
         address: address(1),
-        tags: Tags::new(),
-        services: Vec::new(),
+        ..identity(1)
     };
     let startup = Startup::new(1, Duration::from_secs(GENERATION.0));
     Node::start(identity, Config::lan(), startup, NOW, &mut Effects::new()).unwrap()

@@ -1,15 +1,17 @@
 //! Behaviour that spans subsystems, on a few nodes joined by a lossless network.
 
+#[allow(dead_code, reason = "the fuzz targets use more of it")]
+mod cluster;
 mod forget;
 mod patches;
 mod saved_peers;
 mod versions;
 
-use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use self::cluster::{Arrival, Host, HostState};
 use crate::member::{Generation, Key, Keyring, MetadataError, NodeName, Remembered, Status, Tags};
 use crate::protocol::context::testing::identity;
 use crate::protocol::*;
@@ -35,39 +37,17 @@ fn start_node(index: usize, own: Identity, saved: SavedState, now: Instant) -> N
     Node::start(own, Config::lan(), startup, now, &mut Effects::new()).unwrap()
 }
 
-struct Host {
-    node: Node,
-    /// The host receives at all of these and sends from the first. Empty while it is offline.
-    addresses: Vec<SocketAddr>,
-    events: Vec<Event>,
-}
-
-struct Cluster {
-    hosts: Vec<Host>,
-    now: Instant,
-    in_flight: VecDeque<(usize, Transmit)>,
-    /// The caller of each stream, indexed by stream id.
-    streams: Vec<(usize, ExchangeId)>,
-}
+type Cluster = cluster::Cluster<()>;
 
 impl Cluster {
     fn unjoined(size: usize) -> Self {
-        let host = |index| Host {
-            node: start_node(
-                index,
-                identity(index as u8),
-                SavedState::default(),
-                Instant::ORIGIN,
-            ),
-            addresses: vec![address(index)],
-            events: Vec::new(),
-        };
-        Cluster {
-            hosts: (0..size).map(host).collect(),
-            now: Instant::ORIGIN,
-            in_flight: VecDeque::new(),
-            streams: Vec::new(),
+        let mut cluster = Cluster::empty((), Instant::ORIGIN, Duration::ZERO);
+        for index in 0..size {
+            let own = identity(index as u8);
+            let node = start_node(index, own, SavedState::default(), cluster.now);
+            cluster.add_host(node, address(index));
         }
+        cluster
     }
 
     fn joined(size: usize) -> Self {
@@ -80,27 +60,6 @@ impl Cluster {
     fn join(&mut self, index: usize) {
         let addresses = &[address(0)];
         self.feed(index, Input::Join { addresses });
-    }
-
-    fn feed<'a>(&mut self, index: usize, command: impl Into<Command<'a>>) {
-        self.call(index, |node, now, effects| {
-            node.handle_command(now, command.into(), effects)
-        });
-    }
-
-    fn call<T>(
-        &mut self,
-        index: usize,
-        operation: impl FnOnce(&mut Node, Instant, &mut Effects) -> T,
-    ) -> T {
-        let host = &mut self.hosts[index];
-        let mut effects = Effects::new();
-        let result = operation(&mut host.node, self.now, &mut effects);
-
-        host.events.extend(effects.outbox.events);
-        let transmits = effects.outbox.transmits.into_iter();
-        self.in_flight.extend(transmits.map(|it| (index, it)));
-        result
     }
 
     /// Changes the metadata of node 1.
@@ -116,67 +75,8 @@ impl Cluster {
         self.call(1, |node, now, effects| node.set_address(now, to, effects))
     }
 
-    fn route(&self, sender: usize, to: SocketAddr) -> Option<(SocketAddr, usize)> {
-        let receiver = self.hosts.iter().position(|it| it.addresses.contains(&to));
-        self.hosts[sender].addresses.first().copied().zip(receiver)
-    }
-
-    fn deliver(&mut self, sender: usize, transmit: Transmit) {
-        match transmit {
-            Transmit::Datagram { to, ref payload } => {
-                if let Some((from, receiver)) = self.route(sender, to) {
-                    self.feed(receiver, Input::Datagram { from, payload });
-                }
-            }
-            Transmit::Open {
-                exchange,
-                to,
-                frames,
-                ..
-            } => {
-                let Some((from, receiver)) = self.route(sender, to) else {
-                    self.feed(sender, Input::ExchangeEnded { exchange });
-                    return;
-                };
-                let stream = StreamId(self.streams.len() as u64);
-                self.streams.push((sender, exchange));
-                for frame in &frames {
-                    self.feed(
-                        receiver,
-                        Input::Request {
-                            stream,
-                            from,
-                            frame,
-                        },
-                    );
-                }
-            }
-            Transmit::Answer { stream, frames } => {
-                let (caller, exchange) = self.streams[stream.0 as usize];
-                for frame in &frames {
-                    self.feed(caller, Input::Reply { exchange, frame });
-                }
-                self.feed(caller, Input::ExchangeEnded { exchange });
-                self.feed(sender, Input::StreamClosed { stream });
-            }
-        }
-    }
-
     fn run(&mut self, seconds: u64) {
         self.run_for(Duration::from_secs(seconds));
-    }
-
-    fn run_for(&mut self, duration: Duration) {
-        let end = self.now + duration;
-        while self.now < end {
-            while let Some((sender, transmit)) = self.in_flight.pop_front() {
-                self.deliver(sender, transmit);
-            }
-            let deadlines = self.hosts.iter().map(|host| host.node.next_deadline());
-            let (due, index) = deadlines.zip(0..).min().unwrap();
-            self.now = due.clamp(self.now, end);
-            self.feed(index, Input::Deadline);
-        }
     }
 
     fn count(&self, wanted: impl Fn(&Event) -> bool) -> usize {
@@ -191,6 +91,7 @@ impl Cluster {
     /// Moves node 1 to `to`.
     fn move_to(&mut self, to: SocketAddr) {
         self.hosts[1].addresses = vec![to];
+        self.hosts[1].state = HostState::Online;
         assert_eq!(self.set_address(to), Ok(MetadataOutcome::Changed));
     }
 
@@ -244,7 +145,7 @@ fn peers_follow_address_changes_without_a_death() {
 fn a_node_declared_dead_returns_at_its_new_address() {
     for (size, announcement_lost) in [(2, false), (2, true), (5, false), (5, true)] {
         let mut cluster = Cluster::joined(size);
-        cluster.hosts[1].addresses.clear();
+        cluster.hosts[1].state = HostState::CutOff;
         cluster.run(60);
         assert_eq!(
             cluster.hosts[0].node.status_of(&name(1)),
@@ -252,9 +153,9 @@ fn a_node_declared_dead_returns_at_its_new_address() {
         );
         cluster.move_to(address(50));
         if announcement_lost {
-            cluster.hosts[1].addresses.clear();
+            cluster.hosts[1].state = HostState::CutOff;
             cluster.run(60);
-            cluster.hosts[1].addresses.push(address(50));
+            cluster.hosts[1].state = HostState::Online;
         }
         cluster.run(10);
         cluster.assert_followed(address(50));
@@ -264,7 +165,7 @@ fn a_node_declared_dead_returns_at_its_new_address() {
 #[test]
 fn a_joining_node_joins_at_its_new_address() {
     let mut cluster = Cluster::unjoined(2);
-    cluster.hosts[1].addresses.clear();
+    cluster.hosts[1].state = HostState::CutOff;
     cluster.join(1);
     cluster.run(30);
     cluster.move_to(address(50));
@@ -276,8 +177,8 @@ fn a_joining_node_joins_at_its_new_address() {
 fn a_join_succeeds_while_the_old_address_is_listed_and_answers() {
     let mut cluster = Cluster::unjoined(2);
     cluster.join(1);
-    let (sender, request) = cluster.in_flight.pop_front().unwrap();
-    cluster.deliver(sender, request);
+    let request = cluster.in_flight.pop_front().unwrap();
+    cluster.deliver(request);
     cluster.in_flight.clear();
     cluster.move_to(address(50));
     cluster.hosts[1].addresses.push(address(1));
@@ -305,7 +206,7 @@ fn a_reset_answers_pending_requests_and_accepts_new_ones() {
     let mut cluster = Cluster::joined(2);
     let ring = &Arc::new(Keyring::of_file(&[Key::from([7; 32])]).unwrap());
     cluster.feed(0, Command::ReplaceKeyring(ring));
-    cluster.hosts[1].addresses.clear();
+    cluster.hosts[1].state = HostState::CutOff;
     for round in 1..=2 {
         cluster.feed(0, Command::PollKeyrings);
         cluster.feed(0, Command::Examine);
@@ -381,11 +282,11 @@ fn a_node_that_stays_alone_after_a_restart_forgets_nobody() {
 fn a_forgotten_node_takes_the_next_generation_and_stays_ready() {
     let mut cluster = Cluster::joined(2);
     let before = cluster.hosts[1].node.state().generation;
-    cluster.hosts[1].addresses.clear();
+    cluster.hosts[1].state = HostState::CutOff;
     cluster.run(60);
     cluster.feed(0, Command::Forget { name: &name(1) });
     assert_eq!(cluster.hosts[0].node.status_of(&name(1)), None);
-    cluster.hosts[1].addresses.push(address(1));
+    cluster.hosts[1].state = HostState::Online;
     cluster.run(10);
     let state = cluster.hosts[1].node.state();
     assert!(state.ready);
@@ -411,8 +312,8 @@ fn a_member_corrects_corrupted_copies_of_its_metadata() {
         cluster.now = cluster.now + Config::lan().push_delay;
         cluster.feed(1, Input::Deadline);
         let tag = ClusterTag::of("test");
-        let corrupted = cluster.in_flight.iter_mut().find_map(|(_, transmit)| {
-            let Transmit::Datagram { payload, .. } = transmit else {
+        let corrupted = cluster.in_flight.iter_mut().find_map(|message| {
+            let Arrival::Datagram(_, payload) = &mut message.arrival else {
                 return None;
             };
             let Ok(Message::News(mut news)) = wire::decode(tag, payload, Carrier::Datagram) else {
@@ -484,22 +385,18 @@ fn pings_that_waited_through_a_pause_show_no_skew_but_a_wrong_clock_still_does()
         cluster.now = cluster.now + Duration::from_millis(50);
         cluster.feed(0, Input::Deadline);
         cluster.feed(2, Input::Deadline);
-        while let Some((sender, transmit)) = cluster.in_flight.pop_front() {
-            match transmit {
-                Transmit::Datagram { to, .. } | Transmit::Open { to, .. }
-                    if to == address(PAUSED) =>
-                {
-                    queued.push((sender, transmit));
-                }
-                _ => cluster.deliver(sender, transmit),
+        while let Some(message) = cluster.in_flight.pop_front() {
+            match message.to {
+                PAUSED => queued.push(message),
+                _ => cluster.deliver(message),
             }
         }
     }
 
     cluster.now = resumes;
     cluster.feed(PAUSED, Input::Deadline);
-    for (sender, transmit) in queued {
-        cluster.deliver(sender, transmit);
+    for message in queued {
+        cluster.deliver(message);
     }
     assert_eq!(warnings(&cluster), 0);
 
@@ -522,8 +419,8 @@ fn pending_patch(size: usize) -> (Cluster, wire::News) {
         let change = &MetadataChange::Tags(tags.into());
         cluster.change_metadata(change);
     }
-    let Some((_, Transmit::Datagram { payload, .. })) = cluster.in_flight.drain(..).next_back()
-    else {
+    let last = cluster.in_flight.drain(..).next_back();
+    let Some(Arrival::Datagram(_, payload)) = last.map(|message| message.arrival) else {
         panic!("expected a datagram")
     };
     match wire::decode(ClusterTag::of("test"), &payload, Carrier::Datagram) {

@@ -179,9 +179,11 @@ fn cluster_seeds_reach_the_features_that_need_several_peers() {
     let mut reached = BTreeSet::new();
     for seed in peers::seeds() {
         let cluster = peers::play(&seed);
-        reached.extend(cluster.events.iter().filter_map(feature));
+        let events = cluster.hosts.iter().flat_map(|host| &host.events);
+        reached.extend(events.filter_map(feature));
         reached.extend(
             cluster
+                .driver
                 .notifications
                 .iter()
                 .any(confirms)

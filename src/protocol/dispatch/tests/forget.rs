@@ -43,7 +43,6 @@ impl Cluster {
             cluster.run(2);
         }
 
-        cluster.in_flight.retain(|&(sender, _)| sender < ALIVE);
         cluster.hosts.truncate(ALIVE);
         cluster.run(10);
         cluster
@@ -132,14 +131,14 @@ fn a_member_confirms_only_the_tombstones_that_have_reached_it() {
     // Node 1 confirms the first removal, and is then cut off.
     cluster.forget(ALIVE..ALIVE + 1);
     cluster.run_for(Duration::from_millis(50));
-    cluster.hosts[1].addresses.clear();
+    cluster.hosts[1].state = HostState::CutOff;
     cluster.forget(batch.clone());
     cluster.run(1);
     let progress = cluster.forget(batch.clone());
     assert_eq!(progress[0], ALL_KNOW);
     assert_eq!(progress[1..], [one_is_missing; 59]);
 
-    cluster.hosts[1].addresses.push(address(1));
+    cluster.hosts[1].state = HostState::Online;
     for _ in 0..20 {
         cluster.run_for(Duration::from_millis(100));
         for member in batch.clone() {

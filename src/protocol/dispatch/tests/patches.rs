@@ -35,8 +35,8 @@ impl Cluster {
     /// Runs node 1 until it has sent a patch, and returns the datagram's message.
     fn next_patch(&mut self) -> wire::News {
         for _ in 0..100 {
-            while let Some((_, transmit)) = self.in_flight.pop_front() {
-                if let Transmit::Datagram { payload, .. } = transmit
+            while let Some(message) = self.in_flight.pop_front() {
+                if let Arrival::Datagram(_, payload) = message.arrival
                     && let Ok(Message::News(news)) =
                         wire::decode(ClusterTag::of("test"), &payload, Carrier::Datagram)
                     && news.gossip.extensions.has(Extension::KEYED_PATCHES)
@@ -77,8 +77,8 @@ fn a_patch_with_a_retired_edit_leads_to_a_fetch() {
         let from = address(1);
         let payload = &wire::encode(ClusterTag::of("test"), &Message::News(news));
         cluster.feed(0, Input::Datagram { from, payload });
-        while let Some((sender, transmit)) = cluster.in_flight.pop_front() {
-            cluster.deliver(sender, transmit);
+        while let Some(message) = cluster.in_flight.pop_front() {
+            cluster.deliver(message);
         }
 
         let measurements = cluster.hosts[0]

@@ -19,7 +19,7 @@ fn start(cluster: &mut Cluster, index: usize, own: Identity, saved: SavedState, 
     let effects = &mut Effects::new();
     let node = Node::start(own, Config::lan(), startup, cluster.now, effects).unwrap();
     cluster.hosts[index].node = node;
-    cluster.hosts[index].addresses = vec![address(index)];
+    cluster.hosts[index].state = HostState::Online;
     cluster.feed(index, Input::Join { addresses: &seeds });
 }
 
@@ -56,7 +56,7 @@ fn own_id(index: usize) -> NodeId {
 fn stop_all(cluster: &mut Cluster) -> Vec<SavedState> {
     let now = cluster.now;
     let stop = |host: &mut Host| {
-        host.addresses.clear();
+        host.state = HostState::CutOff;
         host.node.saved_state(now)
     };
     cluster.hosts.iter_mut().map(stop).collect()

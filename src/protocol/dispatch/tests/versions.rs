@@ -146,7 +146,7 @@ fn a_peers_incompatible_member_is_refused_until_it_is_a_tombstone() {
     assert!((1..=30).contains(&syncs(&cluster)), "{}", syncs(&cluster));
 
     // Only a sync brings this tombstone to node 0.
-    cluster.hosts[OTHER].addresses.clear();
+    cluster.hosts[OTHER].state = HostState::CutOff;
     let tombstone = cluster.tombstone_of_other(Status::Dead);
     cluster.hosts[1].node.cx.merge(&tombstone);
     cluster.run(30);
@@ -161,7 +161,7 @@ fn a_peers_incompatible_member_is_refused_until_it_is_a_tombstone() {
 fn only_a_compatible_process_replaces_the_tombstone() {
     for status in [Status::Dead, Status::Left] {
         let mut cluster = Cluster::beside(range(1, 4));
-        cluster.hosts[OTHER].addresses.clear();
+        cluster.hosts[OTHER].state = HostState::CutOff;
         let alive = cluster.record_of_other().record.claim;
         let tombstone = cluster.tombstone_of_other(status);
         cluster.gossip(Update::Record(tombstone));
