@@ -47,6 +47,19 @@ impl World {
         self.processes.iter()
     }
 
+    /// The processes, past and present, with the name of `process`, including itself.
+    pub(crate) fn namesakes<'a>(
+        &'a self,
+        process: &'a Process,
+    ) -> impl Iterator<Item = &'a Process> {
+        self.processes().filter(|other| other.name == process.name)
+    }
+
+    /// The processes, past and present, whose name differs from that of `process`.
+    pub(crate) fn others<'a>(&'a self, process: &'a Process) -> impl Iterator<Item = &'a Process> {
+        self.processes().filter(|other| other.name != process.name)
+    }
+
     /// The processes that have not ended.
     pub fn up(&self) -> impl Iterator<Item = &Process> {
         self.processes.iter().filter(|process| process.is_up())

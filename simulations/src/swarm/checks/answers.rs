@@ -157,20 +157,18 @@ impl Answers {
         }
 
         let reaches = |peer: &Process| {
-            let from = peer.address;
-            let to = process.address;
-            peer.node.view() == ClusterView::Whole
-                && runs_normally(peer)
-                && lists_alive(peer, process)
-                && !history.is_cut(from, to, now)
-                && !world
+            let is_tcp_cut = |from, to| {
+                world
                     .network
                     .rules()
                     .is_cut(from, to, TransportFilter::Streams)
-                && !world
-                    .network
-                    .rules()
-                    .is_cut(to, from, TransportFilter::Streams)
+            };
+            peer.node.view() == ClusterView::Whole
+                && runs_normally(peer)
+                && lists_alive(peer, process)
+                && !history.is_cut(peer.address, process.address, now)
+                && !is_tcp_cut(peer.address, process.address)
+                && !is_tcp_cut(process.address, peer.address)
         };
         // A process that started while its clock was far ahead is rightly refused.
         let is_acceptable = process.generation <= latest_accepted_generation(world);
@@ -252,7 +250,10 @@ fn misses_earlier_peers(world: &World, process: &Process) -> bool {
             })
         })
     };
-    let has_met = |(_, event): &(Instant, _)| matches!(event, Event::Member(change) if change.member != process.name);
+    let has_met = |(_, event): &(Instant, Event)| match event {
+        Event::Member(change) => change.member != process.name,
+        _ => false,
+    };
 
     // The previous run of a clone may still be running, and then lists more than the copied disk.
     let earlier = process.restored_from.map(|id| world.process(id));

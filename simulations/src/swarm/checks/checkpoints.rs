@@ -65,12 +65,7 @@ impl Checkpoints {
         // must have had only one process, because a reverted host can lose what it has confirmed.
         let is_steady = |member: &&Process| {
             let listed = waiter.node.member(member.name.hash(), now);
-            let is_only_process = world
-                .processes()
-                .filter(|process| process.name == member.name)
-                .count()
-                == 1;
-            is_only_process
+            world.namesakes(member).count() == 1
                 && listed.is_some_and(|state| {
                     state.status.is_active() && now.since(state.since) > TIMEOUT
                 })

@@ -167,29 +167,28 @@ fn check_delivery(world: &World, origin: &Process, batch: &PublishedBatch) -> Re
             continue;
         };
 
-        let is_report_true = |member: &Process| match member.disk.write_of(&event) {
-            // The member has reported the loss, and the origin does not claim a delivery.
-            _ if !state.delivered.contains(&member.name) && has_missed(world, member, event) => {
+        let is_report_true = |member: &Process| {
+            let counts_as_delivered = state.delivered.contains(&member.name);
+            let store = &member.store;
+            if !counts_as_delivered && has_missed(world, member, event) {
                 true
+            } else if member.disk.write_of(&event).is_some() {
+                // A write that is not synced yet must not have been acknowledged.
+                false
+            } else if store.has_lost(&event) || store.rejected.contains(&event) {
+                // A gap or a rejection settles the event, but must not count as a delivery.
+                !counts_as_delivered
+            } else {
+                store.has(&event) || !batch.is_owed_to(member)
             }
-            // A write that is not synced yet must not have been acknowledged.
-            Some(_) => false,
-            // A gap or a rejection settles the event, but must not count as a delivery.
-            None if member.store.has_lost(&event) || member.store.rejected.contains(&event) => {
-                !state.delivered.contains(&member.name)
-            }
-            None => member.store.has(&event) || !batch.is_owed_to(member),
         };
 
         // After a revert, two processes have the listed generation, and either may have answered.
         let is_misreported = |member: &&Process| {
-            let mut copies = world
-                .processes()
-                .filter(|process| process.name == member.name);
+            let mut listed = world.namesakes(member).filter(|it| lists(origin, it));
             !state.owed.contains(&member.name)
                 && lists(origin, member)
-                && !is_report_true(member)
-                && !copies.any(|copy| lists(origin, copy) && is_report_true(copy))
+                && !listed.any(is_report_true)
         };
         if let Some(member) = world.processes().find(is_misreported) {
             let origin = &origin.name;
@@ -204,22 +203,22 @@ fn check_delivery(world: &World, origin: &Process, batch: &PublishedBatch) -> Re
 /// Whether a process of this name has reported `event` as missed. The report outlives a crash and a
 /// wipe.
 fn has_missed(world: &World, member: &Process, event: EventRef) -> bool {
-    let runs = || {
-        world
-            .processes()
-            .filter(|process| process.name == member.name)
+    let covers_event = |(_, report): &(Instant, Event)| match *report {
+        Event::UserMissed { first, last } => {
+            let mut end = first;
+            end.sequence = last;
+            (first..=end).contains(&event)
+        }
+        _ => false,
     };
-    runs().any(|run| run.store.rejected.contains(&event))
-        || runs()
-            .flat_map(|run| &run.events)
-            .any(|(_, report)| match *report {
-                Event::UserMissed { first, last } => {
-                    let mut end = first;
-                    end.sequence = last;
-                    (first..=end).contains(&event)
-                }
-                _ => false,
-            })
+    let mut runs = world.namesakes(member);
+    runs.any(|run| run.store.rejected.contains(&event) || run.events.iter().any(covers_event))
+}
+
+/// Whether `process` has stored `event` under any of the numbers that it has had.
+fn has_stored(world: &World, process: &Process, event: EventRef) -> bool {
+    let mut identities = world.identities(event);
+    identities.any(|identity| process.store.has(&identity))
 }
 
 /// Checks that a leaver reports the events that it has not handed over: those that an active member
@@ -233,71 +232,7 @@ fn check_handover(
     latecomers: &BTreeSet<NodeName>,
     sent: &[PublishedBatch],
 ) -> Result<(), Failure> {
-    let others = || {
-        world
-            .processes()
-            .filter(|process| process.name != leaver.name)
-    };
-    let is_owed = |batch: &&PublishedBatch| {
-        others().any(|member| lists(leaver, member) && batch.is_owed_to(member))
-    };
-    let own_batches = sent.iter().filter(|batch| batch.sender == leaver.id);
-    situation::note_if("leaver-owes-its-events-to-nobody", || {
-        !own_batches.clone().all(|batch| is_owed(&batch))
-    });
-
-    // First count the events that are really lost, from the stores of all processes.
-    let has = |member: &Process, event| {
-        world
-            .identities(event)
-            .any(|identity| member.store.has(&identity))
-    };
-    let status = |member: &Process| leaver.node.status_of(&member.name);
-    let is_lost = |batch: &PublishedBatch, event| {
-        // Whether the leaver has no reason to wait for this process.
-        let is_settled = |candidate: &Process| {
-            has(candidate, event)
-                || !batch.is_owed_to(candidate)
-                || !batch.listed.contains(&candidate.node_id)
-                || world
-                    .identities(event)
-                    .any(|event| has_missed(world, candidate, event))
-        };
-        // An ack stays valid when its sender restarts, so every process of the name counts.
-        let lacks = |member: &Process| {
-            lists(leaver, member)
-                && status(member).is_some_and(Status::is_active)
-                && !latecomers.contains(&member.name)
-                && !others().any(|namesake| {
-                    namesake.name == member.name
-                        && (has(namesake, event)
-                            || (lists(leaver, namesake) && is_settled(namesake)))
-                })
-        };
-        !world.has_expired(&event)
-            && (!others().any(|other| has(other, event)) || others().any(lacks))
-    };
-
-    let count_lost = |batch: &PublishedBatch| {
-        batch
-            .events
-            .iter()
-            .filter(|&&event| is_lost(batch, event))
-            .count()
-    };
-    let lost: usize = own_batches.filter(is_owed).map(count_lost).sum();
-
-    // Then look for the one excuse for giving up early.
-    let batches_of_any_run = sent
-        .iter()
-        .filter(|batch| world.process(batch.sender).name == leaver.name);
-    let has_holder_left = others()
-        .filter(|peer| status(peer) == Some(Status::Left))
-        .any(|peer| {
-            let mut events = batches_of_any_run.clone().flat_map(|batch| &batch.events);
-            events.any(|&event| has(peer, event) || has_missed(world, peer, event))
-        });
-
+    let lost = count_lost_events(world, leaver, latecomers, sent);
     let name = &leaver.name;
     let store = &leaver.store;
     let reported = store.not_handed_over + store.partly_handed_over;
@@ -305,11 +240,80 @@ fn check_handover(
         let detail = format!("{name} lost {lost} events and reported {reported}");
         return Err(failure(world, "leaving-hands-over-events", detail));
     }
-    if reported > 0 && !time_left.is_zero() && !has_holder_left {
+    if reported > 0 && !time_left.is_zero() && !has_holder_left(world, leaver, sent) {
         let detail = format!("{name} gave up {reported} events {time_left:?} before its timeout");
         return Err(failure(world, "leaving-waits-for-events", detail));
     }
     Ok(())
+}
+
+/// The number of a leaver's events that are really lost, according to the stores of all processes.
+fn count_lost_events(
+    world: &World,
+    leaver: &Process,
+    latecomers: &BTreeSet<NodeName>,
+    sent: &[PublishedBatch],
+) -> usize {
+    let listed = || world.others(leaver).filter(|member| lists(leaver, member));
+    let is_awaited = |member: &&Process| {
+        let status = leaver.node.status_of(&member.name);
+        status.is_some_and(Status::is_active) && !latecomers.contains(&member.name)
+    };
+
+    let (owed, owed_to_nobody): (Vec<_>, Vec<_>) = sent
+        .iter()
+        .filter(|batch| batch.sender == leaver.id)
+        .partition(|batch| listed().any(|member| batch.is_owed_to(member)));
+    situation::note_if("leaver-owes-its-events-to-nobody", || {
+        !owed_to_nobody.is_empty()
+    });
+
+    let mut lost = 0;
+    for batch in owed {
+        for &event in batch
+            .events
+            .iter()
+            .filter(|event| !world.has_expired(event))
+        {
+            let has_holder = world
+                .others(leaver)
+                .any(|other| has_stored(world, other, event));
+            let mut awaited = listed().filter(is_awaited);
+            if !has_holder || awaited.any(|member| !is_settled(world, leaver, member, batch, event))
+            {
+                lost += 1;
+            }
+        }
+    }
+    lost
+}
+
+/// Whether the leaver has no reason to wait until `member` acknowledges this event of `batch`.
+fn is_settled(
+    world: &World,
+    leaver: &Process,
+    member: &Process,
+    batch: &PublishedBatch,
+    event: EventRef,
+) -> bool {
+    let is_excused = |run: &Process| {
+        !batch.is_owed_to(run)
+            || !batch.listed.contains(&run.node_id)
+            || world.identities(event).any(|it| has_missed(world, run, it))
+    };
+    // An ack stays valid when its sender restarts, so every process of the name counts.
+    let mut runs = world.namesakes(member);
+    runs.any(|run| has_stored(world, run, event) || (lists(leaver, run) && is_excused(run)))
+}
+
+/// Whether the leaver lists a member as left that has stored or missed an event of any of its runs.
+fn has_holder_left(world: &World, leaver: &Process, sent: &[PublishedBatch]) -> bool {
+    let has_left = |peer: &&Process| leaver.node.status_of(&peer.name) == Some(Status::Left);
+    let is_own = |batch: &&PublishedBatch| world.process(batch.sender).name == leaver.name;
+    world.others(leaver).filter(has_left).any(|peer| {
+        let mut events = sent.iter().filter(is_own).flat_map(|batch| &batch.events);
+        events.any(|&event| has_stored(world, peer, event) || has_missed(world, peer, event))
+    })
 }
 
 /// Checks that the members that a leaver counts as having `acknowledged` no longer list it as
@@ -338,38 +342,14 @@ fn check_announcement(
     let informed =
         BTreeSet::from_iter(world.processes().filter(is_informed).map(|peer| &peer.name));
 
-    // Such a member fetches its table from one that has acknowledged the leave.
-    let is_restarting = |member: &Record| {
-        let mut departing = world
-            .processes()
-            .filter(|process| process.node.state().leaving);
-        departing.any(|process| {
-            process.name == member.name
-                && process.node.state().generation == member.claim.generation
-                && process.node.status_of(&process.name) != Some(Status::Left)
-        })
-    };
-    let now = leaver.clock.local(world.now());
-    let is_down_for_maintenance = |member: &Record| {
-        let state = leaver.node.member(member.name.hash(), now);
-        let is_down = member.claim.status == Status::Suspect
-            && state.is_some_and(|state| {
-                state.maintenance_ends.is_some()
-                    && now.since(state.since) >= leaver.config.pause_tolerance
-            });
-        situation::note_if("leave-ends-while-a-host-is-down-for-maintenance", || {
-            is_down
-        });
-        is_down
-    };
-
     let has_exited = |member: &Record| {
         let decision = leaver.node.decision(&member.name);
         decision.is_some_and(|decision| decision.exited)
     };
     // A member can learn of the leave from the others only if one of them has acknowledged it.
     let can_learn_later = |member: &Record| {
-        acknowledged > 0 && (is_restarting(member) || is_down_for_maintenance(member))
+        acknowledged > 0
+            && (is_restarting(world, member) || is_down_for_maintenance(world, leaver, member))
     };
     let mut must_know = leaver
         .node
@@ -377,13 +357,41 @@ fn check_announcement(
         .filter(|record| record.claim.status.is_active())
         .filter(|record| !has_exited(record) && !can_learn_later(record));
 
-    if acknowledged > informed.len()
-        || (!time_left.is_zero() && must_know.any(|record| !informed.contains(&record.name)))
-    {
+    let overcounts = acknowledged > informed.len();
+    let ends_early =
+        !time_left.is_zero() && must_know.any(|record| !informed.contains(&record.name));
+    if overcounts || ends_early {
         let detail = format!(
             "{name} left {time_left:?} early with {acknowledged} acks, but only {informed:?} know"
         );
         return Err(failure(world, "reported-leaves-are-true", detail));
     }
     Ok(())
+}
+
+/// Whether the process that `member` describes is departing without a leave. After its restart, it
+/// fetches the table from another member.
+fn is_restarting(world: &World, member: &Record) -> bool {
+    world.processes().any(|process| {
+        let state = process.node.state();
+        process.name == member.name
+            && state.leaving
+            && state.generation == member.claim.generation
+            && process.node.status_of(&process.name) != Some(Status::Left)
+    })
+}
+
+/// Whether `observer` has suspected `member`, which is in maintenance, for the whole pause tolerance.
+fn is_down_for_maintenance(world: &World, observer: &Process, member: &Record) -> bool {
+    let now = observer.clock.local(world.now());
+    let state = observer.node.member(member.name.hash(), now);
+    let is_down = member.claim.status == Status::Suspect
+        && state.is_some_and(|state| {
+            state.maintenance_ends.is_some()
+                && now.since(state.since) >= observer.config.pause_tolerance
+        });
+    situation::note_if("leave-ends-while-a-host-is-down-for-maintenance", || {
+        is_down
+    });
+    is_down
 }

@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use rumord::internals::situation;
-use rumord::member::{Delivery, EventRef, NodeId};
+use rumord::member::{Delivery, EventRef, NodeId, UserEvent};
 use rumord::protocol::Event;
 use rumord::time::Instant;
 
@@ -49,7 +49,7 @@ impl PublishedBatch {
             .processes()
             .filter(|process| process.node.state().ready);
         let is_known = |member: &&Process| {
-            let others = world.processes().filter(|other| other.name != member.name);
+            let others = world.others(member);
             let mut records = others.filter_map(|other| other.node.record_of(&member.name));
             records.any(|record| record.claim.node_id == member.node_id)
         };
@@ -138,38 +138,52 @@ pub fn check_no_old_events(
         let first_start = Duration::from_millis(process.store.first_start_ms);
         for (at, event) in &process.events {
             let Event::User(event) = event else { continue };
-            let reference = event.event_ref();
-            let is_large = event.payload.len() > DATAGRAM_PAYLOAD_BYTES;
-            let is_relayed = is_large && event.delivery == Delivery::AtMostOnce;
-
-            // The event may seem as young as the latest copy whose holder could not know its age.
-            let undated_copies = world.processes().filter_map(|holder| {
-                let stored = Duration::from_millis(*holder.store.stored_ms.get(&reference)?);
-                let started = holder.clock.started;
-                let has_restarted = Instant::ORIGIN + stored <= started && started <= *at;
-                (has_restarted || (is_relayed && stored < first_start)).then_some(stored)
-            });
-            let apparent_time =
-                undated_copies.fold(Duration::from_millis(event.unix_ms), Duration::max);
-            let transit = TRANSIT_TIME * if is_large { HOPS } else { 1 };
-            let predates = |sent| {
-                sent + transit + fault_delay(script, sent, at.since(Instant::ORIGIN)) < first_start
-            };
+            let received = at.since(Instant::ORIGIN);
+            let transit = TRANSIT_TIME * if is_large(event) { HOPS } else { 1 };
+            let predates_member =
+                |sent| sent + transit + fault_delay(script, sent, received) < first_start;
 
             situation::note_if("slow-broadcast-reaches-a-new-member", || {
-                is_relayed && predates(Duration::from_millis(event.unix_ms))
+                is_relayed_without_age(event)
+                    && predates_member(Duration::from_millis(event.unix_ms))
             });
+            let is_old = predates_member(apparent_time(world, event, first_start, *at));
             if taken_for_reverted.contains(&process.node_id) {
-                situation::note_if("old-event-for-a-member-of-unknown-age", || {
-                    predates(apparent_time)
-                });
-            } else if predates(apparent_time) {
+                situation::note_if("old-event-for-a-member-of-unknown-age", || is_old);
+            } else if is_old {
                 let name = &process.name;
-                return Err(format!("{name}, new at {first_start:?}, has {reference:?}"));
+                let event = event.event_ref();
+                return Err(format!("{name}, new at {first_start:?}, has {event:?}"));
             }
         }
     }
     Ok(())
+}
+
+fn is_large(event: &UserEvent) -> bool {
+    event.payload.len() > DATAGRAM_PAYLOAD_BYTES
+}
+
+fn is_relayed_without_age(event: &UserEvent) -> bool {
+    is_large(event) && event.delivery == Delivery::AtMostOnce
+}
+
+/// The latest time at which `event` can seem to have been sent, to a member that was new at
+/// `first_start`. The event is as young as the latest copy whose holder could not know its age.
+fn apparent_time(
+    world: &World,
+    event: &UserEvent,
+    first_start: Duration,
+    received: Instant,
+) -> Duration {
+    let reference = event.event_ref();
+    let undated_copies = world.processes().filter_map(|holder| {
+        let stored = Duration::from_millis(*holder.store.stored_ms.get(&reference)?);
+        let has_restarted = (Instant::ORIGIN + stored..=received).contains(&holder.clock.started);
+        let is_earlier_hop = is_relayed_without_age(event) && stored < first_start;
+        (has_restarted || is_earlier_hop).then_some(stored)
+    });
+    undated_copies.fold(Duration::from_millis(event.unix_ms), Duration::max)
 }
 
 /// Whether a peer mistakes `member` for a reverted node, and so for one that is older than the
@@ -178,14 +192,13 @@ pub fn check_no_old_events(
 /// The peer drops that age when it meets the next node of the name, so this must be observed during
 /// the run.
 pub fn is_taken_for_reverted(world: &World, member: &Process) -> bool {
-    let namesakes = || {
-        world
-            .processes()
-            .filter(|process| process.name == member.name)
-    };
     let generations = |process: &Process| [process.generation, process.node.state().generation];
-    let own_runs = namesakes().filter(|process| process.node_id == member.node_id);
-    let other_runs = namesakes().filter(|process| process.node_id != member.node_id);
+    let own_runs = world
+        .namesakes(member)
+        .filter(|process| process.node_id == member.node_id);
+    let other_runs = world
+        .namesakes(member)
+        .filter(|process| process.node_id != member.node_id);
     let lowest_own = own_runs.flat_map(generations).min();
     let highest_other = other_runs.flat_map(generations).max();
     let is_behind = highest_other.is_some_and(|other| lowest_own.is_none_or(|own| own < other));
