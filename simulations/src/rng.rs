@@ -21,7 +21,7 @@ pub enum Consumer {
     /// The lengths of loss bursts.
     Bursts = 3,
     /// Duplication, reordering and corruption.
-    Mischief = 4,
+    PacketFaults = 4,
     /// Delays and stalls of streams.
     Streams = 5,
     /// Seeds, identities and clocks of nodes.
@@ -31,15 +31,15 @@ pub enum Consumer {
     /// CPU starvation and timer delays.
     Hosts = 8,
     /// Metadata changes in a swarm.
-    Sayings = 9,
+    Metadata = 9,
     /// User events in a swarm.
-    Sendings = 10,
+    UserEvents = 10,
     /// Key changes in a swarm.
-    Rekeyings = 11,
+    KeyChanges = 11,
     /// Nonces of encrypted frames.
     Nonces = 12,
     /// Application failure reports in a swarm.
-    Reportings = 13,
+    Reports = 13,
 }
 
 /// The generator of `consumer` in the run with `seed`.

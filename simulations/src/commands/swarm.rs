@@ -223,7 +223,7 @@ fn record((seed, finding): &(u64, Finding)) -> Value {
         "profile": script.profile.as_str(),
         "schedule": script.config.schedule.as_str(),
         "faults": numbered_faults(*seed).len(),
-        "core": script.core().len(),
+        "core": script.survivors().len(),
         "agreed_seconds": finding.agreed_seconds,
         "failure": finding.failure,
     })

@@ -106,7 +106,7 @@ pub struct Options {
     /// Whether to write a trace.
     pub tracing: Tracing,
     /// Which events to keep.
-    pub keeping: Recording,
+    pub recording: Recording,
     /// Whether invariants are checked.
     pub checking: Checking,
     /// The reaction to a violated invariant.
@@ -126,7 +126,7 @@ impl Options {
             config: Config::lan(),
             link: Link::LAN,
             tracing: Tracing::Off,
-            keeping: Recording::Events,
+            recording: Recording::Events,
             checking: Checking::Everything,
             on_violation: OnViolation::Panic,
             injected_bug: InjectedBug::None,
@@ -480,6 +480,7 @@ impl World {
 
     /// Sends a core's outgoing messages in order.
     fn send_transmits(&mut self, id: ProcessId) {
+        // Popping keeps the buffer for the next call, and does not borrow it while a message is sent.
         self.effects.outbox.transmits.reverse();
         while let Some(transmit) = self.effects.outbox.transmits.pop() {
             self.transmit(id, transmit);
@@ -508,7 +509,7 @@ impl World {
 
         self.trace
             .note(self.now, Some(process), "event", format_args!("{event:?}"));
-        if self.options.keeping == Recording::Events {
+        if self.options.recording == Recording::Events {
             process.events.push((self.now, event));
         }
         self.report_if_violated(result);

@@ -155,7 +155,7 @@ impl DetectionTrial {
                 profile: self.profile,
                 link: self.link(environment),
                 seed: self.seed,
-                keeping: true,
+                recording: true,
                 checked: self.nodes <= CHECKED_MAX && !method.unchecked,
             },
         )

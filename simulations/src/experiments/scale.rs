@@ -59,7 +59,7 @@ pub(crate) fn scale_in(
     let mut world = environment.world(
         nodes,
         Options {
-            keeping: Recording::Nothing,
+            recording: Recording::Nothing,
             checking: Checking::Nothing,
             ..environment.options(loss, seed)
         },

@@ -45,7 +45,7 @@ impl Settled {
             nodes,
             Options {
                 config,
-                keeping: Recording::Nothing,
+                recording: Recording::Nothing,
                 checking: Checking::Nothing,
                 ..environment.options(loss, seed)
             },

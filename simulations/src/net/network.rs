@@ -177,7 +177,7 @@ impl Network {
                 latency: fork(seed, Consumer::Latency),
                 loss: fork(seed, Consumer::Loss),
                 bursts: fork(seed, Consumer::Bursts),
-                mischief: fork(seed, Consumer::Mischief),
+                mischief: fork(seed, Consumer::PacketFaults),
                 streams: fork(seed, Consumer::Streams),
             },
         }

@@ -18,7 +18,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(10);
 pub(super) fn fast_world(seed: u64, loss: f64) -> World {
     Environment::default_world(Options {
         checking: Checking::Nothing,
-        keeping: Recording::Nothing,
+        recording: Recording::Nothing,
         link: Link::LAN.losing(loss),
         ..Options::seeded(seed)
     })

@@ -17,7 +17,7 @@ const REGIONS: [[f64; 3]; 3] = [
 fn three_regions(seed: u64, count: usize) -> (World, Vec<ProcessId>) {
     let mut world = World::new(Options {
         config: Config::wan(),
-        keeping: Recording::Nothing,
+        recording: Recording::Nothing,
         checking: Checking::Nothing,
         ..Options::seeded(seed)
     });

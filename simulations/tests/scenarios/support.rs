@@ -39,7 +39,7 @@ pub fn settled_with_watches(seed: u64, count: usize) -> (World, Vec<ProcessId>) 
 /// Members that know each other from the start.
 pub fn quiet_cluster(seed: u64, count: usize) -> (World, Vec<ProcessId>) {
     let mut world = World::new(Options {
-        keeping: Recording::Nothing,
+        recording: Recording::Nothing,
         checking: checking(count),
         ..Options::seeded(seed)
     });

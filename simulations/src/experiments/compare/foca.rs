@@ -90,7 +90,7 @@ impl FocaWorld {
         delay: Duration,
         action: impl FnOnce(&mut FocaNode, SimRuntime<'_>),
     ) {
-        let records_changes = self.setting.keeping;
+        let records_changes = self.setting.recording;
         let Host {
             foca,
             restarts,

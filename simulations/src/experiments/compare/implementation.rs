@@ -81,7 +81,7 @@ pub struct Setting {
     /// The random seed.
     pub seed: u64,
     /// Whether to record status changes.
-    pub keeping: bool,
+    pub recording: bool,
     /// Whether to check rumord's invariants after every event.
     pub checked: bool,
 }
@@ -99,7 +99,7 @@ impl Setting {
             profile: Profile::of(environment),
             link: environment.link(loss),
             seed,
-            keeping: true,
+            recording: true,
             checked: false,
         }
     }

@@ -87,7 +87,7 @@ impl LifeguardWorld {
         let Setting {
             seed,
             link,
-            keeping: records_changes,
+            recording: records_changes,
             ..
         } = *environment;
         LifeguardWorld {

@@ -43,7 +43,7 @@ impl RumordWorld {
         let options = Options {
             config,
             link: setting.link,
-            keeping: if setting.keeping {
+            recording: if setting.recording {
                 Recording::Events
             } else {
                 Recording::Nothing

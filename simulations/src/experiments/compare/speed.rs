@@ -34,7 +34,7 @@ pub fn speeds(nodes: usize, turns: usize, seed: u64) -> Speeds {
     let mut speeds = Speeds::default();
     for turn in 0..turns as u64 {
         let setting = Setting {
-            keeping: false,
+            recording: false,
             ..Setting::lan(nodes, NO_LOSS, seed + turn)
         };
         speeds.rumord.push(speed::<RumordWorld>(&setting));

@@ -53,7 +53,7 @@ impl Run<'_> {
 
         // Generations come from the clock in whole seconds, so the wait yields a new one.
         self.advance(self.world.now() + OPERATOR_TIME)?;
-        for slot in self.script.core() {
+        for slot in self.script.survivors() {
             if self.running(slot).is_none() {
                 let restart = Restart {
                     generation: GenerationChoice::Exactly(self.fresh_generation(slot)),
@@ -71,7 +71,7 @@ impl Run<'_> {
 
     /// Connects the islands, by adding a seed to one node of each. They are found by a graph search.
     pub(super) fn join_islands(&mut self) {
-        let survivors = self.script.core().into_iter();
+        let survivors = self.script.survivors().into_iter();
         let mut unreached: Vec<_> = survivors.filter_map(|slot| self.running(slot)).collect();
         let Some(first) = unreached.pop() else {
             return;

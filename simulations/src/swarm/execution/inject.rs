@@ -84,14 +84,14 @@ impl Run<'_> {
             Fault::Restart(slot, restart) => self.restart(slot, restart)?,
             Fault::Leave(slot) => self.leave(self.healthy(slot)?),
             Fault::Deploy(gap, restart) => self.deploy(0, gap, restart),
-            Fault::Twin(slot, length) => self.start_duplicate(slot, length)?,
-            Fault::Crowd(slot) => self.join_all_through(slot)?,
+            Fault::Duplicate(slot, length) => self.start_duplicate(slot, length)?,
+            Fault::JoinAll(slot) => self.join_all_through(slot)?,
             Fault::Forget(node, member) => self.forget(self.healthy(node)?, self.slots[member]?),
 
             Fault::Pause(slot, length) => self.stall(slot, length, World::pause)?,
             Fault::Outage(slot, length) => self.stall(slot, length, World::outage)?,
             Fault::BlockIo(slot, length) => self.stall(slot, length, World::block_io)?,
-            Fault::DeafSlots(slot, times) => {
+            Fault::ShortOutages(slot, times) => {
                 self.healthy(slot)?;
                 self.repeat_outage(slot, times);
             }

@@ -126,7 +126,7 @@ impl Run<'_> {
         let mut convergence = Convergence {
             survivors: self
                 .script
-                .core()
+                .survivors()
                 .iter()
                 .filter_map(|&slot| self.slots[slot])
                 .collect(),

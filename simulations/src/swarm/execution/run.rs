@@ -124,7 +124,7 @@ impl<'a> Run<'a> {
             config: script.config.clone(),
             link: script.link,
             tracing: options.tracing,
-            keeping: Recording::Events,
+            recording: Recording::Events,
             checking: Checking::Everything,
             on_violation: OnViolation::Keep,
             injected_bug: options.injected_bug,

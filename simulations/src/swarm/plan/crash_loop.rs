@@ -26,7 +26,7 @@ const SHORT_RETENTION_SHARE: f64 = 0.3;
 /// Adds a crash loop to the end of some scripts.
 pub fn append(script: &mut Script) {
     // The inverted seed gives a stream that is independent of the event workload's.
-    let mut rng = fork(!script.seed, Consumer::Sendings);
+    let mut rng = fork(!script.seed, Consumer::UserEvents);
     if !rng.random_bool(SHARE) {
         return;
     }

@@ -270,7 +270,7 @@ fn append_command_trials(script: &mut Script) {
         script.seed.rotate_left(TRIALS_SEED_ROTATION),
         Consumer::Scenario,
     );
-    let mut survivors = Vec::from_iter(script.core());
+    let mut survivors = Vec::from_iter(script.survivors());
     survivors.shuffle(rng);
     let [one, other, ..] = survivors[..] else {
         return;

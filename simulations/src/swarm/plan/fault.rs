@@ -30,7 +30,7 @@ pub enum Fault {
     /// Timers run, but nothing goes in or out.
     BlockIo(Slot, Duration),
     /// This many short outages, one a second.
-    DeafSlots(Slot, u32),
+    ShortOutages(Slot, u32),
     /// The process is starved of CPU.
     Starve(Slot, Duration),
     /// The process's timers are late.
@@ -54,9 +54,9 @@ pub enum Fault {
     /// This share of the node's packets is lost, both ways.
     Lossy(Slot, f64, Duration),
     /// A second process with the node's name tries to join.
-    Twin(Slot, Duration),
+    Duplicate(Slot, Duration),
     /// All nodes join through one node at the same instant.
-    Crowd(Slot),
+    JoinAll(Slot),
     /// An operator tells the first node to forget the second.
     Forget(Slot, Slot),
 }
@@ -97,7 +97,7 @@ impl Fault {
             Fault::Pause(..) => 3,
             Fault::Outage(..) => 4,
             Fault::BlockIo(..) => 5,
-            Fault::DeafSlots(..) => 6,
+            Fault::ShortOutages(..) => 6,
             Fault::Starve(..) => 7,
             Fault::SlowTimers(..) => 8,
             Fault::StepClock(..) => 9,
@@ -109,8 +109,8 @@ impl Fault {
             Fault::Mute(..) => 15,
             Fault::Hold(..) => 16,
             Fault::Lossy(..) => 17,
-            Fault::Twin(..) => 18,
-            Fault::Crowd(..) => 19,
+            Fault::Duplicate(..) => 18,
+            Fault::JoinAll(..) => 19,
             Fault::Forget(..) => 20,
         };
         Self::WORDS[index]

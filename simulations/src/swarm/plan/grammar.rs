@@ -107,7 +107,7 @@ phrases! { Fault:
     [Self::Pause(node, length)]            ["pause" node "for" length]
     [Self::Outage(node, length)]           ["pause and deafen" node "for" length]
     [Self::BlockIo(node, length)]          ["block the IO of" node "for" length]
-    [Self::DeafSlots(node, times)]         ["interrupt" node {times} "times"]
+    [Self::ShortOutages(node, times)]      ["interrupt" node {times} "times"]
     [Self::Starve(node, length)]           ["starve" node "for" length]
     [Self::SlowTimers(node, late, length)] ["delay the timers of" node late "for" length]
     [Self::StepClock(node, seconds)]       ["step the clock of" node "by" {seconds} "s"]
@@ -119,8 +119,8 @@ phrases! { Fault:
     [Self::Mute(node, what, length)]       ["cut" what "from" node "for" length]
     [Self::Hold(from, to, length)]         ["hold UDP from" from "to" to "for" length]
     [Self::Lossy(node, share, length)]     ["lose" share "at" node "for" length]
-    [Self::Twin(node, length)]             ["start another" node "for" length]
-    [Self::Crowd(node)]                    ["all join through" node]
+    [Self::Duplicate(node, length)]        ["start another" node "for" length]
+    [Self::JoinAll(node)]                  ["all join through" node]
     [Self::Forget(node, other)]            [node "forgets" other]
 }
 
@@ -308,7 +308,7 @@ fn check(script: &Script) -> Result<(), String> {
             "the step at {at:?} would never run; add `heal at` with a later time"
         ));
     }
-    if script.core().len() < 2 {
+    if script.survivors().len() < 2 {
         return Err("fewer than two nodes run in the end; add `at 0s start n1` or the like".into());
     }
     Ok(())

@@ -40,7 +40,7 @@ impl MetadataEdit {
             MetadataEdit::Tags(bytes) => {
                 let key = format!("k{number}");
                 // Random text cannot be compressed or patched, so large tags must be fetched.
-                let rng = fork(number as u64, Consumer::Sayings);
+                let rng = fork(number as u64, Consumer::Metadata);
                 let text = rng.sample_iter(Alphanumeric).map(char::from);
                 let value = text.take(bytes.saturating_sub(key.len())).collect();
                 MetadataChange::Tags(Tags::from([(key, value)]))

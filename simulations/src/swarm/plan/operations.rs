@@ -152,7 +152,7 @@ impl Operation {
 /// Generates the workload up to `ends`.
 pub fn draw_operations(seed: u64, nodes: usize, ends: Duration) -> Vec<Operation> {
     // The inverted seed gives a stream that is independent of the metadata workload's.
-    let rng = &mut fork(!seed, Consumer::Sayings);
+    let rng = &mut fork(!seed, Consumer::Metadata);
 
     let mut operations = draw_catalog_edits(nodes, ends, rng);
     for kind in draw_single_commands(nodes, rng) {

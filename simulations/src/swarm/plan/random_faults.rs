@@ -72,10 +72,10 @@ fn draw_fault(nodes: usize, tolerance: Duration, rng: &mut Xoshiro256PlusPlus) -
         2 => Fault::Restart(slot, draw_restart(rng)),
         3 => Fault::Leave(slot),
         4 => Fault::Pause(slot, length),
-        5 => Fault::Crowd(slot),
+        5 => Fault::JoinAll(slot),
         6 => Fault::Outage(slot, length),
         7 => Fault::BlockIo(slot, length),
-        8 => Fault::DeafSlots(slot, rng.random_range(3..20)),
+        8 => Fault::ShortOutages(slot, rng.random_range(3..20)),
         9 => Fault::OneWayCut(slot, other, draw_transport(rng), length),
         10 => Fault::Cut(slot, other, draw_transport(rng), length),
         11 | 12 => Fault::Partition(draw_side(nodes, rng), length),
@@ -88,7 +88,7 @@ fn draw_fault(nodes: usize, tolerance: Duration, rng: &mut Xoshiro256PlusPlus) -
         19 | 20 => Fault::StepClock(slot, draw_step(rng)),
         21 => Fault::Deploy(draw_gap(rng), draw_deploy_restart(rng)),
         22 | 23 => Fault::Forget(other, slot),
-        _ => Fault::Twin(slot, length),
+        _ => Fault::Duplicate(slot, length),
     }
 }
 

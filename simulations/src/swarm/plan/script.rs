@@ -234,7 +234,7 @@ impl Script {
     }
 
     /// The survivors: the nodes that run after all faults have ended, and must then agree.
-    pub(crate) fn core(&self) -> BTreeSet<Slot> {
+    pub(crate) fn survivors(&self) -> BTreeSet<Slot> {
         self.started()
             .filter(|slot| !self.down.contains(slot))
             .collect()
@@ -369,7 +369,7 @@ impl Script {
         self.steps.iter().any(|(_, step)| match *step {
             Step::ExpectScaleDowns(_)
             | Step::Operate(_, OperationKind::Fleet(FleetOperation::Cleanup), _) => true,
-            Step::Fault(Fault::Forget(_, member) | Fault::Twin(member, _))
+            Step::Fault(Fault::Forget(_, member) | Fault::Duplicate(member, _))
             | Step::Operate(_, OperationKind::ForceForget(member), _)
             | Step::Operate(
                 member,

@@ -31,7 +31,7 @@ struct StorageWorkload<'a> {
 /// Adds the workload to `script`. A long absence postpones the script's end.
 pub(crate) fn add(script: &mut Script) {
     // The altered seed gives a stream that is independent of the other event workloads'.
-    let rng = fork(script.seed.rotate_left(48) ^ 2, Consumer::Sendings);
+    let rng = fork(script.seed.rotate_left(48) ^ 2, Consumer::UserEvents);
     let is_small = script.nodes <= SMALL_CLUSTER;
     let if_small = |share| if is_small { share } else { 0.0 };
     let mut workload = StorageWorkload { script, rng };

@@ -28,7 +28,7 @@ struct Turnover<'a> {
 /// Adds turnover to the end of some scripts.
 pub(crate) fn append(script: &mut Script) {
     // The altered seed gives a stream that is independent of the other event workloads'.
-    let rng = fork(script.seed.rotate_left(32) ^ 1, Consumer::Sendings);
+    let rng = fork(script.seed.rotate_left(32) ^ 1, Consumer::UserEvents);
     let slots: Vec<Slot> = (0..script.nodes).collect();
     let mut turnover = Turnover { script, rng };
 
@@ -45,7 +45,7 @@ pub(crate) fn append(script: &mut Script) {
     }
 
     // The leaver stays down, and at least two nodes must survive.
-    let survivors = Vec::from_iter(turnover.script.core());
+    let survivors = Vec::from_iter(turnover.script.survivors());
     if let Some(&origin) = survivors.choose(&mut turnover.rng)
         && turnover.rng.random_bool(SHARE)
         && survivors.len() > 2

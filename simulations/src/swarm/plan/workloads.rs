@@ -40,7 +40,7 @@ pub(crate) fn add(script: &mut Script) {
 }
 
 fn add_metadata_changes(script: &mut Script) {
-    let mut rng = fork(script.seed, Consumer::Sayings);
+    let mut rng = fork(script.seed, Consumer::Metadata);
     for _ in 0..rng.random_range(0..=METADATA_CHANGES_MAX) {
         let at = script.ends.mul_f64(rng.random_range(0.1..1.0));
         let slot = rng.random_range(0..script.nodes);
@@ -62,7 +62,7 @@ fn add_metadata_changes(script: &mut Script) {
 }
 
 fn add_events(script: &mut Script) {
-    let mut rng = fork(script.seed, Consumer::Sendings);
+    let mut rng = fork(script.seed, Consumer::UserEvents);
     for _ in 0..rng.random_range(0..=BATCHES_MAX) {
         let at = script.ends.mul_f64(rng.random_range(0.05..1.0));
         let slot = rng.random_range(0..script.nodes);
@@ -84,7 +84,7 @@ fn add_events(script: &mut Script) {
 }
 
 fn add_key_changes(script: &mut Script) {
-    let mut rng = fork(script.seed, Consumer::Rekeyings);
+    let mut rng = fork(script.seed, Consumer::KeyChanges);
     for _ in 0..rng.random_range(0..=KEY_CHANGES_MAX) {
         let key = rng.random_range(0..KEYS);
         let at = script.ends.mul_f64(rng.random_range(0.1..1.0));
@@ -102,7 +102,7 @@ fn add_key_changes(script: &mut Script) {
 /// An application tells its node whether another member has answered it. The reports are random, so
 /// many are false.
 fn add_reports(script: &mut Script) {
-    let mut rng = fork(script.seed, Consumer::Reportings);
+    let mut rng = fork(script.seed, Consumer::Reports);
     if !rng.random_bool(REPORTING_SHARE) {
         return;
     }

@@ -42,7 +42,7 @@ fn times(world: &mut World, nodes: &[ProcessId], bound: Duration) -> Vec<Duratio
 fn after_a_change(seed: u64, count: usize, loss: f64, waits: bool) -> (Duration, Duration) {
     let mut world = World::new(Options {
         link: Link::LAN.losing(loss),
-        keeping: Recording::Nothing,
+        recording: Recording::Nothing,
         checking: Checking::Nothing,
         ..Options::seeded(seed)
     });

@@ -81,7 +81,7 @@ fn size(rng: &mut Xoshiro256PlusPlus) -> usize {
 #[test]
 fn ten_thousand_events_of_any_size_arrive_intact() {
     let mut world = World::new(Options {
-        keeping: Recording::Nothing,
+        recording: Recording::Nothing,
         ..Options::seeded(1)
     });
     let nodes = world.start_cluster(8);
@@ -127,7 +127,7 @@ fn ten_thousand_events_of_any_size_arrive_intact() {
 /// All members start within half a second and set their tags at once.
 fn cold_start(seed: u64, count: usize, bytes: usize, bound: f64) {
     let mut world = World::new(Options {
-        keeping: Recording::Nothing,
+        recording: Recording::Nothing,
         checking: checking(count),
         ..Options::seeded(seed)
     });

@@ -59,7 +59,7 @@ fn news_of_a_mass_death(window: Duration) -> f64 {
             push_window: window,
             ..Config::lan()
         },
-        keeping: Recording::Nothing,
+        recording: Recording::Nothing,
         checking: Checking::Nothing,
         ..Options::seeded(3)
     });

@@ -16,7 +16,7 @@ fn world(seed: u64, count: usize, config: Config, link: Link) -> (World, Vec<Pro
     let mut world = World::new(Options {
         config,
         link,
-        keeping: Recording::Nothing,
+        recording: Recording::Nothing,
         checking: Checking::Nothing,
         ..Options::seeded(seed)
     });

@@ -27,7 +27,7 @@ impl Cluster {
     fn new(seed: u64, size: usize, zones: usize, loss: f64) -> Self {
         let mut world = World::new(Options {
             link: Link::LAN.losing(loss),
-            keeping: Recording::Nothing,
+            recording: Recording::Nothing,
             checking: Checking::Nothing,
             ..Options::seeded(seed)
         });

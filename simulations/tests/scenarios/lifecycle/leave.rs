@@ -132,7 +132,7 @@ fn a_leave_overrides_a_dead_verdict() {
 #[test]
 fn a_leave_overtakes_a_full_queue_and_is_idempotent() {
     let mut world = World::new(Options {
-        keeping: Recording::Events,
+        recording: Recording::Events,
         checking: Checking::Nothing,
         ..Options::seeded(6)
     });

@@ -23,7 +23,7 @@ fn assert_calibrated(members: usize, loss: f64, samples: usize) {
             loss: Loss::Independent(loss),
             ..Link::LAN
         },
-        keeping: Recording::Nothing,
+        recording: Recording::Nothing,
         checking: Checking::Nothing,
         ..Options::seeded(members as u64)
     });
