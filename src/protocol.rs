@@ -88,7 +88,9 @@ pub(crate) mod internals {
         TrafficReport, VerdictReport, WitnessReport,
     };
     pub use super::interface::input::TrafficTally;
-    pub use super::interface::saved::{EventMark, LastRun, LastView, Peers, StoredAges};
+    pub use super::interface::saved::{
+        EventMark, LastRun, LastSeen, LastView, PeerRole, Peers, SavedPeer, StoredAges,
+    };
     pub use super::lifecycle::Rival;
     pub use super::probe::SharedSettings;
     pub use super::stats::{

@@ -9,8 +9,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
 use rumord::internals::protocol::{
-    Command, Config, Effects, Input, MEMBERS_MAX, Node, Notification, Outgoing, SavedState,
-    Transmit, WatchAction,
+    Command, Config, Effects, Input, MEMBERS_MAX, Node, Notification, Outgoing, PeerRole,
+    SavedState, Transmit, WatchAction,
 };
 use rumord::internals::wire::{
     self, Carrier, Gossip, Message, RecordUpdate, STREAM_FRAME_BYTES_MAX, Update,
@@ -88,16 +88,13 @@ impl Balance {
 impl Checker {
     /// The checker of a node that starts from `saved`.
     pub fn with_saved(saved: &SavedState) -> Self {
-        let left_together = saved
-            .last_run
-            .view
-            .iter()
-            .flat_map(|view| &view.left_together);
+        let view = saved.last_run.view.clone().unwrap_or_default();
+        let left_together = view.seen(PeerRole::LeftTogether);
         Checker {
             known: saved
                 .members
                 .iter()
-                .chain(left_together)
+                .chain(&left_together)
                 .map(|peer| peer.address)
                 .collect(),
             ..Checker::default()

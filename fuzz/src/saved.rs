@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use rumord::internals::member::{NodeId, Remembered};
-use rumord::internals::protocol::{LastView, Peers, SavedState};
+use rumord::internals::protocol::{LastView, PeerRole, Peers, SavedState};
 
 use super::cluster::{GENERATION, address, event, name};
 
@@ -14,14 +14,14 @@ pub fn saved_state(node: u16, number: u8) -> SavedState {
     // Members 7 to 9 belong to no harness's cluster, so the node knows them only from this state.
     let mut view = LastView::default();
     view.peers = [Peers::Running, Peers::Departed, Peers::None][usize::from(number % 3)];
-    view.left.push(name(2));
-    view.ephemeral.push((name(9), seconds));
-    view.restarting.push((name(9), seconds));
-    view.in_maintenance.push((name(9), seconds));
+    view.add(PeerRole::Left, [name(2)]);
+    view.add(PeerRole::Ephemeral(seconds), [name(9)]);
+    view.add(PeerRole::Restarting(seconds), [name(9)]);
+    view.add(PeerRole::InMaintenance(seconds), [name(9)]);
     // The message in `wire/golden.txt` that announces a return has this node id.
-    view.left_together
-        .push(saved_peer(6, NodeId(0x0102_0304_0506_0708)));
-    view.renamed.push(name(7));
+    let returning = saved_peer(6, NodeId(0x0102_0304_0506_0708));
+    view.add_seen(PeerRole::LeftTogether, [returning]);
+    view.add(PeerRole::Renamed, [name(7)]);
 
     let mut saved = SavedState::default();
     saved.has_known_others = true;

@@ -5,6 +5,7 @@
 //! protocol: building a message uses up retransmissions and random numbers.
 
 mod datagrams;
+mod joins;
 mod probes;
 mod records;
 mod startup;
@@ -28,6 +29,7 @@ use super::membership::Membership;
 use super::metadata::{Fragments, MetadataServer, Parts, Patcher};
 use super::probe::Prober;
 use super::queries::Queries;
+use super::stats::Rejection;
 use super::sync::{AntiEntropy, Checkpoints};
 use super::watch::Watches;
 use super::{lifecycle, metadata};
@@ -87,14 +89,20 @@ impl Subsystems {
 
             Command::Leave { timeout } => self.leave(cx, timeout),
             Command::AnnounceRestart { timeout } => {
-                lifecycle.begin_handover(cx, Departure::Restart, timeout);
+                lifecycle.handover.begin(cx, Departure::Restart, timeout);
             }
             Command::HandOver { timeout } => {
-                lifecycle.begin_handover(cx, Departure::Unannounced, timeout);
+                lifecycle
+                    .handover
+                    .begin(cx, Departure::Unannounced, timeout);
             }
-            Command::Forget { name } => lifecycle.forget(cx, piggyback, prober, membership, name),
+            Command::Forget { name } => lifecycle
+                .remover(piggyback, prober, membership)
+                .forget(cx, name),
             Command::ForceForget(name) => {
-                lifecycle.force_forget(cx, piggyback, prober, membership, name);
+                lifecycle
+                    .remover(piggyback, prober, membership)
+                    .force_forget(cx, name);
             }
 
             Command::Publish { events } => {
@@ -116,7 +124,7 @@ impl Subsystems {
             }
 
             Command::ReplaceKeyring(ring) => piggyback.keys.install(ring),
-            Command::PollKeyrings => piggyback.keys.start_poll(cx, lifecycle.awaited(cx)),
+            Command::PollKeyrings => piggyback.keys.start_poll(cx, lifecycle.rejoin.awaited(cx)),
             Command::Examine => prober.start_diagnosis(cx),
             Command::RefreshCoordinates => self.locator.start_refresh(cx),
         }
@@ -124,8 +132,11 @@ impl Subsystems {
 
     /// Does the work that any call can make due.
     pub fn finish_call(&mut self, cx: &mut Context) {
-        self.lifecycle
-            .supersede_discarded_run(cx, &mut self.piggyback, &mut self.membership);
+        self.lifecycle.generations.supersede_discarded_run(
+            cx,
+            &mut self.piggyback,
+            &mut self.membership,
+        );
         self.depart_after_handover(cx);
         self.serve_held_joins(cx);
         self.review(cx);
@@ -136,7 +147,7 @@ impl Subsystems {
 
     /// Whether this node is a connected member of the cluster.
     pub fn is_connected(&self) -> bool {
-        self.lifecycle.view() == ClusterView::Whole
+        self.lifecycle.views.current() == ClusterView::Whole
     }
 
     /// Updates the view of the cluster.
@@ -159,9 +170,9 @@ impl Subsystems {
 
         match input {
             Input::Datagram { .. } | Input::Request { .. }
-                if lifecycle.input_rejection(cx).is_some() =>
+                if lifecycle.rejoin.discards_input(cx) =>
             {
-                self.reject_input(cx, &input);
+                reject_stale(cx, &input);
             }
             Input::Datagram { from, payload } => self.on_datagram(cx, from, payload),
             Input::Request { stream, frame, .. } => self.on_request(cx, stream, frame),
@@ -171,7 +182,7 @@ impl Subsystems {
             Input::Reply { exchange, frame } => self.on_reply(cx, exchange, frame),
             Input::StreamClosed { stream } => {
                 sync.on_stream_closed(stream);
-                lifecycle.on_stream_closed(stream);
+                lifecycle.joins.held.on_stream_closed(stream);
                 self.watches.incoming.on_stream_closed(stream);
             }
             Input::ExchangeEnded { exchange } => self.on_exchange_ended(cx, exchange),
@@ -184,9 +195,16 @@ impl Subsystems {
             Input::Deadline => self.on_deadline(cx),
             Input::WallClock { since_epoch } => prober.on_wall_clock(cx, since_epoch),
 
-            Input::Join { addresses } => lifecycle.join(cx, addresses),
+            Input::Join { addresses } => {
+                lifecycle.joins.add_seeds(cx, &lifecycle.rejoin, addresses)
+            }
             Input::SeedsResolved(addresses) => {
-                lifecycle.retain_seeds(cx, &mut piggyback.events, addresses);
+                lifecycle.joins.retain_seeds(
+                    cx,
+                    &lifecycle.rejoin,
+                    &mut piggyback.events,
+                    addresses,
+                );
             }
 
             Input::Stored { events } => piggyback.events.on_stored(cx, events),
@@ -201,10 +219,10 @@ impl Subsystems {
     /// Starts a leave. If its announcement has to wait, the services must not receive traffic meanwhile.
     fn leave(&mut self, cx: &mut Context, timeout: Duration) {
         self.piggyback.gossip.flush_local(cx);
-        self.lifecycle.begin_handover(cx, Departure::Leave, timeout);
+        self.lifecycle.handover.begin(cx, Departure::Leave, timeout);
 
         self.depart_after_handover(cx);
-        if self.lifecycle.is_handing_over() {
+        if self.lifecycle.handover.is_pending() {
             metadata::withdraw_services(cx, &mut self.piggyback.gossip);
         }
     }
@@ -247,18 +265,6 @@ impl Subsystems {
         }
     }
 
-    /// Counts rejected input. A stream is closed without an answer, so that the peer tries
-    /// elsewhere.
-    fn reject_input(&self, cx: &mut Context, input: &Input<'_>) {
-        if let Some(reason) = self.lifecycle.input_rejection(cx) {
-            cx.reject(reason);
-        }
-
-        if let Input::Request { stream, .. } = *input {
-            cx.answer(stream, &[]);
-        }
-    }
-
     /// Resets and rejoins after a long suspension. Records that went unverified for so long could
     /// resurrect members whose tombstones have expired.
     fn wake_up(&mut self, cx: &mut Context, slept: Duration) {
@@ -268,7 +274,7 @@ impl Subsystems {
 
         let peers = lifecycle::active_peers(cx, slept);
         self.reset(cx);
-        self.lifecycle.rejoin(cx, &peers);
+        self.lifecycle.on_wake_up(cx, &peers);
         self.review(cx);
         cx.emit(Event::StartedOver { slept });
     }
@@ -290,5 +296,14 @@ impl Subsystems {
         self.membership.reset(cx);
         self.sync.reset(cx);
         cx.reset_members();
+    }
+}
+
+/// Rejects input that was queued during a suspension. A stream is closed without an answer, so that the peer tries
+/// elsewhere.
+fn reject_stale(cx: &mut Context, input: &Input<'_>) {
+    cx.reject(Rejection::Stale);
+    if let Input::Request { stream, .. } = *input {
+        cx.answer(stream, &[]);
     }
 }

@@ -1,27 +1,38 @@
 //! How members enter and leave the cluster.
 //!
-//! # Joining
+//! A node joins through its [`seeds`] over TCP and receives the full table. The other side first probes any other
+//! process that has the joiner's name. Nodes that start together admit each other ([`founding`]), and a node whose
+//! clock is ahead is refused ([`refused_clock`]).
 //!
-//! A node [`join`]s through its [`seeds`] over TCP and receives the full table. The other side runs [`admission`],
-//! which first probes any other process that has the joiner's name. Nodes that start together admit each other
-//! ([`founding`]). A node whose clock is ahead is refused ([`refused_clock`]).
+//! A member answers the claims that others make about its name, if necessary by taking a new generation. If two
+//! processes share a name, the lower one yields it. A member departs by a graceful leave, or an operator makes the
+//! cluster forget it. A node that has restarted or lost all members looks for the peers that it knew.
 //!
-//! # Keeping a name
+//! # Modules
 //!
-//! A node answers the [`claims`] that others make about its name, if necessary by taking a new [`generation`]. If two
-//! processes share a name, the lower one yields it ([`conflict`]). A node can also change its [`address`].
+//! Each of these parts owns its state, and calls only those above it.
 //!
-//! # Departing
+//! | Module | Job |
+//! |---|---|
+//! | [`rejoin`] | Remembers the former cluster, searches for it, and saves it for the next run |
+//! | [`address`] | Changes the advertised address |
+//! | [`conflict`] | Tracks another process that runs under this node's name |
+//! | [`admission`] | Decides on the join requests of other nodes |
+//! | [`generation`] | Takes a later generation without a restart |
+//! | [`join`] | Sends this node's join requests, and retries them |
+//! | [`handover`] | Delays a departure until others have the local events |
+//! | [`leave`] | Announces a leave or a restart |
+//! | [`cluster_view`] | Decides whether the table is complete enough to answer queries from |
+//! | [`forget`] | Removes a stopped member from the whole cluster |
 //!
-//! A member departs by a graceful [`leave`], after the [`handover`] of its events. An operator can make the cluster
-//! [`forget`] a stopped member, and one that never returns from a restart may count as a [`scale_down`].
+//! [`Lifecycle`] has no state besides these parts. Its methods run the steps that involve several of them, and the
+//! longer ones have modules of their own:
 //!
-//! # Returning
-//!
-//! A node saves its [`last_view`] of the cluster, and the [`join_list`] decides whether the next run returns there. A
-//! node that has lost all members tries to [`rejoin`] through its [`peer_cache`]. It waits for its [`saved_peers`],
-//! follows their [`renames`], and announces its return to those that [`left_together`] with it. Its [`search`] and
-//! its contact with members decide its [`cluster_view`].
+//! | Module | Job |
+//! |---|---|
+//! | [`claims`] | Answers the records and pings that others send under this node's name |
+//! | [`member_joins`] | Decides when to join through a member instead of a seed |
+//! | [`join_replies`] | Handles the admission or refusal of this node |
 //!
 //! # Terms
 //!
@@ -41,185 +52,281 @@
 //! and the cache drops it. If B stays silent for the retention, A hides it but keeps pinging it.
 //!
 //! *Remembered* is not a further state. [`Remembered`](crate::member::Remembered) is the type that describes any of
-//! these peers, and [`Lifecycle::remembered`] returns the cached peers that are missing and were not forgotten.
+//! these peers, and [`Rejoin::remembered`] returns the cached peers that are missing and were not forgotten.
 //!
 //! *View* has two uses. The *last view* is what a run saves about its cluster. The *cluster view* says whether the
 //! table is complete enough to answer queries from.
 //!
 //! Only this subsystem changes the node's [`RunState`](super::RunState) and generation.
+//!
+//! [`founding`]: join::founding
+//! [`handover`]: leave::handover
+//! [`peer_cache`]: rejoin::peer_cache
+//! [`refused_clock`]: join::refused_clock
 
 mod address;
+mod admission;
+mod claims;
 mod cluster_view;
 mod conflict;
 mod forget;
+mod generation;
 mod join;
+mod join_replies;
 mod leave;
+mod member_joins;
 mod rejoin;
-mod scale_down;
 mod seeds;
 #[cfg(test)]
 mod tests;
 
-use super::context::{Context, RunState};
-use super::interface::effects::{ExchangeId, StreamId};
-use super::interface::saved::LastView;
-use super::interface::startup::JoinEntry;
-use super::stats::Rejection;
-use crate::member::{NameHash, NodeId};
-use crate::time::{Instant, TokenBucket};
-use crate::util::sorted::{SortedMap, SortedSet};
-use crate::wire::{Join, RefusalCode};
-use conflict::Conflict;
-use forget::{Confirmations, Stage};
-use join::admission::Admission;
-use join::generation::{Presence, RaiseBackoff};
-use join::refused_clock::RefusedClock;
-use leave::Leaving;
-use leave::handover::Handover;
-use rejoin::left_together::LeftTogether;
-use rejoin::peer_cache::PeerCache;
-use rejoin::saved_peers::SavedPeers;
-use rejoin::search::{ContactSeries, Search};
-use seeds::Seeds;
+use std::net::SocketAddr;
+use std::time::Duration;
 
+use super::context::{Context, RunState};
+use super::events::UserEvents;
+use super::gossip::{Disseminator, Piggyback};
+use super::interface::effects::{MetadataOutcome, StreamId};
+use super::membership::Membership;
+use super::probe::Prober;
+use crate::member::{MetadataError, NameHash, NodeName, Remembered};
+use crate::wire::{Join, Ping};
+use address::OwnAddress;
+use admission::Admissions;
+use cluster_view::Views;
+use conflict::Conflict;
+use forget::{Removals, Remover};
+use generation::Generations;
+use join::Joins;
+use leave::Leave;
+use leave::handover::Handover;
+use rejoin::Rejoin;
+
+pub use admission::{check_generation, redirect_joiner};
 pub use cluster_view::ClusterView;
 pub use conflict::Rival;
 pub use forget::Forgetting;
-pub use join::admission::{JOINS_PER_SECOND, check_generation, redirect_joiner};
-pub use join::{JoinRoute, become_ready};
+pub use join::JoinRoute;
 pub use leave::{Departure, notify_successor};
 pub use rejoin::active_peers;
 
 // For the test of the table in `limits`.
 #[cfg(test)]
 pub use {
-    forget::LIVENESS_CHECKS_MAX, forget::REMOVALS_MAX, join::admission::ADMISSIONS_MAX,
-    rejoin::left_together::LEFT_TOGETHER_MAX, rejoin::peer_cache::ADDRESSES_MAX,
-    seeds::JOIN_ADDRESSES_MAX,
+    admission::ADMISSIONS_MAX, admission::JOINS_PER_SECOND, forget::LIVENESS_CHECKS_MAX,
+    forget::REMOVALS_MAX, rejoin::left_together::LEFT_TOGETHER_MAX,
+    rejoin::peer_cache::ADDRESSES_MAX, seeds::JOIN_ADDRESSES_MAX,
 };
 
 /// Joins, admits, leaves and forgets.
 #[derive(Clone, Debug)]
 pub struct Lifecycle {
-    started_at: Instant,
-    /// The join list at the start.
-    join_list: Vec<JoinEntry>,
-    seeds: Seeds,
-    peer_cache: PeerCache,
-    /// Whether a member has admitted this node.
-    admitted: bool,
-    /// Whether this run or an earlier one has listed another member.
-    has_known_others: bool,
-    /// Whether this node will skip the events that its seed already has, as of the last command.
-    is_new_member: bool,
-    view: ClusterView,
-    /// The cluster view by which lookups are answered. It equals `view`, except that a departure does not change it.
-    lookup_view: ClusterView,
-    /// Whether this node is ready and no longer searches for its cluster. A departing node keeps the value that it had.
-    has_table: bool,
-    /// What this node knew of its cluster before the latest search. `None` if it was not a member then.
-    last_view: Option<LastView>,
-    search: Option<Search>,
-    /// The latest contacts from a cluster while this node was alone or joining.
-    contact_series: Option<ContactSeries>,
-    saved_peers: SavedPeers,
-    left_together: LeftTogether,
-    /// The node ids that several members had at the end of the last run.
-    shared_ids: SortedSet<NodeId>,
-    /// Whether a member that never returns from an announced restart counts as having left.
-    expects_scale_downs: bool,
-    /// The open joins whose table was announced as partial.
-    partial_replies: SortedSet<ExchangeId>,
-    /// The earliest time of the next join through a member.
-    next_member_join_at: Instant,
-    raises: RaiseBackoff,
-    presence: Presence,
-    refused_clock: RefusedClock,
-    /// The metadata version that introduced the current address; 0 if it never changed.
-    address_version: u32,
-    /// Whether this node has received its own join request and not yet the answer.
-    has_received_own_join: bool,
-    /// Input before this time was queued during a suspension and is discarded.
-    discard_until: Instant,
-    /// The joiners that wait while the holder of their name is probed.
-    admissions: SortedMap<StreamId, Admission>,
-    /// The join requests of other nodes that wait until this node has tried its own seeds.
-    held_joins: SortedMap<StreamId, Join>,
-    /// Whether the caller has yet to resolve the host names in the join list for the first time.
-    awaits_lookup: bool,
-    join_budget: TokenBucket,
-    conflict: Conflict,
-    handover: Option<Handover>,
-    /// The number of events that the handover has given up.
-    events_given_up: usize,
-    leaving: Option<Leaving>,
-    /// The members that this node was asked to forget.
-    removals: SortedMap<NameHash, Stage>,
-    confirmations: Confirmations,
+    pub rejoin: Rejoin,
+    address: OwnAddress,
+    pub conflict: Conflict,
+    pub admissions: Admissions,
+    pub generations: Generations,
+    pub joins: Joins,
+    pub handover: Handover,
+    leave: Leave,
+    pub views: Views,
+    pub removals: Removals,
 }
 
 impl Lifecycle {
     /// Creates the state of a node that has not contacted anybody.
     pub fn new(cx: &Context) -> Self {
-        let view = match cx.run_state {
-            RunState::Ready => ClusterView::Whole,
-            _ => ClusterView::Outsider,
-        };
-
         Lifecycle {
-            started_at: cx.now,
-            join_list: Vec::new(),
-            seeds: Seeds::new(cx.config.join_retry),
-            peer_cache: PeerCache::default(),
-            awaits_lookup: false,
-            admitted: false,
-            has_known_others: false,
-            is_new_member: cx.run_state == RunState::Joining,
-            view,
-            lookup_view: view,
-            has_table: cx.run_state == RunState::Ready,
-            last_view: None,
-            search: None,
-            contact_series: None,
-            saved_peers: SavedPeers::default(),
-            left_together: LeftTogether::default(),
-            shared_ids: SortedSet::new(),
-            expects_scale_downs: false,
-            partial_replies: SortedSet::new(),
-            next_member_join_at: Instant::ORIGIN,
-            raises: RaiseBackoff::default(),
-            presence: Presence::default(),
-            refused_clock: RefusedClock::default(),
-            address_version: 0,
-            has_received_own_join: false,
-            discard_until: Instant::ORIGIN,
-            admissions: SortedMap::new(),
-            held_joins: SortedMap::new(),
-            join_budget: TokenBucket::new(JOINS_PER_SECOND, JOINS_PER_SECOND),
+            rejoin: Rejoin::new(cx),
+            address: OwnAddress::default(),
             conflict: Conflict::default(),
-            handover: None,
-            events_given_up: 0,
-            leaving: None,
-            removals: SortedMap::new(),
-            confirmations: Confirmations::new(),
+            admissions: Admissions::new(),
+            generations: Generations::default(),
+            joins: Joins::new(cx),
+            handover: Handover::default(),
+            leave: Leave::default(),
+            views: Views::new(cx),
+            removals: Removals::default(),
         }
     }
 
-    /// Refuses pending admissions and abandons removals in progress.
+    /// Refuses waiting joiners and abandons removals in progress.
     pub fn reset(&mut self, cx: &mut Context) {
-        for (stream, _) in std::mem::take(&mut self.admissions) {
-            cx.refuse(stream, RefusalCode::UNAVAILABLE, None);
-        }
-        for (stream, _) in std::mem::take(&mut self.held_joins) {
-            cx.refuse(stream, RefusalCode::UNAVAILABLE, None);
-        }
-
-        self.removals.clear();
-        self.confirmations.reset();
+        self.admissions.reset(cx);
+        self.joins.held.reset(cx);
+        self.removals.reset();
     }
 
-    /// The reason to reject all incoming messages, if there is one.
-    pub fn input_rejection(&self, cx: &Context) -> Option<Rejection> {
-        (cx.now < self.discard_until).then_some(Rejection::Stale)
+    /// Rejoins through the seeds and the former `peers` after a long suspension.
+    pub fn on_wake_up(&mut self, cx: &mut Context, peers: &[Remembered]) {
+        self.rejoin.on_wake_up(cx, peers);
+        self.joins.resume(cx, &self.rejoin);
     }
+
+    /// Updates the state that is derived from the table. Runs after every command.
+    pub fn review(&mut self, cx: &mut Context, membership: &Membership, events: &mut UserEvents) {
+        let was_outsider = self.is_outsider(cx);
+        self.rejoin.review(cx, membership, events, was_outsider);
+        self.joins.review(cx, events);
+
+        // The end of a search may have made this node ready.
+        let is_outsider = self.is_outsider(cx);
+        self.views
+            .update(cx, membership, events, &self.rejoin, is_outsider);
+    }
+
+    /// Whether this node must not answer as a member.
+    pub fn is_outsider(&self, cx: &Context) -> bool {
+        cluster_view::is_outsider(cx, &self.rejoin, &self.conflict, &self.joins)
+    }
+
+    /// Records a ping for this process.
+    pub fn note_ping(&mut self, cx: &Context) {
+        self.joins.clock.note_ping();
+        // A ping counts as contact, because a node that a copy has displaced may get no ack for a while.
+        self.generations.note_contact(cx);
+    }
+
+    /// Changes the advertised address and announces it.
+    pub fn set_address(
+        &mut self,
+        cx: &mut Context,
+        gossip: &mut Disseminator,
+        address: SocketAddr,
+    ) -> Result<MetadataOutcome, MetadataError> {
+        let outcome = self.address.set(cx, gossip, address)?;
+        if outcome == MetadataOutcome::Changed {
+            match cx.run_state {
+                RunState::Ready => address::announce_address(cx, self.joins.seeds()),
+                RunState::Joining => self.joins.resume(cx, &self.rejoin),
+                RunState::Silent | RunState::Leaving => {}
+            }
+        }
+        Ok(outcome)
+    }
+
+    /// Returns a join request if admission can proceed at once. Otherwise it has been answered or waits for a probe.
+    #[must_use]
+    pub fn on_join_request(
+        &mut self,
+        cx: &mut Context,
+        piggyback: &mut Piggyback,
+        prober: &mut Prober,
+        stream: StreamId,
+        request: Join,
+    ) -> Option<Join> {
+        let joiner = &request.record.record;
+        let admissions = &mut self.admissions;
+        if !admissions.screen(cx, &self.conflict, &self.address, stream, joiner) {
+            return None;
+        }
+        if admission::is_contested(cx, joiner) {
+            admissions.probe_holder(cx, piggyback, prober, stream, request);
+            return None;
+        }
+        Some(request)
+    }
+
+    /// Records that this node has admitted a joiner, whose record is in the table.
+    pub fn on_admitted(&mut self, cx: &mut Context, events: &mut UserEvents) {
+        self.admissions.count(cx);
+        self.rejoin.drop_obsolete_peers(cx);
+        self.joins.on_join_served(cx, events);
+    }
+
+    /// Ends the [`handover`] if it can. Returns the departure to announce, and the timeout of the announcement.
+    pub fn end_handover(
+        &mut self,
+        cx: &mut Context,
+        events: &mut UserEvents,
+    ) -> Option<(Departure, Duration)> {
+        let is_outsider = self.is_outsider(cx);
+        self.handover.end(cx, &self.rejoin, events, is_outsider)
+    }
+
+    /// Starts notifying members of a departure.
+    pub fn depart(
+        &mut self,
+        cx: &mut Context,
+        piggyback: &mut Piggyback,
+        prober: &mut Prober,
+        departure: Departure,
+        timeout: Duration,
+    ) {
+        let has_begun = self
+            .leave
+            .begin(cx, &mut piggyback.gossip, departure, timeout);
+        if has_begun {
+            self.on_leave_round(cx, piggyback, prober);
+        }
+    }
+
+    /// Repeats the announcement of the departure, or completes it.
+    pub fn on_leave_round(
+        &mut self,
+        cx: &mut Context,
+        piggyback: &mut Piggyback,
+        prober: &mut Prober,
+    ) {
+        let Self {
+            joins,
+            rejoin,
+            handover,
+            leave,
+            ..
+        } = self;
+        leave.run_round(cx, piggyback, prober, joins, rejoin, handover);
+    }
+
+    /// Records that `member` has acknowledged `departure`.
+    pub fn on_leave_ack(
+        &mut self,
+        cx: &mut Context,
+        piggyback: &mut Piggyback,
+        prober: &mut Prober,
+        member: NameHash,
+        departure: Departure,
+    ) {
+        let may_be_complete = self.leave.on_ack(cx, member, departure);
+        if may_be_complete {
+            self.on_leave_round(cx, piggyback, prober);
+        }
+    }
+
+    /// Prepares a step of forgetting a member.
+    pub fn remover<'a>(
+        &'a mut self,
+        piggyback: &'a mut Piggyback,
+        prober: &'a mut Prober,
+        membership: &'a mut Membership,
+    ) -> Remover<'a> {
+        Remover {
+            removals: &mut self.removals,
+            rejoin: &mut self.rejoin,
+            seeds: self.joins.seeds(),
+            view: self.views.current(),
+            piggyback,
+            prober,
+            membership,
+        }
+    }
+
+    /// The progress of forgetting `name`.
+    pub fn forgetting(&self, cx: &Context, name: &NodeName) -> Forgetting {
+        let view = self.views.current();
+        self.removals.progress(cx, &self.rejoin, view, name)
+    }
+}
+
+/// Ends the joining state.
+pub fn become_ready(cx: &mut Context, events: &mut UserEvents) {
+    if cx.run_state == RunState::Joining {
+        events.on_ready();
+        cx.run_state = RunState::Ready;
+    }
+}
+
+/// Whether another member has sent `ping` to any run of this node's name.
+fn is_for_own_name(cx: &Context, ping: &Ping) -> bool {
+    ping.target.member == cx.local.hash && ping.sender.member != cx.local.hash
 }

@@ -147,7 +147,7 @@ impl Node {
 
     /// Whether a member has accepted this run's generation, by admitting or probing this node.
     pub(crate) fn was_accepted(&self) -> bool {
-        self.subsystems.lifecycle.was_accepted()
+        self.subsystems.lifecycle.joins.was_accepted()
     }
 
     /// The condition of this node.
@@ -157,11 +157,11 @@ impl Node {
         NodeState {
             ready: (self.cx.run_state == RunState::Ready || isolated)
                 && self.view() != ClusterView::Outsider
-                && !self.subsystems.lifecycle.is_handing_over(),
-            returning: self.subsystems.lifecycle.is_returning(&self.cx),
+                && !self.subsystems.lifecycle.handover.is_pending(),
+            returning: self.is_returning(),
             leaving: self.cx.run_state == RunState::Leaving
-                || self.subsystems.lifecycle.is_handing_over(),
-            clock_ahead: self.subsystems.lifecycle.is_clock_ahead(&self.cx),
+                || self.subsystems.lifecycle.handover.is_pending(),
+            clock_ahead: self.subsystems.lifecycle.joins.clock.is_ahead(&self.cx),
             isolated,
             quarantine_ends: self.subsystems.membership.quarantine_ends(),
             local_health: self.cx.health.score(),
@@ -180,7 +180,7 @@ impl Node {
             wanted_metadata: self.cx.announced.len(),
             wanted_events: self.subsystems.piggyback.events.gap_count(),
             generation: self.cx.local.generation,
-            rival: self.subsystems.lifecycle.rival(&self.cx),
+            rival: self.subsystems.lifecycle.conflict.rival(&self.cx),
             clock_skew: self.subsystems.prober.clock_skew(),
         }
     }
@@ -282,21 +282,21 @@ impl Node {
     /// This node's cluster view, which tells whether its member table is complete.
     #[must_use]
     pub fn view(&self) -> ClusterView {
-        self.subsystems.lifecycle.view()
+        self.subsystems.lifecycle.views.current()
     }
 
     /// The view by which lookups are answered. It differs from [`view`](Node::view) only while the node
     /// announces a leave or a restart, during which it keeps the view that it had.
     #[must_use]
     pub fn lookup_view(&self) -> ClusterView {
-        self.subsystems.lifecycle.lookup_view()
+        self.subsystems.lifecycle.views.for_lookups()
     }
 
     /// Whether the table lacks a peer that may be restarting along with this node. The node must not say
     /// that a service does not exist meanwhile, even if its view is whole.
     #[must_use]
     pub fn awaits_restarts(&self) -> bool {
-        self.subsystems.lifecycle.awaits_restarts()
+        self.subsystems.lifecycle.rejoin.limits.awaits_restarts()
     }
 
     /// The longest round trip that is not taken for congestion.
@@ -325,7 +325,7 @@ impl Node {
     /// A counter that grows with every change visible to a reader of the table.
     #[must_use]
     pub fn revision(&self) -> u64 {
-        self.cx.table.revision() + self.subsystems.lifecycle.cache_revision()
+        self.cx.table.revision() + self.subsystems.lifecycle.rejoin.cache.revision()
     }
 
     /// A hash of all state that affects future behaviour, for model checkers. It excludes counters,
@@ -515,7 +515,7 @@ impl Node {
     /// Another process known to run under this node's name.
     #[must_use]
     pub fn rival(&self) -> Option<Rival> {
-        self.subsystems.lifecycle.rival(&self.cx)
+        self.subsystems.lifecycle.conflict.rival(&self.cx)
     }
 
     /// The progress of forgetting `name`.
@@ -536,12 +536,13 @@ impl Node {
     /// then its table may lack running members.
     #[must_use]
     pub fn is_returning(&self) -> bool {
-        self.subsystems.lifecycle.is_returning(&self.cx)
+        let search = &self.subsystems.lifecycle.rejoin.search;
+        search.is_returning(&self.cx)
     }
 
     /// The cached former members that the table does not list, ordered by name hash.
     pub fn remembered(&self, now: Instant) -> impl Iterator<Item = Remembered> + '_ {
-        self.subsystems.lifecycle.remembered(&self.cx, now)
+        self.subsystems.lifecycle.rejoin.remembered(&self.cx, now)
     }
 
     /// The delivery progress of an event that this node sent, in this or an earlier generation.

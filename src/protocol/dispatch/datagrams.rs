@@ -1,4 +1,4 @@
-//! Routes UDP messages.
+//! Decodes each UDP datagram, and routes its message to the subsystem that handles it.
 
 use std::net::SocketAddr;
 
@@ -36,6 +36,7 @@ impl Subsystems {
                 self.prober.record_datagram(cx, message);
                 self.on_message(cx, from, payload.len(), message);
 
+                // The handler has named the sender, if it accepted the message.
                 if let Some(sender) = cx.current_sender {
                     self.membership.note_udp_from(cx, &self.prober, sender);
                 }
@@ -47,6 +48,7 @@ impl Subsystems {
         let source = RequestSource::Datagram { from, bytes };
         match message {
             Message::Ping(ping) => {
+                // The source address can be forged, so the size of the reply is limited.
                 let budget = cx.reply_budget(&ping.sender, from, bytes);
                 let mut answer = self.answer_ping(cx, ping, budget);
                 self.locator.attach(cx, &mut answer, budget);
@@ -59,6 +61,7 @@ impl Subsystems {
             Message::RelayedAck(ack) => self.on_relayed_ack(cx, ack),
             Message::WrongTarget(answer) => self.on_wrong_target(cx, answer),
             Message::News(news) => self.on_news(cx, news),
+            // A sync would transfer the same records as the download, and slow it down.
             Message::Digest(_) if cx.is_downloading() => {}
             Message::Digest(digest) => self.sync.on_digest(cx, source, digest),
             Message::Delta(delta) => self.on_delta(cx, source, delta),
@@ -77,7 +80,7 @@ impl Subsystems {
                 self.piggyback.events.on_event_acks(cx, acks, samples);
             }
             Message::EventHeads(heads) => self.piggyback.events.on_event_heads(cx, source, heads),
-            Message::KeyringPush(told) => self.piggyback.keys.on_keyring(cx, told),
+            Message::KeyringPush(push) => self.piggyback.keys.on_keyring(cx, push),
             Message::KeyringSummary(held) => self.piggyback.keys.on_key_ids(cx, held),
             Message::QueryRequest(request) => self.queries.on_request(cx, source, request.clone()),
             Message::QueryStatus(status) => self.queries.origin.on_status(cx, status.clone()),
@@ -98,6 +101,7 @@ impl Subsystems {
         }
     }
 
+    /// Handles pushed gossip, and the requests and reports in its extensions.
     fn on_news(&mut self, cx: &mut Context, news: &News) {
         cx.observe_sender(&news.sender);
         self.merge_gossip(cx, &news.gossip);

@@ -22,7 +22,7 @@ use crate::wire::{Ack, Message, Nack, Ping, PingReq, RelayedAck, Sender, WrongTa
 impl Subsystems {
     /// Merges the gossip on a ping and returns the reply.
     pub(super) fn answer_ping(&mut self, cx: &mut Context, ping: &Ping, budget: usize) -> Message {
-        self.lifecycle.expect_sender(cx, ping);
+        self.lifecycle.rejoin.search.expect_sender(cx, ping);
 
         let own = (cx.local.hash, cx.local.generation);
         if (ping.target.member, ping.target.generation) != own {
@@ -176,12 +176,13 @@ impl Subsystems {
 
         // Where UDP works, most TCP pings are caused by overload, which syncs would make worse.
         if transport == Transport::Datagram || cx.needs_tcp(member) {
-            self.compare_state(cx, ack, (quiet, learnt));
+            self.compare_state(cx, ack, quiet, learnt);
         }
     }
 
     /// Starts anti-entropy for the table, the events and the keyring, as far as `ack` shows a difference.
-    fn compare_state(&mut self, cx: &mut Context, ack: &Ack, (quiet, learnt): (bool, usize)) {
+    /// `quiet` says whether the table was quiet before the ack, and `learnt` is the number of changes that it brought.
+    fn compare_state(&mut self, cx: &mut Context, ack: &Ack, quiet: bool, learnt: usize) {
         let member = ack.sender.member;
         // No sync can remove a death that this node does not refute.
         if self.membership.withholds_refutations(cx)
@@ -213,9 +214,9 @@ impl Subsystems {
     /// Distributes the proof that `member` was alive after `asked_at`.
     fn on_alive(&mut self, cx: &mut Context, member: NameHash, asked_at: Instant) {
         self.prober.count_losses(cx, member, asked_at);
-        self.lifecycle.note_contact(cx);
+        self.lifecycle.generations.note_contact(cx);
         self.watches.outgoing.on_alive(member, asked_at);
-        self.lifecycle.on_alive(cx, member, asked_at);
+        self.lifecycle.removals.on_alive(cx, member, asked_at);
         self.membership.on_alive(cx, &self.prober, member, asked_at);
     }
 
@@ -235,7 +236,7 @@ impl Subsystems {
                 probe::forward_ack(cx, requester, seq);
             }
             Purpose::TcpRelay { .. } => prober.answer_tcp_ping_req(cx, probe, Punctuality::OnTime),
-            Purpose::Admission(stream) => lifecycle.refuse_admission(cx, stream, member),
+            Purpose::Admission(stream) => lifecycle.admissions.refuse(cx, stream, member),
             Purpose::Leave => {
                 lifecycle.on_leave_ack(cx, piggyback, prober, member, Departure::Leave)
             }
@@ -243,7 +244,7 @@ impl Subsystems {
                 lifecycle.on_leave_ack(cx, piggyback, prober, member, Departure::Restart)
             }
             Purpose::Recovery => membership.on_recovery_ack(),
-            Purpose::Forget(serial) => lifecycle.on_tombstone_ack(member, serial),
+            Purpose::Forget(serial) => lifecycle.removals.on_tombstone_ack(member, serial),
             Purpose::CallBack { requester, seq } => probe::confirm_call_back(cx, requester, seq),
             Purpose::Diagnosis(_) => {
                 prober.finish_diagnosis(cx);
@@ -341,7 +342,7 @@ impl Subsystems {
         // The responder has not been admitted at this address, so it must neither displace an active
         // member elsewhere nor bring in a foreign cluster.
         let responder = answer.sender.member;
-        let is_acquainted = self.lifecycle.is_acquainted(cx, responder);
+        let is_acquainted = self.lifecycle.rejoin.cache.is_acquainted(cx, responder);
         let is_cached = matches!(probe.purpose, Purpose::Remembered { .. });
         let is_trusted = is_acquainted
             && !is_cached
@@ -350,17 +351,16 @@ impl Subsystems {
             self.merge_updates(cx, &answer.updates, &[]);
         }
 
+        let admissions = &mut self.lifecycle.admissions;
         match probe.purpose {
             Purpose::Scheduled | Purpose::Suspicion | Purpose::Early => self
                 .membership
                 .on_wrong_target(cx, &mut self.piggyback, &mut self.prober, &probe),
             // A holder that has just taken a new generation answers as a wrong target, but its name
             // is not free.
-            Purpose::Admission(stream)
-                if self.lifecycle.is_name_holder(cx, stream, &answer.sender) =>
-            {
+            Purpose::Admission(stream) if admissions.is_name_holder(cx, stream, &answer.sender) => {
                 situation::note("name-holder-has-a-new-generation");
-                self.lifecycle.refuse_admission(cx, stream, responder);
+                admissions.refuse(cx, stream, responder);
             }
             Purpose::Admission(stream) => self.admit_pending(cx, stream),
             Purpose::Leave | Purpose::Restart => {

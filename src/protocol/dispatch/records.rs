@@ -1,4 +1,9 @@
-//! Routes received records.
+//! Routes received records into the table.
+//!
+//! A record arrives whole, as a bare status, or as an *announcement* of metadata that must be patched or fetched. An
+//! *excerpt* stands in for metadata that is too large for one record, and is treated as an announcement. Every form
+//! ends in `merge_validated`, which passes a record under this node's name to the lifecycle, and any other to the
+//! membership.
 
 use super::Subsystems;
 use crate::member::{NameHash, Version};
@@ -112,6 +117,7 @@ impl Subsystems {
         source: Source,
     ) -> bool {
         let generation = incoming.record.claim.generation;
+        // A joiner trusts its seed over the local clock, which may be behind.
         if source == Source::JoinTable && cx.run_state == RunState::Joining {
             cx.wall.trust(cx.now, generation);
         } else {
@@ -232,19 +238,24 @@ impl Subsystems {
     }
 
     /// Merges and answers an anti-entropy delta.
-    pub(super) fn on_delta(&mut self, cx: &mut Context, asked: RequestSource, delta: &Delta) {
-        if !self.sync.accept_delta(cx, asked, delta) {
+    pub(super) fn on_delta(&mut self, cx: &mut Context, source: RequestSource, delta: &Delta) {
+        if !self.sync.accept_delta(cx, source, delta) {
             return;
         }
 
         cx.observe_sender(&delta.sender);
         let adopted = self.merge_records(cx, &delta.records, Source::Peer);
-        self.sync.answer_delta(cx, asked, delta, adopted);
+        self.sync.answer_delta(cx, source, delta, adopted);
     }
 
     /// Merges the answer to an anti-entropy request.
-    pub(super) fn on_difference(&mut self, cx: &mut Context, by: ReplySource, answer: &Difference) {
-        if !self.sync.accept_difference(cx, by, answer) {
+    pub(super) fn on_difference(
+        &mut self,
+        cx: &mut Context,
+        source: ReplySource,
+        answer: &Difference,
+    ) {
+        if !self.sync.accept_difference(cx, source, answer) {
             return cx.reject(Rejection::Unsolicited);
         }
 

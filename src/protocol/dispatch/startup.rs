@@ -9,6 +9,7 @@ use crate::protocol::interface::command::MetadataChange;
 use crate::protocol::interface::effects::Event;
 use crate::protocol::interface::saved::SavedState;
 use crate::protocol::interface::startup::Startup;
+use crate::protocol::lifecycle::Lifecycle;
 use crate::protocol::metadata;
 use crate::util::situation;
 
@@ -30,18 +31,23 @@ impl Subsystems {
             self.queries.responder.enable();
         }
         if startup.expects_scale_downs {
-            self.lifecycle.expect_scale_downs();
+            self.lifecycle.rejoin.scale_downs.expect();
         }
         if startup.marks_faulty_link {
-            self.membership
-                .enable_link_marks(if startup.omits_when_marked {
-                    MarkEffect::Omit
-                } else {
-                    MarkEffect::Demote
-                });
+            let effect = if startup.omits_when_marked {
+                MarkEffect::Omit
+            } else {
+                MarkEffect::Demote
+            };
+            self.membership.enable_link_marks(effect);
         }
 
-        self.lifecycle.set_join_list(cx, startup.join);
+        let Lifecycle { rejoin, joins, .. } = &mut self.lifecycle;
+        rejoin.join_list.set(cx, startup.join);
+        joins
+            .held
+            .set_awaits_lookup(rejoin.join_list.needs_lookup());
+
         self.restore_cluster(cx, &startup.saved);
         self.restore_events(cx, &startup.saved);
 
@@ -53,10 +59,12 @@ impl Subsystems {
         Ok(())
     }
 
+    /// Restores the members and the last view, unless the node has moved to another cluster.
     fn restore_cluster(&mut self, cx: &mut Context, saved: &SavedState) {
-        self.lifecycle.note_others(saved.has_known_others);
+        let rejoin = &mut self.lifecycle.rejoin;
+        rejoin.history.note_others(saved.has_known_others);
 
-        if self.lifecycle.is_changing_cluster(saved) {
+        if rejoin.join_list.is_changing_cluster(saved) {
             if !saved.members.is_empty() {
                 situation::note("saved-members-are-ignored");
                 cx.emit(Event::SavedMembersIgnored(saved.members.clone()));
@@ -64,17 +72,11 @@ impl Subsystems {
             return;
         }
 
-        if let Some(view) = &saved.last_run.view {
-            self.lifecycle.restore_view(cx, view);
-        }
         self.piggyback.events.note_remembered(cx, &saved.members);
-        self.lifecycle.restore_peers(cx, &saved.members);
-        if saved.last_run.has_left {
-            self.lifecycle.await_announced_restarts_only();
-        }
+        rejoin.restore(cx, saved);
     }
 
-    /// The members must have been restored, because their ages are added here.
+    /// Restores the events and their ages. The members must have been restored, because their ages are added here.
     fn restore_events(&mut self, cx: &mut Context, saved: &SavedState) {
         let events = &mut self.piggyback.events;
         // A new node that has not published starts after the events that its seed has.
@@ -86,6 +88,8 @@ impl Subsystems {
         events.restore_ages(cx, &saved.ages.events);
         events.restore_wall_clock_ages(cx, &saved.ages);
         events.restore_peer_ages(cx, &saved.ages.peers);
+
+        // Until a node has known another member, every start counts as its first.
         let age = if saved.has_known_others {
             saved.ages.member
         } else {

@@ -1,18 +1,16 @@
-//! Routes TCP messages.
-
-use std::net::SocketAddr;
+//! Routes TCP messages: the requests on incoming streams, and the replies on outgoing ones, which are *exchanges*.
+//!
+//! Both sides of a join are in [`joins`](super::joins).
 
 use super::Subsystems;
 use crate::protocol::context::{Context, Exchange, RequestSource};
-use crate::protocol::gossip::bare_gossip;
 use crate::protocol::interface::effects::{ExchangeId, RefusalReason, StreamId};
-use crate::protocol::membership::Source;
+use crate::protocol::lifecycle::{JoinRoute, Lifecycle};
 use crate::protocol::stats::{Rejection, Transport};
 use crate::protocol::sync::ReplySource;
-use crate::protocol::{lifecycle, membership, metadata, probe, sync};
-use crate::util::situation;
+use crate::protocol::{metadata, probe, sync};
 use crate::wire;
-use crate::wire::{Carrier, DecodeError, Extension, Message, News, RefusalCode, Table};
+use crate::wire::{Carrier, DecodeError, Message, RefusalCode};
 
 impl Subsystems {
     /// Handles a frame on an incoming stream.
@@ -34,7 +32,8 @@ impl Subsystems {
         if self.watches.enabled && self.watches.incoming.on_request(cx, stream, &message) {
             return;
         }
-        // A silent node asks the joiner in turn even if it serves the request. Its only peer may
+
+        // A node that has yielded its name asks the joiner in turn, even if it serves the request. Its only peer may
         // have moved, and it would keep asking the old address.
         if let Message::Join(join) = &message
             && cx.is_silent()
@@ -51,16 +50,15 @@ impl Subsystems {
             }
             Message::Checkpoint(checkpoint) => sync::answer_checkpoint(cx, stream, &checkpoint),
             Message::QueryRequest(request) => self.queries.on_request(cx, source, request),
-            message if cx.is_silent() && !self.lifecycle.serves_while_silent(cx, &message) => {
+            // A node that has yielded its name must not act for it in the requests below.
+            message
+                if cx.is_silent() && !self.lifecycle.conflict.serves_while_silent(cx, &message) =>
+            {
                 cx.refuse(stream, RefusalCode::UNAVAILABLE, None);
             }
             Message::PingReq(request) => self.on_tcp_ping_req(cx, stream, &request),
-            Message::Join(join) => {
-                situation::note_if("silent-node-serves-a-join", || cx.is_silent());
-                if let Some(join) = self.lifecycle.hold_join(cx, stream, join) {
-                    self.serve_join(cx, stream, join);
-                }
-            }
+            Message::Join(join) => self.on_join(cx, stream, join),
+            // A sync would transfer the same records as the download, and slow it down.
             Message::Digest(_) if cx.is_downloading() => cx.answer_busy(stream, Vec::new()),
             Message::Digest(digest) => self.sync.on_digest(cx, source, &digest),
             Message::Delta(delta) => self.on_delta(cx, source, &delta),
@@ -86,9 +84,7 @@ impl Subsystems {
             Err(error) => {
                 cx.reject(error.into());
                 if let (Exchange::Join { address, .. }, DecodeError::Cluster) = (purpose, error) {
-                    cx.close_exchange(exchange);
-                    self.lifecycle
-                        .on_join_refused(cx, address, RefusalReason::Cluster);
+                    self.abandon_join(cx, exchange, address, RefusalReason::Cluster);
                 }
                 return;
             }
@@ -106,7 +102,11 @@ impl Subsystems {
             (Exchange::PingReq, Message::Nack(nack)) => self.on_tcp_nack(cx, &nack),
             (Exchange::PingReq, Message::RelayedAck(ack)) => self.on_tcp_relayed_ack(cx, &ack),
             (Exchange::Join { address, asked }, message) => {
-                self.on_join_reply(cx, exchange, address, asked, message);
+                let route = JoinRoute {
+                    seed: address,
+                    asked,
+                };
+                self.on_join_reply(cx, exchange, route, message);
             }
             (Exchange::Tables, Message::Difference(answer)) => {
                 self.on_difference(cx, ReplySource::Stream(exchange), &answer);
@@ -147,72 +147,13 @@ impl Subsystems {
         }
     }
 
-    fn on_join_reply(
-        &mut self,
-        cx: &mut Context,
-        exchange: ExchangeId,
-        address: SocketAddr,
-        asked: SocketAddr,
-        message: Message,
-    ) {
-        let route = lifecycle::JoinRoute {
-            seed: address,
-            asked,
-        };
-
-        match message {
-            Message::EventHeads(heads) => {
-                self.piggyback.events.on_join_heads(exchange, &heads);
-            }
-            Message::KeyringPush(incoming) => {
-                if !self.piggyback.keys.merge(cx, &incoming) {
-                    cx.reject(Rejection::Unsolicited);
-                }
-            }
-            Message::News(news) => {
-                self.lifecycle.on_table_mark(cx, exchange, &news.gossip);
-                self.lifecycle.adopt_awaited_restarts(cx, &news.gossip);
-                self.merge_updates(cx, &news.gossip.updates, &[]);
-            }
-            Message::Table(table) => {
-                self.on_join_table(cx, exchange, (address, asked), &table);
-            }
-            Message::Refused(refused) => {
-                cx.close_exchange(exchange);
-                self.lifecycle.on_refused(
-                    cx,
-                    &mut self.piggyback,
-                    &mut self.prober,
-                    &mut self.membership,
-                    route,
-                    &refused,
-                );
-            }
-            Message::Busy(busy) => {
-                cx.close_exchange(exchange);
-                self.lifecycle.on_join_busy(cx, address, &busy);
-            }
-            Message::Superseded(superseded) => {
-                cx.close_exchange(exchange);
-                self.lifecycle.on_superseded(
-                    cx,
-                    &mut self.piggyback,
-                    &mut self.membership,
-                    route,
-                    superseded.generation,
-                );
-            }
-            _ => cx.reject(Rejection::Unsolicited),
-        }
-    }
-
     /// Handles the end of an outgoing stream.
     pub(super) fn on_exchange_ended(&mut self, cx: &mut Context, exchange: ExchangeId) {
         self.prober.on_stream_ended(cx, exchange);
         match cx.close_exchange(exchange) {
             Some(Exchange::Join { address, .. }) => {
-                let events = &mut self.piggyback.events;
-                self.lifecycle.on_join_failed(cx, events, address);
+                let Lifecycle { joins, rejoin, .. } = &mut self.lifecycle;
+                joins.on_failed(cx, rejoin, &mut self.piggyback.events, address);
             }
             Some(Exchange::Tables) => self.sync.on_stream_ended(cx, &mut self.prober, exchange),
             Some(Exchange::Query { id, member }) => {
@@ -224,8 +165,9 @@ impl Subsystems {
                 .piggyback
                 .events
                 .on_event_pull_failed(cx, exchange, member),
+            // An end before the timeout means that nothing listens at the holder's address.
             Some(Exchange::AskHolder { stream, until }) if cx.now < until => {
-                self.lifecycle.on_holder_refused(cx, stream);
+                self.lifecycle.admissions.on_holder_refused(cx, stream);
             }
             Some(
                 Exchange::EventHeads { .. }
@@ -256,126 +198,5 @@ impl Subsystems {
         }
 
         self.on_exchange_ended(cx, exchange);
-    }
-
-    /// Answers the requests that no longer wait for this node's own join.
-    pub(super) fn serve_held_joins(&mut self, cx: &mut Context) {
-        for (stream, join) in self.lifecycle.release_joins(cx) {
-            self.serve_join(cx, stream, join);
-        }
-    }
-
-    fn serve_join(&mut self, cx: &mut Context, stream: StreamId, join: wire::Join) {
-        if join.extensions.has(Extension::HAS_PEERS) {
-            self.lifecycle.expect_cluster(cx);
-        }
-
-        let admitted =
-            self.lifecycle
-                .on_join_request(cx, &mut self.piggyback, &mut self.prober, stream, join);
-        if let Some(joiner) = admitted {
-            self.admit(cx, stream, &joiner);
-        }
-    }
-
-    /// Admits a joiner whose name turned out to be free.
-    pub(super) fn admit_pending(&mut self, cx: &mut Context, stream: StreamId) {
-        if let Some(joiner) = self.lifecycle.take_admission(cx, stream) {
-            self.admit(cx, stream, &joiner);
-        }
-    }
-
-    fn admit(&mut self, cx: &mut Context, stream: StreamId, request: &wire::Join) {
-        let joiner = &request.record;
-        let member = joiner.record.name.hash();
-        if !lifecycle::check_generation(cx, stream, joiner) {
-            return;
-        }
-        if !self.sync.reserve_stream(cx, stream) {
-            return lifecycle::redirect_joiner(cx, stream, member);
-        }
-
-        self.merge_record(cx, joiner, Source::Peer);
-        membership::invite_refutation(cx, &joiner.record);
-        self.lifecycle.on_admitted(cx, &mut self.piggyback.events);
-
-        cx.current_sender = Some(member);
-        let is_new = request.extensions.has(Extension::NEW_MEMBER);
-        self.answer_table(cx, stream, is_new);
-
-        // A request could overtake this answer. A newcomer would then pass its empty table off as a whole one.
-        if !(is_new && self.lifecycle.is_in_minority(cx)) {
-            self.lifecycle.join_through_any(cx);
-        }
-    }
-
-    /// Sends a joiner the event marks, the keyring and the table.
-    fn answer_table(&self, cx: &mut Context, stream: StreamId, is_new: bool) {
-        let mut answer = self.piggyback.events.heads_for_joiner(cx, is_new);
-        answer.extend(self.piggyback.keys.ring_for_joiner(cx));
-
-        let marks = [
-            self.lifecycle.table_mark(cx),
-            self.lifecycle.awaited_restarts(cx),
-        ];
-        for mark in marks.into_iter().flatten() {
-            let sender = cx.sender();
-            let mut gossip = bare_gossip(cx, Vec::new());
-            gossip.extensions.push(mark);
-            answer.push(Message::News(News { sender, gossip }));
-        }
-
-        answer.extend(metadata::announcements_for_joiner(cx).map(|update| {
-            Message::News(News {
-                sender: cx.sender(),
-                gossip: bare_gossip(cx, vec![update]),
-            })
-        }));
-
-        answer.extend(sync::table_frames(cx).into_iter().map(Message::Table));
-        cx.answer(stream, &answer);
-    }
-
-    fn on_join_table(
-        &mut self,
-        cx: &mut Context,
-        exchange: ExchangeId,
-        (address, asked): (SocketAddr, SocketAddr),
-        table: &Table,
-    ) {
-        let seed = table.sender.member;
-        let of_seed = table
-            .records
-            .iter()
-            .find(|update| update.record.name.hash() == seed);
-        if of_seed.is_some_and(|update| cx.reject_if_incompatible(&update.record)) {
-            cx.close_exchange(exchange);
-            return self
-                .lifecycle
-                .on_join_refused(cx, address, RefusalReason::Version);
-        }
-
-        cx.current_sender = Some(seed);
-        self.merge_records(cx, &table.records, Source::JoinTable);
-        for update in table.records.iter() {
-            membership::invite_refutation(cx, &update.record);
-        }
-
-        cx.observe_sender(&table.sender);
-        // A reply through a balancer or a NAT gateway does not show that probes reach the seed again.
-        if !self.membership.is_isolated() || cx.address_of(seed) == Some(asked) {
-            self.note_reply_from(cx, seed);
-        }
-
-        if table.last {
-            cx.close_exchange(exchange);
-            self.lifecycle.on_table(cx, exchange, seed);
-            self.piggyback.events.begin_events(cx, exchange, seed);
-            self.lifecycle
-                .on_joined(cx, &mut self.piggyback, &mut self.prober, address, seed);
-            metadata::start_fetches(cx);
-        } else {
-            cx.note_download(exchange);
-        }
     }
 }

@@ -1,4 +1,4 @@
-//! Routes timers.
+//! Routes each timer to its subsystem, and runs the work of every probe period.
 
 use super::Subsystems;
 use crate::protocol::context::{Context, Punctuality, RunState, Timer};
@@ -17,6 +17,7 @@ impl Subsystems {
             return;
         }
 
+        // A timer is told if it is late, because the reply that it waits for may then still be in the input queue.
         let lateness = cx.now.since(due);
         let punctuality = cx.health.woke(cx.now, lateness);
         if punctuality == Punctuality::Late {
@@ -31,7 +32,7 @@ impl Subsystems {
             };
             self.fire(cx, timer, deadline, punctuality);
         }
-        self.lifecycle.on_deadline(cx);
+        self.lifecycle.rejoin.search.on_deadline(cx);
     }
 
     /// Sets the timers that are derived from state. Runs after every command.
@@ -81,27 +82,33 @@ impl Subsystems {
             }
             Timer::Watch(member) => self.watches.outgoing.on_timer(cx, member),
             Timer::Admission(stream) => {
-                if lifecycle.on_admission_timer(cx, piggyback, prober, stream) {
+                if lifecycle.admissions.on_timer(cx, piggyback, prober, stream) {
                     self.admit_pending(cx, stream);
                 }
             }
             Timer::Founding => self.serve_held_joins(cx),
             Timer::Forget(member) => {
-                lifecycle.on_forget_timer(cx, piggyback, prober, membership, member, punctuality)
+                lifecycle
+                    .remover(piggyback, prober, membership)
+                    .on_timer(cx, member, punctuality)
             }
-            Timer::Tombstones => lifecycle.on_tombstones_timer(cx, prober),
+            Timer::Tombstones => lifecycle.removals.on_tombstones_timer(cx, prober),
             Timer::Retention(member) => {
-                lifecycle.before_forgetting(cx, member);
+                lifecycle.rejoin.cache.before_forgetting(cx, member);
                 membership.on_retention_timer(cx, &mut piggyback.gossip, prober, member)
             }
-            Timer::Return => lifecycle.probe_cached_peers(cx, prober),
+            Timer::Return => {
+                lifecycle
+                    .rejoin
+                    .probe_cached_peers(cx, prober, lifecycle.joins.seeds())
+            }
             Timer::Queries => self.queries.origin.advance(cx),
             Timer::Coordinates => self.locator.on_timer(cx),
             Timer::Broadcast => piggyback.gossip.run_broadcasts(cx),
             Timer::Push => piggyback.gossip.on_push(cx),
             Timer::Events => piggyback.events.on_events_due(cx),
             Timer::Convergence => piggyback.gossip.on_convergence_timer(cx),
-            Timer::Join => lifecycle.try_seeds(cx),
+            Timer::Join => lifecycle.joins.try_seeds(cx, &lifecycle.rejoin),
             Timer::Leave => lifecycle.on_leave_round(cx, piggyback, prober),
             Timer::DeferredVerdicts => {
                 membership.on_deferred_timer(cx, &mut piggyback.gossip, prober, punctuality)
@@ -135,8 +142,11 @@ impl Subsystems {
         prober.expire_probes(cx);
         prober.report_load(cx);
         cx.report_zone_traffic();
-        lifecycle.probe_cached_peers(cx, prober);
-        lifecycle.announce_return(cx);
+
+        // This caches the addresses of the dead members that the sweep is about to drop.
+        let seeds = lifecycle.joins.seeds();
+        lifecycle.rejoin.probe_cached_peers(cx, prober, seeds);
+        lifecycle.rejoin.announce_return(cx, seeds);
 
         for forgotten in cx.sweep_table() {
             piggyback.events.forget_events_of(forgotten);
@@ -150,17 +160,18 @@ impl Subsystems {
         membership.expire_returns(cx);
 
         self.watches.follow_table(cx);
-        lifecycle.note_returns(cx);
-        lifecycle.retry_lost_seeds(cx);
-        lifecycle.watch_rival(cx, prober);
+        lifecycle.rejoin.history.note_returns(cx);
+        lifecycle.joins.retry_lost_seeds(cx, &lifecycle.rejoin);
+        lifecycle.conflict.watch_rival(cx, prober);
         lifecycle.join_through_any(cx);
         self.checkpoints.on_period(cx, is_connected);
 
         // Probing before admission would spread this node's record without the name check.
         if cx.run_state == RunState::Ready {
             let lost = membership.force_overdue_verdicts(cx, &mut piggyback.gossip, prober);
-            lifecycle.expect_lost(cx, &lost);
-            for member in lifecycle.scaled_down(cx) {
+            let rejoin = &mut lifecycle.rejoin;
+            rejoin.expect_lost(cx, &lost);
+            for member in rejoin.scaled_down(cx) {
                 membership.declare_left(cx, &mut piggyback.gossip, prober, member);
             }
 

@@ -1,9 +1,10 @@
 //! The state that a node takes from one run to the next.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::member::{EventRange, EventRef, NodeName, Remembered, UserEvent};
+use crate::member::{EventRange, EventRef, Generation, NodeId, NodeName, Remembered, UserEvent};
 
 /// How often the last-seen time of live members is saved. A crash overstates their silence by up to this.
 pub(crate) const SEEN_PERIOD: Duration = Duration::from_secs(10);
@@ -116,21 +117,100 @@ pub enum Peers {
 pub struct LastView {
     /// The state of the other members.
     pub peers: Peers,
-    /// The members that had left, or may have been [scaled down](crate::protocol::Startup::expects_scale_downs).
-    pub left: Vec<NodeName>,
-    /// The members that left at the same time as the node. They are contacted but never awaited or listed.
-    pub left_together: Vec<Remembered>,
-    /// The members that the node was still searching for. The next run expects them, although it has seen others since.
-    pub awaited: Vec<NodeName>,
-    /// The former names of saved members whose node id was active under another name.
-    pub renamed: Vec<NodeName>,
-    /// The members that were forgotten during what may have been a partition. They are contacted but
-    /// never listed.
-    pub forgotten: Vec<Remembered>,
-    /// The ephemeral members, each with the silence after which it is forgotten.
-    pub ephemeral: Vec<(NodeName, Duration)>,
-    /// The members that had announced a restart, each with the rest of its grace period.
-    pub restarting: Vec<(NodeName, Duration)>,
-    /// The members that were down for maintenance, each with the silence at which its window ends.
-    pub in_maintenance: Vec<(NodeName, Duration)>,
+    /// The peers that the next run treats specially. The records of each role keep their order.
+    pub records: Vec<SavedPeer>,
+}
+
+impl LastView {
+    /// Adds a record with `role` for each of `names`.
+    pub fn add(&mut self, role: PeerRole, names: impl IntoIterator<Item = NodeName>) {
+        let records = names.into_iter().map(|name| SavedPeer { name, role });
+        self.records.extend(records);
+    }
+
+    /// Adds a record for each of `peers`, in a `role` that includes its address.
+    pub fn add_seen(
+        &mut self,
+        role: fn(LastSeen) -> PeerRole,
+        peers: impl IntoIterator<Item = Remembered>,
+    ) {
+        for peer in peers {
+            let seen = LastSeen {
+                address: peer.address,
+                node_id: peer.node_id,
+                generation: peer.generation,
+                silence: peer.silence,
+            };
+            self.add(role(seen), [peer.name]);
+        }
+    }
+
+    /// The names of the peers that have `role`.
+    #[must_use]
+    pub fn names(&self, role: PeerRole) -> Vec<NodeName> {
+        let records = self.records.iter().filter(|peer| peer.role == role);
+        records.map(|peer| peer.name.clone()).collect()
+    }
+
+    /// The peers that were added by [`add_seen`](Self::add_seen) with `role`.
+    #[must_use]
+    pub fn seen(&self, role: fn(LastSeen) -> PeerRole) -> Vec<Remembered> {
+        let remembered = |peer: &SavedPeer| {
+            let (PeerRole::LeftTogether(seen) | PeerRole::Forgotten(seen)) = peer.role else {
+                return None;
+            };
+            (peer.role == role(seen)).then(|| Remembered {
+                name: peer.name.clone(),
+                address: seen.address,
+                node_id: seen.node_id,
+                generation: seen.generation,
+                silence: seen.silence,
+                stored: false,
+            })
+        };
+        self.records.iter().filter_map(remembered).collect()
+    }
+}
+
+/// A peer in a [`LastView`]. A peer with several roles has a record for each.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct SavedPeer {
+    /// The peer's name.
+    pub name: NodeName,
+    /// The reason why it is saved.
+    pub role: PeerRole,
+}
+
+/// What a peer was to a node at the end of a run.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum PeerRole {
+    /// It had left, or may have been [scaled down](crate::protocol::Startup::expects_scale_downs).
+    Left,
+    /// It left at the same time as the node. It is contacted but never awaited or listed.
+    LeftTogether(LastSeen),
+    /// The node was still searching for it. The next run expects it, although it has seen others since.
+    Awaited,
+    /// Its node id was active under another name.
+    Renamed,
+    /// It was forgotten during what may have been a partition. It is contacted but never listed.
+    Forgotten(LastSeen),
+    /// It is ephemeral, and is forgotten after this silence.
+    Ephemeral(Duration),
+    /// It had announced a restart, and had this much of its grace period left.
+    Restarting(Duration),
+    /// It was down for maintenance, and its window ends after this silence.
+    InMaintenance(Duration),
+}
+
+/// The last known process of a peer that is not among the saved members.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct LastSeen {
+    /// Its gossip address.
+    pub address: SocketAddr,
+    /// Its node id.
+    pub node_id: NodeId,
+    /// Its generation.
+    pub generation: Generation,
+    /// The time since it was last known to be alive.
+    pub silence: Duration,
 }

@@ -4,22 +4,27 @@ use std::net::SocketAddr;
 
 use rand::seq::IndexedRandom;
 
-use super::Lifecycle;
-use super::join::JoinRoute;
 use super::seeds::Seeds;
 use crate::member::{MetadataError, Record};
-use crate::protocol::context::{Context, Exchange, RunState, TABLE_TIMEOUT};
+use crate::protocol::context::{Context, Exchange, TABLE_TIMEOUT};
 use crate::protocol::gossip::{Disseminator, Pace};
-use crate::protocol::interface::effects::{MetadataOutcome, RefusalReason};
+use crate::protocol::interface::effects::MetadataOutcome;
 use crate::protocol::metadata;
 use crate::wire::{Ask, Delta, List, Message, Salt};
 
 /// Number of members, and of seeds, that receive the new record over TCP.
 const ANNOUNCE_FANOUT: usize = 3;
 
-impl Lifecycle {
-    /// Changes the advertised address and announces it.
-    pub fn set_address(
+/// The changes of this node's advertised address.
+#[derive(Clone, Debug, Default)]
+pub struct OwnAddress {
+    /// The metadata version that introduced the current address; 0 if it never changed.
+    version: u32,
+}
+
+impl OwnAddress {
+    /// Changes the address in the local record.
+    pub(super) fn set(
         &mut self,
         cx: &mut Context,
         gossip: &mut Disseminator,
@@ -35,38 +40,21 @@ impl Lifecycle {
         let mut metadata = (**current).clone();
         metadata.address = address;
         let window_left = cx.window_left(cx.local.hash);
-        self.address_version =
-            metadata::replace_local(cx, gossip, metadata, window_left, Pace::Immediate)?;
-
-        match cx.run_state {
-            RunState::Ready => announce_address(cx, &self.seeds),
-            RunState::Joining => {
-                self.seeds.resume(cx.now);
-                self.try_seeds(cx);
-            }
-            RunState::Silent | RunState::Leaving => {}
-        }
+        self.version = metadata::replace_local(cx, gossip, metadata, window_left, Pace::Immediate)?;
         Ok(MetadataOutcome::Changed)
     }
 
     /// Whether this node has changed its address and still claims its name.
     pub(super) fn has_moved(&self, cx: &Context) -> bool {
-        self.address_version > 0 && !cx.is_silent()
+        self.version > 0 && !cx.is_silent()
     }
 
     /// Whether `record` describes this process before its latest address change.
-    pub(super) fn predates_address(&self, cx: &Context, record: &Record) -> bool {
+    pub(super) fn predates_move(&self, cx: &Context, record: &Record) -> bool {
         let version = record.current_metadata().map(|metadata| metadata.version);
         record.name.hash() == cx.local.hash
             && record.claim.process() == cx.own_claim().process()
-            && version.is_some_and(|version| version < self.address_version)
-    }
-
-    /// Handles a join that a peer has refused because it lists this node at an earlier address:
-    /// corrects the peer's record and retries.
-    pub(super) fn retry_after_move(&mut self, cx: &mut Context, route: JoinRoute) {
-        push_own_record(cx, route.asked);
-        self.on_join_refused(cx, route.seed, RefusalReason::Unavailable);
+            && version.is_some_and(|version| version < self.version)
     }
 }
 
@@ -75,7 +63,7 @@ impl Lifecycle {
 ///
 /// The members' addresses may be outdated too, as when the network comes up under all hosts at
 /// once. Seeds that answer at an unlisted address therefore get the record as well.
-fn announce_address(cx: &mut Context, seeds: &Seeds) {
+pub(super) fn announce_address(cx: &mut Context, seeds: &Seeds) {
     let peers = match cx.table.active() {
         [] => cx.table.dead(),
         active => active,
@@ -94,7 +82,7 @@ fn announce_address(cx: &mut Context, seeds: &Seeds) {
 }
 
 /// Sends the local record over TCP as an anti-entropy delta.
-fn push_own_record(cx: &mut Context, to: SocketAddr) {
+pub(super) fn push_own_record(cx: &mut Context, to: SocketAddr) {
     let Some(own) = cx.table.get(cx.local.hash) else {
         return;
     };

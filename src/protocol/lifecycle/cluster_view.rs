@@ -33,7 +33,7 @@
 //!
 //! The view is decided after every command, and the simulator's swarm checks it throughout a run.
 //!
-//! Hosts that restart without the rest of their cluster have these views, and a further restart begins their wait again:
+//! Hosts that restart without the rest of their cluster have these views. Each restart begins their wait again.
 //!
 //! | The hosts that start | Their view |
 //! |---|---|
@@ -44,7 +44,9 @@
 //! An agent without saved members ends the wait 30 s after it joins such hosts, because it does not know who is
 //! missing.
 
-use super::Lifecycle;
+use super::conflict::Conflict;
+use super::join::Joins;
+use super::rejoin::Rejoin;
 use crate::protocol::context::{Context, RunState};
 use crate::protocol::events::UserEvents;
 use crate::protocol::interface::effects::{EventKind, Evidence};
@@ -64,42 +66,54 @@ pub enum ClusterView {
     Whole,
 }
 
-impl Lifecycle {
-    /// The view as of the end of the last command.
-    pub fn view(&self) -> ClusterView {
-        self.view
+/// The cluster view as of the end of the last command.
+#[derive(Clone, Debug)]
+pub struct Views {
+    current: ClusterView,
+    for_lookups: ClusterView,
+}
+
+impl Views {
+    pub(super) fn new(cx: &Context) -> Self {
+        let view = match cx.run_state {
+            RunState::Ready => ClusterView::Whole,
+            _ => ClusterView::Outsider,
+        };
+        Views {
+            current: view,
+            for_lookups: view,
+        }
+    }
+
+    pub fn current(&self) -> ClusterView {
+        self.current
     }
 
     /// The view by which lookups are answered. A departing node keeps the one that it had.
-    pub fn lookup_view(&self) -> ClusterView {
-        self.lookup_view
-    }
-
-    /// Updates the view, and the other state that is derived from the table. Runs after every command.
-    pub fn review(&mut self, cx: &mut Context, membership: &Membership, events: &mut UserEvents) {
-        // A departing node is no longer ready. It keeps `has_table`, so that it does not give up its ring keys.
-        if cx.run_state != RunState::Leaving {
-            self.advance_search(cx, membership, events);
-            self.has_table = cx.run_state == RunState::Ready && self.search.is_none();
-        }
-        self.prune_awaited_restarts(cx);
-
-        // The saved state and the next join request need these.
-        self.note_others(!cx.is_alone());
-        self.is_new_member = cx.run_state == RunState::Joining && events.is_new_member();
-
-        self.update_view(cx, membership, events);
+    pub fn for_lookups(&self) -> ClusterView {
+        self.for_lookups
     }
 
     /// Sets the current view, and reports the start and the end of an isolation.
-    fn update_view(&mut self, cx: &mut Context, membership: &Membership, events: &mut UserEvents) {
-        let view = self.decide_view(cx, membership);
+    pub(super) fn update(
+        &mut self,
+        cx: &mut Context,
+        membership: &Membership,
+        events: &mut UserEvents,
+        rejoin: &Rejoin,
+        is_outsider: bool,
+    ) {
+        let view = if is_outsider {
+            ClusterView::Outsider
+        } else {
+            member_view(membership, rejoin)
+        };
         if cx.run_state != RunState::Leaving {
-            self.lookup_view = view;
+            self.for_lookups = view;
         }
         events.set_alone(view == ClusterView::Alone);
 
-        let previous = std::mem::replace(&mut self.view, view);
+        let previous = std::mem::replace(&mut self.current, view);
         if previous == view || view == ClusterView::Outsider {
             return;
         }
@@ -113,42 +127,36 @@ impl Lifecycle {
         let evidence = Evidence::new(rule, cx.now.since(membership.last_contact()));
         cx.emit(cx.own_event(EventKind::Isolated, None, Some(evidence)));
     }
+}
 
-    fn decide_view(&self, cx: &Context, membership: &Membership) -> ClusterView {
-        if self.is_outsider(cx) {
-            return ClusterView::Outsider;
-        }
-
-        match &self.search {
-            Some(search) if !search.is_overdue() => ClusterView::Searching,
-            Some(_) => ClusterView::Alone,
-            None if membership.is_isolated() => ClusterView::Alone,
-            None => ClusterView::Whole,
-        }
+fn member_view(membership: &Membership, rejoin: &Rejoin) -> ClusterView {
+    if rejoin.search.is_overdue() {
+        ClusterView::Alone
+    } else if rejoin.search.is_active() {
+        ClusterView::Searching
+    } else if membership.is_isolated() {
+        ClusterView::Alone
+    } else {
+        ClusterView::Whole
     }
+}
 
-    /// Whether this node must not answer as a member.
-    pub(super) fn is_outsider(&self, cx: &Context) -> bool {
-        match cx.run_state {
-            RunState::Ready => self.is_clock_ahead(cx),
-            RunState::Joining => !self.answers_before_admission(cx),
-            RunState::Silent | RunState::Leaving => true,
+/// Whether this node must not answer as a member.
+pub(super) fn is_outsider(
+    cx: &Context,
+    rejoin: &Rejoin,
+    conflict: &Conflict,
+    joins: &Joins,
+) -> bool {
+    match cx.run_state {
+        RunState::Ready => joins.clock.is_ahead(cx),
+        // A former member already answers while it searches for its cluster. It is not ready meanwhile, because it may
+        // have started from a copy of a running member's disk. As a ready node, it would spread its later generation
+        // and take the name from the original.
+        RunState::Joining => {
+            let is_returning = rejoin.history.was_member() && rejoin.search.is_active();
+            !is_returning || joins.is_refused() || conflict.has_winning_rival()
         }
-    }
-
-    /// Whether a joining node already answers as a member. A former member does so while it searches for its cluster,
-    /// unless it is refused or another process has won its name.
-    ///
-    /// It stays in [`RunState::Joining`] meanwhile, because it may have started from a copy of a running member's disk.
-    /// As a ready node, it would spread its later generation and take the name from the original.
-    fn answers_before_admission(&self, cx: &Context) -> bool {
-        let is_former_member = self.last_view.is_some();
-        if !is_former_member || self.search.is_none() {
-            return false;
-        }
-
-        let is_refused = self.refused_clock.at_latest_join || self.seeds.all_refuse();
-        let has_lost_name = self.rival(cx).is_some_and(|rival| rival.prevails);
-        !is_refused && !has_lost_name
+        RunState::Silent | RunState::Leaving => true,
     }
 }

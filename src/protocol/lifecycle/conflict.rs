@@ -14,18 +14,14 @@
 //! If you stop the active agent, the inactive one takes over within a minute, or at once if you restart it or run
 //! `rumord join` on it. If you stop the inactive agent, the warning clears after three minutes.
 
-mod claims;
-
 use std::net::SocketAddr;
-use std::sync::Arc;
 use std::time::Duration;
 
-use super::Lifecycle;
+use super::address::OwnAddress;
 use crate::member::{Generation, Metadata, NodeId, Record, SharedTags};
 use crate::protocol::common::heartbeat_phi::ArrivalWindow;
 use crate::protocol::context::{Context, RunState};
 use crate::protocol::interface::effects::EventKind;
-use crate::protocol::membership::Membership;
 use crate::protocol::probe::Prober;
 use crate::protocol::table::Entry;
 use crate::time::Instant;
@@ -76,7 +72,7 @@ pub(super) enum NameGoesTo {
 
 /// The state of a conflict about this node's name.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Conflict {
+pub struct Conflict {
     rival: Option<Rival>,
     last_seen_at: Instant,
     reported_at: Option<Instant>,
@@ -84,25 +80,23 @@ pub(super) struct Conflict {
     pending_ping: Option<ProbeSeq>,
     pinged_at: Instant,
     /// The earliest time at which this node asks a member for admission again.
-    pub(super) rejoin_at: Instant,
+    rejoin_at: Instant,
 }
 
-impl Lifecycle {
+impl Conflict {
     /// Another process known to run under this node's name.
     pub fn rival(&self, cx: &Context) -> Option<Rival> {
-        let is_recent = cx.now.since(self.conflict.last_seen_at) < SHOWN_FOR;
-        self.conflict
-            .rival
-            .filter(|rival| rival.prevails || is_recent)
+        let is_recent = cx.now.since(self.last_seen_at) < SHOWN_FOR;
+        self.rival.filter(|rival| rival.prevails || is_recent)
     }
 
-    fn has_winning_rival(&self) -> bool {
-        self.conflict.rival.is_some_and(|rival| rival.prevails)
+    pub(super) fn has_winning_rival(&self) -> bool {
+        self.rival.is_some_and(|rival| rival.prevails)
     }
 
     /// Whether this node waits for a running rival to give up the name.
     pub(super) fn is_yielding(&self, cx: &Context) -> bool {
-        cx.now < self.conflict.rejoin_at && self.has_winning_rival()
+        self.delays_rejoin(cx) && self.has_winning_rival()
     }
 
     /// Whether a node that has yielded its name serves `request`.
@@ -117,57 +111,24 @@ impl Lifecycle {
         !self.has_winning_rival() && cx.table.is_active(joiner)
     }
 
-    /// Ranks the process that `incoming` describes against this one.
-    pub(super) fn rank(&self, cx: &Context, incoming: &Record) -> Claimant {
-        let Some(entry) = cx.table.get(cx.local.hash) else {
-            return Claimant::ThisProcess;
-        };
-        let own = &entry.record;
-
-        if incoming.claim.process() > own.claim.process() {
-            return Claimant::Winner;
-        }
-        if incoming.claim.process() < own.claim.process() {
-            return Claimant::EarlierRun;
-        }
-        // A record from before this node changed its address must not be taken for a copy.
-        if self.predates_address(cx, incoming) {
-            return Claimant::ThisProcess;
-        }
-
-        // Only the address tells a copy from this process, because both have the same identity.
-        match (own.current_metadata(), incoming.current_metadata()) {
-            (Some(own), Some(incoming)) if incoming.address != own.address => {
-                if incoming.cmp(own).is_gt() {
-                    Claimant::Winner
-                } else {
-                    Claimant::LosingCopy
-                }
-            }
-            _ => Claimant::ThisProcess,
-        }
+    /// Whether this node must not ask a member for admission yet.
+    pub(super) fn delays_rejoin(&self, cx: &Context) -> bool {
+        cx.now < self.rejoin_at
     }
 
-    /// Whether the record describes this process.
-    pub(super) fn is_own_process(&self, cx: &Context, incoming: &Record) -> bool {
-        incoming.name.hash() == cx.local.hash && self.rank(cx, incoming) == Claimant::ThisProcess
+    /// Pauses the requests for admission, because one was refused in favour of a running process.
+    pub(super) fn pause_rejoin(&mut self, cx: &Context) {
+        self.rejoin_at = cx.now + REJOIN_PAUSE;
     }
 
-    /// Yields the name after a join was refused because `holder` is running under it.
-    pub(super) fn yield_to_holder(
-        &mut self,
-        cx: &mut Context,
-        prober: &mut Prober,
-        membership: &mut Membership,
-        holder: &Record,
-    ) {
-        self.conflict.rejoin_at = cx.now + REJOIN_PAUSE;
-        self.on_rival(cx, prober, membership, holder, NameGoesTo::Rival);
+    /// Ends that pause, because the name is free.
+    pub(super) fn allow_rejoin(&mut self, cx: &Context) {
+        self.rejoin_at = cx.now;
     }
 
     /// Whether this node yields to a process with the same data directory at another address.
     fn yields_to_copy(&self, cx: &Context) -> bool {
-        self.conflict.rival.is_some_and(|rival| {
+        self.rival.is_some_and(|rival| {
             let is_elsewhere =
                 rival.address.is_some() && rival.address != cx.address_of(cx.local.hash);
             rival.prevails && rival.node_id == cx.local.node_id && is_elsewhere
@@ -176,71 +137,52 @@ impl Lifecycle {
 
     /// Pings a winning copy while this node waits for it to stop. Runs once per period.
     pub fn watch_rival(&mut self, cx: &mut Context, prober: &mut Prober) {
-        let is_due = cx.now.since(self.conflict.pinged_at) >= cx.config.pause_tolerance / 2;
+        let is_due = cx.now.since(self.pinged_at) >= cx.config.pause_tolerance / 2;
         if is_due && self.yields_to_copy(cx) && cx.run_state != RunState::Leaving {
             self.notify_rival(cx, prober);
         }
     }
 
-    /// Postpones all further attempts to join, if a winning copy has just shown signs of life.
-    pub(super) fn wait_for_copy(&mut self, cx: &Context) {
-        if self.yields_to_copy(cx) {
-            let tolerance = cx.config.pause_tolerance;
-            self.conflict.rejoin_at = cx.now + cx.restart_grace().max(tolerance) + tolerance;
-            self.seeds.postpone_retries(self.conflict.rejoin_at);
+    /// Extends the pause, if this node yields to a copy that has just shown signs of life. Returns its new end.
+    pub(super) fn wait_for_copy(&mut self, cx: &Context) -> Option<Instant> {
+        if !self.yields_to_copy(cx) {
+            return None;
         }
+
+        let tolerance = cx.config.pause_tolerance;
+        self.rejoin_at = cx.now + cx.restart_grace().max(tolerance) + tolerance;
+        Some(self.rejoin_at)
     }
 
-    /// Records a rival, and yields the name if the rival wins it.
-    pub(super) fn on_rival(
-        &mut self,
-        cx: &mut Context,
-        prober: &mut Prober,
-        membership: &mut Membership,
-        incoming: &Record,
-        name_goes_to: NameGoesTo,
-    ) {
-        if cx.run_state == RunState::Leaving {
-            return;
-        }
-
-        let rival_wins = name_goes_to == NameGoesTo::Rival;
-        let mut has_just_yielded = false;
-        if rival_wins {
-            has_just_yielded = self.yield_name(cx, membership);
-        }
-
-        if !incoming.claim.status.is_active() {
-            // The rival has already gone, so the name is free.
-            self.conflict.rejoin_at = cx.now;
-            return;
-        }
-
+    /// Records the rival that `incoming` describes.
+    pub(super) fn note_rival(&mut self, cx: &Context, incoming: &Record, name_goes_to: NameGoesTo) {
         let (generation, node_id) = incoming.claim.process();
-        self.conflict.last_seen_at = cx.now;
-        self.conflict.rival = Some(Rival {
+        self.last_seen_at = cx.now;
+        self.rival = Some(Rival {
             address: incoming.current_metadata().map(|metadata| metadata.address),
             generation,
             node_id,
-            prevails: rival_wins,
+            prevails: name_goes_to == NameGoesTo::Rival,
         });
-
-        let is_recent = |at: Instant| cx.now.since(at) < REPORT_PERIOD;
-        if has_just_yielded || !self.conflict.reported_at.is_some_and(is_recent) {
-            self.report_conflict(cx);
-            self.notify_rival(cx, prober);
-        }
     }
 
-    fn report_conflict(&mut self, cx: &mut Context) {
-        self.conflict.reported_at = Some(cx.now);
-        let rival_address = self.conflict.rival.and_then(|rival| rival.address);
+    /// Whether the conflict has not been reported for [`REPORT_PERIOD`].
+    pub(super) fn is_report_due(&self, cx: &Context) -> bool {
+        self.reported_at
+            .is_none_or(|at| cx.now.since(at) >= REPORT_PERIOD)
+    }
+
+    /// Reports the conflict to the application and to the rival.
+    pub(super) fn report(&mut self, cx: &mut Context, prober: &mut Prober) {
+        self.reported_at = Some(cx.now);
+        let rival_address = self.rival.and_then(|rival| rival.address);
         cx.emit(cx.own_event(EventKind::Conflict, rival_address, None));
+        self.notify_rival(cx, prober);
     }
 
     /// Pings the rival at its generation. Only a concurrently running process can send such a ping.
     fn notify_rival(&mut self, cx: &mut Context, prober: &mut Prober) {
-        let Some(rival) = self.conflict.rival else {
+        let Some(rival) = self.rival else {
             return;
         };
         let Some(own) = cx.table.get(cx.local.hash) else {
@@ -262,8 +204,8 @@ impl Lifecycle {
         };
 
         let seq = prober.next_seq();
-        self.conflict.pending_ping = Some(seq);
-        self.conflict.pinged_at = cx.now;
+        self.pending_ping = Some(seq);
+        self.pinged_at = cx.now;
 
         let ping = Ping {
             sender: cx.sender(),
@@ -278,90 +220,61 @@ impl Lifecycle {
         cx.send(to, &Message::Ping(ping));
     }
 
-    /// Handles a ping from another process with this name, or returns `false` if it is from anybody
-    /// else. If the rival says that it yields, this node keeps the name.
-    pub fn on_rival_ping(
-        &mut self,
-        cx: &mut Context,
-        prober: &mut Prober,
-        membership: &mut Membership,
-        ping: &Ping,
-    ) -> bool {
-        if ping.sender.member != cx.local.hash {
-            return false;
-        }
-
-        let under_own_name = ping.gossip.updates.iter().find_map(|update| match update {
-            Update::Record(incoming) if incoming.record.name.hash() == cx.local.hash => {
-                Some(Arc::clone(&incoming.record))
-            }
-            Update::Record(_) | Update::Status(_) | Update::Announced(_) => None,
-        });
-        let Some(incoming) = under_own_name else {
-            return true;
-        };
-        if cx.check_record(&incoming).is_err() {
-            return true;
-        }
-
-        if ping.gossip.extensions.has(Extension::YIELDS) {
-            // If this node had yielded too, nobody holds the name, and admission decides again.
-            self.conflict.rejoin_at = self.conflict.rejoin_at.min(cx.now);
-            self.on_rival(cx, prober, membership, &incoming, NameGoesTo::ThisNode);
-            return true;
-        }
-
-        let name_goes_to = match self.rank(cx, &incoming) {
-            Claimant::ThisProcess => return true,
-            // A node without admission yields to an admitted one regardless of generations.
-            _ if cx.run_state != RunState::Ready => NameGoesTo::Rival,
-            Claimant::Winner => NameGoesTo::Rival,
-            Claimant::EarlierRun | Claimant::LosingCopy => NameGoesTo::ThisNode,
-        };
-        // A copy's ping can arrive before the gossip about its later generation. This node will supersede the copy
-        // when that gossip arrives, so it must not yield to the ping.
-        if !self.outranks_copy(cx, &incoming) {
-            self.on_rival(cx, prober, membership, &incoming, name_goes_to);
-        }
-        true
-    }
-
     /// Handles the rival's reply to a ping, or returns `false` if it is something else. A rival that
     /// has restarted replies with its new generation.
-    pub fn on_rival_reply(&mut self, cx: &Context, seq: ProbeSeq, sender: &Sender) -> bool {
-        let is_from_rival =
-            self.conflict.pending_ping == Some(seq) && sender.member == cx.local.hash;
-        if is_from_rival && let Some(rival) = &mut self.conflict.rival {
+    pub(super) fn accept_reply(&mut self, cx: &Context, seq: ProbeSeq, sender: &Sender) -> bool {
+        let is_from_rival = self.pending_ping == Some(seq) && sender.member == cx.local.hash;
+        if is_from_rival && let Some(rival) = &mut self.rival {
             rival.generation = sender.generation;
-            self.conflict.pending_ping = None;
-            self.conflict.last_seen_at = cx.now;
-            self.wait_for_copy(cx);
+            self.pending_ping = None;
+            self.last_seen_at = cx.now;
         }
         is_from_rival
     }
 
-    /// Stops probing and gossiping until the next admission. Returns whether the node was ready.
-    pub(super) fn yield_name(&mut self, cx: &mut Context, membership: &mut Membership) -> bool {
-        let was_ready = cx.run_state == RunState::Ready;
-        if was_ready {
-            cx.run_state = RunState::Silent;
-            self.admitted = false;
-            membership.drop_all_suspicions(cx);
-
-            // The seeds are needed again, because the listed members may all be gone by the time the name is free.
-            self.seeds.resume(cx.now);
-            self.try_seeds(cx);
-        }
-        was_ready
-    }
-
     /// Clears the conflict after admission.
-    pub(super) fn end_conflict(&mut self, cx: &mut Context) {
-        self.conflict = Conflict::default();
+    pub(super) fn end(&mut self, cx: &mut Context) {
+        *self = Conflict::default();
         if cx.is_silent() {
             cx.run_state = RunState::Joining;
         }
     }
+}
+
+/// Ranks the process that `incoming` describes against this one.
+pub(super) fn rank(cx: &Context, address: &OwnAddress, incoming: &Record) -> Claimant {
+    let Some(entry) = cx.table.get(cx.local.hash) else {
+        return Claimant::ThisProcess;
+    };
+    let own = &entry.record;
+
+    if incoming.claim.process() > own.claim.process() {
+        return Claimant::Winner;
+    }
+    if incoming.claim.process() < own.claim.process() {
+        return Claimant::EarlierRun;
+    }
+    // A record from before this node changed its address must not be taken for a copy.
+    if address.predates_move(cx, incoming) {
+        return Claimant::ThisProcess;
+    }
+
+    // Only the address tells a copy from this process, because both have the same identity.
+    match (own.current_metadata(), incoming.current_metadata()) {
+        (Some(own), Some(incoming)) if incoming.address != own.address => {
+            if incoming.cmp(own).is_gt() {
+                Claimant::Winner
+            } else {
+                Claimant::LosingCopy
+            }
+        }
+        _ => Claimant::ThisProcess,
+    }
+}
+
+/// Whether the record describes this process.
+pub(super) fn is_own_process(cx: &Context, address: &OwnAddress, incoming: &Record) -> bool {
+    incoming.name.hash() == cx.local.hash && rank(cx, address, incoming) == Claimant::ThisProcess
 }
 
 /// The local record without tags and services, which might not fit into a ping.

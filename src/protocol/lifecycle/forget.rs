@@ -16,18 +16,18 @@ use std::time::Duration;
 
 use rand::seq::IndexedRandom;
 
-use super::{ClusterView, Lifecycle};
+use super::cluster_view::ClusterView;
+use super::rejoin::Rejoin;
+use super::seeds::Seeds;
 use crate::member::{Generation, NameHash, NodeName, StatusClaim};
 use crate::protocol::context::{Context, Punctuality, Timer};
-use crate::protocol::gossip::{Disseminator, Piggyback};
+use crate::protocol::gossip::Piggyback;
 use crate::protocol::membership::Membership;
 use crate::protocol::probe::{Priority, Prober, Purpose};
 use crate::protocol::stats::Queue;
 use crate::time::Instant;
-use crate::wire::Target;
-use confirmation::Unconfirmed;
-
-pub(super) use confirmation::Confirmations;
+use crate::util::sorted::SortedMap;
+use confirmation::{Confirmations, Unconfirmed};
 
 /// The maximum number of removals tracked at once.
 pub const REMOVALS_MAX: usize = 4096;
@@ -48,7 +48,7 @@ const UNKNOWN_GENERATION: Generation = Generation(0);
 
 /// The stage of one removal.
 #[derive(Clone, Debug)]
-pub(super) enum Stage {
+enum Stage {
     /// The member is being probed.
     Probing {
         generation: Generation,
@@ -112,12 +112,31 @@ pub enum Forgetting {
     },
 }
 
-impl Lifecycle {
-    /// The progress of forgetting `name`, after a call of [`forget`](Self::forget) or
-    /// [`force_forget`](Self::force_forget).
-    pub fn forgetting(&self, cx: &Context, name: &NodeName) -> Forgetting {
+/// The members that this node was asked to forget.
+#[derive(Clone, Debug, Default)]
+pub struct Removals {
+    stages: SortedMap<NameHash, Stage>,
+    confirmations: Confirmations,
+}
+
+impl Removals {
+    /// Abandons all removals.
+    pub(super) fn reset(&mut self) {
+        self.stages.clear();
+        self.confirmations.reset();
+    }
+
+    /// The progress of forgetting `name`, after a call of [`forget`](Remover::forget) or
+    /// [`force_forget`](Remover::force_forget).
+    pub(super) fn progress(
+        &self,
+        cx: &Context,
+        rejoin: &Rejoin,
+        view: ClusterView,
+        name: &NodeName,
+    ) -> Forgetting {
         let member = name.hash();
-        if self.view == ClusterView::Outsider {
+        if view == ClusterView::Outsider {
             return Forgetting::NotReady;
         }
         if member == cx.local.hash {
@@ -127,12 +146,12 @@ impl Lifecycle {
         let entry = cx.table.get(member);
         let is_forgotten = entry.is_some_and(|entry| entry.is_forgotten());
         let is_listed = entry.is_some_and(|entry| entry.listed);
-        if !is_forgotten && !is_listed && self.stored_record(cx, member).is_none() {
-            return self.forgetting_without_record(cx, member);
+        if !is_forgotten && !is_listed && rejoin.stored_record(cx, member).is_none() {
+            return self.progress_without_record(cx, rejoin, view, member);
         }
 
         let alive = 1 + cx.awaited_members().count();
-        match self.removals.get(&member) {
+        match self.stages.get(&member) {
             Some(Stage::Confirmed { .. }) => Forgetting::Spreading {
                 known: alive,
                 alive,
@@ -147,7 +166,7 @@ impl Lifecycle {
             // The tombstone exists, but this node has collected no acks for it.
             _ if is_forgotten => Forgetting::Spreading { known: 1, alive },
             // The member's silence proves nothing to a node that is cut off.
-            Some(Stage::Probing { .. }) | None if self.is_cut_off(cx) => Forgetting::Isolated,
+            Some(Stage::Probing { .. }) | None if is_cut_off(cx, view) => Forgetting::Isolated,
             Some(Stage::Probing { until, .. }) => Forgetting::Asking {
                 left: until.since(cx.now),
             },
@@ -158,15 +177,21 @@ impl Lifecycle {
 
     /// The progress of forgetting a member for which there is no record, and so no tombstone to spread. Only a forced
     /// removal applies, on a lone node whose last view says that the member has left.
-    fn forgetting_without_record(&self, cx: &Context, member: NameHash) -> Forgetting {
-        if !self.is_former_peer_of_lone_node(cx, member) {
+    fn progress_without_record(
+        &self,
+        cx: &Context,
+        rejoin: &Rejoin,
+        view: ClusterView,
+        member: NameHash,
+    ) -> Forgetting {
+        if !is_former_peer_of_lone_node(cx, rejoin, member) {
             return Forgetting::Unknown;
         }
 
-        if self.removals.contains_key(&member) {
+        if self.stages.contains_key(&member) {
             // The removal was forced, and there is nobody to tell.
             Forgetting::Spreading { known: 1, alive: 1 }
-        } else if self.is_cut_off(cx) {
+        } else if is_cut_off(cx, view) {
             // This answer tells the operator to force the removal.
             Forgetting::Isolated
         } else {
@@ -174,110 +199,10 @@ impl Lifecycle {
         }
     }
 
-    /// Starts forgetting `name`. Repeating the request while it runs has no effect.
-    pub fn forget(
-        &mut self,
-        cx: &mut Context,
-        piggyback: &mut Piggyback,
-        prober: &mut Prober,
-        membership: &mut Membership,
-        name: &NodeName,
-    ) {
-        let member = name.hash();
-        if self.view == ClusterView::Outsider || member == cx.local.hash {
-            return;
-        }
-        let Some(claim) = self.presumed_claim(cx, member) else {
-            return;
-        };
-
-        let is_listed = cx.table.get(member).is_some_and(|entry| entry.listed);
-        if claim.forgotten {
-            // The tombstone exists, so only its delivery is left to confirm. If the member has answered after
-            // a forced removal, that result must stay for the client to read.
-            if !self.has_liveness_check(cx, member, claim.generation) {
-                self.start_confirming(cx, member);
-            }
-        } else if !claim.status.is_active() && is_listed {
-            // The member is already known to be dead or to have left, so it needs no probe.
-            self.spread_forgotten(cx, &mut piggyback.gossip, prober, membership, member);
-        } else if claim.status.is_active()
-            && !self.has_liveness_check(cx, member, claim.generation)
-            && !self.is_cut_off(cx)
-        {
-            // The member may be running. Its silence will count, because this node is not cut off.
-            self.start_liveness_check(cx, piggyback, prober, member, claim.generation);
-        }
-    }
-
-    /// Forgets `name` at once. It is probed all the same, because a member that answers will come back.
-    pub fn force_forget(
-        &mut self,
-        cx: &mut Context,
-        piggyback: &mut Piggyback,
-        prober: &mut Prober,
-        membership: &mut Membership,
-        name: &NodeName,
-    ) {
-        let member = name.hash();
-        if self.view == ClusterView::Outsider {
-            return;
-        }
-
-        let stored = self.stored_record(cx, member);
-        if cx.table.is_active(member) || stored.is_some() {
-            // The member may be running. Discard any earlier check, and do not wait for the answer.
-            self.probe_liveness(cx, piggyback, prober, member, PROBE_INTERVAL);
-            self.removals.remove(&member);
-            membership.declare_forgotten(cx, &mut piggyback.gossip, prober, member, stored);
-        } else if self.is_former_peer_of_lone_node(cx, member) {
-            self.forget_without_record(cx, member);
-        }
-
-        // The ordinary path confirms the new tombstone, or creates one for a member that is dead or has left.
-        self.forget(cx, piggyback, prober, membership, name);
-    }
-
-    /// Completes a forced removal that has no tombstone to spread. The operator has thereby declared the former
-    /// cluster gone, so this node stops waiting for its seeds to lead back there.
-    fn forget_without_record(&mut self, cx: &Context, member: NameHash) {
-        let has_room = self.make_room_for(member);
-        if has_room {
-            let stage = Stage::Confirmed {
-                generation: UNKNOWN_GENERATION,
-                since: cx.now,
-                at: cx.now,
-            };
-            self.removals.insert(member, stage);
-            self.stop_waiting_for_seeds();
-        }
-    }
-
-    /// Whether `member` left before this run, and this node has no peer that could list it.
-    fn is_former_peer_of_lone_node(&self, cx: &Context, member: NameHash) -> bool {
-        cx.table.active().is_empty() && self.has_left_earlier(member)
-    }
-
-    /// The status claim about `member`. A stored peer is presumed to be alive, although readers see it as dead.
-    fn presumed_claim(&self, cx: &Context, member: NameHash) -> Option<StatusClaim> {
-        let stored = self.stored_record(cx, member).map(|record| record.claim);
-        stored.or_else(|| Some(cx.table.get(member)?.record.claim))
-    }
-
-    /// Whether this node may be the one that is unreachable, so that a member's silence proves nothing.
-    /// The silence of an only peer does count, as in failure detection.
-    fn is_cut_off(&self, cx: &Context) -> bool {
-        match cx.table.active().len() {
-            0 => self.view != ClusterView::Whole,
-            1 => false,
-            _ => self.view == ClusterView::Alone,
-        }
-    }
-
     /// Whether this generation is being probed or has answered recently. The answer expires sooner if the member is
     /// in maintenance or already forgotten, because nobody would report its failure if it stopped after answering.
     fn has_liveness_check(&self, cx: &Context, member: NameHash, generation: Generation) -> bool {
-        match self.removals.get(&member) {
+        match self.stages.get(&member) {
             Some(Stage::Probing {
                 generation: probed, ..
             }) => *probed == generation,
@@ -297,75 +222,22 @@ impl Lifecycle {
         }
     }
 
-    fn start_liveness_check(
-        &mut self,
-        cx: &mut Context,
-        piggyback: &mut Piggyback,
-        prober: &mut Prober,
-        member: NameHash,
-        generation: Generation,
-    ) {
-        // An earlier result must not pass for the answer to this request.
-        self.removals.remove(&member);
-
-        let stages = self.removals.values();
-        let checks = stages.filter(|stage| matches!(stage, Stage::Probing { .. }));
-        if checks.count() >= LIVENESS_CHECKS_MAX || !self.make_room_for(member) {
-            cx.drop_for_limit(Queue::Forgettings);
-            return;
-        }
-
-        let since = cx.now;
-        let timeout = cx.config.pause_tolerance + ANSWER_MARGIN;
-        let until = since + timeout;
-        self.removals.insert(
-            member,
-            Stage::Probing {
-                generation,
-                since,
-                until,
-            },
-        );
-
-        prober.ping_over_tcp(cx, piggyback, member, Priority::Exempt);
-        self.probe_liveness(cx, piggyback, prober, member, timeout);
-    }
-
-    /// Probes `member` once, and schedules the next step within the `remaining` time of the check.
-    fn probe_liveness(
-        &mut self,
-        cx: &mut Context,
-        piggyback: &mut Piggyback,
-        prober: &mut Prober,
-        member: NameHash,
-        remaining: Duration,
-    ) {
-        if cx.table.is_active(member) {
-            probe_directly_and_indirectly(cx, piggyback, prober, member);
-        } else {
-            self.ping_cached_peer(cx, prober, member);
-        }
-
-        let pause = remaining.min(PROBE_INTERVAL);
-        cx.timers.set(Timer::Forget(member), cx.now, pause);
-    }
-
     /// Makes room to track `member` by dropping the oldest finished removal, because a client may not
     /// have read the newer results yet. Returns whether there is room.
     fn make_room_for(&mut self, member: NameHash) -> bool {
-        if self.removals.len() < REMOVALS_MAX || self.removals.contains_key(&member) {
+        if self.stages.len() < REMOVALS_MAX || self.stages.contains_key(&member) {
             return true;
         }
 
         let oldest = self
-            .removals
+            .stages
             .iter()
             .filter_map(|(&member, stage)| Some((stage.finished_at()?, member)))
             .min();
         let Some((_, oldest)) = oldest else {
             return false;
         };
-        self.removals.remove(&oldest);
+        self.stages.remove(&oldest);
         true
     }
 
@@ -381,7 +253,7 @@ impl Lifecycle {
             | Stage::Confirmed {
                 generation, since, ..
             }),
-        ) = self.removals.get(&member)
+        ) = self.stages.get(&member)
         else {
             return;
         };
@@ -391,93 +263,9 @@ impl Lifecycle {
         }
 
         let at = cx.now;
-        self.removals
+        self.stages
             .insert(member, Stage::Answered { generation, at });
         cx.timers.cancel(Timer::Forget(member));
-    }
-
-    /// Runs the next step of the liveness check of `member`.
-    pub fn on_forget_timer(
-        &mut self,
-        cx: &mut Context,
-        piggyback: &mut Piggyback,
-        prober: &mut Prober,
-        membership: &mut Membership,
-        member: NameHash,
-        punctuality: Punctuality,
-    ) {
-        let now = cx.now;
-        let Some(Stage::Probing {
-            generation,
-            since,
-            until,
-        }) = self.removals.get_mut(&member)
-        else {
-            return;
-        };
-
-        // The timer is late, so this node has stalled. The member's answer may be waiting in its input queue.
-        if punctuality == Punctuality::Late {
-            *until = (*until).max(now + ANSWER_MARGIN);
-        }
-        // This node has heard from nobody since the check began, so it may be the one that is cut off. If it
-        // has other members, it waits until one of them answers.
-        if membership.last_contact() < *since && cx.table.active().len() > 1 {
-            *until = (*until).max(now + ANSWER_MARGIN);
-        }
-
-        let target = Target {
-            member,
-            generation: *generation,
-        };
-        let remaining = until.since(now);
-        self.continue_liveness_check(cx, piggyback, prober, membership, target, remaining);
-    }
-
-    /// Forgets `target` if it has stopped or has no time `remaining` to answer, and otherwise probes it again.
-    fn continue_liveness_check(
-        &mut self,
-        cx: &mut Context,
-        piggyback: &mut Piggyback,
-        prober: &mut Prober,
-        membership: &mut Membership,
-        target: Target,
-        remaining: Duration,
-    ) {
-        let member = target.member;
-        let Some(claim) = self.presumed_claim(cx, member) else {
-            self.removals.remove(&member);
-            return;
-        };
-
-        if claim.generation != target.generation {
-            // A new generation shows that the member is running.
-            let answered = Stage::Answered {
-                generation: claim.generation,
-                at: cx.now,
-            };
-            self.removals.insert(member, answered);
-        } else if !claim.status.is_active() || remaining == Duration::ZERO {
-            self.spread_forgotten(cx, &mut piggyback.gossip, prober, membership, member);
-        } else {
-            self.probe_liveness(cx, piggyback, prober, member, remaining);
-        }
-    }
-
-    /// Creates the tombstone and starts confirming its delivery.
-    fn spread_forgotten(
-        &mut self,
-        cx: &mut Context,
-        gossip: &mut Disseminator,
-        prober: &mut Prober,
-        membership: &mut Membership,
-        member: NameHash,
-    ) {
-        let stored = self.stored_record(cx, member);
-        // Cache the member's address if it may only be across a partition.
-        self.before_forgetting(cx, member);
-        membership.declare_forgotten(cx, gossip, prober, member, stored);
-        self.start_confirming(cx, member);
     }
 
     /// Starts collecting acks for the tombstone, unless that is running or complete.
@@ -489,7 +277,7 @@ impl Lifecycle {
 
         // Acks for an earlier generation's tombstone do not count.
         let is_tracked = matches!(
-            self.removals.get(&member),
+            self.stages.get(&member),
             Some(
                 Stage::Confirming { generation: tracked, .. }
                 | Stage::Confirmed { generation: tracked, .. }
@@ -504,14 +292,14 @@ impl Lifecycle {
             serial: self.confirmations.add(cx),
             since: cx.now,
         };
-        self.removals.insert(member, stage);
+        self.stages.insert(member, stage);
     }
 
     /// Ends the removals that need no more acks, and sends the tombstones of the others.
     pub fn on_tombstones_timer(&mut self, cx: &mut Context, prober: &mut Prober) {
         let complete_through = self.confirmations.complete_through(cx);
         let mut tombstones = Vec::new();
-        self.removals.retain(|&member, stage| {
+        self.stages.retain(|&member, stage| {
             let Stage::Confirming {
                 generation,
                 serial,
@@ -546,6 +334,217 @@ impl Lifecycle {
     /// Records that `peer` has the tombstones up to `serial`.
     pub fn on_tombstone_ack(&mut self, peer: NameHash, serial: u64) {
         self.confirmations.on_ack(peer, serial);
+    }
+}
+
+/// Borrows the [`Removals`] for one step, along with what is needed to probe a member and to create its tombstone.
+pub struct Remover<'a> {
+    pub(super) removals: &'a mut Removals,
+    pub(super) rejoin: &'a mut Rejoin,
+    pub(super) seeds: &'a Seeds,
+    pub(super) view: ClusterView,
+    pub(super) piggyback: &'a mut Piggyback,
+    pub(super) prober: &'a mut Prober,
+    pub(super) membership: &'a mut Membership,
+}
+
+impl Remover<'_> {
+    /// Starts forgetting `name`. Repeating the request while it runs has no effect.
+    pub fn forget(&mut self, cx: &mut Context, name: &NodeName) {
+        let member = name.hash();
+        if self.view == ClusterView::Outsider || member == cx.local.hash {
+            return;
+        }
+        let Some(claim) = self.presumed_claim(cx, member) else {
+            return;
+        };
+
+        let is_listed = cx.table.get(member).is_some_and(|entry| entry.listed);
+        if claim.forgotten {
+            // The tombstone exists, so only its delivery is left to confirm. If the member has answered after
+            // a forced removal, that result must stay for the client to read.
+            if !self
+                .removals
+                .has_liveness_check(cx, member, claim.generation)
+            {
+                self.removals.start_confirming(cx, member);
+            }
+        } else if !claim.status.is_active() && is_listed {
+            // The member is already known to be dead or to have left, so it needs no probe.
+            self.spread_forgotten(cx, member);
+        } else if claim.status.is_active()
+            && !self
+                .removals
+                .has_liveness_check(cx, member, claim.generation)
+            && !is_cut_off(cx, self.view)
+        {
+            // The member may be running. Its silence will count, because this node is not cut off.
+            self.start_liveness_check(cx, member, claim.generation);
+        }
+    }
+
+    /// Forgets `name` at once. It is probed all the same, because a member that answers will come back.
+    pub fn force_forget(&mut self, cx: &mut Context, name: &NodeName) {
+        let member = name.hash();
+        if self.view == ClusterView::Outsider {
+            return;
+        }
+
+        let stored = self.rejoin.stored_record(cx, member);
+        if cx.table.is_active(member) || stored.is_some() {
+            // The member may be running. Discard any earlier check, and do not wait for the answer.
+            self.probe_liveness(cx, member, PROBE_INTERVAL);
+            self.removals.stages.remove(&member);
+            self.membership.declare_forgotten(
+                cx,
+                &mut self.piggyback.gossip,
+                self.prober,
+                member,
+                stored,
+            );
+        } else if is_former_peer_of_lone_node(cx, self.rejoin, member) {
+            self.forget_without_record(cx, member);
+        }
+
+        // The ordinary path confirms the new tombstone, or creates one for a member that is dead or has left.
+        self.forget(cx, name);
+    }
+
+    /// Completes a forced removal that has no tombstone to spread. The operator has thereby declared the former
+    /// cluster gone, so this node stops waiting for its seeds to lead back there.
+    fn forget_without_record(&mut self, cx: &Context, member: NameHash) {
+        let has_room = self.removals.make_room_for(member);
+        if has_room {
+            let stage = Stage::Confirmed {
+                generation: UNKNOWN_GENERATION,
+                since: cx.now,
+                at: cx.now,
+            };
+            self.removals.stages.insert(member, stage);
+            self.rejoin.search.stop_waiting_for_seeds();
+        }
+    }
+
+    /// The status claim about `member`. A stored peer is presumed to be alive, although readers see it as dead.
+    fn presumed_claim(&self, cx: &Context, member: NameHash) -> Option<StatusClaim> {
+        let stored = self
+            .rejoin
+            .stored_record(cx, member)
+            .map(|record| record.claim);
+        stored.or_else(|| Some(cx.table.get(member)?.record.claim))
+    }
+
+    fn start_liveness_check(&mut self, cx: &mut Context, member: NameHash, generation: Generation) {
+        // An earlier result must not pass for the answer to this request.
+        self.removals.stages.remove(&member);
+
+        let stages = self.removals.stages.values();
+        let checks = stages.filter(|stage| matches!(stage, Stage::Probing { .. }));
+        if checks.count() >= LIVENESS_CHECKS_MAX || !self.removals.make_room_for(member) {
+            cx.drop_for_limit(Queue::Forgettings);
+            return;
+        }
+
+        let since = cx.now;
+        let timeout = cx.config.pause_tolerance + ANSWER_MARGIN;
+        let until = since + timeout;
+        self.removals.stages.insert(
+            member,
+            Stage::Probing {
+                generation,
+                since,
+                until,
+            },
+        );
+
+        self.prober
+            .ping_over_tcp(cx, self.piggyback, member, Priority::Exempt);
+        self.probe_liveness(cx, member, timeout);
+    }
+
+    /// Probes `member` once, and schedules the next step within the `remaining` time of the check.
+    fn probe_liveness(&mut self, cx: &mut Context, member: NameHash, remaining: Duration) {
+        if cx.table.is_active(member) {
+            probe_directly_and_indirectly(cx, self.piggyback, self.prober, member);
+        } else {
+            self.rejoin.cache.ping(cx, self.prober, self.seeds, member);
+        }
+
+        let pause = remaining.min(PROBE_INTERVAL);
+        cx.timers.set(Timer::Forget(member), cx.now, pause);
+    }
+
+    /// Forgets `member` if it has stopped or has no time left to answer, and otherwise probes it again.
+    pub fn on_timer(&mut self, cx: &mut Context, member: NameHash, punctuality: Punctuality) {
+        let now = cx.now;
+        let Some(Stage::Probing {
+            generation,
+            since,
+            until,
+        }) = self.removals.stages.get_mut(&member)
+        else {
+            return;
+        };
+
+        // The timer is late, so this node has stalled. The member's answer may be waiting in its input queue.
+        if punctuality == Punctuality::Late {
+            *until = (*until).max(now + ANSWER_MARGIN);
+        }
+        // This node has heard from nobody since the check began, so it may be the one that is cut off. If it
+        // has other members, it waits until one of them answers.
+        if self.membership.last_contact() < *since && cx.table.active().len() > 1 {
+            *until = (*until).max(now + ANSWER_MARGIN);
+        }
+
+        let generation = *generation;
+        let remaining = until.since(now);
+        let Some(claim) = self.presumed_claim(cx, member) else {
+            self.removals.stages.remove(&member);
+            return;
+        };
+
+        if claim.generation != generation {
+            // A new generation shows that the member is running.
+            let answered = Stage::Answered {
+                generation: claim.generation,
+                at: cx.now,
+            };
+            self.removals.stages.insert(member, answered);
+        } else if !claim.status.is_active() || remaining == Duration::ZERO {
+            self.spread_forgotten(cx, member);
+        } else {
+            self.probe_liveness(cx, member, remaining);
+        }
+    }
+
+    /// Creates the tombstone and starts confirming its delivery.
+    fn spread_forgotten(&mut self, cx: &mut Context, member: NameHash) {
+        let stored = self.rejoin.stored_record(cx, member);
+        // Cache the member's address if it may only be across a partition.
+        self.rejoin.cache.before_forgetting(cx, member);
+        self.membership.declare_forgotten(
+            cx,
+            &mut self.piggyback.gossip,
+            self.prober,
+            member,
+            stored,
+        );
+        self.removals.start_confirming(cx, member);
+    }
+}
+
+/// Whether `member` left before this run, and this node has no peer that could list it.
+fn is_former_peer_of_lone_node(cx: &Context, rejoin: &Rejoin, member: NameHash) -> bool {
+    cx.table.active().is_empty() && rejoin.history.has_left_earlier(member)
+}
+
+/// Whether this node may be the one that is unreachable, so that a member's silence proves nothing.
+/// The silence of an only peer does count, as in failure detection.
+fn is_cut_off(cx: &Context, view: ClusterView) -> bool {
+    match cx.table.active().len() {
+        0 => view != ClusterView::Whole,
+        1 => false,
+        _ => view == ClusterView::Alone,
     }
 }
 

@@ -1,4 +1,4 @@
-//! Joins a cluster: sends join requests to seeds and to known members, and handles their answers.
+//! Sends join requests to seeds and to known members, follows redirects, and retries.
 //!
 //! An answer is a table, a refusal, or a redirect to other members. Failed joins are retried on the schedule of
 //! [`seeds`](super::seeds).
@@ -9,29 +9,27 @@
 //! A joining agent downloads the whole member table. The download may take up to five minutes, and fails if it advances
 //! by less than 4 KiB in 10 s.
 
-pub(super) mod admission;
-mod founding;
-pub(super) mod generation;
+pub(super) mod founding;
 pub(super) mod refused_clock;
 
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use rand::seq::IndexedRandom;
-
-use super::Lifecycle;
-use super::seeds::{Attempt, Concurrency, Contact, DueSeed, JoinState, Origin};
-use crate::member::{NameHash, Record};
+use super::become_ready;
+use super::rejoin::Rejoin;
+use super::seeds::{Attempt, Concurrency, Contact, DueSeed, JoinState, Origin, Seeds};
+use crate::member::NameHash;
 use crate::protocol::context::{Context, Exchange, RunState, TABLE_TIMEOUT, Timer};
 use crate::protocol::events::UserEvents;
 use crate::protocol::gossip::{Form, Piggyback, Urgency};
-use crate::protocol::interface::effects::{Event, JoinOutcome, RefusalReason};
-use crate::protocol::membership::Membership;
-use crate::protocol::probe::Prober;
+use crate::protocol::interface::effects::{Event, JoinOutcome, RefusalReason, StreamId};
 use crate::protocol::stats::Queue;
+use crate::time::Instant;
 use crate::util::situation;
-use crate::wire;
-use crate::wire::{Busy, Extension, Message, Ping, RecordUpdate, RefusalCode, Refused};
+use crate::util::sorted::SortedMap;
+use crate::wire::{Busy, Extension, Join, Message};
+use founding::{HeldJoins, would_found};
+use refused_clock::RefusedClock;
 
 /// The timeout of a join through the node's advertised address, which a NAT may not route back to it.
 /// The join is still tried, because the address may lead to another member.
@@ -49,9 +47,106 @@ pub struct JoinRoute {
     pub asked: SocketAddr,
 }
 
-impl Lifecycle {
+/// This node's attempts to join a cluster.
+#[derive(Clone, Debug)]
+pub struct Joins {
+    seeds: Seeds,
+    pub clock: RefusedClock,
+    pub held: HeldJoins,
+    /// Whether a member has admitted this node.
+    admitted: bool,
+    /// Whether this node will skip the events that its seed already has, as of the last command.
+    is_new_member: bool,
+    /// The earliest time of the next join through a member.
+    next_member_join_at: Instant,
+}
+
+impl Joins {
+    pub(super) fn new(cx: &Context) -> Self {
+        Joins {
+            seeds: Seeds::new(cx.config.join_retry),
+            clock: RefusedClock::default(),
+            held: HeldJoins::new(cx),
+            admitted: false,
+            is_new_member: cx.run_state == RunState::Joining,
+            next_member_join_at: Instant::ORIGIN,
+        }
+    }
+
+    pub fn seeds(&self) -> &Seeds {
+        &self.seeds
+    }
+
+    /// Whether a member has admitted this node.
+    pub(super) fn is_admitted(&self) -> bool {
+        self.admitted
+    }
+
+    /// Whether any member has accepted this node's generation.
+    pub fn was_accepted(&self) -> bool {
+        self.admitted || self.clock.was_pinged()
+    }
+
+    /// Whether the cluster may be refusing this node's clock. Only a join request can find that out.
+    pub(super) fn doubts_clock(&self, cx: &Context) -> bool {
+        // A seed may never send a join of its own, so it receives no refusal. If its joiners reject its generation,
+        // its only sign of that is that none of them probes it.
+        let is_ignored = !self.was_accepted() && self.clock.is_probe_overdue(cx);
+        self.clock.has_recent_refusal(cx) || is_ignored
+    }
+
+    /// Whether the cluster refuses this node for a reason that a retry is unlikely to change.
+    pub(super) fn is_refused(&self) -> bool {
+        self.clock.was_latest_join_refused() || self.seeds.all_refuse()
+    }
+
+    /// Updates what the next join request says about this node. Runs after every command.
+    pub(super) fn review(&mut self, cx: &Context, events: &UserEvents) {
+        self.is_new_member = cx.run_state == RunState::Joining && events.is_new_member();
+    }
+
+    /// Returns another node's `request` if admission can decide on it now. Otherwise [holds](founding) it, and asks all
+    /// seeds at once.
+    pub fn hold(
+        &mut self,
+        cx: &mut Context,
+        rejoin: &Rejoin,
+        stream: StreamId,
+        request: Join,
+    ) -> Option<Join> {
+        let joiner = &request.record.record;
+        // A request under this node's own name is refused anyway. It may be this node's own request to a seed address
+        // that leads back here, and holding it would make the node wait for itself.
+        if !would_found(cx, rejoin) || joiner.name.hash() == cx.local.hash {
+            return Some(request);
+        }
+
+        if let Some(metadata) = joiner.current_metadata() {
+            self.seeds.note_joiner(metadata.address);
+        }
+
+        let is_held = self.held.insert(cx, stream, request);
+        if is_held {
+            self.try_seeds(cx, rejoin);
+        }
+        None
+    }
+
+    /// Takes the held requests once this node is a member, or none of its seeds will make it one.
+    pub fn release(&mut self, cx: &mut Context, rejoin: &Rejoin) -> SortedMap<StreamId, Join> {
+        self.held.release(cx, rejoin, &self.seeds)
+    }
+
+    /// Makes this node a member because it has admitted another, unless its cluster refuses its clock.
+    pub(super) fn on_join_served(&mut self, cx: &mut Context, events: &mut UserEvents) {
+        self.clock.on_join_served(cx);
+        if !self.clock.was_latest_join_refused() {
+            become_ready(cx, events);
+        }
+    }
+
     /// Adds `addresses` as seeds and tries them.
-    pub fn join(&mut self, cx: &mut Context, addresses: &[SocketAddr]) {
+    pub fn add_seeds(&mut self, cx: &mut Context, rejoin: &Rejoin, addresses: &[SocketAddr]) {
         let origin = match cx.run_state {
             RunState::Joining => Origin::Listed,
             RunState::Ready | RunState::Silent | RunState::Leaving => Origin::Requested,
@@ -65,26 +160,27 @@ impl Lifecycle {
             }
         }
 
-        self.try_seeds(cx);
+        self.try_seeds(cx, rejoin);
     }
 
     /// Drops the seeds that are not among `addresses`.
     pub fn retain_seeds(
         &mut self,
         cx: &mut Context,
+        rejoin: &Rejoin,
         events: &mut UserEvents,
         addresses: &[SocketAddr],
     ) {
-        self.awaits_lookup = false;
+        self.held.set_awaits_lookup(false);
         self.seeds.retain(addresses);
         if self.seeds.lead_only_here() {
             become_ready(cx, events);
         }
-        self.arm_join_timer(cx);
+        self.arm_join_timer(cx, rejoin);
     }
 
     /// Tries every seed that is due.
-    pub fn try_seeds(&mut self, cx: &mut Context) {
+    pub fn try_seeds(&mut self, cx: &mut Context, rejoin: &Rejoin) {
         // Concurrent downloads of a large table would starve each other until all time out. The end
         // of the download resumes this.
         if cx.is_downloading() {
@@ -92,7 +188,7 @@ impl Lifecycle {
         }
 
         loop {
-            let concurrency = self.join_concurrency(cx);
+            let concurrency = self.join_concurrency(cx, rejoin);
             let due = self.seeds.take_due(cx.now, concurrency, &mut cx.rngs.join);
             let Some(DueSeed { address, attempt }) = due else {
                 break;
@@ -113,98 +209,85 @@ impl Lifecycle {
                     self.seeds.settle(address, JoinState::Joined(contact));
                     report_join(cx, address, joined_outcome(cx));
                 }
-                _ => self.send_join(cx, address, address),
+                _ => self.send_join(cx, rejoin, address, address),
             }
         }
 
-        self.arm_join_timer(cx);
+        self.arm_join_timer(cx, rejoin);
     }
 
     /// A node without a table needs only one, so it tries seeds in turn. A node that has a table, or
     /// keeps joiners waiting, tries all at once.
-    fn join_concurrency(&self, cx: &Context) -> Concurrency {
-        let lacks_table =
-            matches!(cx.run_state, RunState::Joining | RunState::Silent) || self.search.is_some();
-        if lacks_table && self.held_joins.is_empty() {
+    fn join_concurrency(&self, cx: &Context, rejoin: &Rejoin) -> Concurrency {
+        let lacks_table = matches!(cx.run_state, RunState::Joining | RunState::Silent)
+            || rejoin.search.is_active();
+        if lacks_table && self.held.is_empty() {
             Concurrency::Sequential
         } else {
             Concurrency::Parallel
         }
     }
 
-    /// Joins through the sender of a ping for this name, if the node needs a table or the cluster
-    /// lists a later run at its address. Only a joining node resorts to the source address, which
-    /// can be forged.
-    pub fn join_through(&mut self, cx: &mut Context, from: SocketAddr, ping: &Ping) {
-        let is_superseded = ping.target.generation > cx.local.generation;
-        if is_for_own_name(cx, ping) && (is_superseded || self.needs_table(cx)) {
-            let source = (cx.run_state == RunState::Joining).then_some(from);
-            situation::note_if("joiner-is-pinged", || {
-                source.is_some() && cx.open_exchanges().next().is_none()
-            });
-            if let Some(address) = source.or(cx.address_of(ping.sender.member)) {
-                self.join_through_member(cx, address);
-            }
-        }
-    }
-
-    /// Joins through a listed member that asks to join this node, which has yielded its name. That member may have
-    /// moved, and be the only one that could admit this node. A node that lists nobody accepts any joiner.
-    pub fn join_through_joiner(&mut self, cx: &mut Context, joiner: &Record) {
-        let member = joiner.name.hash();
-        let is_only_contact = cx.table.active().is_empty() && member != cx.local.hash;
-
-        if (cx.table.is_active(member) || is_only_contact)
-            && cx.check_record(joiner).is_ok()
-            && let Some(metadata) = joiner.current_metadata()
-        {
-            situation::note_if("silent-node-knows-only-a-joiner", || {
-                cx.table.active().is_empty()
-            });
-            situation::note_if("silent-node-meets-a-moved-member", || {
-                cx.address_of(member)
-                    .is_some_and(|listed| listed != metadata.address)
-            });
-            self.join_through_member(cx, metadata.address);
-        }
-    }
-
-    /// Joins through a random member, if the node needs a table or its clock is refused. It cannot
-    /// rely on the seeds, which may be gone.
-    pub fn join_through_any(&mut self, cx: &mut Context) {
-        if let Some(address) = self.refused_clock.refuser(cx) {
-            self.join_through_member(cx, address);
-        } else if (self.needs_table(cx) || self.doubts_clock(cx))
-            && let Some(&member) = cx.table.active().choose(&mut cx.rngs.join)
-            && let Some(address) = cx.address_of(member)
-        {
-            self.join_through_member(cx, address);
-        }
-    }
-
-    /// Tries to join through `address` once. At most one such attempt starts per half period.
-    pub(super) fn join_through_member(&mut self, cx: &mut Context, address: SocketAddr) {
-        let is_due = cx.now >= self.next_member_join_at.max(self.conflict.rejoin_at);
+    /// Tries to join through the member at `address` once. At most one such attempt starts per half period.
+    pub(super) fn try_member(&mut self, cx: &mut Context, rejoin: &Rejoin, address: SocketAddr) {
         // A join that was queued during a download would fetch the same table again.
-        if !is_due || cx.is_downloading() {
+        if cx.now < self.next_member_join_at || cx.is_downloading() {
             return;
         }
 
-        let is_scheduled = self.seeds.discover(address, cx.now, Attempt::Forced);
+        let is_scheduled = self.try_once(cx, rejoin, address, Attempt::Forced);
         if is_scheduled {
             self.next_member_join_at = cx.now + cx.config.probe_period / 2;
-            self.try_seeds(cx);
         }
+    }
+
+    /// Schedules one attempt at `address`. Returns whether it did.
+    pub(super) fn try_once(
+        &mut self,
+        cx: &mut Context,
+        rejoin: &Rejoin,
+        address: SocketAddr,
+        attempt: Attempt,
+    ) -> bool {
+        let is_scheduled = self.seeds.discover(address, cx.now, attempt);
+        if is_scheduled {
+            self.try_seeds(cx, rejoin);
+        }
+        is_scheduled
+    }
+
+    /// Tries all seeds again.
+    pub(super) fn resume(&mut self, cx: &mut Context, rejoin: &Rejoin) {
+        self.seeds.resume(cx.now);
+        self.try_seeds(cx, rejoin);
+    }
+
+    /// Asks for admission again, after this node has yielded its name.
+    pub(super) fn on_name_lost(&mut self, cx: &mut Context, rejoin: &Rejoin) {
+        self.admitted = false;
+        // The seeds are needed, because the listed members may all be gone by the time the name is free.
+        self.resume(cx, rejoin);
+    }
+
+    /// Repeats the current attempt at `address` immediately.
+    pub(super) fn repeat(&mut self, cx: &mut Context, rejoin: &Rejoin, address: SocketAddr) {
+        self.seeds.repeat(address, cx.now);
+        self.try_seeds(cx, rejoin);
+    }
+
+    /// Delays the retries of failed seeds until `until`.
+    pub(super) fn postpone_retries(&mut self, until: Instant) {
+        self.seeds.postpone_retries(until);
     }
 
     /// Retries the seeds whose member is no longer active, since the cluster may return there. Also retries the
     /// load balancers that are due for a recheck.
-    pub fn retry_lost_seeds(&mut self, cx: &mut Context) {
+    pub fn retry_lost_seeds(&mut self, cx: &mut Context, rejoin: &Rejoin) {
         while let Some(address) = self.next_lost_seed(cx) {
             let pause = cx.config.join_retry.max(LOST_SEED_PAUSE_MIN);
             self.seeds
                 .settle(address, JoinState::Waiting(cx.now + pause));
-            self.arm_join_timer(cx);
+            self.arm_join_timer(cx, rejoin);
         }
     }
 
@@ -219,7 +302,7 @@ impl Lifecycle {
     }
 
     /// Sends a join request to `asked` on behalf of `seed`.
-    fn send_join(&self, cx: &mut Context, seed: SocketAddr, asked: SocketAddr) {
+    fn send_join(&self, cx: &mut Context, rejoin: &Rejoin, seed: SocketAddr, asked: SocketAddr) {
         let Some(own) = cx.table.get(cx.local.hash) else {
             return;
         };
@@ -227,13 +310,13 @@ impl Lifecycle {
         let has_peers = !cx.table.active().is_empty();
         // Ask the seed for a notice if it must first probe the holder of this name. Without one, this node would take
         // the delay for a frozen seed, and could meanwhile found a second cluster with its own joiners.
-        let wants_notice = self.would_found(cx) && !self.seeds.is_checking_name(seed);
+        let wants_notice = would_found(cx, rejoin) && !self.seeds.is_checking_name(seed);
         let marks = [
             has_peers.then_some(Extension::HAS_PEERS),
             self.is_new_member.then_some(Extension::NEW_MEMBER),
             wants_notice.then_some(Extension::NAME_CHECK),
         ];
-        let join = wire::Join {
+        let join = Join {
             record: cx.record_update(own),
             extensions: Vec::from_iter(marks.into_iter().flatten().map(Extension::mark)).into(),
         };
@@ -251,22 +334,22 @@ impl Lifecycle {
         cx.open_exchange(exchange, purpose, asked, &[Message::Join(join)], timeout);
     }
 
-    fn arm_join_timer(&mut self, cx: &mut Context) {
-        let due = self.seeds.next_due(self.join_concurrency(cx));
+    fn arm_join_timer(&mut self, cx: &mut Context, rejoin: &Rejoin) {
+        let due = self.seeds.next_due(self.join_concurrency(cx, rejoin));
         cx.timers.arm(Timer::Join, cx.now, due);
     }
 
-    fn retry_join(&mut self, cx: &mut Context, address: SocketAddr) {
+    fn retry_join(&mut self, cx: &mut Context, rejoin: &Rejoin, address: SocketAddr) {
         self.seeds.retry(address, cx.now, &mut cx.rngs.join);
-        self.try_seeds(cx);
+        self.try_seeds(cx, rejoin);
     }
 
     /// Completes a join after `member`, reached through `address`, has sent its table.
-    pub fn on_joined(
+    pub(super) fn on_joined(
         &mut self,
         cx: &mut Context,
+        rejoin: &Rejoin,
         piggyback: &mut Piggyback,
-        prober: &mut Prober,
         address: SocketAddr,
         member: NameHash,
     ) {
@@ -280,9 +363,8 @@ impl Lifecycle {
             .seeds
             .on_admitted(address, contact, cx.now, &mut cx.rngs.join);
 
-        self.refused_clock.at_latest_join = false;
+        self.clock.on_joined();
         self.admitted = true;
-        self.end_conflict(cx);
         become_ready(cx, &mut piggyback.events);
 
         // Both the seed and the joiner gossip the new record.
@@ -293,35 +375,37 @@ impl Lifecycle {
             report_join(cx, address, joined_outcome(cx));
         }
 
-        self.try_seeds(cx);
-        self.continue_leave(cx, piggyback, prober);
+        self.try_seeds(cx, rejoin);
     }
 
     /// Handles a join without an answer: tries the next redirect, or retries later.
-    pub fn on_join_failed(
+    pub fn on_failed(
         &mut self,
         cx: &mut Context,
+        rejoin: &Rejoin,
         events: &mut UserEvents,
         address: SocketAddr,
     ) {
         match self.seeds.next_redirect(address, cx.now) {
             Some(other) => {
-                self.send_join(cx, address, other);
-                self.arm_join_timer(cx);
+                self.send_join(cx, rejoin, address, other);
+                self.arm_join_timer(cx, rejoin);
             }
             // A NAT often does not route a host's public address back to it. A first seed that
             // lists only itself must still become ready.
-            None if is_own_address(cx, address) => self.on_reached_itself(cx, events, address),
+            None if is_own_address(cx, address) => {
+                self.on_reached_itself(cx, rejoin, events, address)
+            }
             None => {
                 report_join(cx, address, JoinOutcome::Unreachable);
                 self.seeds.set_refusing(address, false);
-                self.retry_join(cx, address);
+                self.retry_join(cx, rejoin, address);
             }
         }
     }
 
     /// Follows the redirect of a seed that is overloaded, or about to check the name.
-    pub fn on_join_busy(&mut self, cx: &mut Context, address: SocketAddr, busy: &Busy) {
+    pub fn on_busy(&mut self, cx: &mut Context, rejoin: &Rejoin, address: SocketAddr, busy: &Busy) {
         if busy.extensions.has(Extension::NAME_CHECK) {
             situation::note("seed-announces-a-name-check");
             self.seeds.note_name_check(address, cx.now + TABLE_TIMEOUT);
@@ -331,79 +415,16 @@ impl Lifecycle {
         let others = busy.others.iter().copied();
         let others = others.filter(|&other| Some(other) != own).collect();
         match self.seeds.redirect(address, others, cx.now) {
-            Some(other) => self.send_join(cx, address, other),
-            None => self.on_join_refused(cx, address, RefusalReason::Unavailable),
-        }
-    }
-
-    /// Handles the refusal of a join, which may also show that the seed is this node itself.
-    pub fn on_refused(
-        &mut self,
-        cx: &mut Context,
-        piggyback: &mut Piggyback,
-        prober: &mut Prober,
-        membership: &mut Membership,
-        route: JoinRoute,
-        refused: &Refused,
-    ) {
-        let JoinRoute { seed, asked } = route;
-
-        // Only a later generation outranks a tombstone.
-        if refused.reason == RefusalCode::FORGOTTEN
-            && let Some(tombstone) = refused.holder.iter().next()
-        {
-            let claim = tombstone.record.claim;
-            if cx.run_state == RunState::Ready && !cx.is_alone() && claim.forgotten {
-                self.on_claim(cx, piggyback, prober, membership, &tombstone.record);
-            }
-            return self.rejoin_past(cx, piggyback, membership, seed, claim.generation);
-        }
-
-        let is_this_process = |holder: &RecordUpdate| self.is_own_process(cx, &holder.record);
-        if refused.holder.iter().any(is_this_process) {
-            // The refusal names this process as the holder. Either the request has reached this node itself, or this
-            // node has moved and a peer has found it still answering at its old address.
-            let has_refused_itself = std::mem::take(&mut self.has_received_own_join);
-            if !has_refused_itself && self.has_moved(cx) {
-                return self.retry_after_move(cx, route);
-            }
-            // A redirect has led here, not the seed's own address.
-            if asked != seed {
-                return self.on_join_failed(cx, &mut piggyback.events, seed);
-            }
-            return self.on_reached_itself(cx, &mut piggyback.events, seed);
-        }
-
-        // Any other refusal is reported and retried. If another process holds the name, this node yields it.
-        let reason = match refused.reason {
-            RefusalCode::CLUSTER => RefusalReason::Cluster,
-            RefusalCode::NAME_CONFLICT => {
-                let must_yield_to = |holder: &&RecordUpdate| {
-                    holder.record.name.hash() == cx.local.hash
-                        && cx.check_record(&holder.record).is_ok()
-                        && !self.outranks_copy(cx, &holder.record)
-                };
-                if let Some(holder) = refused.holder.iter().find(must_yield_to) {
-                    self.yield_to_holder(cx, prober, membership, &holder.record);
-                }
-                RefusalReason::NameConflict
-            }
-            RefusalCode::FUTURE_GENERATION => RefusalReason::FutureGeneration,
-            RefusalCode::RECORD => RefusalReason::Record,
-            RefusalCode::KEY => RefusalReason::Key,
-            _ => RefusalReason::Unavailable,
-        };
-
-        self.on_join_refused(cx, seed, reason);
-        if reason == RefusalReason::NameConflict {
-            self.wait_for_copy(cx);
+            Some(other) => self.send_join(cx, rejoin, address, other),
+            None => self.on_refused(cx, rejoin, address, RefusalReason::Unavailable),
         }
     }
 
     /// Handles a seed that is this node. If all seeds lead here, it founds the cluster.
-    fn on_reached_itself(
+    pub(super) fn on_reached_itself(
         &mut self,
         cx: &mut Context,
+        rejoin: &Rejoin,
         events: &mut UserEvents,
         address: SocketAddr,
     ) {
@@ -417,31 +438,26 @@ impl Lifecycle {
             }
             report_join(cx, address, JoinOutcome::Itself);
         }
-        self.try_seeds(cx);
+        self.try_seeds(cx, rejoin);
     }
 
     /// Reports a refused join and schedules a retry.
-    pub fn on_join_refused(
+    pub fn on_refused(
         &mut self,
         cx: &mut Context,
+        rejoin: &Rejoin,
         address: SocketAddr,
         reason: RefusalReason,
     ) {
-        self.refused_clock.at_latest_join = reason == RefusalReason::FutureGeneration;
-        if self.refused_clock.at_latest_join {
-            self.note_refused_clock(cx, address);
-        }
+        let has_peers = rejoin.search.is_active() || !cx.table.active().is_empty();
+        let is_unproven = has_peers && !self.was_accepted();
+        self.clock.on_refused(cx, address, reason, is_unproven);
 
         let is_lasting = reason != RefusalReason::Unavailable;
         self.seeds.set_refusing(address, is_lasting);
         report_join(cx, address, JoinOutcome::Refused(reason));
-        self.retry_join(cx, address);
+        self.retry_join(cx, rejoin, address);
     }
-}
-
-/// Whether another member has sent `ping` to any run of this node's name.
-pub(super) fn is_for_own_name(cx: &Context, ping: &Ping) -> bool {
-    ping.target.member == cx.local.hash && ping.sender.member != cx.local.hash
 }
 
 fn is_own_address(cx: &Context, address: SocketAddr) -> bool {
@@ -457,12 +473,4 @@ fn joined_outcome(cx: &Context) -> JoinOutcome {
 /// Reports the outcome of a join attempt.
 fn report_join(cx: &mut Context, address: SocketAddr, outcome: JoinOutcome) {
     cx.emit(Event::Join { address, outcome });
-}
-
-/// Ends the joining state.
-pub fn become_ready(cx: &mut Context, events: &mut UserEvents) {
-    if cx.run_state == RunState::Joining {
-        events.on_ready();
-        cx.run_state = RunState::Ready;
-    }
 }

@@ -13,10 +13,12 @@ pub(super) mod handover;
 
 use std::time::Duration;
 
-use super::Lifecycle;
+use super::join::Joins;
+use super::rejoin::Rejoin;
 use crate::member::{NameHash, Status};
 use crate::protocol::context::{Context, Exchange, RunState, Timer};
-use crate::protocol::gossip::{Form, Piggyback, Urgency, bare_gossip};
+use crate::protocol::events::UserEvents;
+use crate::protocol::gossip::{Disseminator, Form, Piggyback, Urgency, bare_gossip};
 use crate::protocol::interface::effects::Event;
 use crate::protocol::probe::{Probe, Prober, Purpose};
 use crate::protocol::{membership, probe};
@@ -24,9 +26,10 @@ use crate::time::Instant;
 use crate::util::situation;
 use crate::util::sorted::SortedSet;
 use crate::wire::{Extension, Sender, Target};
+use handover::Handover;
 
 /// The interval between retries to members that have not acknowledged.
-pub(super) const ROUND: Duration = Duration::from_millis(100);
+const ROUND: Duration = Duration::from_millis(100);
 /// The time to wait for the first join, whose answer names the members to notify.
 const ADMISSION_WAIT: Duration = Duration::from_secs(1);
 /// The maximum number of members contacted per round.
@@ -43,9 +46,9 @@ pub enum Departure {
     Unannounced,
 }
 
-/// The state of leaving.
+/// The announcement of one departure.
 #[derive(Clone, Debug)]
-pub(super) struct Leaving {
+struct Leaving {
     departure: Departure,
     /// The members to notify.
     expected: SortedSet<NameHash>,
@@ -60,6 +63,30 @@ pub(super) struct Leaving {
 }
 
 impl Leaving {
+    /// Only a leave replaces a departure, and only one of another kind that has not completed.
+    fn is_replaced_by(&self, departure: Departure) -> bool {
+        departure == Departure::Leave && self.departure != Departure::Leave && !self.completed
+    }
+
+    /// Ends the announcement and reports its result, once.
+    fn complete(
+        &mut self,
+        cx: &mut Context,
+        rejoin: &Rejoin,
+        handover: &Handover,
+        events: &UserEvents,
+    ) {
+        cx.timers.cancel(Timer::Leave);
+        if !self.completed {
+            self.completed = true;
+            handover.report(cx, rejoin, events);
+            cx.emit(Event::LeaveCompleted {
+                acknowledged: self.acknowledged.len(),
+                expected: self.expected.len(),
+            });
+        }
+    }
+
     /// Updates the members whose acks are needed.
     fn update_recipients(&mut self, cx: &Context) {
         // Members that probably cannot answer, such as one that is restarting, are skipped. A leave skips them only
@@ -91,24 +118,26 @@ impl Leaving {
     }
 }
 
-impl Lifecycle {
-    /// Starts notifying members. A leave replaces a restart that is still being announced.
-    pub fn depart(
+/// Announces this node's departure.
+#[derive(Clone, Debug, Default)]
+pub struct Leave {
+    leaving: Option<Leaving>,
+}
+
+impl Leave {
+    /// Starts a departure, or replaces a restart that is still being announced by a leave. Returns whether it did.
+    pub(super) fn begin(
         &mut self,
         cx: &mut Context,
-        piggyback: &mut Piggyback,
-        prober: &mut Prober,
+        gossip: &mut Disseminator,
         departure: Departure,
         mut timeout: Duration,
-    ) {
+    ) -> bool {
         let notifies_nobody = match &self.leaving {
             // A node that has yielded its name must not announce anything on behalf of the holder.
             None => cx.run_state == RunState::Silent || departure == Departure::Unannounced,
-            // A departure is already under way. Only a leave replaces it, and only if it is of another kind
-            // and has not completed.
-            Some(leaving) if leaving.completed || leaving.departure == Departure::Leave => return,
-            Some(_) if departure != Departure::Leave => return,
-            Some(leaving) => leaving.notifies_nobody,
+            Some(leaving) if leaving.is_replaced_by(departure) => leaving.notifies_nobody,
+            Some(_) => return false,
         };
 
         cx.run_state = RunState::Leaving;
@@ -117,7 +146,7 @@ impl Lifecycle {
             timeout = timeout.min(cx.restart_grace() / 4);
         } else if !notifies_nobody {
             let claim = cx.own_claim().with_status(Status::Left);
-            membership::set_own_claim(cx, &mut piggyback.gossip, claim, Form::Status);
+            membership::set_own_claim(cx, gossip, claim, Form::Status);
         }
 
         self.leaving = Some(Leaving {
@@ -130,29 +159,33 @@ impl Lifecycle {
             until: cx.now + timeout,
             completed: false,
         });
-        self.on_leave_round(cx, piggyback, prober);
+        true
     }
 
     /// Pings the members that have not acknowledged. The ping carries the announcement, so its ack
     /// proves the delivery.
-    pub fn on_leave_round(
+    pub(super) fn run_round(
         &mut self,
         cx: &mut Context,
         piggyback: &mut Piggyback,
         prober: &mut Prober,
+        joins: &Joins,
+        rejoin: &Rejoin,
+        handover: &Handover,
     ) {
-        let has_joined = self.admitted || (self.has_table && !cx.is_alone());
-        let is_joining = !has_joined && is_being_admitted(cx);
         let Some(leaving) = &mut self.leaving else {
             return;
         };
 
         leaving.update_recipients(cx);
+
+        // A seed may already have admitted this node, which does not yet know whom to notify.
+        let has_joined = joins.is_admitted() || (rejoin.search.has_table() && !cx.is_alone());
+        let is_joining = !has_joined && is_being_admitted(cx);
         let awaits_admission =
             is_joining && !leaving.notifies_nobody && cx.now.since(leaving.since) < ADMISSION_WAIT;
         if (leaving.unconfirmed.is_empty() && !awaits_admission) || cx.now >= leaving.until {
-            self.complete_leave(cx, piggyback);
-            return;
+            return leaving.complete(cx, rejoin, handover, &piggyback.events);
         }
 
         let round: Vec<Target> = leaving
@@ -173,31 +206,16 @@ impl Lifecycle {
         cx.timers.set(Timer::Leave, cx.now, remaining.min(ROUND));
     }
 
-    /// Continues a leave that was waiting for a join to end.
-    pub(super) fn continue_leave(
-        &mut self,
-        cx: &mut Context,
-        piggyback: &mut Piggyback,
-        prober: &mut Prober,
-    ) {
-        if self
-            .leaving
+    /// Whether a departure has begun and not completed.
+    pub(super) fn is_announcing(&self) -> bool {
+        self.leaving
             .as_ref()
             .is_some_and(|leaving| !leaving.completed)
-        {
-            self.on_leave_round(cx, piggyback, prober);
-        }
     }
 
-    /// Records that `member` has acknowledged `departure`, unless a leave has replaced that.
-    pub fn on_leave_ack(
-        &mut self,
-        cx: &mut Context,
-        piggyback: &mut Piggyback,
-        prober: &mut Prober,
-        member: NameHash,
-        departure: Departure,
-    ) {
+    /// Records that `member` has acknowledged `departure`, unless a leave has replaced that. Returns whether the next
+    /// round should run at once.
+    pub(super) fn on_ack(&mut self, cx: &Context, member: NameHash, departure: Departure) -> bool {
         // If the ack of a restart counted for the leave, this node could stop before its peers knew
         // that it has left.
         let Some(leaving) = self
@@ -206,35 +224,16 @@ impl Lifecycle {
             .filter(|leaving| leaving.departure == departure)
         else {
             situation::note("ack-of-a-replaced-restart");
-            return;
+            return false;
         };
         if !leaving.unconfirmed.remove(&member) {
-            return;
+            return false;
         }
         leaving.acknowledged.insert(member);
 
-        // This ack may have made the remaining ones unnecessary, so do not wait for the next round.
+        // This ack may have made the remaining ones unnecessary.
         let may_be_skipped = |&other: &NameHash| is_between_runs(cx, other);
-        if leaving.unconfirmed.iter().all(may_be_skipped) {
-            self.on_leave_round(cx, piggyback, prober);
-        }
-    }
-
-    fn complete_leave(&mut self, cx: &mut Context, piggyback: &Piggyback) {
-        cx.timers.cancel(Timer::Leave);
-        if let Some(leaving) = &mut self.leaving
-            && !leaving.completed
-        {
-            leaving.completed = true;
-            let acknowledged = leaving.acknowledged.len();
-            let expected = leaving.expected.len();
-
-            self.report_handover(cx, &piggyback.events);
-            cx.emit(Event::LeaveCompleted {
-                acknowledged,
-                expected,
-            });
-        }
+        leaving.unconfirmed.iter().all(may_be_skipped)
     }
 }
 

@@ -9,93 +9,166 @@
 //! Forgotten members are not probed, with one exception. A node that forgets a dead member while at
 //! least half of its table is gone may be on the small side of a partition. For the dead retention,
 //! and across restarts, it sends that member an occasional ping that only the same process can answer.
+//!
+//! # Modules
+//!
+//! Each has a type that owns its state. [`Rejoin`] runs the steps that involve several of them.
+//!
+//! | Module | Job |
+//! |---|---|
+//! | [`join_list`] | Decides whether a run returns to the previous cluster |
+//! | [`history`] | Knows whether this node was a member, and who had left |
+//! | [`scale_down`] | Counts members that never return from a restart as having left |
+//! | [`peer_cache`] | Keeps and pings the addresses of former members |
+//! | [`time_limits`] | Decides for how long each saved peer is awaited |
+//! | [`left_together`] | Announces the return to peers that left at the same time |
+//! | [`search`] | Decides when this node has found its cluster |
+//! | [`renames`] | Recognises saved peers under new names |
+//!
+//! [`last_view`] collects from them what the next run needs.
 
-mod join_list;
-mod last_view;
+pub(super) mod history;
+pub(super) mod join_list;
+pub(super) mod last_view;
 pub(super) mod left_together;
 pub(super) mod peer_cache;
-mod renames;
-pub(super) mod saved_peers;
+pub(super) mod renames;
+pub(super) mod scale_down;
 pub(super) mod search;
+pub(super) mod time_limits;
 
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use rand::RngExt;
-
-use self::search::RETURN_TIMEOUT;
-use super::Lifecycle;
-use super::seeds::Attempt;
-use crate::member::{NameHash, NodeName, Record, Remembered, Status, StatusClaim};
-use crate::protocol::common::favour_latest;
+use super::become_ready;
+use super::seeds::Seeds;
+use crate::member::{NameHash, NodeId, NodeName, Record, Remembered, StatusClaim};
 use crate::protocol::context::{Context, RunState, Timer};
-use crate::protocol::probe::{Prober, Purpose};
-use crate::protocol::stats::Queue;
+use crate::protocol::events::UserEvents;
+use crate::protocol::interface::effects::ExchangeId;
+use crate::protocol::interface::saved::{LastView, PeerRole, Peers, SavedState};
+use crate::protocol::membership::Membership;
+use crate::protocol::probe::Prober;
 use crate::protocol::table::MEMBERS_MAX;
 use crate::time::Instant;
-use crate::wire::{Extension, Fingerprint, Flags, Gossip, Target};
+use crate::util::situation;
+use crate::wire::Gossip;
+use history::History;
+use join_list::JoinList;
+use left_together::LeftTogether;
+use peer_cache::PeerCache;
+use renames::Renames;
+use scale_down::ScaleDowns;
+use search::{RETURN_TIMEOUT, Search};
+use time_limits::TimeLimits;
 
-/// The number of cached addresses probed per period by the whole cluster.
-const CONTACTS_PER_PERIOD: f64 = 6.0;
 /// The time for which input is discarded after a long suspension, to drain stale queues.
 const DISCARD_FOR: Duration = Duration::from_secs(1);
 
-impl Lifecycle {
-    /// Rejoins through the seeds and the former `peers` after a long suspension.
-    pub fn rejoin(&mut self, cx: &mut Context, peers: &[Remembered]) {
-        self.discard_until = cx.now + DISCARD_FOR;
-        if !peers.is_empty() {
-            self.presume_running_peers();
-            self.restore_peers(cx, peers);
-        }
+/// What this node knows of its former cluster, and its search for it.
+#[derive(Clone, Debug, Default)]
+pub struct Rejoin {
+    pub join_list: JoinList,
+    pub history: History,
+    pub scale_downs: ScaleDowns,
+    pub cache: PeerCache,
+    pub limits: TimeLimits,
+    left_together: LeftTogether,
+    pub search: Search,
+    renames: Renames,
+    /// Input before this time was queued during a suspension and is discarded.
+    discard_until: Instant,
+}
 
-        cx.timers.set(Timer::Return, cx.now, DISCARD_FOR);
-        self.seeds.resume(cx.now);
-        self.try_seeds(cx);
+impl Rejoin {
+    /// Creates the state of a node that knows of no former cluster.
+    pub(super) fn new(cx: &Context) -> Self {
+        let mut rejoin = Rejoin::default();
+        rejoin.search.update_has_table(cx);
+        rejoin
     }
 
-    /// Caches `members`, and starts looking for them. They are the saved members, or those that were active before a
-    /// long suspension.
-    pub fn restore_peers(&mut self, cx: &mut Context, members: &[Remembered]) {
+    /// Adopts the members and the last view of the previous run, and starts looking for those members.
+    pub fn restore(&mut self, cx: &mut Context, saved: &SavedState) {
+        if let Some(view) = &saved.last_run.view {
+            self.history.restore(view);
+        }
+
+        let empty = LastView::default();
+        let view = saved.last_run.view.as_ref().unwrap_or(&empty);
+        self.limits.restore(view);
+        self.left_together = LeftTogether::restored(cx, &view.seen(PeerRole::LeftTogether));
+
+        for peer in view.seen(PeerRole::Forgotten) {
+            self.cache.remember_forgotten(peer, cx.now);
+        }
+        self.cache_members(cx, &saved.members);
+        for name in view.names(PeerRole::Renamed) {
+            self.cache.note_renamed(name.hash());
+        }
+
+        self.start_search(cx, &view.names(PeerRole::Awaited));
+        if saved.last_run.has_left {
+            self.limits.await_announced_restarts_only();
+        }
+    }
+
+    /// Starts looking for the `peers` that were active before a long suspension.
+    pub(super) fn on_wake_up(&mut self, cx: &mut Context, peers: &[Remembered]) {
+        self.discard_until = cx.now + DISCARD_FOR;
+        if !peers.is_empty() {
+            self.history.presume_running_peers();
+            self.cache_members(cx, peers);
+            self.start_search(cx, &[]);
+        }
+        cx.timers.set(Timer::Return, cx.now, DISCARD_FOR);
+    }
+
+    /// Whether incoming messages may have been queued during a suspension.
+    pub fn discards_input(&self, cx: &Context) -> bool {
+        cx.now < self.discard_until
+    }
+
+    fn cache_members(&mut self, cx: &mut Context, members: &[Remembered]) {
         for peer in members.iter().take(MEMBERS_MAX) {
             let mut peer = peer.clone();
             let member = peer.name.hash();
 
             // The last run saved this peer both as a member and as having left. It had announced a restart and not
             // returned, so it may have been scaled down. It is hidden, but still probed.
-            if self.has_left_earlier(member) {
+            if self.history.has_left_earlier(member) {
                 cx.restore_restart(member, (peer.generation, peer.node_id), Duration::ZERO);
                 peer.stored = false;
             }
             if member != cx.local.hash {
-                self.peer_cache.remember(peer, cx.now);
+                self.cache.remember(peer, cx.now);
             }
-        }
-
-        self.restore_renames();
-        self.prune_cache(cx);
-
-        let mut peers = Vec::from_iter(self.remembered(cx, cx.now));
-        peers.retain(|peer| !self.peer_cache.was_renamed(peer.name.hash()));
-        self.expect_peers(cx, &peers);
-        self.note_shared_ids(cx, &peers);
-        self.start_saved_peer_limits(cx, &peers);
-
-        if !self.peer_cache.is_empty() {
-            cx.timers.set(Timer::Return, cx.now, Duration::ZERO);
         }
     }
 
-    /// Whether `responder` is a present or former member that was not forgotten. A reply from any other node does not
-    /// show that this node has found its cluster. The address may have passed to a host of another cluster, along
-    /// with a host name that is derived from it.
-    pub fn is_acquainted(&self, cx: &Context, responder: NameHash) -> bool {
-        match cx.table.get(responder) {
-            Some(entry) => !entry.is_forgotten(),
-            None => {
-                self.peer_cache.get(responder).is_some()
-                    && !self.peer_cache.was_forgotten(responder)
-            }
+    /// Starts the search for the cached peers, including those that the previous run still `awaited`.
+    fn start_search(&mut self, cx: &mut Context, awaited: &[NodeName]) {
+        self.cache.follow_table(cx);
+        let mut peers = Vec::from_iter(self.remembered(cx, cx.now));
+        peers.retain(|peer| !self.cache.was_renamed(peer.name.hash()));
+        self.search
+            .expect_peers(cx, &mut self.history, &peers, awaited);
+
+        // The expected peers were active until the end, and so were those that left at the same time as this node.
+        let expected = peers
+            .iter()
+            .filter(|peer| self.search.expects(peer.name.hash()));
+        let last_active = expected.chain(self.left_together.peers());
+        self.renames.note_shared_ids(cx, last_active);
+
+        if self.history.was_member() {
+            let had_running_peers = self.history.peers() == Peers::Running;
+            let was_running = |member| had_running_peers && self.search.expects(member);
+            self.limits.start(cx, &peers, was_running);
+        }
+
+        if !self.cache.is_empty() {
+            cx.timers.set(Timer::Return, cx.now, Duration::ZERO);
         }
     }
 
@@ -105,10 +178,10 @@ impl Lifecycle {
         // A node that has met no former peer may itself be cut off, however long it has waited and whichever new
         // members have joined it. If it gave up, a key rotation would go ahead without those peers and split the
         // cluster.
-        let is_back = self.peer_cache.has_met_stored()
+        let is_back = self.cache.has_met_stored()
             && !cx.table.active().is_empty()
             && !self.is_in_minority(cx);
-        if is_back && !self.peer_cache.is_expecting(cx.now, RETURN_TIMEOUT) {
+        if is_back && !self.cache.is_expecting(cx.now, RETURN_TIMEOUT) {
             return Vec::new();
         }
 
@@ -119,21 +192,19 @@ impl Lifecycle {
     /// The cached peers that are missing and were not forgotten, ordered by name hash. A hidden peer is returned as
     /// stored while the search waits for it, so that an operator can see it and forget it.
     pub fn remembered(&self, cx: &Context, now: Instant) -> impl Iterator<Item = Remembered> {
-        self.peer_cache
+        self.cache
             .iter(now)
-            .filter(move |&(member, _)| {
-                is_missing(cx, member) && !self.peer_cache.was_forgotten(member)
-            })
+            .filter(move |&(member, _)| is_missing(cx, member) && !self.cache.was_forgotten(member))
             .map(|(member, peer)| Remembered {
-                stored: peer.stored || self.expects(member),
+                stored: peer.stored || self.search.expects(member),
                 ..peer
             })
     }
 
     /// A record for `member`, if it is missing and is either a stored peer or one that the search waits for.
     pub fn stored_record(&self, cx: &Context, member: NameHash) -> Option<Record> {
-        let former = self.peer_cache.get(member)?;
-        let is_shown = (former.stored || self.expects(member)) && is_missing(cx, member);
+        let former = self.cache.get(member)?;
+        let is_shown = (former.stored || self.search.expects(member)) && is_missing(cx, member);
 
         is_shown.then(|| Record {
             name: former.name.clone(),
@@ -142,161 +213,141 @@ impl Lifecycle {
         })
     }
 
-    /// A counter that grows when the peer cache changes.
-    pub fn cache_revision(&self) -> u64 {
-        self.peer_cache.revision()
-    }
-
     /// Updates the cache and probes some of its addresses. Runs once per period.
-    pub fn probe_cached_peers(&mut self, cx: &mut Context, prober: &mut Prober) {
-        self.drop_obsolete_saved_peers(cx);
-        self.expire_saved_windows(cx);
-        self.cache_expiring_members(cx);
-        self.prune_cache(cx);
-        if self.peer_cache.is_empty() || cx.run_state == RunState::Leaving {
-            return;
-        }
+    pub fn probe_cached_peers(&mut self, cx: &mut Context, prober: &mut Prober, seeds: &Seeds) {
+        self.drop_obsolete_peers(cx);
+        self.limits.expire_saved_windows(cx);
+        self.cache.cache_expiring_members(cx);
+        self.cache.follow_table(cx);
 
-        // This node's share of the cluster's probes is rounded at random, which keeps its mean.
-        let share = CONTACTS_PER_PERIOD / cx.table.size() as f64;
-        let rounds_up = cx.rngs.remembered.random::<f64>() < share.fract();
-        let contacts = share as usize + usize::from(rounds_up);
-
-        let due = self.peer_cache.due(cx.now);
-        for member in favour_latest(&due, contacts, &mut cx.rngs.remembered) {
-            self.ping_cached_peer(cx, prober, member);
+        if !self.cache.is_empty() && cx.run_state != RunState::Leaving {
+            self.cache.ping_some(cx, prober, seeds);
         }
     }
 
-    /// Caches the addresses of dead members whose retention is ending.
-    fn cache_expiring_members(&mut self, cx: &Context) {
-        for &member in cx.table.dead() {
-            let entry = cx.table.get(member);
-            if entry.is_some_and(|entry| cx.now.since(entry.since) >= cx.table.retention()) {
-                self.cache_dead_member(cx, member);
-            }
-        }
-    }
-
-    /// Caches the address of a dead member that this node is about to forget, if the node may be on the smaller side
-    /// of a partition. If both sides forgot each other and kept no address, neither would ping the other after the
-    /// repair.
-    pub fn before_forgetting(&mut self, cx: &Context, member: NameHash) {
-        let is_half_gone = cx.table.iter().count() >= 2 * cx.table.size();
-        if is_half_gone {
-            self.cache_dead_member(cx, member);
-        }
-    }
-
-    /// Caches the address of `member` if it is dead, since it may only be cut off.
-    fn cache_dead_member(&mut self, cx: &Context, member: NameHash) {
-        if let Some(entry) = cx.table.get(member)
-            && entry.record.claim.status == Status::Dead
-            && let Some(peer) = cache_entry(cx, member, cx.now.since(entry.since))
-        {
-            self.peer_cache.remember(peer, cx.now);
-        }
-    }
-
-    /// Drops the cached peers for which the table has taken over, and those beyond the cache's limit.
-    fn prune_cache(&mut self, cx: &mut Context) {
-        if self.peer_cache.is_empty() {
-            return;
-        }
-
-        let table = &cx.table;
-        let retention = table.retention();
-        let now = cx.now;
-        self.peer_cache
-            .note_active(|member| table.is_active(member));
-
-        let is_replaced = |member, is_stored| {
-            let Some(entry) = table.get(member) else {
-                return false;
-            };
-            // A tombstone replaces a stored peer at once. A hidden peer, such as one that `before_forgetting` has
-            // cached, stays for as long as the tombstone is listed.
-            if entry.is_forgotten() {
-                return is_stored || !entry.listed;
-            }
-
-            // The table is about to drop a dead member whose retention is ending, so its cached address stays.
-            let is_active = entry.record.claim.status.is_active();
-            let is_expiring = now.since(entry.since) >= retention;
-            entry.listed && (is_active || !is_expiring)
-        };
-
-        let dropped = self.peer_cache.prune(now, retention, is_replaced);
-        for _ in 0..dropped {
-            cx.count_dropped(Queue::Remembered);
-        }
-    }
-
-    /// Sends an empty ping to the cached address of `member`, unless it is active there.
-    pub(super) fn ping_cached_peer(
-        &mut self,
-        cx: &mut Context,
-        prober: &mut Prober,
-        member: NameHash,
-    ) {
-        let Some(former) = self.peer_cache.get(member) else {
-            return;
-        };
-        let address = former.address;
-        let generation = former.generation;
-        if cx.has_active_at(address, member) {
-            return;
-        }
-
-        self.peer_cache.note_probed(member, cx.now);
-        let target = Target { member, generation };
-        let purpose = Purpose::Remembered { address };
-
-        let mut gossip = Gossip {
-            fingerprint: Fingerprint(cx.table.fingerprint()),
-            flags: Flags { quiet: false },
-            ..Gossip::default()
-        };
-        // The mark tells a new process at a forgotten member's address not to wait for this cluster. A node that
-        // is still trying a seed omits it, because that process may be the rebuilt seed, which this node will join.
-        if !self.is_acquainted(cx, member) && !self.seeds.is_trying_any() {
-            let mark = Extension::mark(Extension::TARGET_FORGOTTEN);
-            gossip.extensions.push(mark);
-        }
-
-        prober.ping_with(
+    /// Stops waiting for the peers that will not return under their saved names.
+    pub(super) fn drop_obsolete_peers(&mut self, cx: &mut Context) {
+        // The peers that left together with this node are not cached, but may be renamed too.
+        let stored = self.remembered(cx, cx.now).filter(|peer| peer.stored);
+        let missing = Vec::from_iter(stored.chain(self.left_together.peers().iter().cloned()));
+        self.renames.follow(
             cx,
-            (address, target),
-            purpose,
-            cx.config.ack_timeout,
-            gossip,
+            &mut self.cache,
+            &mut self.left_together,
+            &mut self.search,
+            &missing,
         );
+
+        for member in self.limits.expire_ephemeral_peers(cx) {
+            situation::note("saved-ephemeral-peer-expires");
+            self.cache.forget(member);
+            self.search.stop_expecting(member);
+            cx.table.note_seen_change();
+        }
     }
 
-    /// Joins through the cached address of `member`, at which a known member has answered.
-    pub fn on_cached_peer_reply(
+    /// Announces this node's return to the peers that left together with it. Runs once per period.
+    pub fn announce_return(&mut self, cx: &mut Context, seeds: &Seeds) {
+        self.left_together
+            .on_period(cx, seeds, self.search.has_table());
+    }
+
+    /// Whether the announcement that `node_id` has returned at `address` is from a saved peer that is still absent.
+    pub(super) fn is_returning_peer(
+        &self,
+        cx: &Context,
+        node_id: NodeId,
+        address: SocketAddr,
+    ) -> bool {
+        // If this node missed the sender's leave, it has the sender as a stored peer instead. Its pings are for the
+        // saved name, so they do not find a sender that has returned under a new one.
+        let is_stored = self.cache.has_stored(node_id) && !self.renames.is_shared(node_id);
+        let mut peers = self.left_together.peers().iter();
+        let is_saved = is_stored || peers.any(|peer| peer.node_id == node_id);
+
+        // After a change of address, a node may receive its own announcement.
+        let is_other = cx.address_of(cx.local.hash) != Some(address);
+
+        is_saved && is_other && cx.active_at(address).is_none()
+    }
+
+    /// Ends the search and the waits for restarts once they are over. Runs after every command.
+    pub(super) fn review(
         &mut self,
         cx: &mut Context,
-        member: NameHash,
-        address: SocketAddr,
+        membership: &Membership,
+        events: &mut UserEvents,
+        is_outsider: bool,
     ) {
-        self.expect_cluster(cx);
+        // A departing node is no longer ready. It keeps `has_table`, so that it does not give up its ring keys.
+        if cx.run_state != RunState::Leaving {
+            self.search
+                .track_contact(cx, membership, &self.history, &self.limits);
+            let has_ended = self.search.end_if_over(cx, &self.history, &self.cache);
+            if has_ended && !is_outsider {
+                become_ready(cx, events);
+            }
+            self.search.update_has_table(cx);
+        }
 
-        // A node that has yielded its name pauses before it asks for admission again.
-        if cx.now < self.conflict.rejoin_at {
+        self.limits.prune_awaited_restarts(cx, &self.cache);
+        self.history.note_others(!cx.is_alone());
+    }
+
+    /// Handles the `gossip` that precedes the table in the reply to the join `exchange`.
+    pub fn on_join_news(&mut self, cx: &Context, exchange: ExchangeId, gossip: &Gossip) {
+        self.search.on_table_mark(cx, exchange, gossip);
+        if !self.search.has_table() {
+            self.limits.adopt_awaited_restarts(cx, gossip);
+        }
+    }
+
+    /// Updates the search after the reply to a join has been merged, and before the node is ready.
+    pub fn on_table(
+        &mut self,
+        cx: &mut Context,
+        exchange: ExchangeId,
+        sender: NameHash,
+        is_outsider: bool,
+    ) {
+        let kind = self.search.classify_table(cx, exchange, sender);
+        // A node that already had its cluster's table has no search to update.
+        if self.search.has_table() && !self.search.is_active() {
             return;
         }
 
-        let is_scheduled = self.seeds.discover(address, cx.now, Attempt::UnlessKnown);
-        if is_scheduled {
-            self.peer_cache.note_answered(member, cx.now);
-            self.try_seeds(cx);
+        self.drop_obsolete_peers(cx);
+        self.search
+            .on_table(cx, &self.history, &self.limits, kind, is_outsider);
+    }
+
+    /// Searches for `members`, which this node had to declare dead without reaching anybody.
+    pub fn expect_lost(&mut self, cx: &Context, members: &[NameHash]) {
+        for &member in members {
+            situation::note("isolation-outlasts-the-records");
+            self.history.presume_running_peers();
+            self.search.expect(cx, member);
         }
+    }
+
+    /// The dead members that now count as having left.
+    pub fn scaled_down(&self, cx: &Context) -> Vec<NameHash> {
+        self.scale_downs.departed(cx, &self.history)
+    }
+
+    /// Whether this node has met a former peer, but still waits for most of its cluster.
+    pub fn is_in_minority(&self, cx: &Context) -> bool {
+        self.search.is_in_minority(cx, &self.history, &self.limits)
+    }
+
+    /// Whether this node should ask a member for its table.
+    pub(super) fn needs_table(&self, cx: &Context) -> bool {
+        self.search.needs_table(cx, &self.history, &self.limits)
     }
 }
 
 /// Whether the table neither lists `member` nor has its tombstone.
-pub(super) fn is_missing(cx: &Context, member: NameHash) -> bool {
+fn is_missing(cx: &Context, member: NameHash) -> bool {
     let entry = cx.table.get(member);
     entry.is_none_or(|entry| !entry.listed && !entry.is_forgotten())
 }
@@ -314,7 +365,7 @@ pub fn active_peers(cx: &Context, silence: Duration) -> Vec<Remembered> {
 }
 
 /// Describes a listed member that was last seen `silence` ago as a hidden peer.
-pub(super) fn cache_entry(cx: &Context, member: NameHash, silence: Duration) -> Option<Remembered> {
+fn cache_entry(cx: &Context, member: NameHash, silence: Duration) -> Option<Remembered> {
     let record = &cx.table.get(member)?.record;
     Some(Remembered {
         name: record.name.clone(),

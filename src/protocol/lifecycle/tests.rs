@@ -1,16 +1,11 @@
 //! Admission, leaving and the reset.
 
-use std::time::Duration;
-
 use super::*;
 use crate::member::{Generation, NodeId};
-use crate::protocol::context::RunState;
 use crate::protocol::context::testing::{context, identity, member};
-use crate::protocol::gossip::Piggyback;
-use crate::protocol::probe::Prober;
 use crate::protocol::{Config, Effects, Event, Input, Node, Startup, Transmit, sync};
 use crate::wire;
-use crate::wire::{Message, MessageKind, Table};
+use crate::wire::{Message, MessageKind, RefusalCode, Table};
 
 const STREAM: StreamId = StreamId(1);
 
@@ -49,9 +44,17 @@ fn leaving(cx: &mut Context) -> (Lifecycle, Piggyback, Prober) {
 fn a_contested_name_is_released_after_the_pause_tolerance() {
     let cx = &mut context(0, 2);
     let (lifecycle, mut piggyback, mut prober) = contested(cx);
-    assert!(!lifecycle.on_admission_timer(cx, &mut piggyback, &mut prober, STREAM));
+    assert!(
+        !lifecycle
+            .admissions
+            .on_timer(cx, &mut piggyback, &mut prober, STREAM)
+    );
     cx.now = cx.now + cx.config.pause_tolerance;
-    assert!(lifecycle.on_admission_timer(cx, &mut piggyback, &mut prober, STREAM));
+    assert!(
+        lifecycle
+            .admissions
+            .on_timer(cx, &mut piggyback, &mut prober, STREAM)
+    );
 }
 
 #[test]
@@ -127,7 +130,7 @@ fn a_handover_ends_at_its_timeout_without_any_input() {
     let timeout = Duration::from_millis(250);
 
     events.expect_events(1);
-    lifecycle.begin_handover(cx, Departure::Leave, timeout);
+    lifecycle.handover.begin(cx, Departure::Leave, timeout);
     while lifecycle.end_handover(cx, &mut events).is_none() {
         cx.next_timer().unwrap();
     }

@@ -17,7 +17,7 @@ impl Node {
             |peer: &Remembered| Some((peer.name.clone(), self.peer_age(&peer.name, now)?));
         SavedState {
             last_run: self.last_run(),
-            has_known_others: self.subsystems.lifecycle.has_known_others(),
+            has_known_others: self.subsystems.lifecycle.rejoin.history.has_known_others(),
             marks: self.event_marks().collect(),
             handed_over: self.last_handed_over(),
             ages: StoredAges {
@@ -63,13 +63,13 @@ impl Node {
     /// start with a wrong join list does not erase the way back.
     #[must_use]
     pub fn last_run(&self) -> LastRun {
-        self.subsystems.lifecycle.last_run(&self.cx)
+        self.subsystems.lifecycle.rejoin.last_run(&self.cx)
     }
 
     /// The view to be restored in the next run. `None` if this node has never been a member.
     #[must_use]
     pub fn last_view(&self) -> Option<LastView> {
-        self.subsystems.lifecycle.last_view(&self.cx)
+        self.subsystems.lifecycle.rejoin.last_view(&self.cx)
     }
 
     /// The high-water mark of every known event sequence, to be restored in a later run. Events up
@@ -81,7 +81,11 @@ impl Node {
     /// The end of the maintenance window of a member that only an earlier run has seen.
     #[must_use]
     pub fn saved_maintenance_end(&self, name: &NodeName) -> Option<Instant> {
-        self.subsystems.lifecycle.saved_window_end(name.hash())
+        self.subsystems
+            .lifecycle
+            .rejoin
+            .limits
+            .saved_window_end(name.hash())
     }
 
     /// The time for which `name` has been known under its current node id, to be restored in a later
@@ -95,7 +99,7 @@ impl Node {
     /// restored in a later run.
     #[must_use]
     pub fn last_handed_over(&self) -> Option<EventRef> {
-        let awaited = self.subsystems.lifecycle.awaited(&self.cx);
+        let awaited = self.subsystems.lifecycle.rejoin.awaited(&self.cx);
         self.subsystems
             .piggyback
             .events

@@ -1,20 +1,33 @@
 //! The node's place in its cluster at the end of the last run.
 //!
+//! Each saved peer is a line in a column of `last_run` if it has left or was forgotten, a row of `last_run_limit` if it
+//! has a time limit, and otherwise a row of `last_run_peer`.
+//!
 //! The tables are created on first use. Triggers empty `last_run_limit` and `last_run_peer` when the run
 //! is replaced.
 
 use std::time::Duration;
 
-use rusqlite::{Connection, OptionalExtension, Transaction, params};
+use rusqlite::{Connection, OptionalExtension, Row, Transaction, params};
 
 use super::columns::has_table;
-use crate::member::{Generation, NodeId, NodeName, Remembered};
-use crate::protocol::{LastRun, LastView, Peers};
+use crate::member::{Generation, NodeId};
+use crate::protocol::{LastRun, LastSeen, LastView, PeerRole, Peers, SavedPeer};
 
 const PEERS: [(Peers, &str); 3] = [
     (Peers::Running, "running"),
     (Peers::Departed, "departed"),
     (Peers::None, "none"),
+];
+
+/// The kinds of peers that have a row each, in the order in which they are written.
+const ROW_KINDS: [&str; 6] = [
+    "ephemeral",
+    "restarting",
+    "maintenance",
+    "left-together",
+    "renamed",
+    "awaited",
 ];
 
 pub(crate) fn write(transaction: &Transaction, run: &LastRun) -> rusqlite::Result<()> {
@@ -46,95 +59,40 @@ pub(crate) fn write(transaction: &Transaction, run: &LastRun) -> rusqlite::Resul
     let peers = PEERS
         .iter()
         .find(|&&(peers, _)| Some(peers) == view.map(|view| view.peers));
-    let left = Vec::from_iter(
-        view.iter()
-            .flat_map(|view| &view.left)
-            .map(|name| name.as_str()),
-    );
-    let forgotten = Vec::from_iter(
-        view.iter()
-            .flat_map(|view| &view.forgotten)
-            .map(format_peer),
-    );
+    let of_kind = |kind: &'static str| {
+        let records = view.iter().flat_map(|view| &view.records);
+        records.filter(move |peer| kind_of(peer.role) == kind)
+    };
+    let lines = |kind| Vec::from_iter(of_kind(kind).map(format_peer)).join("\n");
+
     let row = params![
         peers.map(|&(_, label)| label),
-        left.join("\n"),
-        forgotten.join("\n"),
+        lines("left"),
+        lines("forgotten"),
         run.has_left,
         run.join.join("\n")
     ];
     transaction.execute("insert into last_run values (?1, ?2, ?3, ?4, ?5)", row)?;
 
-    if let Some(view) = view {
-        write_limits(transaction, "ephemeral", &view.ephemeral)?;
-        write_limits(transaction, "restarting", &view.restarting)?;
-        write_limits(transaction, "maintenance", &view.in_maintenance)?;
-
-        let left_together = view.left_together.iter().map(format_peer);
-        write_peers(transaction, "left-together", left_together)?;
-        let renamed = view.renamed.iter().map(NodeName::to_string);
-        write_peers(transaction, "renamed", renamed)?;
-        let awaited = view.awaited.iter().map(NodeName::to_string);
-        write_peers(transaction, "awaited", awaited)?;
-    }
-    Ok(())
+    let mut in_rows = ROW_KINDS.into_iter().flat_map(of_kind);
+    in_rows.try_for_each(|peer| write_peer(transaction, peer))
 }
 
-fn write_peers(
-    transaction: &Transaction,
-    kind: &str,
-    peers: impl Iterator<Item = String>,
-) -> rusqlite::Result<()> {
-    let mut insert = transaction.prepare_cached("insert into last_run_peer values (?1, ?2)")?;
-    for peer in peers {
-        insert.execute([kind, &peer])?;
-    }
-    Ok(())
-}
-
-/// Invalid rows are skipped.
-fn read_peers<T>(
-    connection: &Connection,
-    kind: &str,
-    parse: impl Fn(&str) -> Option<T>,
-) -> rusqlite::Result<Vec<T>> {
-    if !has_table(connection, "last_run_peer")? {
-        return Ok(Vec::new());
-    }
-
-    let mut query =
-        connection.prepare("select peer from last_run_peer where kind = ?1 order by rowid")?;
-    let rows = query.query_map([kind], |row| Ok(parse(&row.get::<_, String>(0)?)))?;
-    rows.filter_map(Result::transpose).collect()
-}
-
-fn write_limits(
-    transaction: &Transaction,
-    kind: &str,
-    limits: &[(NodeName, Duration)],
-) -> rusqlite::Result<()> {
-    let mut insert =
-        transaction.prepare_cached("insert into last_run_limit values (?1, ?2, ?3)")?;
-    for (member, length) in limits {
+fn write_peer(transaction: &Transaction, peer: &SavedPeer) -> rusqlite::Result<()> {
+    let kind = kind_of(peer.role);
+    if let PeerRole::Ephemeral(length)
+    | PeerRole::Restarting(length)
+    | PeerRole::InMaintenance(length) = peer.role
+    {
         let length_ms = i64::try_from(length.as_millis()).unwrap_or(i64::MAX);
-        insert.execute(params![kind, member.as_str(), length_ms])?;
+        let mut insert =
+            transaction.prepare_cached("insert into last_run_limit values (?1, ?2, ?3)")?;
+        insert.execute(params![kind, peer.name.as_str(), length_ms])?;
+    } else {
+        let mut insert = transaction.prepare_cached("insert into last_run_peer values (?1, ?2)")?;
+        insert.execute([kind, &format_peer(peer)])?;
     }
     Ok(())
-}
-
-/// Invalid rows are skipped.
-fn read_limits(connection: &Connection, kind: &str) -> rusqlite::Result<Vec<(NodeName, Duration)>> {
-    if !has_table(connection, "last_run_limit")? {
-        return Ok(Vec::new());
-    }
-    let mut query =
-        connection.prepare("select member, length_ms from last_run_limit where kind = ?1")?;
-    let rows = query.query_map([kind], |row| {
-        let (member, length_ms): (String, i64) = row.try_into()?;
-        let length = length_ms.try_into().ok().map(Duration::from_millis);
-        Ok(member.parse().ok().zip(length))
-    })?;
-    rows.filter_map(Result::transpose).collect()
 }
 
 /// The member rows take precedence. They are saved sooner, and are all that a database from before 0.5.0 has.
@@ -144,6 +102,8 @@ pub(crate) fn read(connection: &Connection) -> rusqlite::Result<LastRun> {
     } else {
         LastRun::default()
     };
+
+    // A running member has no `last_seen_ms`. The result is null if there are no members.
     let query = "select max(last_seen_ms is null) from member";
     let peers = match connection.query_row(query, [], |row| row.get(0))? {
         Some(true) => Peers::Running,
@@ -161,52 +121,169 @@ fn read_row(connection: &Connection) -> rusqlite::Result<LastRun> {
     let peers = PEERS
         .iter()
         .find(|&&(_, label)| Some(label) == peers.as_deref());
-    let ephemeral = read_limits(connection, "ephemeral")?;
-    let restarting = read_limits(connection, "restarting")?;
-    let in_maintenance = read_limits(connection, "maintenance")?;
-    let left_together = read_peers(connection, "left-together", parse_peer)?;
-    let renamed = read_peers(connection, "renamed", |name| name.parse().ok())?;
-    let awaited = read_peers(connection, "awaited", |name| name.parse().ok())?;
+
+    let mut records = Vec::new();
+    for (kind, column) in [("left", left), ("forgotten", forgotten)] {
+        records.extend(column.lines().filter_map(|line| parse_peer(kind, line)));
+    }
+    records.extend(read_peers(connection, "last_run_limit", |row| {
+        let (kind, member, length_ms): (String, String, i64) = row.try_into()?;
+        Ok(parse_limit(&kind, &member, length_ms))
+    })?);
+    records.extend(read_peers(connection, "last_run_peer", |row| {
+        let (kind, peer): (String, String) = row.try_into()?;
+        Ok(parse_peer(&kind, &peer))
+    })?);
 
     Ok(LastRun {
-        view: peers.map(|&(peers, _)| LastView {
-            peers,
-            ephemeral,
-            restarting,
-            in_maintenance,
-            left_together,
-            renamed,
-            awaited,
-            forgotten: forgotten.lines().filter_map(parse_peer).collect(),
-            left: left.lines().filter_map(|line| line.parse().ok()).collect(),
-        }),
+        view: peers.map(|&(peers, _)| LastView { peers, records }),
         has_left,
         join: join.lines().map(String::from).collect(),
     })
 }
 
-fn format_peer(peer: &Remembered) -> String {
-    let id = peer.node_id.0;
-    let generation = peer.generation.0;
-    let silence = peer.silence.as_secs();
-    format!("{} {} {id} {generation} {silence}", peer.name, peer.address)
+/// The valid rows of `table`, which the database of an earlier release may lack.
+fn read_peers(
+    connection: &Connection,
+    table: &str,
+    parse: impl Fn(&Row) -> rusqlite::Result<Option<SavedPeer>>,
+) -> rusqlite::Result<Vec<SavedPeer>> {
+    if !has_table(connection, table)? {
+        return Ok(Vec::new());
+    }
+
+    let mut query = connection.prepare(&format!("select * from {table} order by rowid"))?;
+    let rows = query.query_map([], parse)?;
+    rows.filter_map(Result::transpose).collect()
 }
 
-fn parse_peer(line: &str) -> Option<Remembered> {
-    let mut fields = line.split(' ');
-    Some(Remembered {
-        name: fields.next()?.parse().ok()?,
+fn kind_of(role: PeerRole) -> &'static str {
+    match role {
+        PeerRole::Left => "left",
+        PeerRole::Forgotten(_) => "forgotten",
+        PeerRole::Ephemeral(_) => "ephemeral",
+        PeerRole::Restarting(_) => "restarting",
+        PeerRole::InMaintenance(_) => "maintenance",
+        PeerRole::LeftTogether(_) => "left-together",
+        PeerRole::Renamed => "renamed",
+        PeerRole::Awaited => "awaited",
+    }
+}
+
+fn format_peer(peer: &SavedPeer) -> String {
+    let (PeerRole::LeftTogether(seen) | PeerRole::Forgotten(seen)) = peer.role else {
+        return peer.name.to_string();
+    };
+
+    let id = seen.node_id.0;
+    let generation = seen.generation.0;
+    let silence = seen.silence.as_secs();
+    format!("{} {} {id} {generation} {silence}", peer.name, seen.address)
+}
+
+fn parse_peer(kind: &str, text: &str) -> Option<SavedPeer> {
+    let (name, role) = match (kind, text.split_once(' ')) {
+        ("left", None) => (text, PeerRole::Left),
+        ("renamed", None) => (text, PeerRole::Renamed),
+        ("awaited", None) => (text, PeerRole::Awaited),
+        ("forgotten", Some((name, seen))) => (name, PeerRole::Forgotten(parse_seen(seen)?)),
+        ("left-together", Some((name, seen))) => (name, PeerRole::LeftTogether(parse_seen(seen)?)),
+        _ => return None,
+    };
+    let name = name.parse().ok()?;
+    Some(SavedPeer { name, role })
+}
+
+fn parse_seen(text: &str) -> Option<LastSeen> {
+    let mut fields = text.split(' ');
+    Some(LastSeen {
         address: fields.next()?.parse().ok()?,
         node_id: NodeId(fields.next()?.parse().ok()?),
         generation: Generation(fields.next()?.parse().ok()?),
         silence: Duration::from_secs(fields.next()?.parse().ok()?),
-        stored: false,
     })
+}
+
+fn parse_limit(kind: &str, name: &str, length_ms: i64) -> Option<SavedPeer> {
+    let length = Duration::from_millis(length_ms.try_into().ok()?);
+    let role = match kind {
+        "ephemeral" => PeerRole::Ephemeral(length),
+        "restarting" => PeerRole::Restarting(length),
+        "maintenance" => PeerRole::InMaintenance(length),
+        _ => return None,
+    };
+    let name = name.parse().ok()?;
+    Some(SavedPeer { name, role })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn run_with_every_role() -> LastRun {
+        let seen = |text| parse_seen(text).unwrap();
+        let records = [
+            ("n2", PeerRole::Left),
+            ("n1", PeerRole::Left),
+            ("n3", PeerRole::Forgotten(seen("[::1]:7480 1 2 3"))),
+            ("n4", PeerRole::Ephemeral(Duration::from_secs(10))),
+            ("n5", PeerRole::Restarting(Duration::from_millis(1500))),
+            ("n6", PeerRole::InMaintenance(Duration::from_secs(600))),
+            ("n2", PeerRole::LeftTogether(seen("10.0.0.2:7480 4 5 0"))),
+            ("n7", PeerRole::Renamed),
+            ("n8", PeerRole::Awaited),
+        ];
+
+        let mut view = LastView {
+            peers: Peers::Departed,
+            ..LastView::default()
+        };
+        for (name, role) in records {
+            view.add(role, [name.parse().unwrap()]);
+        }
+        LastRun {
+            view: Some(view),
+            has_left: true,
+            join: vec!["a".into(), "b:1".into()],
+        }
+    }
+
+    #[test]
+    fn the_rows_are_grouped_by_role_and_keep_their_order_within_one() {
+        let mut run = run_with_every_role();
+        run.view.as_mut().unwrap().records.reverse();
+        let mut connection = Connection::open_in_memory().unwrap();
+        let transaction = connection.transaction().unwrap();
+        write(&transaction, &run).unwrap();
+
+        let rows = |columns: &str, table: &str| -> Vec<String> {
+            let query = format!("select {columns} from {table} order by rowid");
+            let mut query = transaction.prepare(&query).unwrap();
+            let rows = query.query_map([], |row| row.get(0)).unwrap();
+            rows.map(Result::unwrap).collect()
+        };
+        assert_eq!(rows("left_members", "last_run"), ["n1\nn2"]);
+        assert_eq!(rows("forgotten", "last_run"), ["n3 [::1]:7480 1 2 3"]);
+        assert_eq!(
+            rows(
+                "kind || '|' || member || '|' || length_ms",
+                "last_run_limit"
+            ),
+            [
+                "ephemeral|n4|10000",
+                "restarting|n5|1500",
+                "maintenance|n6|600000"
+            ]
+        );
+        assert_eq!(
+            rows("kind || '|' || peer", "last_run_peer"),
+            [
+                "left-together|n2 10.0.0.2:7480 4 5 0",
+                "renamed|n7",
+                "awaited|n8"
+            ]
+        );
+    }
 
     #[test]
     fn a_run_is_read_back_unless_a_member_row_contradicts_it() {
@@ -215,22 +292,7 @@ mod tests {
             .execute("create table member (last_seen_ms)", [])
             .unwrap();
         assert_eq!(read(&connection), Ok(LastRun::default()));
-        let view = LastView {
-            peers: Peers::Departed,
-            left: vec!["n1".parse().unwrap(), "n2".parse().unwrap()],
-            left_together: vec![parse_peer("n2 10.0.0.2:7480 4 5 0").unwrap()],
-            renamed: vec!["n7".parse().unwrap()],
-            awaited: vec!["n8".parse().unwrap()],
-            forgotten: vec![parse_peer("n3 [::1]:7480 1 2 3").unwrap()],
-            ephemeral: vec![("n4".parse().unwrap(), Duration::from_secs(10))],
-            restarting: vec![("n5".parse().unwrap(), Duration::from_millis(1500))],
-            in_maintenance: vec![("n6".parse().unwrap(), Duration::from_secs(600))],
-        };
-        let run = LastRun {
-            view: Some(view),
-            has_left: true,
-            join: vec!["a".into(), "b:1".into()],
-        };
+        let run = run_with_every_role();
         let transaction = connection.transaction().unwrap();
         for _ in 0..2 {
             write(&transaction, &run).unwrap();

@@ -9,7 +9,7 @@ use std::fs;
 use std::time::{Duration, UNIX_EPOCH};
 
 use rumord::internals::node::Store;
-use rumord::internals::protocol::Peers;
+use rumord::internals::protocol::{LastView, PeerRole, Peers};
 use rumord::internals::store::SqliteStore;
 use rustix::process::Signal;
 use serde_json::{Value, json};
@@ -327,13 +327,19 @@ fn the_last_run_is_kept() {
         assert_eq!(run.join, ["127.0.9.6:7480", "127.0.9.7:7480"]);
         let view = run.view.unwrap();
         assert_eq!(view.peers, Peers::Departed);
-        assert_eq!(view.left, ["n6".parse().unwrap()]);
+        assert_eq!(view.names(PeerRole::Left), ["n6".parse().unwrap()]);
         let forgotten = view
-            .forgotten
-            .iter()
+            .seen(PeerRole::Forgotten)
+            .into_iter()
             .map(|it| format!("{} {}", it.name, it.address));
         assert_eq!(Vec::from_iter(forgotten), ["n7 127.0.9.7:7480"]);
     }
+}
+
+/// The peers for whose role `limit` returns a time.
+fn limits(view: &LastView, limit: fn(PeerRole) -> Option<Duration>) -> Vec<(&str, Duration)> {
+    let records = view.records.iter();
+    Vec::from_iter(records.filter_map(|peer| Some((peer.name.as_str(), limit(peer.role)?))))
 }
 
 #[test]
@@ -343,11 +349,20 @@ fn the_time_limits_of_saved_peers_are_kept() {
         let view = open_store(&dir, "n8").last_run().view.unwrap();
 
         let hour = Duration::from_hours(1);
-        assert_eq!(view.ephemeral, [("n9".parse().unwrap(), hour)]);
-        let [(member, grace)] = &view.restarting[..] else {
+        let ephemeral = limits(&view, |role| match role {
+            PeerRole::Ephemeral(retention) => Some(retention),
+            _ => None,
+        });
+        assert_eq!(ephemeral, [("n9", hour)]);
+
+        let restarting = limits(&view, |role| match role {
+            PeerRole::Restarting(grace) => Some(grace),
+            _ => None,
+        });
+        let [(member, grace)] = restarting[..] else {
             panic!("{view:?}");
         };
-        assert_eq!(member.as_str(), "n10");
+        assert_eq!(member, "n10");
         assert!((1..10).contains(&grace.as_secs()), "{grace:?}");
     }
 }
@@ -358,10 +373,14 @@ fn the_maintenance_window_of_a_saved_peer_is_kept() {
         let dir = copy(release);
         let view = open_store(&dir, "n11").last_run().view.unwrap();
 
-        let [(member, remaining)] = &view.in_maintenance[..] else {
+        let in_maintenance = limits(&view, |role| match role {
+            PeerRole::InMaintenance(silence) => Some(silence),
+            _ => None,
+        });
+        let [(member, remaining)] = in_maintenance[..] else {
             panic!("{view:?}");
         };
-        assert_eq!(member.as_str(), "n12");
+        assert_eq!(member, "n12");
         assert!(
             (3500..=3600).contains(&remaining.as_secs()),
             "{remaining:?}"
@@ -375,12 +394,15 @@ fn peers_that_left_together_or_were_renamed_are_kept() {
         let dir = copy(release);
         let view = |name| open_store(&dir, name).last_run().view.unwrap();
 
-        let peers = view("n16").left_together;
+        let peers = view("n16").seen(PeerRole::LeftTogether);
         let peers = peers
             .iter()
             .map(|peer| format!("{} {}", peer.name, peer.address));
         assert_eq!(Vec::from_iter(peers), ["n17 127.0.9.17:7480"]);
-        assert_eq!(view("n18").renamed, ["n19".parse().unwrap()]);
+        assert_eq!(
+            view("n18").names(PeerRole::Renamed),
+            ["n19".parse().unwrap()]
+        );
     }
 }
 
@@ -389,7 +411,7 @@ fn an_awaited_peer_is_kept() {
     for release in Release::V0_10.and_later() {
         let dir = copy(release);
         let view = open_store(&dir, "n27").last_run().view.unwrap();
-        assert_eq!(view.awaited, ["n29".parse().unwrap()]);
+        assert_eq!(view.names(PeerRole::Awaited), ["n29".parse().unwrap()]);
     }
 }
 

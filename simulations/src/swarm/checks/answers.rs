@@ -8,7 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use rumord::internals::protocol::{ClusterView, Event, MemberState, Peers};
+use rumord::internals::protocol::{ClusterView, Event, MemberState, PeerRole, Peers};
 use rumord::member::Status;
 use rumord::time::Instant;
 
@@ -239,7 +239,8 @@ fn lists_alive(observer: &Process, subject: &Process) -> bool {
 fn misses_earlier_peers(world: &World, process: &Process) -> bool {
     let has_running_peer = |earlier: &Process| {
         // A peer that announced a restart may have been scaled down.
-        let left = earlier.node.last_view().unwrap_or_default().left;
+        let last_view = earlier.node.last_view().unwrap_or_default();
+        let left = last_view.names(PeerRole::Left);
         let mut peers = world
             .up()
             .filter(|peer| peer.name != process.name && !left.contains(&peer.name));

@@ -89,7 +89,7 @@ fn listed(cluster: &Cluster, index: usize) -> String {
 
 fn is_waiting(cluster: &Cluster, index: usize) -> bool {
     let node = &cluster.hosts[index].node;
-    node.view() != ClusterView::Whole || node.subsystems.lifecycle.awaits_restarts()
+    node.view() != ClusterView::Whole || node.subsystems.lifecycle.rejoin.limits.awaits_restarts()
 }
 
 #[test]

@@ -34,8 +34,8 @@ struct Receipt {
 }
 
 /// The acks of all removals.
-#[derive(Clone, Debug)]
-pub(in crate::protocol::lifecycle) struct Confirmations {
+#[derive(Clone, Debug, Default)]
+pub(super) struct Confirmations {
     last_serial: u64,
     receipts: SortedMap<NameHash, Receipt>,
     /// The last member that was pinged. The next round starts after it, in order of name hash.
@@ -43,16 +43,8 @@ pub(in crate::protocol::lifecycle) struct Confirmations {
 }
 
 impl Confirmations {
-    pub(in crate::protocol::lifecycle) fn new() -> Self {
-        Confirmations {
-            last_serial: 0,
-            receipts: SortedMap::new(),
-            cursor: None,
-        }
-    }
-
     /// Drops all acks. The serial numbers continue, so that a late ack confirms no later removal.
-    pub(in crate::protocol::lifecycle) fn reset(&mut self) {
+    pub(super) fn reset(&mut self) {
         self.receipts.clear();
         self.cursor = None;
     }
@@ -166,7 +158,7 @@ mod tests {
     #[test]
     fn a_late_ack_from_before_a_reset_confirms_no_later_removal() {
         let mut cx = context(0, 2);
-        let mut confirmations = Confirmations::new();
+        let mut confirmations = Confirmations::default();
         let earlier = confirmations.add(&mut cx);
         confirmations.reset();
         let later = confirmations.add(&mut cx);

@@ -10,10 +10,11 @@
 
 use std::time::Duration;
 
-use super::admission::ADMISSIONS_MAX;
 use crate::protocol::context::{Context, RunState, Timer};
 use crate::protocol::interface::effects::StreamId;
-use crate::protocol::lifecycle::Lifecycle;
+use crate::protocol::lifecycle::admission::ADMISSIONS_MAX;
+use crate::protocol::lifecycle::rejoin::Rejoin;
+use crate::protocol::lifecycle::seeds::Seeds;
 use crate::protocol::stats::Queue;
 use crate::time::Instant;
 use crate::util::situation;
@@ -23,69 +24,95 @@ use crate::wire::{Join, RefusalCode};
 /// The longest wait for the caller to resolve the host names in the join list for the first time.
 const LOOKUP_WAIT: Duration = Duration::from_secs(5);
 
-impl Lifecycle {
-    /// Returns `request` if admission can decide on it now. Otherwise holds it, and asks all seeds at once.
-    pub fn hold_join(&mut self, cx: &mut Context, stream: StreamId, request: Join) -> Option<Join> {
-        let joiner = &request.record.record;
-        // A request under this node's own name is refused anyway. It may be this node's own request to a seed address
-        // that leads back here, and holding it would make the node wait for itself.
-        if !self.would_found(cx) || joiner.name.hash() == cx.local.hash {
-            return Some(request);
-        }
+/// The join requests of other nodes that wait until this node has tried its own seeds.
+#[derive(Clone, Debug)]
+pub struct HeldJoins {
+    requests: SortedMap<StreamId, Join>,
+    started_at: Instant,
+    /// Whether the caller has yet to resolve the host names in the join list for the first time.
+    awaits_lookup: bool,
+}
 
-        if let Some(metadata) = joiner.current_metadata() {
-            self.seeds.note_joiner(metadata.address);
+impl HeldJoins {
+    pub(super) fn new(cx: &Context) -> Self {
+        HeldJoins {
+            requests: SortedMap::new(),
+            started_at: cx.now,
+            awaits_lookup: false,
         }
+    }
 
-        if self.held_joins.len() < ADMISSIONS_MAX {
-            self.held_joins.insert(stream, request);
-            self.try_seeds(cx);
+    /// Refuses all requests.
+    pub fn reset(&mut self, cx: &mut Context) {
+        for (stream, _) in std::mem::take(&mut self.requests) {
+            cx.refuse(stream, RefusalCode::UNAVAILABLE, None);
+        }
+    }
+
+    pub fn set_awaits_lookup(&mut self, awaits_lookup: bool) {
+        self.awaits_lookup = awaits_lookup;
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.requests.is_empty()
+    }
+
+    /// Holds `request` if there is room, and otherwise refuses it. Returns whether it is held.
+    pub(super) fn insert(&mut self, cx: &mut Context, stream: StreamId, request: Join) -> bool {
+        let has_room = self.requests.len() < ADMISSIONS_MAX;
+        if has_room {
+            self.requests.insert(stream, request);
         } else {
             cx.drop_for_limit(Queue::Admissions);
             cx.refuse(stream, RefusalCode::UNAVAILABLE, None);
         }
-        None
+        has_room
     }
 
-    /// Takes the held requests once this node is a member, or none of its seeds will make it one.
-    pub fn release_joins(&mut self, cx: &mut Context) -> SortedMap<StreamId, Join> {
-        if self.held_joins.is_empty() {
+    /// Takes the requests if they need wait no longer, and otherwise sets the timer.
+    pub(super) fn release(
+        &mut self,
+        cx: &mut Context,
+        rejoin: &Rejoin,
+        seeds: &Seeds,
+    ) -> SortedMap<StreamId, Join> {
+        if self.requests.is_empty() {
             return SortedMap::new();
         }
 
-        let until = self.founding_waits_until(cx);
+        let until = self.waits_until(cx, rejoin, seeds);
         cx.timers.arm(Timer::Founding, cx.now, until);
         if until.is_some() {
             situation::note("joiner-waits-before-founding");
             return SortedMap::new();
         }
 
-        std::mem::take(&mut self.held_joins)
+        std::mem::take(&mut self.requests)
     }
 
     /// Drops the request of a joiner that has stopped waiting.
     pub fn on_stream_closed(&mut self, stream: StreamId) {
-        self.held_joins.remove(&stream);
-    }
-
-    /// Whether admitting a joiner would found a cluster. A former member searches for its peers instead.
-    pub(super) fn would_found(&self, cx: &Context) -> bool {
-        cx.run_state == RunState::Joining && self.last_view.is_none()
+        self.requests.remove(&stream);
     }
 
     /// The time until which a seed may still admit this node, or `None` if joiners need wait no longer.
-    fn founding_waits_until(&self, cx: &Context) -> Option<Instant> {
+    fn waits_until(&self, cx: &Context, rejoin: &Rejoin, seeds: &Seeds) -> Option<Instant> {
         let until = if cx.is_downloading() {
             cx.now + cx.config.join_retry
         } else if self.awaits_lookup && cx.now < self.started_at + LOOKUP_WAIT {
             self.started_at + LOOKUP_WAIT
-        } else if self.seeds.is_empty() {
+        } else if seeds.is_empty() {
             // The caller has yet to pass the seeds.
             self.started_at + cx.config.join_retry
         } else {
-            self.seeds.awaited_until()?
+            seeds.awaited_until()?
         };
 
-        (self.would_found(cx) && cx.now < until).then_some(until)
+        (would_found(cx, rejoin) && cx.now < until).then_some(until)
     }
+}
+
+/// Whether admitting a joiner would found a cluster. A former member searches for its peers instead.
+pub(super) fn would_found(cx: &Context, rejoin: &Rejoin) -> bool {
+    cx.run_state == RunState::Joining && !rejoin.history.was_member()
 }

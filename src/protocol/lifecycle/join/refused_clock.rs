@@ -8,7 +8,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use crate::protocol::context::{Context, RunState};
-use crate::protocol::lifecycle::Lifecycle;
+use crate::protocol::interface::effects::RefusalReason;
 use crate::time::Instant;
 
 /// The probe periods for which a refusal counts.
@@ -22,13 +22,13 @@ const PERIOD_MIN: Duration = Duration::from_secs(1);
 
 /// The evidence about this node's clock.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct RefusedClock {
+pub struct RefusedClock {
     /// Whether the latest join was refused for the clock.
-    pub(crate) at_latest_join: bool,
+    at_latest_join: bool,
     /// Whether a member has probed this process, and so has accepted its generation.
     was_pinged: bool,
     /// The time at which this node first admitted a joiner.
-    pub(super) seed_since: Option<Instant>,
+    seed_since: Option<Instant>,
     /// The sender and the time of the latest refusal that counted.
     latest: Option<(SocketAddr, Instant)>,
 }
@@ -41,56 +41,69 @@ impl RefusedClock {
         (cx.now.since(at) < periods * period).then_some(address)
     }
 
-    fn is_current(&self, cx: &Context) -> bool {
+    pub(super) fn has_recent_refusal(&self, cx: &Context) -> bool {
         self.refuser_within(cx, VALID_PERIODS).is_some()
     }
 
     /// The peer to ask again, while it keeps refusing.
-    pub(super) fn refuser(&self, cx: &Context) -> Option<SocketAddr> {
+    pub fn refuser(&self, cx: &Context) -> Option<SocketAddr> {
         self.refuser_within(cx, REPEAT_PERIODS)
     }
-}
 
-impl Lifecycle {
     /// Whether the cluster refuses this node because its clock is ahead.
-    pub fn is_clock_ahead(&self, cx: &Context) -> bool {
+    pub fn is_ahead(&self, cx: &Context) -> bool {
         match cx.run_state {
-            RunState::Joining => self.refused_clock.at_latest_join,
-            _ => self.refused_clock.is_current(cx),
+            RunState::Joining => self.at_latest_join,
+            _ => self.has_recent_refusal(cx),
         }
     }
 
-    /// Whether the cluster may be refusing this node's clock. Only a join request can find that out.
-    pub(super) fn doubts_clock(&self, cx: &Context) -> bool {
-        // A seed may never send a join of its own, so it receives no refusal. If its joiners reject its generation,
-        // its only sign of that is that none of them probes it.
-        let is_overdue = |at| cx.now.since(at) >= PROBED_PERIODS * cx.config.probe_period;
-        let is_ignored =
-            !self.was_accepted() && self.refused_clock.seed_since.is_some_and(is_overdue);
-
-        self.refused_clock.is_current(cx) || is_ignored
+    pub(super) fn was_latest_join_refused(&self) -> bool {
+        self.at_latest_join
     }
 
-    /// Whether any member has accepted this node's generation.
-    pub fn was_accepted(&self) -> bool {
-        self.admitted || self.refused_clock.was_pinged
+    pub(super) fn was_pinged(&self) -> bool {
+        self.was_pinged
+    }
+
+    /// Whether the first joiner that this node admitted should have probed it by now.
+    pub(super) fn is_probe_overdue(&self, cx: &Context) -> bool {
+        let timeout = PROBED_PERIODS * cx.config.probe_period;
+        self.seed_since
+            .is_some_and(|at| cx.now.since(at) >= timeout)
     }
 
     /// Records a ping for this process.
-    pub fn note_ping(&mut self, cx: &Context) {
-        self.refused_clock.was_pinged = true;
-        // A ping counts as contact, because a node that a copy has displaced may get no ack for a
-        // while.
-        self.note_contact(cx);
+    pub fn note_ping(&mut self) {
+        self.was_pinged = true;
     }
 
-    /// Records that `address` has refused the clock. A first refusal does not count if this node has
-    /// no peers or they have accepted it before, because then the sender's clock is at fault.
-    pub(super) fn note_refused_clock(&mut self, cx: &Context, address: SocketAddr) {
-        let has_peers = self.search.is_some() || !cx.table.active().is_empty();
-        let is_unproven = has_peers && !self.was_accepted();
-        if cx.run_state == RunState::Ready && (is_unproven || self.refused_clock.is_current(cx)) {
-            self.refused_clock.latest = Some((address, cx.now));
+    /// Records that a member has admitted this node.
+    pub(super) fn on_joined(&mut self) {
+        self.at_latest_join = false;
+    }
+
+    /// Records that this node has admitted a joiner.
+    pub(super) fn on_join_served(&mut self, cx: &Context) {
+        self.seed_since.get_or_insert(cx.now);
+    }
+
+    /// Records that `address` has refused a join. `is_unproven` says that this node has peers, and that none of them
+    /// has accepted its generation.
+    pub(super) fn on_refused(
+        &mut self,
+        cx: &Context,
+        address: SocketAddr,
+        reason: RefusalReason,
+        is_unproven: bool,
+    ) {
+        self.at_latest_join = reason == RefusalReason::FutureGeneration;
+
+        // A first refusal does not count if this node has no peers or they have accepted it before, because then the
+        // sender's clock is at fault.
+        let counts = is_unproven || self.has_recent_refusal(cx);
+        if self.at_latest_join && cx.run_state == RunState::Ready && counts {
+            self.latest = Some((address, cx.now));
         }
     }
 }

@@ -4,8 +4,8 @@
 //! gives the last change of the metadata a probe period to spread, because nobody can fetch it from a
 //! node that has stopped.
 //!
-//! That wait is at most half of `leave_timeout`. The handover before a restart can take all of `leave_timeout` if a
-//! peer is restarting too.
+//! The wait for the metadata is at most half of `leave_timeout`. The handover before a restart can take all of
+//! `leave_timeout` if a peer is restarting too.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use super::{Departure, ROUND};
 use crate::protocol::context::{Context, RunState, Timer};
 use crate::protocol::events::UserEvents;
 use crate::protocol::interface::effects::Event;
-use crate::protocol::lifecycle::Lifecycle;
+use crate::protocol::lifecycle::rejoin::Rejoin;
 use crate::time::Instant;
 use crate::util::situation;
 
@@ -22,7 +22,7 @@ const ANNOUNCEMENT_MIN: Duration = Duration::from_millis(300);
 
 /// A departure that has not been announced.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Handover {
+struct Pending {
     departure: Departure,
     timeout: Duration,
     since: Instant,
@@ -30,9 +30,17 @@ pub(crate) struct Handover {
     not_before: Instant,
 }
 
-impl Lifecycle {
+/// The handover of the local events before a departure.
+#[derive(Clone, Debug, Default)]
+pub struct Handover {
+    pending: Option<Pending>,
+    /// The number of events that some member lacked when the handover ended.
+    events_given_up: usize,
+}
+
+impl Handover {
     /// Starts to depart. A leave replaces any other departure.
-    pub fn begin_handover(&mut self, cx: &Context, departure: Departure, timeout: Duration) {
+    pub fn begin(&mut self, cx: &Context, departure: Departure, timeout: Duration) {
         // Only a leave waits for the last change of the metadata to spread.
         let spread_time = cx.config.probe_period.min(timeout / 2);
         let not_before = match cx.local.metadata_sent_at {
@@ -40,7 +48,7 @@ impl Lifecycle {
             _ => cx.now,
         };
 
-        let handover = self.handover.get_or_insert(Handover {
+        let handover = self.pending.get_or_insert(Pending {
             departure,
             timeout,
             not_before,
@@ -52,18 +60,20 @@ impl Lifecycle {
     }
 
     /// Whether a departure waits for the local events.
-    pub fn is_handing_over(&self) -> bool {
-        self.handover.is_some()
+    pub fn is_pending(&self) -> bool {
+        self.pending.is_some()
     }
 
     /// Ends the handover if it is complete or cannot continue. Returns the departure to announce,
     /// and the timeout of the announcement.
-    pub fn end_handover(
+    pub fn end(
         &mut self,
         cx: &mut Context,
+        rejoin: &Rejoin,
         events: &mut UserEvents,
+        is_outsider: bool,
     ) -> Option<(Departure, Duration)> {
-        let handover = self.handover?;
+        let handover = self.pending?;
         let remaining = (handover.since + handover.timeout).since(cx.now);
 
         // Every active member must have the events. So must one that has died during the handover, because it
@@ -72,12 +82,13 @@ impl Lifecycle {
             let entry = cx.table.get(member);
             cx.table.is_active(member) || entry.is_some_and(|entry| entry.since > handover.since)
         };
-        let count = events.count_not_handed_over(cx, &self.awaited(cx), &was_active);
+        let count = events.count_not_handed_over(cx, &rejoin.awaited(cx), &was_active);
         let is_spreading = events.is_broadcasting() || cx.now < handover.not_before;
-        let is_pending = count > 0 || (is_spreading && !self.is_outsider(cx));
+        let is_incomplete = count > 0 || (is_spreading && !is_outsider);
 
-        if cx.run_state != RunState::Leaving && !remaining.is_zero() && is_pending {
-            situation::note_if("outsider-hands-over", || self.is_outsider(cx));
+        if cx.run_state != RunState::Leaving && !remaining.is_zero() && is_incomplete {
+            situation::note_if("outsider-hands-over", || is_outsider);
+            // This runs after every command, but the retries are hurried only once per round.
             if cx.timers.deadline(Timer::Leave).is_none() {
                 cx.timers.set(Timer::Leave, cx.now, remaining.min(ROUND));
                 events.hurry_retries(cx);
@@ -85,7 +96,7 @@ impl Lifecycle {
             return None;
         }
 
-        self.handover = None;
+        self.pending = None;
         self.events_given_up = self.events_given_up.max(count);
         let at_least = handover.timeout.min(ANNOUNCEMENT_MIN);
         Some((handover.departure, remaining.max(at_least)))
@@ -93,10 +104,10 @@ impl Lifecycle {
 
     /// Reports the events that remain after the announcement. The only members that had them may have
     /// left with this node.
-    pub(super) fn report_handover(&self, cx: &mut Context, events: &UserEvents) {
+    pub(super) fn report(&self, cx: &mut Context, rejoin: &Rejoin, events: &UserEvents) {
         // No particular member is required, so this counts the events that no member has.
         let is_required = |_| false;
-        let count = events.count_not_handed_over(cx, &self.awaited(cx), &is_required);
+        let count = events.count_not_handed_over(cx, &rejoin.awaited(cx), &is_required);
         if count > 0 {
             cx.emit(Event::EventsNotHandedOver(count));
         }

@@ -5,23 +5,29 @@
 
 use std::net::SocketAddr;
 
-use crate::member::Status;
 use crate::protocol::context::Context;
-use crate::protocol::interface::saved::{LastRun, SavedState};
+use crate::protocol::interface::saved::SavedState;
 use crate::protocol::interface::startup::JoinEntry;
-use crate::protocol::lifecycle::Lifecycle;
 
-impl Lifecycle {
+/// The join list with which this run started.
+#[derive(Clone, Debug, Default)]
+pub struct JoinList {
+    entries: Vec<JoinEntry>,
+}
+
+impl JoinList {
     /// Sets the join list of this run. The node's own address is omitted unless it is the only entry. It could be in
     /// both the old and the new list of a host that has moved, and would make them look like lists of one cluster.
-    pub fn set_join_list(&mut self, cx: &Context, mut entries: Vec<JoinEntry>) {
+    pub fn set(&mut self, cx: &Context, mut entries: Vec<JoinEntry>) {
         if entries.len() > 1 {
             entries.retain(|entry| entry.address != own_address(cx));
         }
+        self.entries = entries;
+    }
 
-        // An entry without an address is a name that the caller still has to resolve.
-        self.awaits_lookup = entries.iter().any(|entry| entry.address.is_none());
-        self.join_list = entries;
+    /// Whether the list has a host name, which the caller must resolve.
+    pub fn needs_lookup(&self) -> bool {
+        self.entries.iter().any(|entry| entry.address.is_none())
     }
 
     /// Whether the node is moving to another cluster, and must ignore the members and the last view in `saved`.
@@ -38,23 +44,16 @@ impl Lifecycle {
         // A node without saved members has nobody to return to, whether or not it has left. If it restored its last
         // view, it would answer queries as a former member before the new cluster had admitted it.
         let is_free_to_move = saved.last_run.has_left || saved.members.is_empty();
-        is_free_to_move && !self.join_list.is_empty() && !self.join_list.iter().any(leads_back)
+        is_free_to_move && !self.entries.is_empty() && !self.entries.iter().any(leads_back)
     }
 
-    /// What the next run needs to know about this one: its [last view](super::last_view), whether it has left, and
-    /// its join list.
-    pub fn last_run(&self, cx: &Context) -> LastRun {
-        let mut join = Vec::from_iter(self.join_list.iter().map(|entry| entry.text.clone()));
-        if join.is_empty() {
+    /// The entries with which the next run compares its own.
+    pub(super) fn to_save(&self, cx: &Context) -> Vec<String> {
+        if self.entries.is_empty() {
             // The first node of a cluster is its own seed.
-            join.extend(own_address(cx).map(|address| address.to_string()));
+            return Vec::from_iter(own_address(cx).map(|address| address.to_string()));
         }
-
-        LastRun {
-            view: self.last_view(cx),
-            has_left: cx.own_claim().status == Status::Left,
-            join,
-        }
+        Vec::from_iter(self.entries.iter().map(|entry| entry.text.clone()))
     }
 }
 

@@ -1,7 +1,7 @@
 //! Brings together nodes that left at the same time, and start again without their seed.
 //!
-//! Each of them has seen the others leave, so none has saved another as a member. They save each other in a separate
-//! list instead, and these peers are not cached.
+//! Each of them has seen the others leave, so none has saved another as a member. They save each other in a role of
+//! their own instead, and these peers are not cached.
 //!
 //! A node must not simply ping such a peer. The host may have moved to another cluster, with its name, node id and
 //! address. A ping would make it join the sender, and would merge the two clusters. A node therefore only announces
@@ -11,15 +11,13 @@
 //! A node never waits for these peers or shows them as members. They only stand in for the seeds, so it drops them
 //! once a seed has admitted it, and otherwise after the dead retention.
 
-use std::net::SocketAddr;
 use std::time::Duration;
 
 use super::cache_entry;
-use crate::member::{NodeId, Remembered, Status};
+use crate::member::{NodeName, Remembered, Status};
 use crate::protocol::context::{Context, RunState};
-use crate::protocol::lifecycle::Lifecycle;
+use crate::protocol::lifecycle::seeds::Seeds;
 use crate::time::{Instant, doubled};
-use crate::util::situation;
 use crate::wire::Message;
 
 /// The maximum number of these peers that are saved. Those that left last stay.
@@ -32,8 +30,9 @@ const PAUSE_MAX: Duration = Duration::from_secs(30);
 
 /// The peers that left together with an earlier run, and have not returned.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct LeftTogether {
-    pub(crate) peers: Vec<Remembered>,
+pub(super) struct LeftTogether {
+    peers: Vec<Remembered>,
+    restored_at: Instant,
     /// The index of the next peer in the current pass.
     next: usize,
     /// The completed passes. Each doubles the pause before the next.
@@ -47,6 +46,7 @@ impl LeftTogether {
     pub(super) fn restored(cx: &Context, peers: &[Remembered]) -> Self {
         LeftTogether {
             peers: peers.iter().take(LEFT_TOGETHER_MAX).cloned().collect(),
+            restored_at: cx.now,
             due: cx.now + cx.config.probe_period,
             ..LeftTogether::default()
         }
@@ -71,14 +71,21 @@ impl LeftTogether {
             self.passes = self.passes.saturating_add(1);
         }
     }
-}
 
-impl Lifecycle {
+    pub(super) fn peers(&self) -> &[Remembered] {
+        &self.peers
+    }
+
+    /// Drops a peer that has returned under another name.
+    pub(super) fn remove(&mut self, name: &NodeName) {
+        self.peers.retain(|peer| peer.name != *name);
+    }
+
     /// The peers that are leaving with this node, and those of earlier runs that are still missing.
-    pub(super) fn left_together_to_save(&self, cx: &Context) -> Vec<Remembered> {
+    pub(super) fn to_save(&self, cx: &Context) -> Vec<Remembered> {
         let mut peers = leaving_with(cx);
 
-        let earlier = self.left_together.peers.iter();
+        let earlier = self.peers.iter();
         let unknown = earlier.filter(|peer| peers.iter().all(|new| new.name != peer.name));
         peers.extend(Vec::from_iter(unknown.cloned()));
 
@@ -87,41 +94,24 @@ impl Lifecycle {
     }
 
     /// Announces this node's return while its seeds are silent. Runs once per period.
-    pub fn announce_return(&mut self, cx: &mut Context) {
-        let peers = &mut self.left_together.peers;
-        let has_expired = cx.now.since(self.started_at) >= cx.table.retention();
-        if has_expired || self.seeds.joined().next().is_some() {
-            peers.clear();
+    pub(super) fn on_period(&mut self, cx: &mut Context, seeds: &Seeds, has_table: bool) {
+        let has_expired = cx.now.since(self.restored_at) >= cx.table.retention();
+        let is_admitted_by_seed = seeds.joined().next().is_some();
+        if has_expired || is_admitted_by_seed {
+            self.peers.clear();
         }
 
         // A peer that is back or has been forgotten needs no announcement.
-        peers.retain(|peer| {
+        self.peers.retain(|peer| {
             let entry = cx.table.get(peer.name.hash());
             entry
                 .is_none_or(|entry| !entry.is_forgotten() && !entry.record.claim.status.is_active())
         });
 
-        let lacks_seed = !self.has_table || self.seeds.is_trying_any();
+        let lacks_seed = !has_table || seeds.is_trying_any();
         let may_announce = matches!(cx.run_state, RunState::Joining | RunState::Ready);
-        if !peers.is_empty() && lacks_seed && may_announce && cx.now >= self.left_together.due {
-            self.left_together.announce(cx);
-        }
-    }
-
-    /// Joins through `address`, where `node_id` has announced its return, if this node has saved that id.
-    pub fn on_peer_returned(&mut self, cx: &mut Context, node_id: NodeId, address: SocketAddr) {
-        // If this node missed the sender's leave, it has the sender as a stored peer instead. Its pings are for the
-        // saved name, so they do not find a sender that has returned under a new one.
-        let is_stored = self.peer_cache.has_stored(node_id) && !self.shared_ids.contains(&node_id);
-        let mut peers = self.left_together.peers.iter();
-        let is_saved = is_stored || peers.any(|peer| peer.node_id == node_id);
-
-        // After a change of address, a node may receive its own announcement.
-        let is_other = cx.address_of(cx.local.hash) != Some(address);
-
-        if is_saved && is_other && cx.active_at(address).is_none() {
-            situation::note("peers-that-left-together-meet");
-            self.join_through_member(cx, address);
+        if !self.peers.is_empty() && lacks_seed && may_announce && cx.now >= self.due {
+            self.announce(cx);
         }
     }
 }

@@ -1,16 +1,27 @@
-//! The addresses of former members that the table no longer lists.
+//! Keeps and pings the addresses of former members that the table no longer lists.
 //!
 //! A *stored* peer is shown to readers as dead until its retention ends. A *hidden* peer is kept only so that its
-//! address can be probed. The [parent module](super) defines these terms.
+//! address can be probed. The [lifecycle module](crate::protocol::lifecycle) defines these terms.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::member::{NameHash, NodeId, NodeName, Remembered};
+use rand::RngExt;
+
+use super::cache_entry;
+use crate::member::{NameHash, NodeId, NodeName, Remembered, Status};
+use crate::protocol::common::favour_latest;
+use crate::protocol::context::Context;
+use crate::protocol::lifecycle::seeds::Seeds;
+use crate::protocol::probe::{Prober, Purpose};
+use crate::protocol::stats::Queue;
 use crate::time::Instant;
+use crate::wire::{Extension, Fingerprint, Flags, Gossip, Target};
 
 /// The maximum number of hidden peers. The most recently seen stay.
 pub const ADDRESSES_MAX: usize = 256;
+/// The number of cached addresses probed per period by the whole cluster.
+const CONTACTS_PER_PERIOD: f64 = 6.0;
 /// The silence after which an address is probed less often.
 const SLOW_PROBES_AFTER: Duration = Duration::from_secs(600);
 /// The probe interval for such an address.
@@ -46,7 +57,7 @@ pub struct PeerCache {
 
 impl PeerCache {
     /// Adds `member` to the cache.
-    pub fn remember(&mut self, member: Remembered, now: Instant) {
+    pub(super) fn remember(&mut self, member: Remembered, now: Instant) {
         if member.stored {
             self.revision += 1;
             self.has_met_stored = false;
@@ -64,14 +75,14 @@ impl PeerCache {
     }
 
     /// Adds a member that an earlier run has forgotten.
-    pub fn remember_forgotten(&mut self, member: Remembered, now: Instant) {
+    pub(super) fn remember_forgotten(&mut self, member: Remembered, now: Instant) {
         let name = member.name.hash();
         self.remember(member, now);
         self.forget(name);
     }
 
     /// Hides `member` and marks it as forgotten. It is still probed, in case it was only cut off.
-    pub fn forget(&mut self, member: NameHash) {
+    pub(super) fn forget(&mut self, member: NameHash) {
         if let Some(cached) = self.peers.get_mut(&member) {
             self.revision += u64::from(cached.hide());
             cached.was_forgotten = true;
@@ -80,39 +91,39 @@ impl PeerCache {
 
     /// Hides `member`, which runs under another name now. Unlike with a forgotten member, a reply from any process
     /// that has the former name still leads to a join.
-    pub fn note_renamed(&mut self, member: NameHash) {
+    pub(super) fn note_renamed(&mut self, member: NameHash) {
         if let Some(cached) = self.peers.get_mut(&member) {
             self.revision += u64::from(cached.hide());
             cached.was_renamed = true;
         }
     }
 
-    pub fn was_renamed(&self, member: NameHash) -> bool {
+    pub(super) fn was_renamed(&self, member: NameHash) -> bool {
         self.peers
             .get(&member)
             .is_some_and(|cached| cached.was_renamed)
     }
 
     /// The former names of the renamed peers.
-    pub fn renamed(&self) -> Vec<NodeName> {
+    pub(super) fn renamed(&self) -> Vec<NodeName> {
         let renamed = self.peers.values().filter(|cached| cached.was_renamed);
         renamed.map(|cached| cached.member.name.clone()).collect()
     }
 
     /// Whether a stored peer has `node_id`.
-    pub fn has_stored(&self, node_id: NodeId) -> bool {
+    pub(super) fn has_stored(&self, node_id: NodeId) -> bool {
         let mut peers = self.peers.values().map(|cached| &cached.member);
         peers.any(|peer| peer.stored && peer.node_id == node_id)
     }
 
-    pub fn was_forgotten(&self, member: NameHash) -> bool {
+    pub(super) fn was_forgotten(&self, member: NameHash) -> bool {
         self.peers
             .get(&member)
             .is_some_and(|cached| cached.was_forgotten)
     }
 
     /// Records whether any stored peer is active again.
-    pub fn note_active(&mut self, is_active: impl Fn(NameHash) -> bool) {
+    pub(super) fn note_active(&mut self, is_active: impl Fn(NameHash) -> bool) {
         self.has_met_stored |= self
             .peers
             .iter()
@@ -120,8 +131,7 @@ impl PeerCache {
     }
 
     /// Whether a stored peer has been active since the last one was added.
-    #[must_use]
-    pub fn has_met_stored(&self) -> bool {
+    pub(super) fn has_met_stored(&self) -> bool {
         self.has_met_stored
     }
 
@@ -129,7 +139,7 @@ impl PeerCache {
     /// of hidden peers dropped because of the limit.
     ///
     /// `is_replaced` gets each peer's name hash, and whether it is stored.
-    pub fn prune(
+    fn prune(
         &mut self,
         now: Instant,
         retention: Duration,
@@ -160,7 +170,7 @@ impl PeerCache {
     }
 
     /// All peers as of `now`, ordered by name hash.
-    pub fn iter(&self, now: Instant) -> impl Iterator<Item = (NameHash, Remembered)> + '_ {
+    pub(super) fn iter(&self, now: Instant) -> impl Iterator<Item = (NameHash, Remembered)> + '_ {
         self.peers.iter().map(move |(&member, cached)| {
             let silence = cached.silence(now);
             let remembered = Remembered {
@@ -171,22 +181,19 @@ impl PeerCache {
         })
     }
 
-    #[must_use]
-    pub fn is_empty(&self) -> bool {
+    pub(super) fn is_empty(&self) -> bool {
         self.peers.is_empty()
     }
 
     /// Whether any stored peer was added less than `timeout` ago.
-    #[must_use]
-    pub fn is_expecting(&self, now: Instant, timeout: Duration) -> bool {
+    pub(super) fn is_expecting(&self, now: Instant, timeout: Duration) -> bool {
         self.peers
             .values()
             .any(|cached| cached.member.stored && now.since(cached.noted_at) < timeout)
     }
 
     /// The peers that may be probed at `now`, the most recently seen first.
-    #[must_use]
-    pub fn due(&self, now: Instant) -> Vec<NameHash> {
+    fn due(&self, now: Instant) -> Vec<NameHash> {
         let due = self.peers.iter().filter(|(_, cached)| cached.due <= now);
         let mut due: Vec<_> = due
             .map(|(&member, cached)| (cached.silence(now), member))
@@ -196,13 +203,12 @@ impl PeerCache {
     }
 
     /// The last known state of `member`.
-    #[must_use]
-    pub fn get(&self, member: NameHash) -> Option<&Remembered> {
+    pub(super) fn get(&self, member: NameHash) -> Option<&Remembered> {
         self.peers.get(&member).map(|cached| &cached.member)
     }
 
     /// Records a probe of `member`.
-    pub fn note_probed(&mut self, member: NameHash, now: Instant) {
+    fn note_probed(&mut self, member: NameHash, now: Instant) {
         if let Some(cached) = self.peers.get_mut(&member)
             && now.since(cached.silent_since) >= SLOW_PROBES_AFTER
         {
@@ -218,8 +224,129 @@ impl PeerCache {
         }
     }
 
+    /// Whether `responder` is a present or former member that was not forgotten. A reply from any other node does not
+    /// show that this node has found its cluster. The address may have passed to a host of another cluster, along
+    /// with a host name that is derived from it.
+    pub fn is_acquainted(&self, cx: &Context, responder: NameHash) -> bool {
+        match cx.table.get(responder) {
+            Some(entry) => !entry.is_forgotten(),
+            None => self.get(responder).is_some() && !self.was_forgotten(responder),
+        }
+    }
+
+    /// Caches the addresses of dead members whose retention is ending.
+    pub(super) fn cache_expiring_members(&mut self, cx: &Context) {
+        for &member in cx.table.dead() {
+            let entry = cx.table.get(member);
+            if entry.is_some_and(|entry| cx.now.since(entry.since) >= cx.table.retention()) {
+                self.cache_dead_member(cx, member);
+            }
+        }
+    }
+
+    /// Caches the address of a dead member that this node is about to forget, if the node may be on the smaller side
+    /// of a partition. If both sides forgot each other and kept no address, neither would ping the other after the
+    /// repair.
+    pub fn before_forgetting(&mut self, cx: &Context, member: NameHash) {
+        let is_half_gone = cx.table.iter().count() >= 2 * cx.table.size();
+        if is_half_gone {
+            self.cache_dead_member(cx, member);
+        }
+    }
+
+    /// Caches the address of `member` if it is dead, since it may only be cut off.
+    fn cache_dead_member(&mut self, cx: &Context, member: NameHash) {
+        if let Some(entry) = cx.table.get(member)
+            && entry.record.claim.status == Status::Dead
+            && let Some(peer) = cache_entry(cx, member, cx.now.since(entry.since))
+        {
+            self.remember(peer, cx.now);
+        }
+    }
+
+    /// Drops the cached peers for which the table has taken over, and those beyond the cache's limit.
+    pub(super) fn follow_table(&mut self, cx: &mut Context) {
+        if self.is_empty() {
+            return;
+        }
+
+        let table = &cx.table;
+        let retention = table.retention();
+        let now = cx.now;
+        self.note_active(|member| table.is_active(member));
+
+        let is_replaced = |member, is_stored| {
+            let Some(entry) = table.get(member) else {
+                return false;
+            };
+            // A tombstone replaces a stored peer at once. A hidden peer, such as one that `before_forgetting` has
+            // cached, stays for as long as the tombstone is listed.
+            if entry.is_forgotten() {
+                return is_stored || !entry.listed;
+            }
+
+            // The table is about to drop a dead member whose retention is ending, so its cached address stays.
+            let is_active = entry.record.claim.status.is_active();
+            let is_expiring = now.since(entry.since) >= retention;
+            entry.listed && (is_active || !is_expiring)
+        };
+
+        let dropped = self.prune(now, retention, is_replaced);
+        for _ in 0..dropped {
+            cx.count_dropped(Queue::Remembered);
+        }
+    }
+
+    /// Pings this node's share of the addresses that are due.
+    pub(super) fn ping_some(&mut self, cx: &mut Context, prober: &mut Prober, seeds: &Seeds) {
+        // The share is rounded at random, which keeps its mean.
+        let share = CONTACTS_PER_PERIOD / cx.table.size() as f64;
+        let rounds_up = cx.rngs.remembered.random::<f64>() < share.fract();
+        let contacts = share as usize + usize::from(rounds_up);
+
+        let due = self.due(cx.now);
+        for member in favour_latest(&due, contacts, &mut cx.rngs.remembered) {
+            self.ping(cx, prober, seeds, member);
+        }
+    }
+
+    /// Sends an empty ping to the cached address of `member`, unless it is active there.
+    pub fn ping(&mut self, cx: &mut Context, prober: &mut Prober, seeds: &Seeds, member: NameHash) {
+        let Some(former) = self.get(member) else {
+            return;
+        };
+        let address = former.address;
+        let generation = former.generation;
+        if cx.has_active_at(address, member) {
+            return;
+        }
+
+        self.note_probed(member, cx.now);
+        let target = Target { member, generation };
+        let purpose = Purpose::Remembered { address };
+
+        let mut gossip = Gossip {
+            fingerprint: Fingerprint(cx.table.fingerprint()),
+            flags: Flags { quiet: false },
+            ..Gossip::default()
+        };
+        // The mark tells a new process at a forgotten member's address not to wait for this cluster. A node that
+        // is still trying a seed omits it, because that process may be the rebuilt seed, which this node will join.
+        if !self.is_acquainted(cx, member) && !seeds.is_trying_any() {
+            let mark = Extension::mark(Extension::TARGET_FORGOTTEN);
+            gossip.extensions.push(mark);
+        }
+
+        prober.ping_with(
+            cx,
+            (address, target),
+            purpose,
+            cx.config.ack_timeout,
+            gossip,
+        );
+    }
+
     /// A counter of the changes visible to readers.
-    #[must_use]
     pub fn revision(&self) -> u64 {
         self.revision
     }

@@ -11,28 +11,28 @@
 
 use std::collections::BTreeMap;
 
-use crate::member::{NameHash, NodeName, Remembered};
+use super::left_together::LeftTogether;
+use super::peer_cache::PeerCache;
+use super::search::Search;
+use crate::member::{NodeId, Remembered};
 use crate::protocol::context::Context;
-use crate::protocol::lifecycle::Lifecycle;
 use crate::util::situation;
+use crate::util::sorted::SortedSet;
 
-impl Lifecycle {
-    /// Hides the cached peers that an earlier run has found to be renamed.
-    pub(super) fn restore_renames(&mut self) {
-        if let Some(view) = &mut self.last_view {
-            for name in std::mem::take(&mut view.renamed) {
-                self.peer_cache.note_renamed(name.hash());
-            }
-        }
-    }
+/// Matches saved peers with active members by their node ids.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Renames {
+    /// The node ids that several members had at the end of the last run.
+    shared_ids: SortedSet<NodeId>,
+}
 
-    /// Finds the node ids that several members had at the end of the last run. The search for the saved `peers` must
-    /// have begun, because it determines which of them were active then.
-    pub(super) fn note_shared_ids(&mut self, cx: &Context, peers: &[Remembered]) {
-        // Peers that left at the same time as this node were also active until the end.
-        let expected = peers.iter().filter(|peer| self.expects(peer.name.hash()));
-        let last_active = Vec::from_iter(expected.chain(&self.left_together.peers));
-
+impl Renames {
+    /// Finds the node ids that are shared among this node and the peers that were `last_active`.
+    pub(super) fn note_shared_ids<'a>(
+        &mut self,
+        cx: &Context,
+        last_active: impl Iterator<Item = &'a Remembered>,
+    ) {
         let mut first_names = BTreeMap::from([(cx.local.node_id, cx.local.hash)]);
         for peer in last_active {
             let member = peer.name.hash();
@@ -43,11 +43,20 @@ impl Lifecycle {
         }
     }
 
-    /// Replaces each missing saved peer by the active member that has its node id. This covers the stored peers, and
-    /// those that [left together](super::left_together) with this node, which are not cached.
-    pub(super) fn follow_renames(&mut self, cx: &mut Context) {
-        let stored = self.remembered(cx, cx.now).filter(|peer| peer.stored);
-        let missing = Vec::from_iter(stored.chain(self.left_together.peers.iter().cloned()));
+    /// Whether several members had `node_id`, so that it identifies none of them.
+    pub(super) fn is_shared(&self, node_id: NodeId) -> bool {
+        self.shared_ids.contains(&node_id)
+    }
+
+    /// Replaces each of the `missing` peers by the active member that has its node id.
+    pub(super) fn follow(
+        &self,
+        cx: &mut Context,
+        cache: &mut PeerCache,
+        left_together: &mut LeftTogether,
+        search: &mut Search,
+        missing: &[Remembered],
+    ) {
         if missing.is_empty() {
             return;
         }
@@ -55,37 +64,32 @@ impl Lifecycle {
         let active = cx.table.active().iter().chain([&cx.local.hash]);
         let active_by_id: BTreeMap<_, _> = active
             .filter_map(|&member| Some((cx.table.get(member)?.record.claim.node_id, member)))
-            .filter(|(node_id, _)| !self.shared_ids.contains(node_id))
+            .filter(|&(node_id, _)| !self.is_shared(node_id))
             .collect();
 
         for peer in missing {
-            if let Some(&successor) = active_by_id.get(&peer.node_id)
-                && successor != peer.name.hash()
-            {
-                self.replace_peer(cx, &peer.name, successor);
+            let former = peer.name.hash();
+            let Some(&successor) = active_by_id.get(&peer.node_id) else {
+                continue;
+            };
+            if successor == former {
+                continue;
             }
-        }
-    }
 
-    /// Stops waiting for the saved peer `name`, which now runs as `successor`.
-    fn replace_peer(&mut self, cx: &mut Context, name: &NodeName, successor: NameHash) {
-        situation::note("saved-peer-was-renamed");
-        let former = name.hash();
-
-        if let Some(search) = &mut self.search {
+            situation::note("saved-peer-was-renamed");
             search.replace_peer(former, successor);
-        }
-        self.left_together.peers.retain(|peer| peer.name != *name);
+            left_together.remove(&peer.name);
 
-        // `Lifecycle::awaited` gives up on missing peers only after this node has met some stored peer again. The
-        // cache knows this peer only by its former name, so the meeting is recorded under that name. If the successor
-        // is this node itself, it has met nobody.
-        if successor != cx.local.hash {
-            self.peer_cache.note_active(|member| member == former);
-        }
-        self.peer_cache.note_renamed(former);
+            // `Rejoin::awaited` gives up on missing peers only after this node has met some stored peer again. The
+            // cache knows this peer only by its former name, so the meeting is recorded under that name. If the
+            // successor is this node itself, it has met nobody.
+            if successor != cx.local.hash {
+                cache.note_active(|member| member == former);
+            }
+            cache.note_renamed(former);
 
-        // Readers no longer see the former name, so the table needs a new revision although no record has changed.
-        cx.table.note_seen_change();
+            // Readers no longer see the former name, so the table needs a new revision although no record has changed.
+            cx.table.note_seen_change();
+        }
     }
 }

@@ -29,17 +29,17 @@
 
 use std::time::Duration;
 
+use super::history::History;
 use super::is_missing;
+use super::peer_cache::PeerCache;
+use super::time_limits::TimeLimits;
 use crate::member::{NameHash, NodeName, Remembered, Status};
 use crate::protocol::context::{Context, RunState, Timer};
-use crate::protocol::events::UserEvents;
 use crate::protocol::interface::effects::ExchangeId;
 use crate::protocol::interface::saved::Peers;
-use crate::protocol::lifecycle::join::is_for_own_name;
-use crate::protocol::lifecycle::{Lifecycle, become_ready};
+use crate::protocol::lifecycle::is_for_own_name;
 use crate::protocol::membership::Membership;
 use crate::time::Instant;
-use crate::util::situation;
 use crate::util::sorted::SortedSet;
 use crate::wire::{Extension, Gossip, Ping};
 
@@ -62,7 +62,7 @@ const CONTACT_PAUSE_MAX: Duration = Duration::from_secs(60);
 /// Pings and replies, with no long pause between them, from a cluster whose table this node lacks. They can span
 /// several searches.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct ContactSeries {
+struct ContactSeries {
     first: Instant,
     latest: Instant,
 }
@@ -85,9 +85,9 @@ impl ContactSeries {
     }
 }
 
-/// The state of a search.
+/// The state of one search.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Search {
+struct Progress {
     /// The peers that were the last to be active.
     expected: SortedSet<NameHash>,
     /// All members that this node knew before.
@@ -111,24 +111,16 @@ pub(crate) struct Search {
     asks_again_at: Instant,
 }
 
-impl Search {
+impl Progress {
     fn until(overdue_at: Instant) -> Self {
-        Search {
+        Progress {
             overdue_at,
-            ..Search::default()
+            ..Progress::default()
         }
     }
 
-    pub(crate) fn is_overdue(&self) -> bool {
+    fn is_overdue(&self) -> bool {
         self.now >= self.overdue_at
-    }
-
-    /// Looks for `successor` wherever the search has looked for `former`.
-    pub(super) fn replace_peer(&mut self, former: NameHash, successor: NameHash) {
-        if self.expected.remove(&former) {
-            self.expected.insert(successor);
-        }
-        self.former.insert(successor);
     }
 
     /// Whether this node knew one of the active members before.
@@ -142,111 +134,158 @@ impl Search {
         let mut expected = self.expected.iter();
         expected.any(|&member| cx.table.get(member).is_none_or(|entry| !entry.listed))
     }
+
+    /// Whether this node is outnumbered by peers that were running, and has not yet waited for [`MINORITY_TIME`].
+    fn awaits_majority(&self, cx: &Context, history: &History, limits: &TimeLimits) -> bool {
+        let since = self.met_peer_since.unwrap_or(self.now);
+        if history.peers() != Peers::Running || self.now.since(since) >= MINORITY_TIME {
+            return false;
+        }
+
+        // Missing peers that had died, are ephemeral or may have been scaled down do not count. Newcomers do, because
+        // they may have replaced the missing peers.
+        let missing = self.expected.iter().filter(|&&member| {
+            is_missing(cx, member)
+                && !history.has_left_earlier(member)
+                && !limits.is_ephemeral(member)
+        });
+        missing.count() > cx.table.active().len() + 1
+    }
 }
 
-impl Lifecycle {
+/// Whether the sender of a table knows all of its cluster.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum TableKind {
+    Whole,
+    Partial,
+}
+
+/// The search for this node's cluster, and what outlasts one search.
+#[derive(Clone, Debug, Default)]
+pub struct Search {
+    current: Option<Progress>,
+    /// Whether this node is ready and no longer searches. A departing node keeps the value that it had.
+    has_table: bool,
+    /// The latest contacts from a cluster while this node was alone or joining.
+    contact_series: Option<ContactSeries>,
+    /// The open joins whose table was announced as partial.
+    partial_replies: SortedSet<ExchangeId>,
+}
+
+impl Search {
+    /// Whether a search is under way.
+    pub fn is_active(&self) -> bool {
+        self.current.is_some()
+    }
+
+    /// Whether a search is under way and has taken too long.
+    pub fn is_overdue(&self) -> bool {
+        self.current.as_ref().is_some_and(Progress::is_overdue)
+    }
+
+    /// Whether this node had its cluster's table at the end of the last command, or when it began to depart.
+    pub fn has_table(&self) -> bool {
+        self.has_table
+    }
+
+    /// Updates [`has_table`](Self::has_table).
+    pub(super) fn update_has_table(&mut self, cx: &Context) {
+        self.has_table = cx.run_state == RunState::Ready && !self.is_active();
+    }
+
+    /// Looks for `successor` wherever the search has looked for `former`.
+    pub(super) fn replace_peer(&mut self, former: NameHash, successor: NameHash) {
+        if let Some(search) = &mut self.current {
+            if search.expected.remove(&former) {
+                search.expected.insert(successor);
+            }
+            search.former.insert(successor);
+        }
+    }
+
     /// Whether this node is still searching for its cluster, or began to depart before it had the cluster's table. In
     /// both cases its table may lack running members or their metadata.
     pub fn is_returning(&self, cx: &Context) -> bool {
-        self.search.is_some() || (cx.run_state == RunState::Leaving && !self.has_table)
+        self.current.is_some() || (cx.run_state == RunState::Leaving && !self.has_table)
     }
 
     /// Whether the search waits for `member`.
     pub(super) fn expects(&self, member: NameHash) -> bool {
-        self.search
+        self.current
             .as_ref()
             .is_some_and(|search| search.expected.contains(&member))
     }
 
-    /// The search, if its expected peers were running when this node last knew them.
-    fn search_for_running_peers(&self) -> Option<&Search> {
-        let were_running = self.last_view.as_ref()?.peers == Peers::Running;
-        if were_running {
-            self.search.as_ref()
-        } else {
-            None
-        }
-    }
-
     /// Whether this node has met a former peer, but still waits for most of its cluster.
-    pub fn is_in_minority(&self, cx: &Context) -> bool {
-        self.search_for_running_peers().is_some_and(|search| {
-            let since = search.met_peer_since.unwrap_or(search.now);
-            search.has_met_peer(cx)
-                && search.now.since(since) < MINORITY_TIME
-                && self.is_outnumbered(cx, search)
+    pub(super) fn is_in_minority(
+        &self,
+        cx: &Context,
+        history: &History,
+        limits: &TimeLimits,
+    ) -> bool {
+        let search = self.current.as_ref();
+        search.is_some_and(|search| {
+            search.has_met_peer(cx) && search.awaits_majority(cx, history, limits)
         })
-    }
-
-    /// Missing peers that had died, are ephemeral or may have been scaled down do not count. Newcomers do, because they
-    /// may have replaced the missing peers.
-    fn is_outnumbered(&self, cx: &Context, search: &Search) -> bool {
-        let missing = search.expected.iter().filter(|&&member| {
-            is_missing(cx, member)
-                && !self.has_left_earlier(member)
-                && !self.saved_peers.is_ephemeral(member)
-        });
-        missing.count() > cx.table.active().len() + 1
-    }
-
-    /// The missing peers that the next run must expect too.
-    pub(super) fn awaited_to_save(&self, cx: &Context) -> Vec<NodeName> {
-        let Some(search) = self.search_for_running_peers() else {
-            return Vec::new();
-        };
-
-        let names = self.remembered(cx, cx.now).map(|peer| peer.name);
-        names
-            .filter(|name| search.expected.contains(&name.hash()))
-            .collect()
     }
 
     /// Advances the search's clock. Runs after every deadline.
     pub fn on_deadline(&mut self, cx: &Context) {
-        if let Some(search) = &mut self.search {
+        if let Some(search) = &mut self.current {
             search.now = cx.now;
         }
     }
 
-    /// Ends the search once there is nobody left to wait for.
-    pub(crate) fn advance_search(
+    /// Records since when this node has been in contact with a former peer, and with any member.
+    pub(super) fn track_contact(
         &mut self,
-        cx: &mut Context,
+        cx: &Context,
         membership: &Membership,
-        events: &mut UserEvents,
+        history: &History,
+        limits: &TimeLimits,
     ) {
-        let is_in_minority = self.is_in_minority(cx);
-        let Some(search) = &mut self.search else {
+        let Some(search) = &mut self.current else {
             return;
         };
 
         let has_met_peer = search.has_met_peer(cx);
+        let is_in_minority = has_met_peer && search.awaits_majority(cx, history, limits);
         search.met_peer_since = has_met_peer.then(|| search.met_peer_since.unwrap_or(cx.now));
 
         // Contact starts the `RETURN_TIMEOUT`, which ends the search. It counts only once this node has some member's
         // metadata, because it would otherwise end the search without knowing any peer's services.
+        let has_metadata = |&member: &NameHash| !cx.lacks_metadata(member);
         let is_in_contact = cx.run_state == RunState::Ready
             && !is_in_minority
             && cx.now.since(membership.last_contact()) <= cx.config.pause_tolerance
-            && cx
-                .table
-                .active()
-                .iter()
-                .any(|&member| !cx.lacks_metadata(member));
+            && cx.table.active().iter().any(has_metadata);
         search.in_contact_since = is_in_contact.then(|| search.in_contact_since.unwrap_or(cx.now));
+    }
 
-        let is_over = |search: &Search| self.is_over(cx, search);
-        if self.search.as_ref().is_some_and(is_over) {
-            if !self.is_outsider(cx) {
-                become_ready(cx, events);
-            }
-            self.search = None;
+    /// Ends the search if there is nobody left to wait for. Returns whether it did.
+    pub(super) fn end_if_over(
+        &mut self,
+        cx: &mut Context,
+        history: &History,
+        cache: &PeerCache,
+    ) -> bool {
+        let is_over = |search: &Progress| self.is_over(cx, history, cache, search);
+        let has_ended = self.current.as_ref().is_some_and(is_over);
+        if has_ended {
+            self.current = None;
             cx.table.note_seen_change();
         }
+        has_ended
     }
 
     /// Whether `search` has nobody left to wait for.
-    fn is_over(&self, cx: &Context, search: &Search) -> bool {
+    fn is_over(
+        &self,
+        cx: &Context,
+        history: &History,
+        cache: &PeerCache,
+        search: &Progress,
+    ) -> bool {
         // The reply to a join only announces large metadata, which this node then fetches. If the search ended before
         // that had arrived, the node would find none of those members' services, and would claim their keys.
         let has_settled = search.settles_at.is_some_and(|at| search.now >= at)
@@ -262,7 +301,7 @@ impl Lifecycle {
             && search
                 .expected
                 .iter()
-                .all(|&member| self.is_removed(cx, member));
+                .all(|&member| is_removed(cx, cache, member));
 
         let has_timed_out = search
             .in_contact_since
@@ -271,29 +310,17 @@ impl Lifecycle {
         has_settled
             || all_expected_are_removed
             || has_timed_out
-            || (cx.table.active().is_empty() && self.is_cluster_of_one(cx, search))
-    }
-
-    /// Whether `member` has left or was forgotten.
-    fn is_removed(&self, cx: &Context, member: NameHash) -> bool {
-        match cx.table.get(member) {
-            Some(entry) => entry.is_forgotten() || entry.shown_status() == Status::Left,
-            None => self.peer_cache.get(member).is_none(),
-        }
+            || (cx.table.active().is_empty() && self.is_cluster_of_one(cx, history, search))
     }
 
     /// Whether a node that has found nobody is a cluster of one.
-    fn is_cluster_of_one(&self, cx: &Context, search: &Search) -> bool {
+    fn is_cluster_of_one(&self, cx: &Context, history: &History, search: &Progress) -> bool {
         let expects_peers = !search.expected.is_empty();
         let has_silent_seeds = cx.run_state == RunState::Joining;
-        let has_left = |&member: &NameHash| self.has_left_earlier(member);
+        let has_left = |&member: &NameHash| history.has_left_earlier(member);
         let is_ongoing = |series: ContactSeries| series.is_ongoing(search.now);
 
-        match self
-            .last_view
-            .as_ref()
-            .map_or(Peers::None, |view| view.peers)
-        {
+        match history.peers() {
             // Peers that were running may only be out of reach, however long that lasts. The exception is a peer that
             // counts as having left, because it may have been scaled down.
             Peers::Running if !search.expected.iter().all(has_left) => false,
@@ -308,8 +335,8 @@ impl Lifecycle {
     }
 
     /// Ends a search that waits only for the seeds, because an operator has declared them gone.
-    pub(crate) fn stop_waiting_for_seeds(&mut self) {
-        if let Some(search) = &mut self.search
+    pub fn stop_waiting_for_seeds(&mut self) {
+        if let Some(search) = &mut self.current
             && search.expected.is_empty()
         {
             search.settles_at = Some(search.now);
@@ -321,7 +348,7 @@ impl Lifecycle {
     pub(super) fn stop_expecting(&mut self, member: NameHash) {
         // A table also sets `is_contacted`, so `has_partial_table` is what shows that the fetch has already happened.
         // A whole table needs no such test, because `on_table` has then set `settles_at`.
-        if let Some(search) = &mut self.search
+        if let Some(search) = &mut self.current
             && search.expected.remove(&member)
             && search.expected.is_empty()
             && (search.has_partial_table || !search.is_contacted)
@@ -335,37 +362,42 @@ impl Lifecycle {
     ///
     /// A ready node that expects former peers asks only once it has met one. Until then, its members are newcomers,
     /// which may know only what it has told them.
-    pub(crate) fn needs_table(&self, cx: &Context) -> bool {
-        let is_waiting = |search: &Search| {
-            let is_pausing = cx.now < search.asks_again_at && self.is_in_minority(cx);
+    pub(super) fn needs_table(&self, cx: &Context, history: &History, limits: &TimeLimits) -> bool {
+        let is_waiting = |search: &Progress| {
+            let is_pausing =
+                cx.now < search.asks_again_at && self.is_in_minority(cx, history, limits);
             search.settles_at.is_none()
                 && !is_pausing
                 && (search.expected.is_empty() || search.has_met_peer(cx))
         };
 
         matches!(cx.run_state, RunState::Joining | RunState::Silent)
-            || (cx.run_state == RunState::Ready && self.search.as_ref().is_some_and(is_waiting))
+            || (cx.run_state == RunState::Ready && self.current.as_ref().is_some_and(is_waiting))
     }
 
-    /// Starts the search of a former member, given the `peers` that it knew.
-    pub(super) fn expect_peers(&mut self, cx: &mut Context, peers: &[Remembered]) {
+    /// Starts the search of a former member, given the `peers` that it knew, and those that its previous run
+    /// still `awaited`.
+    pub(super) fn expect_peers(
+        &mut self,
+        cx: &mut Context,
+        history: &mut History,
+        peers: &[Remembered],
+        awaited: &[NodeName],
+    ) {
         let is_recent = |peer: &Remembered| peer.stored && peer.silence < cx.table.retention();
         // The last run may have saved members but no last view. If any of them was seen within the retention, this
         // node was a member all the same.
-        if self.last_view.is_none() && peers.iter().any(is_recent) {
-            self.presume_running_peers();
+        if !history.was_member() && peers.iter().any(is_recent) {
+            history.presume_running_peers();
         }
-        let Some(last) = &mut self.last_view else {
+        if !history.was_member() {
             return;
-        };
+        }
 
         // A stop or a suspension may have interrupted a search, which then goes on.
-        let saved = std::mem::take(&mut last.awaited);
-        let mut awaited = SortedSet::from_iter(saved.iter().map(NodeName::hash));
-        if let Some(search) = &self.search {
-            for &member in search.expected.iter() {
-                awaited.insert(member);
-            }
+        let mut awaited = SortedSet::from_iter(awaited.iter().map(NodeName::hash));
+        if let Some(search) = &self.current {
+            awaited.extend(search.expected.iter().copied());
         }
 
         // Otherwise, only the peers that were seen last are expected. The others were gone before this node stopped.
@@ -377,37 +409,32 @@ impl Lifecycle {
         let expected = peers.iter().filter(|peer| {
             let was_seen_last = peer.silence - shortest_silence <= LOST_TOGETHER;
             let is_expected = was_seen_last || awaited.contains(&peer.name.hash());
-            is_expected && (last.peers == Peers::Running || is_recent(peer))
+            is_expected && (history.peers() == Peers::Running || is_recent(peer))
         });
-        let former = peers.iter().map(|peer| &peer.name).chain(&last.left);
+        let former = peers.iter().map(|peer| peer.name.hash());
 
-        self.search = Some(Search {
+        self.current = Some(Progress {
             expected: expected.map(|peer| peer.name.hash()).collect(),
-            former: former.map(NodeName::hash).collect(),
-            ..Search::until(cx.now + SEARCH_TIME)
+            former: former.chain(history.left_earlier()).collect(),
+            ..Progress::until(cx.now + SEARCH_TIME)
         });
         cx.table.note_seen_change();
     }
 
-    /// Searches for `members`, which this node had to declare dead without reaching anybody.
-    pub fn expect_lost(&mut self, cx: &Context, members: &[NameHash]) {
-        for &member in members {
-            situation::note("isolation-outlasts-the-records");
-            self.presume_running_peers();
-
-            let search = self.search.get_or_insert_with(|| Search::until(cx.now));
-            search.expected.insert(member);
-            search.former.insert(member);
-            search.settles_at = None;
-        }
+    /// Waits for `member` too. A search that starts here is overdue at once.
+    pub(super) fn expect(&mut self, cx: &Context, member: NameHash) {
+        let search = self.current.get_or_insert_with(|| Progress::until(cx.now));
+        search.expected.insert(member);
+        search.former.insert(member);
+        search.settles_at = None;
     }
 
     /// Notes that a cluster has contacted this node. A node that has never had a table, as after a restart without
     /// saved peers, learns from this that there is one to fetch.
     pub fn expect_cluster(&mut self, cx: &Context) {
         if cx.run_state == RunState::Joining || cx.is_alone() {
-            let new = || Search::until(cx.now + cx.config.pause_tolerance.min(SEARCH_TIME));
-            self.search.get_or_insert_with(new).is_contacted = true;
+            let new = || Progress::until(cx.now + cx.config.pause_tolerance.min(SEARCH_TIME));
+            self.current.get_or_insert_with(new).is_contacted = true;
             self.contact_series = Some(ContactSeries::extend(self.contact_series, cx.now));
         }
     }
@@ -426,14 +453,14 @@ impl Lifecycle {
 
     /// The extension that warns a joiner that this node's table is partial. `None` if it is not known to be.
     pub fn table_mark(&self, cx: &Context) -> Option<Extension> {
-        let search = self.search.as_ref()?;
+        let search = self.current.as_ref()?;
         let is_partial = search.has_partial_table || search.misses_peers(cx);
         is_partial.then(|| Extension::mark(Extension::PARTIAL_TABLE))
     }
 
     /// Records that the table in the reply to the join `exchange` will be partial, if the `gossip` that precedes it
     /// has the mark.
-    pub fn on_table_mark(&mut self, cx: &Context, exchange: ExchangeId, gossip: &Gossip) {
+    pub(super) fn on_table_mark(&mut self, cx: &Context, exchange: ExchangeId, gossip: &Gossip) {
         if gossip.extensions.has(Extension::PARTIAL_TABLE) {
             // Drop the marks of joins that have ended without a table.
             self.partial_replies
@@ -442,23 +469,38 @@ impl Lifecycle {
         }
     }
 
-    /// Updates the search after the reply to a join has been merged, and before the node is ready.
-    pub fn on_table(&mut self, cx: &mut Context, exchange: ExchangeId, sender: NameHash) {
+    /// Classifies the table that `sender` has sent in reply to the join `exchange`, and drops its mark.
+    pub(super) fn classify_table(
+        &mut self,
+        cx: &Context,
+        exchange: ExchangeId,
+        sender: NameHash,
+    ) -> TableKind {
         // During a long isolation, this node has declared its peers dead. Those verdicts outrank the records in the
         // table until the peers refute them. If even the sender is still not active, the table therefore counts as
         // partial.
         let is_sender_inactive = self.expects(sender) && !cx.table.is_active(sender);
-        let is_partial = self.partial_replies.remove(&exchange) || is_sender_inactive;
-        // This node already had its cluster's table, so there is no search to update.
-        if self.has_table && self.search.is_none() {
-            return;
+        let was_marked = self.partial_replies.remove(&exchange);
+        if was_marked || is_sender_inactive {
+            TableKind::Partial
+        } else {
+            TableKind::Whole
         }
+    }
 
-        self.drop_obsolete_saved_peers(cx);
-        let is_outsider = self.is_outsider(cx);
-        let is_in_minority = self.is_in_minority(cx);
+    /// Updates the search after a table has been merged, and before the node is ready.
+    pub(super) fn on_table(
+        &mut self,
+        cx: &mut Context,
+        history: &History,
+        limits: &TimeLimits,
+        kind: TableKind,
+        is_outsider: bool,
+    ) {
+        let is_partial = kind == TableKind::Partial;
+        let is_in_minority = self.is_in_minority(cx, history, limits);
 
-        let search = self.search.get_or_insert_default();
+        let search = self.current.get_or_insert_default();
         search.now = cx.now;
         // Until now this node was an outsider, so its `SEARCH_TIME` starts only with this table.
         if is_outsider {
@@ -486,5 +528,13 @@ impl Lifecycle {
             search.settles_at = Some(cx.now + wait);
             cx.timers.set(Timer::Return, cx.now, wait);
         }
+    }
+}
+
+/// Whether `member` has left or was forgotten.
+fn is_removed(cx: &Context, cache: &PeerCache, member: NameHash) -> bool {
+    match cx.table.get(member) {
+        Some(entry) => entry.is_forgotten() || entry.shown_status() == Status::Left,
+        None => cache.get(member).is_none(),
     }
 }

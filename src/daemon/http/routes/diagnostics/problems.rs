@@ -20,6 +20,7 @@ use crate::daemon::http::state::App;
 use crate::daemon::services::cluster_catalog::table::ServiceTable;
 use crate::member::Status;
 use crate::node::{MemberView, Snapshot};
+use crate::protocol::PeerRole;
 
 /// The time after a start for which a request waits for the join instead of reporting it.
 const JOIN_TIME: Duration = Duration::from_secs(2);
@@ -52,7 +53,7 @@ pub(crate) async fn list(State(app): State<App>) -> Result<Response, ApiError> {
         .find(|problem| problem.kind() == Some(api::ProblemKind::Isolated))
     {
         let last = app.store.last_run().view.unwrap_or_default();
-        node::name_absent(isolated, &snapshot, &last.left);
+        node::name_absent(isolated, &snapshot, &last.names(PeerRole::Left));
         services::name_last_resorts(isolated, ServiceTable::of(&app.view()));
     }
 

@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use super::Lifecycle;
+use super::history::History;
 use crate::member::NameHash;
 use crate::protocol::context::Context;
 
@@ -14,27 +14,33 @@ use crate::protocol::context::Context;
 /// having left within ten minutes of its announcement.
 const DEAD_FOR: Duration = Duration::from_secs(480);
 
-impl Lifecycle {
+/// Decides which dead members were removed by a scale-down.
+#[derive(Clone, Debug, Default)]
+pub struct ScaleDowns {
+    are_expected: bool,
+}
+
+impl ScaleDowns {
     /// Makes members that never return from an announced restart count as having left.
-    pub fn expect_scale_downs(&mut self) {
-        self.expects_scale_downs = true;
+    pub fn expect(&mut self) {
+        self.are_expected = true;
     }
 
     /// Whether the restart that `member` has announced may be its removal.
-    pub(super) fn may_be_scaled_down(&self, cx: &Context, member: NameHash) -> bool {
-        self.expects_scale_downs && cx.has_announced_restart(member)
+    pub(super) fn may_include(&self, cx: &Context, member: NameHash) -> bool {
+        self.are_expected && cx.has_announced_restart(member)
     }
 
     /// The dead members that now count as having left.
-    pub fn scaled_down(&self, cx: &Context) -> Vec<NameHash> {
+    pub(super) fn departed(&self, cx: &Context, history: &History) -> Vec<NameHash> {
         let is_long_dead = |member| {
             let entry = cx.table.get(member);
             entry.is_some_and(|entry| cx.now.since(entry.since) >= DEAD_FOR)
         };
 
         let dead = cx.table.dead().iter().copied();
-        dead.filter(|&member| self.may_be_scaled_down(cx, member))
-            .filter(|&member| is_long_dead(member) || self.has_left_earlier(member))
+        dead.filter(|&member| self.may_include(cx, member))
+            .filter(|&member| is_long_dead(member) || history.has_left_earlier(member))
             .collect()
     }
 }

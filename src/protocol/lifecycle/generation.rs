@@ -9,16 +9,13 @@
 //! example when members join through it. An original that has not been away then supersedes it.
 //! Raises back off, so that two processes cannot outbid each other at full speed.
 
-use std::net::SocketAddr;
 use std::time::Duration;
 
-use super::JoinRoute;
 use super::admission::is_elsewhere;
 use crate::member::{Generation, Metadata, Record, StatusClaim, Version};
 use crate::protocol::context::{Context, RunState};
 use crate::protocol::gossip::{Form, Piggyback, Urgency};
-use crate::protocol::interface::effects::{Event, RefusalReason};
-use crate::protocol::lifecycle::Lifecycle;
+use crate::protocol::interface::effects::Event;
 use crate::protocol::membership::Membership;
 use crate::time::{Instant, doubled};
 use crate::wire::{Age, RecordUpdate};
@@ -31,7 +28,7 @@ const RAISE_STEP: u64 = 2;
 
 /// Tracks whether this node has recently been out of contact with its cluster.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Presence {
+struct Presence {
     heard_at: Option<Instant>,
     /// The end of the latest silence that exceeded the pause tolerance.
     returned_at: Option<Instant>,
@@ -59,13 +56,13 @@ fn is_recent(cx: &Context, at: Instant) -> bool {
 
 /// The backoff between raises.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct RaiseBackoff {
+struct RaiseBackoff {
     count: u32,
     next_at: Instant,
 }
 
 impl RaiseBackoff {
-    pub(crate) fn is_paused(&self, cx: &Context) -> bool {
+    fn is_paused(&self, cx: &Context) -> bool {
         cx.now < self.next_at
     }
 
@@ -84,7 +81,19 @@ impl RaiseBackoff {
     }
 }
 
-impl Lifecycle {
+/// Decides whether this node may take a later generation, and takes it.
+#[derive(Clone, Debug, Default)]
+pub struct Generations {
+    presence: Presence,
+    raises: RaiseBackoff,
+}
+
+impl Generations {
+    /// Whether the latest raise is too recent for another.
+    pub(super) fn is_paused(&self, cx: &Context) -> bool {
+        self.raises.is_paused(cx)
+    }
+
     /// Records a ping or an ack for this process.
     pub fn note_contact(&mut self, cx: &Context) {
         self.presence.on_contact(cx);
@@ -95,7 +104,7 @@ impl Lifecycle {
     ///
     /// A generation exactly one raise ahead is exempt. It shows that the other process is the original, and has
     /// already superseded this one.
-    pub(crate) fn outranks_copy(&self, cx: &Context, claim: &Record) -> bool {
+    pub(super) fn outranks_copy(&self, cx: &Context, claim: &Record) -> bool {
         let (generation, node_id) = claim.claim.process();
         cx.run_state == RunState::Ready
             && node_id == cx.local.node_id
@@ -119,50 +128,8 @@ impl Lifecycle {
         }
     }
 
-    /// Handles the answer that a join needs a generation after `generation`, which the cluster already knows and
-    /// whose process does not respond.
-    pub fn on_superseded(
-        &mut self,
-        cx: &mut Context,
-        piggyback: &mut Piggyback,
-        membership: &mut Membership,
-        route: JoinRoute,
-        generation: Generation,
-    ) {
-        // The peer lists this very process at its old address, so a new generation is not needed.
-        if self.admitted && self.has_moved(cx) && generation == cx.local.generation {
-            return self.retry_after_move(cx, route);
-        }
-
-        self.rejoin_past(cx, piggyback, membership, route.seed, generation);
-    }
-
-    /// Repeats the join through `address` with a generation after `generation`.
-    pub(super) fn rejoin_past(
-        &mut self,
-        cx: &mut Context,
-        piggyback: &mut Piggyback,
-        membership: &mut Membership,
-        address: SocketAddr,
-        generation: Generation,
-    ) {
-        if !self.admitted {
-            // The seed is trusted over the local clock.
-            cx.wall.trust(cx.now, generation);
-        }
-
-        // The answer may be to a request that was sent before the latest raise.
-        let is_already_past = generation < cx.local.generation;
-        if is_already_past || self.raise_past(cx, piggyback, membership, generation) {
-            self.seeds.repeat(address, cx.now);
-            self.try_seeds(cx);
-        } else {
-            self.on_join_refused(cx, address, RefusalReason::NameConflict);
-        }
-    }
-
     /// Takes a generation after `past`, keeping the table and the metadata. Returns whether that was allowed.
-    pub(crate) fn raise_past(
+    pub(super) fn raise_past(
         &mut self,
         cx: &mut Context,
         piggyback: &mut Piggyback,
@@ -249,13 +216,13 @@ mod tests {
 
         for (silence, outranks) in [(1, true), (20, false)] {
             let cx = &mut context(0, 2);
-            let mut lifecycle = Lifecycle::new(cx);
-            lifecycle.note_contact(cx);
+            let mut generations = Generations::default();
+            generations.note_contact(cx);
             cx.now = cx.now + Duration::from_secs(silence);
-            assert_eq!(lifecycle.outranks_copy(cx, &copy), outranks);
+            assert_eq!(generations.outranks_copy(cx, &copy), outranks);
 
-            lifecycle.note_contact(cx);
-            assert_eq!(lifecycle.outranks_copy(cx, &copy), outranks);
+            generations.note_contact(cx);
+            assert_eq!(generations.outranks_copy(cx, &copy), outranks);
         }
     }
 }

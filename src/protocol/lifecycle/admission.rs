@@ -7,16 +7,16 @@ use std::time::Duration;
 
 use rand::seq::IndexedRandom;
 
-use super::become_ready;
+use super::address::OwnAddress;
+use super::conflict::{Conflict, is_own_process};
 use crate::member::{Generation, NameHash, Record};
 use crate::protocol::context::{Context, RunState, Timer};
-use crate::protocol::events::UserEvents;
 use crate::protocol::gossip::Piggyback;
 use crate::protocol::interface::effects::StreamId;
-use crate::protocol::lifecycle::Lifecycle;
 use crate::protocol::probe::{self, Prober, Purpose};
 use crate::protocol::stats::{Queue, Rejection};
-use crate::time::Instant;
+use crate::time::{Instant, TokenBucket};
+use crate::util::sorted::SortedMap;
 use crate::wire::{
     Busy, Extension, Join, List, Message, RecordUpdate, RefusalCode, Sender, Superseded,
 };
@@ -32,7 +32,7 @@ pub const JOINS_PER_SECOND: u32 = 20;
 
 /// A joiner that waits while the holder of its name is probed.
 #[derive(Clone, Debug)]
-pub(crate) struct Admission {
+struct Admission {
     request: Join,
     /// The time at which a silent holder loses the name.
     until: Instant,
@@ -44,24 +44,45 @@ impl Admission {
     }
 }
 
-impl Lifecycle {
-    /// Screens a join request. Returns it if admission can proceed at once; otherwise the
-    /// request has been answered or waits for a probe.
-    #[must_use]
-    pub fn on_join_request(
+/// Decides on the join requests of other nodes.
+#[derive(Clone, Debug)]
+pub struct Admissions {
+    pending: SortedMap<StreamId, Admission>,
+    budget: TokenBucket,
+    /// Whether this node has received its own join request and not yet the answer.
+    has_received_own_join: bool,
+}
+
+impl Admissions {
+    pub(super) fn new() -> Self {
+        Admissions {
+            pending: SortedMap::new(),
+            budget: TokenBucket::new(JOINS_PER_SECOND, JOINS_PER_SECOND),
+            has_received_own_join: false,
+        }
+    }
+
+    /// Refuses the waiting joiners.
+    pub(super) fn reset(&mut self, cx: &mut Context) {
+        for (stream, _) in std::mem::take(&mut self.pending) {
+            cx.refuse(stream, RefusalCode::UNAVAILABLE, None);
+        }
+    }
+
+    /// Whether this node can consider `joiner` at all. If not, the request is answered.
+    pub(super) fn screen(
         &mut self,
         cx: &mut Context,
-        piggyback: &mut Piggyback,
-        prober: &mut Prober,
+        conflict: &Conflict,
+        address: &OwnAddress,
         stream: StreamId,
-        request: Join,
-    ) -> Option<Join> {
-        let joiner = &request.record;
-        let member = joiner.record.name.hash();
+        joiner: &Record,
+    ) -> bool {
+        let member = joiner.name.hash();
 
-        if cx.reject_if_incompatible(&joiner.record) {
+        if cx.reject_if_incompatible(joiner) {
             cx.refuse(stream, RefusalCode::RECORD, None);
-        } else if let Err(reason) = cx.check_record(&joiner.record) {
+        } else if let Err(reason) = cx.check_record(joiner) {
             cx.reject(reason);
             let code = match reason {
                 Rejection::FutureGeneration => RefusalCode::FUTURE_GENERATION,
@@ -69,43 +90,46 @@ impl Lifecycle {
                 _ => RefusalCode::RECORD,
             };
             cx.refuse(stream, code, None);
-        } else if self.is_yielding(cx) {
+        } else if conflict.is_yielding(cx) {
             // This node may be a refused copy whose address is in other nodes' join lists. If it admitted them, they
             // would spread its later generation, and nobody would have probed the original.
             cx.refuse(stream, RefusalCode::UNAVAILABLE, None);
         } else if member == cx.local.hash {
             // The joiner has this node's name. It may be this very process, if a join address leads back here.
-            self.has_received_own_join |= self.is_own_process(cx, &joiner.record);
+            self.has_received_own_join |= is_own_process(cx, address, joiner);
             cx.refuse(stream, RefusalCode::NAME_CONFLICT, Some(member));
         } else if cx.run_state == RunState::Leaving {
             cx.refuse(stream, RefusalCode::UNAVAILABLE, None);
         } else if self.must_redirect(cx) {
             redirect_joiner(cx, stream, member);
-        } else if is_contested(cx, member, joiner) {
-            self.probe_holder(cx, piggyback, prober, stream, member, request);
         } else {
-            return Some(request);
+            return true;
         }
-        None
+        false
+    }
+
+    /// Whether this node has refused its own join request since the previous call.
+    pub(super) fn take_own_refusal(&mut self) -> bool {
+        std::mem::take(&mut self.has_received_own_join)
     }
 
     /// Whether the join rate limit is exhausted and other members could take over.
     fn must_redirect(&self, cx: &Context) -> bool {
-        !self.join_budget.wait(cx.now).is_zero() && !cx.table.active().is_empty()
+        !self.budget.wait(cx.now).is_zero() && !cx.table.active().is_empty()
     }
 
     /// Probes the current holder of the name. Ownership is decided by a probe and not by the order
     /// in which claims arrive (moby/moby PR#53688).
-    fn probe_holder(
+    pub(super) fn probe_holder(
         &mut self,
         cx: &mut Context,
         piggyback: &mut Piggyback,
         prober: &mut Prober,
         stream: StreamId,
-        member: NameHash,
         request: Join,
     ) {
         let joiner = &request.record.record;
+        let member = joiner.name.hash();
         let claimed = joiner.claim.generation;
         let listed = cx.target(member).map(|target| target.generation);
         if !is_elsewhere(cx, joiner) && listed == Some(claimed) {
@@ -119,7 +143,7 @@ impl Lifecycle {
         if request.extensions.has(Extension::NAME_CHECK) {
             return announce_name_check(cx, stream);
         }
-        if self.admissions.len() >= ADMISSIONS_MAX {
+        if self.pending.len() >= ADMISSIONS_MAX {
             cx.drop_for_limit(Queue::Admissions);
             cx.refuse(stream, RefusalCode::UNAVAILABLE, None);
             return;
@@ -132,7 +156,7 @@ impl Lifecycle {
             cx.config.pause_tolerance
         };
         let until = cx.now + timeout;
-        self.admissions.insert(stream, Admission { request, until });
+        self.pending.insert(stream, Admission { request, until });
 
         prober.ping_name_holder(cx, piggyback, stream, member);
         ping_holder(cx, piggyback, prober, stream, member);
@@ -140,7 +164,7 @@ impl Lifecycle {
 
     /// Shortens the wait to one ack timeout, because nothing listens at the holder's address.
     pub fn on_holder_refused(&mut self, cx: &mut Context, stream: StreamId) {
-        if let Some(admission) = self.admissions.get_mut(&stream) {
+        if let Some(admission) = self.pending.get_mut(&stream) {
             admission.until = cx.now;
             let member = admission.joiner().name.hash();
             let wait = probe::ack_timeout(cx, member);
@@ -150,19 +174,19 @@ impl Lifecycle {
 
     /// Probes the silent holder again, or returns `true` if the joiner can now be admitted.
     #[must_use]
-    pub fn on_admission_timer(
+    pub fn on_timer(
         &self,
         cx: &mut Context,
         piggyback: &mut Piggyback,
         prober: &mut Prober,
         stream: StreamId,
     ) -> bool {
-        let Some(admission) = self.admissions.get(&stream) else {
+        let Some(admission) = self.pending.get(&stream) else {
             return false;
         };
 
         let member = admission.joiner().name.hash();
-        if cx.now < admission.until && is_contested(cx, member, &admission.request.record) {
+        if cx.now < admission.until && is_contested(cx, admission.joiner()) {
             ping_holder(cx, piggyback, prober, stream, member);
             return false;
         }
@@ -172,7 +196,7 @@ impl Lifecycle {
     /// Whether `sender` holds the name that the joiner on `stream` claims from another address. The
     /// holder may have taken a new generation since it was probed.
     pub fn is_name_holder(&self, cx: &Context, stream: StreamId, sender: &Sender) -> bool {
-        self.admissions.get(&stream).is_some_and(|admission| {
+        self.pending.get(&stream).is_some_and(|admission| {
             let joiner = admission.joiner();
             joiner.name.hash() == sender.member
                 && cx.is_current(sender)
@@ -182,30 +206,22 @@ impl Lifecycle {
     }
 
     /// Refuses the joiner because the holder of the name has answered.
-    pub fn refuse_admission(&mut self, cx: &mut Context, stream: StreamId, holder: NameHash) {
-        if self.take_admission(cx, stream).is_some() {
+    pub fn refuse(&mut self, cx: &mut Context, stream: StreamId, holder: NameHash) {
+        if self.take(cx, stream).is_some() {
             cx.refuse(stream, RefusalCode::NAME_CONFLICT, Some(holder));
         }
     }
 
     /// Ends a pending admission and returns the joiner's request.
-    pub fn take_admission(&mut self, cx: &mut Context, stream: StreamId) -> Option<Join> {
-        let admission = self.admissions.remove(&stream)?;
+    pub fn take(&mut self, cx: &mut Context, stream: StreamId) -> Option<Join> {
+        let admission = self.pending.remove(&stream)?;
         cx.timers.cancel(Timer::Admission(stream));
         Some(admission.request)
     }
 
-    /// Counts an admission against the rate limit and ends this node's own joining state.
-    pub fn on_admitted(&mut self, cx: &mut Context, events: &mut UserEvents) {
-        self.join_budget.take(cx.now, 1);
-        self.refused_clock.seed_since.get_or_insert(cx.now);
-        self.drop_obsolete_saved_peers(cx);
-
-        // Serving a join makes this node a member, unless the cluster rejects its generation as
-        // being in the future.
-        if !self.refused_clock.at_latest_join {
-            become_ready(cx, events);
-        }
+    /// Counts an admission against the rate limit.
+    pub(super) fn count(&mut self, cx: &Context) {
+        self.budget.take(cx.now, 1);
     }
 }
 
@@ -243,10 +259,10 @@ fn answer_superseded(cx: &mut Context, stream: StreamId, generation: Generation)
     cx.answer(stream, &[Message::Superseded(superseded)]);
 }
 
-/// Whether the name belongs to another process that may be running. The exceptions are the listed
+/// Whether the name of `joiner` belongs to another process that may be running. The exceptions are the listed
 /// process itself, and its successor at the same address.
-fn is_contested(cx: &Context, member: NameHash, joiner: &RecordUpdate) -> bool {
-    let joiner = &joiner.record;
+pub(super) fn is_contested(cx: &Context, joiner: &Record) -> bool {
+    let member = joiner.name.hash();
     let listed = cx.table.get(member).map(|entry| entry.record.claim);
     listed.is_some_and(|listed| {
         let is_same_node = listed.process() == joiner.claim.process() || is_later_run(cx, joiner);
@@ -304,7 +320,7 @@ pub fn check_generation(cx: &mut Context, stream: StreamId, joiner: &RecordUpdat
 }
 
 /// Whether `joiner` advertises another address than the listed holder of its name.
-pub(crate) fn is_elsewhere(cx: &Context, joiner: &Record) -> bool {
+pub(super) fn is_elsewhere(cx: &Context, joiner: &Record) -> bool {
     let claimed = joiner.current_metadata().map(|metadata| metadata.address);
     let listed = cx.address_of(joiner.name.hash());
     listed

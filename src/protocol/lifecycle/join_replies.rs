@@ -1,0 +1,167 @@
+//! Handles the answers to a join that concern more than the seed: an admission, a refusal that names another process or
+//! a tombstone, and the demand for a later generation.
+//!
+//! This module has no state. It updates the [`conflict`](super::conflict) and the [`generation`](super::generation),
+//! and leaves the retries to [`join`](super::join).
+
+use std::net::SocketAddr;
+
+use super::Lifecycle;
+use super::address::push_own_record;
+use super::conflict::{NameGoesTo, is_own_process};
+use super::join::JoinRoute;
+use crate::member::{Generation, NameHash};
+use crate::protocol::context::{Context, RunState};
+use crate::protocol::gossip::Piggyback;
+use crate::protocol::interface::effects::RefusalReason;
+use crate::protocol::membership::Membership;
+use crate::protocol::probe::Prober;
+use crate::wire::{RecordUpdate, RefusalCode, Refused};
+
+impl Lifecycle {
+    /// Completes a join after `member`, reached through `seed`, has sent its table.
+    pub fn on_joined(
+        &mut self,
+        cx: &mut Context,
+        piggyback: &mut Piggyback,
+        prober: &mut Prober,
+        seed: SocketAddr,
+        member: NameHash,
+    ) {
+        self.conflict.end(cx);
+        self.joins
+            .on_joined(cx, &self.rejoin, piggyback, seed, member);
+
+        // A leave may have waited for this table, which names the members to notify.
+        if self.leave.is_announcing() {
+            self.on_leave_round(cx, piggyback, prober);
+        }
+    }
+
+    /// Handles the refusal of a join, which may also show that the seed is this node itself.
+    pub fn on_refused(
+        &mut self,
+        cx: &mut Context,
+        piggyback: &mut Piggyback,
+        prober: &mut Prober,
+        membership: &mut Membership,
+        route: JoinRoute,
+        refused: &Refused,
+    ) {
+        let JoinRoute { seed, asked } = route;
+
+        // Only a later generation outranks a tombstone.
+        if refused.reason == RefusalCode::FORGOTTEN
+            && let Some(tombstone) = refused.holder.iter().next()
+        {
+            let claim = tombstone.record.claim;
+            if cx.run_state == RunState::Ready && !cx.is_alone() && claim.forgotten {
+                self.on_claim(cx, piggyback, prober, membership, &tombstone.record);
+            }
+            return self.rejoin_past(cx, piggyback, membership, seed, claim.generation);
+        }
+
+        let is_this_process =
+            |holder: &RecordUpdate| is_own_process(cx, &self.address, &holder.record);
+        if refused.holder.iter().any(is_this_process) {
+            // The refusal names this process as the holder. Either the request has reached this node itself, or this
+            // node has moved and a peer has found it still answering at its old address.
+            let has_refused_itself = self.admissions.take_own_refusal();
+            if !has_refused_itself && self.address.has_moved(cx) {
+                return self.retry_after_move(cx, route);
+            }
+            // A redirect has led here, not the seed's own address.
+            if asked != seed {
+                return self
+                    .joins
+                    .on_failed(cx, &self.rejoin, &mut piggyback.events, seed);
+            }
+            return self
+                .joins
+                .on_reached_itself(cx, &self.rejoin, &mut piggyback.events, seed);
+        }
+
+        // Any other refusal is reported and retried. If another process holds the name, this node yields it.
+        let reason = match refused.reason {
+            RefusalCode::CLUSTER => RefusalReason::Cluster,
+            RefusalCode::NAME_CONFLICT => {
+                let must_yield_to = |holder: &&RecordUpdate| {
+                    holder.record.name.hash() == cx.local.hash
+                        && cx.check_record(&holder.record).is_ok()
+                        && !self.generations.outranks_copy(cx, &holder.record)
+                };
+                if let Some(holder) = refused.holder.iter().find(must_yield_to) {
+                    self.conflict.pause_rejoin(cx);
+                    self.on_rival(cx, prober, membership, &holder.record, NameGoesTo::Rival);
+                }
+                RefusalReason::NameConflict
+            }
+            RefusalCode::FUTURE_GENERATION => RefusalReason::FutureGeneration,
+            RefusalCode::RECORD => RefusalReason::Record,
+            RefusalCode::KEY => RefusalReason::Key,
+            _ => RefusalReason::Unavailable,
+        };
+
+        self.joins.on_refused(cx, &self.rejoin, seed, reason);
+        if reason == RefusalReason::NameConflict {
+            self.wait_for_copy(cx);
+        }
+    }
+
+    /// Handles the answer that a join needs a generation after `generation`, which the cluster already knows and
+    /// whose process does not respond.
+    pub fn on_superseded(
+        &mut self,
+        cx: &mut Context,
+        piggyback: &mut Piggyback,
+        membership: &mut Membership,
+        route: JoinRoute,
+        generation: Generation,
+    ) {
+        // The peer lists this very process at its old address, so a new generation is not needed.
+        if self.joins.is_admitted()
+            && self.address.has_moved(cx)
+            && generation == cx.local.generation
+        {
+            return self.retry_after_move(cx, route);
+        }
+
+        self.rejoin_past(cx, piggyback, membership, route.seed, generation);
+    }
+
+    /// Repeats the join through `address` with a generation after `generation`.
+    fn rejoin_past(
+        &mut self,
+        cx: &mut Context,
+        piggyback: &mut Piggyback,
+        membership: &mut Membership,
+        address: SocketAddr,
+        generation: Generation,
+    ) {
+        if !self.joins.is_admitted() {
+            // The seed is trusted over the local clock.
+            cx.wall.trust(cx.now, generation);
+        }
+
+        // The answer may be to a request that was sent before the latest raise.
+        let is_already_past = generation < cx.local.generation;
+        if is_already_past
+            || self
+                .generations
+                .raise_past(cx, piggyback, membership, generation)
+        {
+            self.joins.repeat(cx, &self.rejoin, address);
+        } else {
+            self.joins
+                .on_refused(cx, &self.rejoin, address, RefusalReason::NameConflict);
+        }
+    }
+
+    /// Handles a join that a peer has refused because it lists this node at an earlier address:
+    /// corrects the peer's record and retries.
+    fn retry_after_move(&mut self, cx: &mut Context, route: JoinRoute) {
+        push_own_record(cx, route.asked);
+        self.joins
+            .on_refused(cx, &self.rejoin, route.seed, RefusalReason::Unavailable);
+    }
+}
