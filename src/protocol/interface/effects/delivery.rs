@@ -19,13 +19,11 @@ impl Renumbering {
     #[must_use]
     pub fn apply(&self, event: &EventRef) -> Option<EventRef> {
         let offset = event.sequence.checked_sub(self.first.sequence)?;
-        let sequence = event.sequence;
-        (*event
-            == EventRef {
-                sequence,
-                ..self.first
-            })
-        .then_some(EventRef {
+        let in_this_series = EventRef {
+            sequence: event.sequence,
+            ..self.first
+        };
+        (*event == in_this_series).then_some(EventRef {
             generation: self.to,
             sequence: offset + 1,
             ..*event
