@@ -39,7 +39,7 @@ pub use coalescing::Pace;
 pub use convergence::{AgreementState, Laggard};
 pub use payload::{bare_gossip, fitting_gossip};
 pub use piggyback::{Fill, Piggyback};
-pub use push::send_update;
+pub use push::{send_news, send_update};
 pub use queue::{Form, Urgency};
 pub use reachability::{Reach, ReachCause, UnreachedPair};
 

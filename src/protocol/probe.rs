@@ -11,7 +11,7 @@
 //! Every probe passes the [`budget`], which sheds the least important ones under load.
 //!
 //! The prober also [`monitor`]s paths that block UDP, TCP or large datagrams, and runs a
-//! [`diagnosis`] of all paths on request. Where UDP is blocked, pings take the [`tcp_fallback`].
+//! [`diagnosis`] of all paths on request. Where UDP is blocked, pings take the [TCP fallback](tcp::fallback).
 
 mod budget;
 mod deadlines;
@@ -52,8 +52,8 @@ pub use budget::Priority;
 pub use diagnosis::shared_settings::SharedSettings;
 pub use diagnosis::{complete_stream_ack, confirm_call_back};
 pub use indirect::{forward_ack, may_relay, send_nack};
-pub use pending::{Probe, Purpose};
-pub use ping::{build_ack, build_wrong_target, probe_kind};
+pub use pending::{Probe, Purpose, probe_kind};
+pub use ping::{build_ack, build_wrong_target};
 pub use schedule::slots::{RINGS, observers, successor};
 
 // For the test of the table in `limits`.
@@ -63,8 +63,8 @@ pub use {
     diagnosis::findings::{CALL_BACKS_MAX, DIAGNOSED_MAX},
     early::EARLY_PROBES_MAX,
     pending::PROBES_MAX,
-    ping::STREAMS_MAX,
     relay_limiter::{ASKER_BURST, ASKERS_MAX, RELAYING_MAX, TOTAL_BURST},
+    tcp::ping::STREAMS_MAX,
 };
 
 /// Sends probes and matches replies and timeouts to them.
@@ -113,14 +113,15 @@ impl Prober {
         self.invalidate_slots(cx);
     }
 
-    /// Registers a probe, unless the budget sheds it. If too many are pending, the oldest is
-    /// dropped.
+    /// Registers a probe and starts its timer, unless the budget has no room for it. If too many are pending, the
+    /// oldest is dropped.
     fn open_probe(
         &mut self,
         cx: &mut Context,
         target: Target,
         purpose: Purpose,
         priority: Priority,
+        timeout: Duration,
     ) -> Option<ProbeSeq> {
         let kind = probe_kind(purpose);
         let backoff = cx.backoff.factor();
@@ -131,7 +132,9 @@ impl Prober {
         if self.pending.is_full() {
             cx.count_dropped(Queue::Probes);
         }
-        Some(self.pending.ask(target, cx.now, purpose))
+        let seq = self.pending.ask(target, cx.now, purpose);
+        cx.timers.set(Timer::Probe(seq), cx.now, timeout);
+        Some(seq)
     }
 
     /// Whether the budget has room for probes of `priority`.
@@ -172,7 +175,10 @@ impl Prober {
 
     /// Drops probes too old for even a late ack.
     pub fn expire_probes(&mut self, cx: &Context) {
-        let lifetime = 2 * cx.config.pause_tolerance.max(ping::STREAM_PING_TIMEOUT);
+        let lifetime = 2 * cx
+            .config
+            .pause_tolerance
+            .max(tcp::ping::STREAM_PING_TIMEOUT);
         self.pending.expire(cx.now, lifetime);
     }
 
@@ -212,15 +218,14 @@ impl Prober {
     pub fn sample_clock(&mut self, cx: &mut Context, ping: &Ping) {
         let incoming = ping.gossip.extensions.iter().find_map(Extension::as_clock);
         let member = ping.sender.member;
-        let clocks = incoming.zip(cx.wall.seconds(cx.now));
+        let Some((theirs, own)) = incoming.zip(cx.wall.seconds(cx.now)) else {
+            return;
+        };
 
         // A ping that was queued during a local stall shows an old time. It may be read before or after
         // the timers that the stall has delayed.
         let are_timers_late = cx.now.since(cx.next_deadline()) >= cx.config.probe_period;
         let is_fresh = !are_timers_late && !self.skew.has_backlog(cx.now);
-        let Some((theirs, own)) = clocks else {
-            return;
-        };
         if !is_fresh || !cx.table.is_active(member) {
             return;
         }

@@ -265,9 +265,10 @@ impl Subsystems {
 
     /// Handles a relay's report that the target answered.
     pub(super) fn on_relayed_ack(&mut self, cx: &mut Context, ack: &RelayedAck) {
-        let Some((probe, was_nacked)) = self.prober.accept_relayed_ack(cx, ack) else {
+        let Some(probe) = self.prober.accept_relayed_ack(cx, ack) else {
             return;
         };
+        let was_nacked = probe.is_nacked();
         let outcome = if was_nacked {
             ProbeOutcome::Late
         } else {
@@ -294,7 +295,7 @@ impl Subsystems {
 
     /// Like [`Self::on_relayed_ack`], for a reply over TCP.
     pub(super) fn on_tcp_relayed_ack(&mut self, cx: &mut Context, ack: &RelayedAck) {
-        if let Some((probe, _)) = self.prober.accept_relayed_ack(cx, ack) {
+        if let Some(probe) = self.prober.accept_relayed_ack(cx, ack) {
             self.on_relay_reply(cx, &ack.sender, &probe, ProbeOutcome::Acked);
             self.on_alive(cx, probe.target.member, probe.sent_at);
         }

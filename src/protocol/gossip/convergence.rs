@@ -1,5 +1,7 @@
 //! Tracks which members hold the same table as this node.
 //!
+//! Those members are the *holders*. Nodes with equal tables exchange them as a set with one bit per member.
+//!
 //! The bit of a member means that its listed generation held a table with the same fingerprint at
 //! some instant. Tables only move forward, so from then on the member knows everything this node
 //! knew. The bit says nothing about later changes, does not imply that all members held the table
@@ -11,12 +13,13 @@ use std::time::Duration;
 use rand::seq::IndexedRandom;
 
 use super::Disseminator;
-use super::payload::holders_room;
+use super::payload::{bare_gossip, gossip_room};
+use super::push::send_news;
 use crate::member::{NameHash, NodeName, Record};
 use crate::protocol::context::{Context, RunState, Timer};
 use crate::protocol::stats::Rejection;
 use crate::time::Instant;
-use crate::wire::{Fingerprint, Flags, Gossip, Heartbeats, Holders, List, Message, News, Sender};
+use crate::wire::{Gossip, Holders, News, Sender};
 
 /// The convergence of the cluster on a node's table.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -136,20 +139,11 @@ impl Disseminator {
             return;
         };
 
-        let room = holders_room(cx.datagram_budget());
         let gossip = Gossip {
-            fingerprint: Fingerprint(cx.table.fingerprint()),
-            flags: Flags {
-                quiet: cx.is_quiet(),
-            },
-            updates: List::default(),
-            heartbeats: Heartbeats::default(),
-            holders: self.encode_holders(cx, room),
-            extensions: List::default(),
+            holders: self.encode_holders(cx, gossip_room(cx.datagram_budget())),
+            ..bare_gossip(cx, Vec::new())
         };
-
-        let sender = cx.sender();
-        cx.send(to, &Message::News(News { sender, gossip }));
+        send_news(cx, to, gossip);
     }
 
     /// Answers a set that lacks members, once this node knows that all agree.

@@ -1,4 +1,7 @@
 //! Fills the gossip section of a message within a byte budget.
+//!
+//! Two extensions add to single updates, and refer to them by index. A verdict's *origin* tells who decided it and
+//! on what evidence. An announcement's *attachment* holds its patch and the receiver's part of the [tree](super::tree).
 
 use super::Disseminator;
 use super::queue::Form;
@@ -29,6 +32,7 @@ pub(super) struct Payload {
     pub(super) room: usize,
     pub(super) heartbeats: Heartbeats,
     pub(super) updates: Vec<Update>,
+    /// The member of each update.
     members: Vec<NameHash>,
     origins: VerdictOrigins,
     attachments: Attachments,
@@ -40,7 +44,7 @@ pub(super) struct Payload {
 impl Payload {
     pub(super) fn new(budget: usize) -> Self {
         Payload {
-            room: holders_room(budget),
+            room: gossip_room(budget),
             heartbeats: Heartbeats::default(),
             updates: Vec::new(),
             members: Vec::new(),
@@ -64,7 +68,7 @@ impl Payload {
             bytes += VerdictOrigin::LIST_BYTES;
         }
         let total = bytes + wire::update_bytes(&update);
-        if total > holders_room(cx.datagram_budget()) {
+        if total > gossip_room(cx.datagram_budget()) {
             // No datagram holds both, and the update matters more.
             return self.put_bare(member, update);
         }
@@ -99,6 +103,7 @@ impl Payload {
             return false;
         }
 
+        // The attachment's bytes are reserved first, so that the update cannot take them.
         let index = self.updates.len() as u8;
         self.room -= bytes;
         if !self.put(cx, member, update) {
@@ -135,6 +140,7 @@ impl Payload {
         })
     }
 
+    /// Adds only `update`, unless `member` already has one. Returns `false` if it does not fit.
     fn put_bare(&mut self, member: NameHash, update: Update) -> bool {
         if self.members.contains(&member) {
             return true;
@@ -201,12 +207,7 @@ impl Disseminator {
     }
 
     /// Adds heartbeats, continuing around the ring from where the previous message stopped.
-    pub(super) fn add_heartbeats(
-        &mut self,
-        cx: &Context,
-        peer: Option<NameHash>,
-        payload: &mut Payload,
-    ) {
+    pub(super) fn add_heartbeats(&mut self, cx: &Context, peer: NameHash, payload: &mut Payload) {
         let fitting = payload.room / HEARTBEAT_BYTES_MAX;
         let wanted = cx.config.heartbeats_per_message.min(fitting);
 
@@ -224,7 +225,7 @@ impl Disseminator {
             position += 1;
             looks_left -= 1;
 
-            if Some(member) != peer
+            if member != peer
                 && let Some(beat) = heartbeat_entry(cx, member, entry)
             {
                 payload.heartbeats.push(beat);
@@ -236,10 +237,9 @@ impl Disseminator {
     }
 }
 
-/// Adds the status of `peer` unless it is alive. Another run of that member understands only a
-/// record, which anti-entropy no longer brings once it is unlisted.
-pub(super) fn add_peer_status(cx: &Context, peer: Option<NameHash>, payload: &mut Payload) {
-    let Some((member, entry)) = peer.and_then(|peer| Some((peer, cx.table.get(peer)?))) else {
+/// Adds the status of `member`, which receives the message, unless it is alive.
+pub(super) fn add_peer_status(cx: &Context, member: NameHash, payload: &mut Payload) {
+    let Some(entry) = cx.table.get(member) else {
         return;
     };
 
@@ -249,6 +249,9 @@ pub(super) fn add_peer_status(cx: &Context, peer: Option<NameHash>, payload: &mu
         let update = state_update(&entry.record, entry.version, claim);
         Update::Record(RecordUpdate { age, ..update })
     };
+
+    // The receiver may be another process of that member, which understands only a whole record. Anti-entropy no
+    // longer brings one that is unlisted.
     let has_record = !entry.listed && payload.put_bare(member, record());
     situation::note_if("unlisted-tombstone-is-sent", || has_record);
 
@@ -305,7 +308,7 @@ pub fn bare_gossip(cx: &Context, updates: Vec<Update>) -> Gossip {
 
 /// A gossip section with as many of the first `updates` as fit into a datagram.
 pub fn fitting_gossip(cx: &Context, updates: impl Iterator<Item = Update>) -> Gossip {
-    let room = holders_room(cx.datagram_budget());
+    let room = gossip_room(cx.datagram_budget());
     let mut bytes = 0;
     let fitting = updates.take(List::<Update, 128>::MAX).take_while(|update| {
         bytes += wire::update_bytes(update);
@@ -315,7 +318,7 @@ pub fn fitting_gossip(cx: &Context, updates: impl Iterator<Item = Update>) -> Go
 }
 
 /// The room for gossip in an otherwise empty message of `budget` bytes.
-pub(super) fn holders_room(budget: usize) -> usize {
+pub(super) fn gossip_room(budget: usize) -> usize {
     budget.saturating_sub(FIXED_BYTES_MAX)
 }
 

@@ -1,12 +1,22 @@
-//! Combines the data that several subsystems attach to outgoing messages.
+//! Fills the spare bytes of pings, acks and ping-reqs with gossip, so that it spreads without packets of its own.
+//!
+//! Every message carries the fingerprint of its sender's table, by which the receiver notices a difference. The
+//! rest of the room goes to these, in order:
+//!
+//! 1. An accusation of the receiver, which only the receiver can refute.
+//! 2. The checksums of the keyring and of the user events.
+//! 3. Heartbeats and membership updates, as chosen by [`Fill`].
+//! 4. Reports of [blocked paths](super::reachability).
+//! 5. The *holders*: the members [known to have the same table](super::convergence).
 
 use super::Disseminator;
-use super::payload::{Payload, add_peer_status};
+use super::payload::{Payload, add_peer_status, bare_gossip};
+use super::push::send_news;
 use crate::member::NameHash;
 use crate::protocol::context::Context;
 use crate::protocol::events::UserEvents;
 use crate::protocol::keyring::KeyManager;
-use crate::wire::{Fingerprint, Flags, Gossip, Message, News};
+use crate::wire::Gossip;
 
 /// The content to piggyback on a message.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -37,18 +47,10 @@ impl Piggyback {
         }
     }
 
-    /// Builds the gossip section of a message to `peer` of at most `budget` bytes. A suspicion of
-    /// the peer comes first, because only the peer can refute it. Building uses up retransmissions,
-    /// so the result must be sent.
-    pub fn build(
-        &mut self,
-        cx: &mut Context,
-        peer: Option<NameHash>,
-        budget: usize,
-        flags: Flags,
-        fill: Fill,
-    ) -> Gossip {
-        // A silent node gossips nothing.
+    /// Builds the gossip section of a message to `peer` of at most `budget` bytes. Building uses up
+    /// retransmissions, so the result must be sent.
+    pub fn build(&mut self, cx: &mut Context, peer: NameHash, budget: usize, fill: Fill) -> Gossip {
+        // A node that has yielded its name to another process gossips nothing.
         let mut payload = Payload::new(if cx.is_silent() { 0 } else { budget });
         add_peer_status(cx, peer, &mut payload);
         self.add_checksums(cx, &mut payload);
@@ -73,12 +75,10 @@ impl Piggyback {
         let holders = self.gossip.encode_holders(cx, payload.room);
 
         Gossip {
-            fingerprint: Fingerprint(cx.table.fingerprint()),
-            flags,
-            updates: payload.updates.into(),
             heartbeats: payload.heartbeats,
             holders,
             extensions: payload.extensions,
+            ..bare_gossip(cx, payload.updates)
         }
     }
 
@@ -101,31 +101,17 @@ impl Piggyback {
             return;
         };
 
-        let flags = Flags {
-            quiet: cx.is_quiet(),
-        };
-        let gossip = self.build(cx, Some(peer), cx.datagram_budget(), flags, Fill::Recent);
+        let gossip = self.build(cx, peer, cx.datagram_budget(), Fill::Recent);
         if !gossip.updates.is_empty() {
-            let news = News {
-                sender: cx.sender(),
-                gossip,
-            };
-            cx.send(to, &Message::News(news));
+            send_news(cx, to, gossip);
         }
     }
 
     /// Sends `peer` its own status, so that it can refute at once.
     pub fn send_status(&mut self, cx: &mut Context, peer: NameHash) {
         if let Some(to) = cx.address_of(peer) {
-            let flags = Flags {
-                quiet: cx.is_quiet(),
-            };
-            let gossip = self.build(cx, Some(peer), cx.datagram_budget(), flags, Fill::Updates);
-            let news = News {
-                sender: cx.sender(),
-                gossip,
-            };
-            cx.send(to, &Message::News(news));
+            let gossip = self.build(cx, peer, cx.datagram_budget(), Fill::Updates);
+            send_news(cx, to, gossip);
         }
     }
 }

@@ -1,5 +1,9 @@
 //! Pushes updates without waiting for a probe.
+//!
+//! Each update is pushed in several rounds, each to other peers. Updates that are
+//! due for the same round share a datagram.
 
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use super::Disseminator;
@@ -9,7 +13,7 @@ use crate::member::{NameHash, Record, Status};
 use crate::protocol::common;
 use crate::protocol::context::{Context, Timer};
 use crate::time::Instant;
-use crate::wire::{Message, News, Span, Update};
+use crate::wire::{Gossip, Message, News, Span, Update};
 
 impl Disseminator {
     /// Sets the push timer to the first instant at which an update is due, the push window has
@@ -30,16 +34,17 @@ impl Disseminator {
     pub fn on_push(&mut self, cx: &mut Context) {
         self.pacer.begin_push(cx.now);
 
+        // Updates that are almost due go along, so that they share a datagram.
         let until = cx.now + cx.config.push_window / 2;
         for _ in 0..common::ROUNDS_MAX {
             if cx.table.active().is_empty() || cx.is_silent() {
                 self.discard_due(cx, until);
                 return;
             }
-            let Some((number, batch)) = self.queue.due_batch(until) else {
+            let Some((round, batch)) = self.queue.due_batch(until) else {
                 return;
             };
-            self.push_batch(cx, number, &batch);
+            self.push_batch(cx, round, &batch);
         }
     }
 
@@ -65,6 +70,7 @@ impl Disseminator {
         }
     }
 
+    /// Sends as much of `batch` as fits into one datagram, to the peers of the round with this `number`.
     fn push_batch(&mut self, cx: &mut Context, number: usize, batch: &[(NameHash, Form)]) {
         let is_routine = batch
             .iter()
@@ -131,10 +137,12 @@ fn is_verdict_or_refutation(cx: &Context, member: NameHash, form: Form) -> bool 
 /// Sends a single update to `peer`.
 pub fn send_update(cx: &mut Context, peer: NameHash, update: Update) {
     if let Some(to) = cx.address_of(peer) {
-        let news = News {
-            sender: cx.sender(),
-            gossip: bare_gossip(cx, vec![update]),
-        };
-        cx.send(to, &Message::News(news));
+        send_news(cx, to, bare_gossip(cx, vec![update]));
     }
+}
+
+/// Sends `gossip` in a datagram of its own.
+pub fn send_news(cx: &mut Context, to: SocketAddr, gossip: Gossip) {
+    let sender = cx.sender();
+    cx.send(to, &Message::News(News { sender, gossip }));
 }

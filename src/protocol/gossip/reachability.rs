@@ -85,11 +85,7 @@ impl Disseminator {
     /// Drops expired reports and those of departed members.
     pub fn sweep_reports(&mut self, cx: &Context) {
         self.reports.sweep(cx.now, |observer, generation| {
-            let held = cx.table.get(observer);
-            held.is_some_and(|entry| {
-                GenerationLow::of(entry.record.claim.generation) == generation
-                    && (observer == cx.local.hash || cx.table.is_active(observer))
-            })
+            is_current(cx, observer, generation) && is_active(cx, observer)
         });
     }
 
@@ -126,14 +122,11 @@ impl Disseminator {
 
     fn merge_report(&mut self, cx: &mut Context, report: &ReachReport) {
         let observer = report.observer;
-        let held = cx.table.get(observer);
-        let same_process = held.is_some_and(|entry| {
-            GenerationLow::of(entry.record.claim.generation) == report.generation
-        });
-        if !same_process || cx.run_state != RunState::Ready {
+        if !is_current(cx, observer, report.generation) || cx.run_state != RunState::Ready {
             return;
         }
 
+        // This node knows its own paths best, so its next report must outrank this copy.
         if observer == cx.local.hash {
             self.reports.supersede(report.number);
             return;
@@ -188,23 +181,32 @@ impl Disseminator {
         });
         let heard_there = back.is_some_and(|(back, _)| back.ways.heard);
 
+        // A probe needs both directions, so the end that still hears the other shows which one works.
         match (ways.datagrams_lost, ways.streams_lost) {
             (true, _) if ways.heard => ReachCause::OneWayThere,
             (true, _) if heard_there => ReachCause::OneWayBack,
             (true, true) => ReachCause::NoPath,
             (true, false) => ReachCause::UdpBlocked,
             (false, true) => ReachCause::TcpBlocked,
+            // Only blocked paths are reported, so the large datagrams are lost.
             (false, false) => ReachCause::Mtu,
         }
     }
 }
 
+/// Whether the table lists `observer` in this `generation`.
+fn is_current(cx: &Context, observer: NameHash, generation: GenerationLow) -> bool {
+    let entry = cx.table.get(observer);
+    entry.is_some_and(|entry| GenerationLow::of(entry.record.claim.generation) == generation)
+}
+
+/// Whether `member` is this node or an active peer.
+fn is_active(cx: &Context, member: NameHash) -> bool {
+    member == cx.local.hash || cx.table.is_active(member)
+}
+
 fn active_name(cx: &Context, member: NameHash) -> Option<NodeName> {
-    let active = member == cx.local.hash || cx.table.is_active(member);
-    if !active {
-        return None;
-    }
-    let entry = cx.table.get(member)?;
+    let entry = cx.table.get(member).filter(|_| is_active(cx, member))?;
     Some(entry.record.name.clone())
 }
 

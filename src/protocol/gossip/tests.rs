@@ -4,7 +4,7 @@ use super::*;
 use crate::member::Status;
 use crate::protocol::context::restated;
 use crate::protocol::context::testing::{context, member};
-use crate::wire::{Flags, Update};
+use crate::wire::Update;
 
 /// Runs the push timer until it stops, and returns the number of datagrams per round.
 fn push_all(cx: &mut Context, gossip: &mut Disseminator) -> Vec<usize> {
@@ -51,13 +51,7 @@ fn a_suspicion_of_the_receiver_precedes_all_other_updates() {
         entry,
         entry.record.claim.with_status(Status::Suspect),
     ));
-    let built = piggyback.build(
-        cx,
-        Some(member(1)),
-        400,
-        Flags { quiet: false },
-        Fill::Updates,
-    );
+    let built = piggyback.build(cx, member(1), 400, Fill::Updates);
     std::assert_matches!(&built.updates[0], Update::Status(it) if it.member == member(1));
     assert!((2..20).contains(&built.updates.len()));
 }

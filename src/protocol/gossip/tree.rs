@@ -236,6 +236,7 @@ impl Disseminator {
         }
     }
 
+    /// Sends the next waiting changes to their children in the tree, batched by child.
     fn forward(&mut self, cx: &mut Context) {
         let mut batches = BTreeMap::<_, Vec<_>>::new();
         let count = self.tree.forwards.len().min(BATCH_MAX);
@@ -245,6 +246,7 @@ impl Disseminator {
             {
                 broadcast.role = Role::Done;
                 let Some(children) = branches::children(cx, member, span) else {
+                    // This node does not know the zones of the span, so the change is pushed like any other.
                     self.publish(cx, member, Form::Record, Urgency::Normal);
                     continue;
                 };
@@ -274,6 +276,7 @@ impl Disseminator {
             self.send_batch(cx, peer, &batch);
         }
 
+        // The peers in other zones depend on the member that has changed.
         let mut remote = BTreeMap::<_, Vec<_>>::new();
         for (member, span) in batch {
             for peer in branches::remote_repeat_peers(cx, member, is_lossy).unwrap_or_default() {
@@ -298,6 +301,7 @@ impl Disseminator {
         while let Some(&(member, span)) = batch.next() {
             let mut payload = Payload::new(cx.datagram_budget());
             let mut put = |member, span| self.put(cx, &mut payload, member, Form::Record, span);
+            // The first record is consumed even if it does not fit, so that the loop ends.
             put(member, span);
             while let Some(&&(member, span)) = batch.peek()
                 && put(member, span)

@@ -1,4 +1,7 @@
 //! Runs an on-demand diagnosis of every transport in both directions.
+//!
+//! Each probe answers one [`Inquiry`]. The reverse direction is tested by a *call-back*: this node sends a ping-req
+//! that names itself as the target, and the member pings it over UDP or TCP.
 
 pub(super) mod findings;
 pub(super) mod shared_settings;
@@ -11,14 +14,13 @@ use super::Prober;
 use super::deadlines::relay_timeout;
 use super::pending::{Probe, Purpose};
 use crate::member::{NameHash, NodeName};
-use crate::protocol::context::{Context, Exchange, Timer};
+use crate::protocol::context::{Context, Timer};
 use crate::protocol::gossip::{Fill, Piggyback};
 use crate::protocol::interface::effects::{Event, Inquiry, PathReport, PathsReport};
 use crate::protocol::stats::Queue;
 use crate::wire;
 use crate::wire::{
-    Ack, EXTENSIONS_MAX, Extension, Flags, Gossip, Message, Nack, Ping, PingReq, ProbeSeq,
-    RelayedAck,
+    Ack, EXTENSIONS_MAX, Extension, Gossip, Message, Nack, Ping, PingReq, ProbeSeq, RelayedAck,
 };
 
 /// The filler of a large TCP ping. It exceeds a jumbo frame.
@@ -84,18 +86,14 @@ impl Prober {
         };
 
         let purpose = Purpose::Diagnosis(asked);
-        let Some(seq) = self.open_probe(cx, target, purpose, purpose.priority()) else {
+        let timeout = relay_timeout(cx, member);
+        let Some(seq) = self.open_probe(cx, target, purpose, purpose.priority(), timeout) else {
             return;
         };
-        cx.timers
-            .set(Timer::Probe(seq), cx.now, relay_timeout(cx, member));
 
-        let flags = Flags {
-            quiet: cx.is_quiet(),
-        };
         let mark = Extension::mark(Extension::BY_STREAM);
         let budget = cx.datagram_budget() - mark.encoded_bytes();
-        let mut gossip = piggyback.build(cx, Some(member), budget, flags, Fill::Updates);
+        let mut gossip = piggyback.build(cx, member, budget, Fill::Updates);
         if asked == Inquiry::BackByStream {
             gossip.extensions.push(mark);
         }
@@ -204,16 +202,8 @@ impl Prober {
             return cx.drop_for_limit(Queue::Relays);
         }
 
-        let exchange = cx.new_exchange_id();
         let purpose = Purpose::CallBack { requester, seq };
-        self.open_tcp_ping(
-            cx,
-            piggyback,
-            asker,
-            purpose,
-            purpose.priority(),
-            (exchange, Exchange::Ping),
-        );
+        self.open_tcp_ping(cx, piggyback, asker, purpose, purpose.priority());
     }
 
     /// Reports the diagnosis if it is complete or has timed out. Returns whether none is running

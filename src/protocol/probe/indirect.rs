@@ -1,5 +1,15 @@
 //! Indirect probes (SWIM's ping-req), as the requester and as the relay.
 //!
+//! A node that has missed an ack asks other members to ping the target for it, in case only its own path is bad:
+//!
+//! ```text
+//! requester ---PingReq---> relay --Ping--> target
+//! requester <-RelayedAck-- relay <--Ack--- target     if the target answers
+//! requester <----Nack----- relay                      if the relay's ping times out
+//! ```
+//!
+//! A nack is evidence against the target. A relay that sends neither reply proves nothing about it.
+//!
 //! A relay pings only listed members, at their advertised addresses, for listed members and at a
 //! limited rate. It cannot be used to reach arbitrary addresses or to amplify traffic.
 
@@ -16,8 +26,8 @@ use crate::protocol::context::{Context, Timer};
 use crate::protocol::gossip::{Fill, Piggyback};
 use crate::protocol::stats::{Queue, Rejection};
 use crate::wire::{
-    Centiseconds, Extension, Flags, List, Message, MissRate, Nack, PingReq, ProbeSeq, RelayedAck,
-    Sender, Target,
+    Centiseconds, Extension, List, Message, MissRate, Nack, PingReq, ProbeSeq, RelayedAck, Sender,
+    Target,
 };
 
 impl Prober {
@@ -54,15 +64,11 @@ impl Prober {
         let target = cx.target(member)?;
         let purpose = Purpose::Relayed {
             relay,
-            denied: false,
+            nacked: false,
         };
-        let seq = self.open_probe(cx, target, purpose, priority)?;
-        cx.timers.set(Timer::Probe(seq), cx.now, timeout);
+        let seq = self.open_probe(cx, target, purpose, priority, timeout)?;
 
-        let flags = Flags {
-            quiet: cx.is_quiet(),
-        };
-        let gossip = piggyback.build(cx, Some(relay), cx.datagram_budget(), flags, Fill::Updates);
+        let gossip = piggyback.build(cx, relay, cx.datagram_budget(), Fill::Updates);
         let request = PingReq {
             sender: cx.sender(),
             seq,
@@ -78,59 +84,49 @@ impl Prober {
         if self.on_call_back_nack(cx, nack) {
             return None;
         }
-        let Some((probe, false)) = self.match_relay_reply(cx, nack.seq, &nack.sender) else {
+        let probe = self.match_relay_reply(cx, nack.seq, &nack.sender);
+        // A relay sends at most one nack for a request.
+        let Some(probe) = probe.filter(|probe| !probe.is_nacked()) else {
             cx.reject(Rejection::Unsolicited);
             return None;
         };
 
         // The probe stays pending, because the relay also forwards a late ack.
-        if let Some(kept) = self.pending.get_mut(nack.seq) {
-            let relay = nack.sender.member;
-            kept.purpose = Purpose::Relayed {
-                relay,
-                denied: true,
+        if let Some(pending) = self.pending.get_mut(nack.seq) {
+            pending.purpose = Purpose::Relayed {
+                relay: nack.sender.member,
+                nacked: true,
             };
-            kept.timed_out = true;
+            pending.timed_out = true;
         }
         Some(probe)
     }
 
-    /// Closes the indirect probe that `ack` answers. Returns it, and whether a nack came first.
-    pub fn accept_relayed_ack(
-        &mut self,
-        cx: &mut Context,
-        ack: &RelayedAck,
-    ) -> Option<(Probe, bool)> {
+    /// Closes the indirect probe that `ack` answers. Returns `None` if it is unsolicited or part of a diagnosis.
+    pub fn accept_relayed_ack(&mut self, cx: &mut Context, ack: &RelayedAck) -> Option<Probe> {
         if self.on_call_back_ack(cx, ack) {
             return None;
         }
-        let Some((probe, denied)) = self.match_relay_reply(cx, ack.seq, &ack.sender) else {
+        if self.match_relay_reply(cx, ack.seq, &ack.sender).is_none() {
             cx.reject(Rejection::Unsolicited);
             return None;
-        };
-        self.pending.close(ack.seq);
-        Some((probe, denied))
+        }
+        self.pending.close(ack.seq)
     }
 
-    /// Finds the probe relayed by `sender` and cancels its timer. Also returns whether it was
-    /// nacked.
-    fn match_relay_reply(
-        &self,
-        cx: &mut Context,
-        seq: ProbeSeq,
-        sender: &Sender,
-    ) -> Option<(Probe, bool)> {
+    /// Finds the probe that was sent through `sender`, and cancels its timer.
+    fn match_relay_reply(&self, cx: &mut Context, seq: ProbeSeq, sender: &Sender) -> Option<Probe> {
         let probe = *self.pending.get(seq)?;
         match probe.purpose {
-            Purpose::Relayed { relay, denied } if relay == sender.member => {
+            Purpose::Relayed { relay, .. } if relay == sender.member => {
                 cx.timers.cancel(Timer::Probe(seq));
-                Some((probe, denied))
+                Some(probe)
             }
             _ => None,
         }
     }
 
-    /// Pings the target of a valid request of `bytes`, within the relay limits.
+    /// Pings the target of a request of `bytes` that [`may_relay`] has accepted, unless this node relays too much.
     pub fn serve_ping_req(
         &mut self,
         cx: &mut Context,
@@ -139,8 +135,6 @@ impl Prober {
         bytes: usize,
         request: &PingReq,
     ) {
-        // The reply is smaller than the request and goes to its source address, which behind a
-        // port mapping differs from the advertised one.
         let asker = request.sender.target();
         let is_full = self.pending.relaying() >= RELAYING_MAX;
         if is_full || !self.relay_limiter.take(cx.now, asker.member) {
@@ -148,48 +142,36 @@ impl Prober {
             return;
         }
 
-        if asker == request.target && request.gossip.extensions.has(Extension::BY_STREAM) {
+        // A member that diagnoses its paths asks to be pinged itself, here over TCP.
+        let target = request.target;
+        if asker == target && request.gossip.extensions.has(Extension::BY_STREAM) {
             return self.call_back(cx, piggyback, from, asker.member, request.seq);
         }
 
-        let budget = cx.reply_budget(&request.sender, from, bytes);
-        self.relay_ping(cx, piggyback, from, asker.member, request, budget);
-    }
-
-    /// Pings the target of `request` with at most `budget` bytes.
-    fn relay_ping(
-        &mut self,
-        cx: &mut Context,
-        piggyback: &mut Piggyback,
-        requester: SocketAddr,
-        asker: NameHash,
-        request: &PingReq,
-        budget: usize,
-    ) {
-        let target = request.target;
         let Some(to) = cx.address_of(target.member) else {
             return;
         };
-
         let purpose = Purpose::Relay {
-            requester,
-            asker,
+            // Behind a port mapping, the request's source differs from the advertised address. The source may be
+            // forged, but the reply is smaller than the request.
+            requester: from,
+            asker: asker.member,
             seq: request.seq,
             prolonged: false,
         };
         let timeout = ack_timeout(cx, target.member);
-        let Some(seq) = self.open_probe(cx, target, purpose, purpose.priority()) else {
+        let Some(seq) = self.open_probe(cx, target, purpose, purpose.priority(), timeout) else {
             return;
         };
-        cx.timers.set(Timer::Probe(seq), cx.now, timeout);
 
+        let budget = cx.reply_budget(&request.sender, from, bytes);
         let ping = build_ping(cx, piggyback, seq, target, purpose, budget);
         cx.send(to, &Message::Ping(ping));
     }
 }
 
-/// Whether requester and target are both listed peers. They may be the same member, testing
-/// whether it can be reached.
+/// Whether this node serves `request`. The requester and the target must be listed peers, in their current
+/// generations. They may be the same member, testing whether it can be reached.
 pub fn may_relay(cx: &Context, request: &PingReq) -> bool {
     let is_peer = |named: Target| {
         let entry = cx.table.get(named.member);
@@ -222,12 +204,14 @@ pub fn send_nack(cx: &mut Context, requester: SocketAddr, asked: ProbeSeq, membe
     }
 }
 
+/// Builds a nack. The requester weighs it by this node's `miss_rate`, and discards it if `member` has answered this
+/// node since the suspicion began.
 pub(super) fn build_nack(cx: &Context, seq: ProbeSeq, member: NameHash, miss_rate: f64) -> Nack {
     let answered = match cx.answered_at(member) {
         Some(at) => Centiseconds::from_duration(cx.now.since(at)),
         None => Centiseconds::UNKNOWN,
     };
-    // A steady member gets the same allowance without a report, which saves bytes under heavy loss.
+    // The requester treats a missing report like one of no stalls. Omitting that saves bytes under heavy loss.
     let stall = if cx.is_stalling(member) {
         cx.stall_of(member)
     } else {

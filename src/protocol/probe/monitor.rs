@@ -1,4 +1,7 @@
 //! Continuously detects paths that block UDP, TCP or large datagrams.
+//!
+//! A path is blocked if probes keep failing on it while the member answers in another way. [`paths`] keeps that
+//! evidence. This module feeds it, sends the probes that it asks for, and gossips its findings.
 
 pub(super) mod paths;
 
@@ -122,7 +125,7 @@ impl Prober {
         if let Some(findings) = self.diagnosis.of(sender.member) {
             findings.heard = true;
         }
-        if self.paths.is_watched(sender.member) && cx.is_current(&sender) {
+        if self.paths.is_tracked(sender.member) && cx.is_current(&sender) {
             self.paths.heard(cx.now, sender.member);
         }
     }

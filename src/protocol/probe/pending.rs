@@ -6,11 +6,10 @@ use std::time::Duration;
 
 use super::budget::Priority;
 use crate::member::NameHash;
+use crate::protocol::interface::effects::{ExchangeId, Inquiry, StreamId};
+use crate::protocol::stats::{ProbeKind, Transport};
 use crate::time::Instant;
 use crate::wire::{ProbeSeq, Sender, Target};
-
-use crate::protocol::interface::effects::{ExchangeId, Inquiry, StreamId};
-use crate::protocol::stats::Transport;
 
 /// The maximum number of pending probes. Beyond it the oldest is dropped.
 pub const PROBES_MAX: usize = 4096;
@@ -26,7 +25,7 @@ pub enum Purpose {
     Relayed {
         relay: NameHash,
         /// Whether the relay has sent a nack. A late ack may still follow.
-        denied: bool,
+        nacked: bool,
     },
     /// A ping over TCP.
     Stream(ExchangeId),
@@ -140,6 +139,19 @@ impl Purpose {
     }
 }
 
+/// The metric label for a probe.
+pub fn probe_kind(purpose: Purpose) -> ProbeKind {
+    match purpose {
+        Purpose::Relayed { .. } => ProbeKind::Relayed,
+        Purpose::Stream(_)
+        | Purpose::LinkTest(Transport::Stream)
+        | Purpose::Diagnosis(Inquiry::Stream | Inquiry::FullStream)
+        | Purpose::TcpRelay { .. }
+        | Purpose::CallBack { .. } => ProbeKind::Stream,
+        _ => ProbeKind::Direct,
+    }
+}
+
 /// A pending probe.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Probe {
@@ -158,6 +170,11 @@ impl Probe {
     /// Whether `sender` is the member and generation that was probed.
     pub fn is_for(&self, sender: &Sender) -> bool {
         (sender.member, sender.generation) == (self.target.member, self.target.generation)
+    }
+
+    /// Whether this is an indirect probe for which the relay has sent a nack.
+    pub fn is_nacked(&self) -> bool {
+        matches!(self.purpose, Purpose::Relayed { nacked: true, .. })
     }
 }
 

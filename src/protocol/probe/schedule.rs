@@ -66,6 +66,7 @@ impl Prober {
             return;
         }
 
+        // Every node draws with this probability, so the rate does not grow with the cluster.
         let share = CONTACTS_PER_PERIOD / cx.table.size() as f64;
         if cx.rngs.contact.random::<f64>() < share {
             let mut dead = cx.table.dead().to_vec();
@@ -163,6 +164,7 @@ impl Prober {
         under_way: Duration,
     ) {
         let period = nanos(cx.config.probe_period);
+        // The phase counts 65,536ths of a period.
         let passed = ((period * u64::from(place.phase)) >> 16) + nanos(under_way);
         let start = PeriodStart {
             at: Instant::from_nanos(cx.now.as_nanos().saturating_sub(passed)),

@@ -2,4 +2,5 @@
 
 pub(super) mod check;
 pub(super) mod fallback;
+pub(super) mod ping;
 mod relay;

@@ -1,6 +1,7 @@
-//! Probe timeouts.
+//! Handles a probe whose timeout has fired.
 //!
-//! The timeout is at most 25 times `ack_timeout` or half the pause tolerance, whichever is less.
+//! The probe is *missed* if the timer fired on time. If this node was late itself, the ack may be waiting in its
+//! socket, so the probe is *void*. [`deadlines`](super::deadlines) computes the timeouts.
 
 use super::Prober;
 use super::deadlines::ack_timeout;
@@ -50,22 +51,24 @@ impl Prober {
     /// just become void.
     fn void_probe(&mut self, cx: &mut Context, seq: ProbeSeq, probe: &Probe) -> bool {
         let timeout = ack_timeout(cx, probe.target.member);
-        let Some(kept) = self.pending.get_mut(seq) else {
+        let Some(pending) = self.pending.get_mut(seq) else {
             return false;
         };
 
-        match &mut kept.purpose {
+        match &mut pending.purpose {
+            // A relay waits once more, so that it can still forward the ack.
             Purpose::Relay { prolonged, .. } if !*prolonged => {
                 *prolonged = true;
                 cx.timers.set(Timer::Probe(seq), cx.now, timeout);
                 return false;
             }
+            // These detect failures, so `repeat_probe` replaces them once their timer fires on time.
             Purpose::Scheduled | Purpose::Suspicion => {
                 cx.timers.set(Timer::Probe(seq), cx.now, timeout);
             }
-            _ => kept.timed_out = true,
+            _ => pending.timed_out = true,
         }
-        !std::mem::replace(&mut kept.excused, true)
+        !std::mem::replace(&mut pending.excused, true)
     }
 
     /// Repeats a void probe, unless the member has answered since.
@@ -76,8 +79,8 @@ impl Prober {
         seq: ProbeSeq,
         probe: &Probe,
     ) {
-        if let Some(kept) = self.pending.get_mut(seq) {
-            kept.timed_out = true;
+        if let Some(pending) = self.pending.get_mut(seq) {
+            pending.timed_out = true;
         }
 
         let member = probe.target.member;
@@ -94,8 +97,8 @@ impl Prober {
         seq: ProbeSeq,
         probe: &Probe,
     ) {
-        if let Some(kept) = self.pending.get_mut(seq) {
-            kept.timed_out = true;
+        if let Some(pending) = self.pending.get_mut(seq) {
+            pending.timed_out = true;
         }
         self.record_path_miss(cx, piggyback, probe);
 
@@ -116,8 +119,11 @@ impl Prober {
     /// than the request, whose source may be forged.
     fn redirect_late_ack(&mut self, cx: &Context, seq: ProbeSeq, asker: NameHash) {
         let advertised = cx.address_of(asker);
-        let kept = self.pending.get_mut(seq).map(|kept| &mut kept.purpose);
-        if let (Some(advertised), Some(Purpose::Relay { requester, .. })) = (advertised, kept) {
+        let pending = self
+            .pending
+            .get_mut(seq)
+            .map(|pending| &mut pending.purpose);
+        if let (Some(advertised), Some(Purpose::Relay { requester, .. })) = (advertised, pending) {
             *requester = advertised;
         }
     }

@@ -17,7 +17,7 @@ use crate::protocol::stats::Queue;
 use crate::protocol::table::Entry;
 use crate::protocol::{gossip, probe};
 use crate::util::situation;
-use crate::wire::{Age, Extension, Message, News, RecordUpdate, StatusUpdate, Update};
+use crate::wire::{Age, Extension, News, RecordUpdate, StatusUpdate, Update};
 
 /// The maximum number of age corrections per message. Each takes less than 28 bytes.
 const CORRECTED_MAX: usize = 32;
@@ -155,11 +155,7 @@ impl Membership {
         let updates: Vec<Update> = misdated.iter().filter_map(status).collect();
 
         if let Some(to) = cx.address_of(sender) {
-            let news = News {
-                sender: cx.sender(),
-                gossip: gossip::bare_gossip(cx, updates),
-            };
-            cx.send(to, &Message::News(news));
+            gossip::send_news(cx, to, gossip::bare_gossip(cx, updates));
         }
     }
 
@@ -184,6 +180,7 @@ impl Membership {
         punctuality: Punctuality,
     ) {
         if punctuality == Punctuality::Late {
+            // This node has stalled, so the refutations may be waiting in its socket.
             self.deferred.restart(cx.now);
         }
 
@@ -227,10 +224,12 @@ pub(super) fn may_have_expired(cx: &Context, member: NameHash) -> bool {
         return false;
     }
 
+    // A heartbeat version grows every period, so it bounds the time for which the member has run.
     let entry = cx.table.get(member);
     entry.is_none_or(|entry| entry.version.0 >= periods)
 }
 
+/// Whether site tags put `member` nearer to this node than the sender of the current message.
 fn is_nearer_than_sender(cx: &Context, member: NameHash) -> bool {
     let distance = |other| cx.site_of(cx.local.hash).distance(cx.site_of(other));
     cx.current_sender
@@ -247,10 +246,10 @@ fn remaining_tolerance<A>(cx: &Context, entry: &Entry<A>) -> Duration {
     cx.config.pause_tolerance.saturating_sub(silence)
 }
 
+/// Sends `verdict` to its subject, and asks for a direct answer.
 fn ask_for_refutation(cx: &mut Context, prober: &mut Prober, member: NameHash, verdict: &Deferred) {
     let age = Age::from_duration(cx.now.since(verdict.decided));
     let claim = Update::Status(StatusUpdate::of(member, &verdict.claim, age));
-    let sender = cx.sender();
     let mut gossip = gossip::bare_gossip(cx, vec![claim]);
     gossip
         .extensions
@@ -264,7 +263,7 @@ fn ask_for_refutation(cx: &mut Context, prober: &mut Prober, member: NameHash, v
         let timeout = probe::ack_timeout(cx, member);
         prober.ping_with(cx, (to, target), Purpose::Contact, timeout, gossip);
     } else {
-        cx.send(to, &Message::News(News { sender, gossip }));
+        gossip::send_news(cx, to, gossip);
     }
 }
 

@@ -17,19 +17,19 @@ const LOSS_WEIGHT: f64 = 1.0 / 64.0;
 const COUNTED_LOSSES_MAX: u32 = 64;
 
 /// The maximum number of tracked members. Further misses are ignored.
-const WATCHED_MAX: usize = 64;
+const TRACKED_MAX: usize = 64;
 /// The minimum number of misses in a run.
-const MISSES: u32 = 3;
+const RUN_MISSES_MIN: u32 = 3;
 /// The minimum phi of a run, given the general miss rate.
-const EVIDENCE: f64 = 6.0;
+const RUN_PHI_MIN: f64 = 6.0;
 /// Misses closer together count as one, since a loss burst hits them all.
-const GAP: Duration = Duration::from_millis(500);
+const MISS_GAP_MIN: Duration = Duration::from_millis(500);
 /// The minimum duration of a run, which exceeds any loss burst.
-const SPAN: Duration = Duration::from_secs(2);
+const RUN_LENGTH_MIN: Duration = Duration::from_secs(2);
 /// The maximum time between a miss and the proof of life that validates it.
-const BESIDE: Duration = Duration::from_secs(1);
+const PROOF_WINDOW: Duration = Duration::from_secs(1);
 /// A slower proof may come from a member that was paused in between.
-const TIMELY: Duration = Duration::from_secs(1);
+const PROOF_DELAY_MAX: Duration = Duration::from_secs(1);
 /// The probe intervals for doubtful paths and for blocked ones.
 const PACE_DATAGRAMS: Duration = Duration::from_secs(1);
 const PACE_STREAMS: Duration = Duration::from_secs(3);
@@ -37,11 +37,11 @@ const PACE_BLOCKED: Duration = Duration::from_secs(10);
 /// The reverse direction works if a datagram from the member arrived within this time.
 const HEARD_WITHIN: Duration = Duration::from_secs(25);
 /// The time without a miss after which an unblocked path is dropped.
-const QUIET: Duration = Duration::from_secs(60);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 /// One in this many TCP checks also sends a full-size datagram.
 const LARGE_TURNS: u32 = 5;
 /// The minimum interval between MTU probes on paths that have not lost one.
-const SIZE_PACE: Duration = Duration::from_secs(180);
+const MTU_PROBE_INTERVAL: Duration = Duration::from_secs(180);
 
 /// The kinds of traffic that are tracked separately.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -75,6 +75,7 @@ struct Run {
     weight: f64,
     /// The number of consecutive misses, validated or not.
     unanswered: u32,
+    /// The number of validated misses.
     misses: u32,
     /// The send times of the first and last miss.
     first: Instant,
@@ -88,11 +89,12 @@ struct Run {
 }
 
 impl Run {
-    fn certify(&mut self, proof: Instant) {
+    /// Counts the pending miss if the member was alive at about that time, as shown by a `proof`.
+    fn validate_miss(&mut self, proof: Instant) {
         let Some((asked, missed)) = self.pending else {
             return;
         };
-        let is_unrelated = proof + BESIDE < asked || proof > missed + BESIDE;
+        let is_unrelated = proof + PROOF_WINDOW < asked || proof > missed + PROOF_WINDOW;
         if is_unrelated {
             return;
         }
@@ -100,15 +102,15 @@ impl Run {
 
         if self.misses == 0 {
             self.first = asked;
-        } else if asked < self.last + GAP {
+        } else if asked < self.last + MISS_GAP_MIN {
             return;
         }
         self.misses = self.misses.saturating_add(1);
         self.last = asked;
 
-        let outlasts_a_burst = self.last.since(self.first) >= SPAN;
-        let rules_out_chance = f64::from(self.misses) * self.weight >= EVIDENCE;
-        if self.misses >= MISSES && rules_out_chance && outlasts_a_burst {
+        let outlasts_a_burst = self.last.since(self.first) >= RUN_LENGTH_MIN;
+        let rules_out_chance = f64::from(self.misses) * self.weight >= RUN_PHI_MIN;
+        if self.misses >= RUN_MISSES_MIN && rules_out_chance && outlasts_a_burst {
             self.blocked = self.blocked.or(Some(self.first));
         }
     }
@@ -118,26 +120,30 @@ impl Run {
     }
 }
 
+/// The state of the path to one member.
 #[derive(Clone, Debug, Default)]
-struct Watched {
+struct Path {
+    /// One run for each [`Way`].
     runs: [Run; 3],
     /// The send time of the latest timely answered probe on any path.
     proof: Option<Instant>,
+    /// The arrival of the latest datagram from the member.
     heard: Option<Instant>,
     /// The end of the probing caused by the member's report about this node.
     wanted_until: Instant,
     /// Whether the largest datagram is to be tried. Only an ack ends that, because a miss may be void.
     large_wanted: bool,
+    /// The time of the latest miss, or of the latest reason to probe.
     changed: Instant,
     /// The number of path probes sent to the member so far.
     asked: u32,
 }
 
-impl Watched {
+impl Path {
     fn prove(&mut self, asked: Instant) {
         self.proof = self.proof.max(Some(asked));
         for run in &mut self.runs {
-            run.certify(asked);
+            run.validate_miss(asked);
         }
     }
 }
@@ -154,9 +160,11 @@ pub struct PathProbe {
 /// The paths with recent misses.
 #[derive(Clone, Debug)]
 pub struct Paths {
-    watched: SortedMap<NameHash, Watched>,
-    size_at: Instant,
+    tracked: SortedMap<NameHash, Path>,
+    next_mtu_probe: Instant,
+    /// The number of TCP checks so far.
     turns: u32,
+    /// The member that was probed last.
     cursor: NameHash,
     /// The UDP miss rate on paths that are not blocked.
     loss: f64,
@@ -165,8 +173,8 @@ pub struct Paths {
 impl Default for Paths {
     fn default() -> Self {
         Paths {
-            watched: SortedMap::new(),
-            size_at: Instant::ORIGIN,
+            tracked: SortedMap::new(),
+            next_mtu_probe: Instant::ORIGIN,
             turns: 0,
             cursor: NameHash::MIN,
             loss: LOSS_PRIOR,
@@ -177,12 +185,13 @@ impl Default for Paths {
 impl Paths {
     /// Records a missed probe sent at `asked`, whose phi is `phi`.
     pub fn missed(&mut self, now: Instant, member: NameHash, way: Way, asked: Instant, phi: f64) {
-        let Some(watched) = self.watch(member) else {
+        let Some(path) = self.track(member) else {
             return;
         };
-        watched.changed = now;
+        path.changed = now;
 
-        let run = &mut watched.runs[way as usize];
+        let run = &mut path.runs[way as usize];
+        // A later probe has been answered already, which has ended the run.
         if run.answered.is_some_and(|answered| answered > asked) {
             return;
         }
@@ -194,16 +203,16 @@ impl Paths {
             run.next = run.next.min(now + pace(way));
         }
 
-        if let Some(proof) = watched.proof {
-            watched.runs[way as usize].certify(proof);
+        if let Some(proof) = path.proof {
+            path.runs[way as usize].validate_miss(proof);
         }
     }
 
-    fn watch(&mut self, member: NameHash) -> Option<&mut Watched> {
-        if self.watched.len() >= WATCHED_MAX && !self.watched.contains_key(&member) {
+    fn track(&mut self, member: NameHash) -> Option<&mut Path> {
+        if self.tracked.len() >= TRACKED_MAX && !self.tracked.contains_key(&member) {
             return None;
         }
-        Some(self.watched.get_or_insert_with(member, Default::default))
+        Some(self.tracked.get_or_insert_with(member, Default::default))
     }
 
     /// Records the ack of a probe sent at `asked`.
@@ -211,21 +220,23 @@ impl Paths {
         if way != Way::Streams {
             self.loss -= LOSS_WEIGHT * self.loss;
         }
-        let Some(watched) = self.watched.get_mut(&member) else {
+        let Some(path) = self.tracked.get_mut(&member) else {
             return;
         };
 
-        let run = watched.runs[Way::Datagrams as usize];
+        // The ack shows that the misses before it were ordinary loss, unless the path was blocked.
+        let run = path.runs[Way::Datagrams as usize];
         if way != Way::Streams && run.blocked.is_none() {
             for _ in 0..run.unanswered.min(COUNTED_LOSSES_MAX) {
                 self.loss += LOSS_WEIGHT * (1.0 - self.loss);
             }
         }
 
-        watched.large_wanted &= way != Way::LargeDatagrams;
+        path.large_wanted &= way != Way::LargeDatagrams;
+        // The ack ends the run. A large datagram proves the path for small ones too.
         let small = (way == Way::LargeDatagrams).then_some(Way::Datagrams);
         for way in small.into_iter().chain([way]) {
-            let run = &mut watched.runs[way as usize];
+            let run = &mut path.runs[way as usize];
             *run = Run {
                 answered: run.answered.max(Some(asked)),
                 next: run.next,
@@ -238,18 +249,18 @@ impl Paths {
 
     /// Records a proof, from any path, that `member` was alive after `asked`.
     pub fn proved(&mut self, now: Instant, member: NameHash, asked: Instant) {
-        if let Some(watched) = self.watched.get_mut(&member)
-            && now.since(asked) <= TIMELY
+        if let Some(path) = self.tracked.get_mut(&member)
+            && now.since(asked) <= PROOF_DELAY_MAX
         {
-            watched.prove(asked);
+            path.prove(asked);
         }
     }
 
     /// Records a datagram from `member`.
     pub fn heard(&mut self, now: Instant, member: NameHash) {
-        if let Some(watched) = self.watched.get_mut(&member) {
-            watched.heard = Some(now);
-            watched.prove(now);
+        if let Some(path) = self.tracked.get_mut(&member) {
+            path.heard = Some(now);
+            path.prove(now);
         }
     }
 
@@ -264,55 +275,54 @@ impl Paths {
     /// Whether no path is tracked.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.watched.is_empty()
+        self.tracked.is_empty()
     }
 
     /// Whether the path to `member` is tracked.
     #[must_use]
-    pub fn is_watched(&self, member: NameHash) -> bool {
-        self.watched.contains_key(&member)
+    pub fn is_tracked(&self, member: NameHash) -> bool {
+        self.tracked.contains_key(&member)
     }
 
     /// The validated misses of `member` on this `way` since its last ack there.
     #[must_use]
     pub fn misses(&self, member: NameHash, way: Way) -> u32 {
-        let watched = self.watched.get(&member);
-        watched.map_or(0, |watched| watched.runs[way as usize].misses)
+        let path = self.tracked.get(&member);
+        path.map_or(0, |path| path.runs[way as usize].misses)
     }
 
     /// Whether UDP to `member` is known to be blocked.
     #[must_use]
     pub fn is_blocked(&self, member: NameHash) -> bool {
-        let is_blocked =
-            |watched: &Watched| watched.runs[Way::Datagrams as usize].blocked.is_some();
-        self.watched.get(&member).is_some_and(is_blocked)
+        let is_blocked = |path: &Path| path.runs[Way::Datagrams as usize].blocked.is_some();
+        self.tracked.get(&member).is_some_and(is_blocked)
     }
 
     /// The members that have answered over TCP since they stopped answering over UDP.
     pub fn tcp_only(&self) -> impl Iterator<Item = NameHash> {
-        self.watched.iter().filter_map(|(&member, watched)| {
-            let [datagrams, _, streams] = &watched.runs;
+        self.tracked.iter().filter_map(|(&member, path)| {
+            let [datagrams, _, streams] = &path.runs;
             (datagrams.misses > 0 && streams.answered >= Some(datagrams.first)).then_some(member)
         })
     }
 
     /// Probes `member` for the time `length`, so that it can determine which direction is blocked.
     pub fn want(&mut self, now: Instant, member: NameHash, length: Duration) {
-        if let Some(watched) = self.watch(member) {
-            watched.wanted_until = now + length;
-            watched.changed = now;
+        if let Some(path) = self.track(member) {
+            path.wanted_until = now + length;
+            path.changed = now;
         }
     }
 
     /// Schedules an MTU probe of `member`.
     pub fn want_large(&mut self, now: Instant, member: NameHash) {
-        if now < self.size_at {
+        if now < self.next_mtu_probe {
             return;
         }
-        if let Some(watched) = self.watch(member) {
-            watched.changed = now;
-            watched.large_wanted = true;
-            self.size_at = now + SIZE_PACE;
+        if let Some(path) = self.track(member) {
+            path.changed = now;
+            path.large_wanted = true;
+            self.next_mtu_probe = now + MTU_PROBE_INTERVAL;
         }
     }
 
@@ -321,80 +331,81 @@ impl Paths {
     pub fn take_large_turn(&mut self, now: Instant, member: NameHash) -> bool {
         let is_turn = self.turns.is_multiple_of(LARGE_TURNS);
         self.turns = self.turns.wrapping_add(1);
-        if is_turn && let Some(watched) = self.watch(member) {
-            watched.changed = now;
-            watched.large_wanted = true;
-            watched.runs[Way::LargeDatagrams as usize].next = now + PACE_BLOCKED;
+        if is_turn && let Some(path) = self.track(member) {
+            path.changed = now;
+            path.large_wanted = true;
+            path.runs[Way::LargeDatagrams as usize].next = now + PACE_BLOCKED;
         }
         is_turn
     }
 
     /// Drops healthy paths and those to members that are not `active`.
     pub fn sweep(&mut self, now: Instant, active: impl Fn(NameHash) -> bool) {
-        self.watched.retain(|&member, watched| {
-            for run in &mut watched.runs {
+        self.tracked.retain(|&member, path| {
+            for run in &mut path.runs {
                 // A miss that is still not validated was the member's silence.
-                run.pending = run.pending.filter(|(_, missed)| now <= *missed + BESIDE);
+                run.pending = run
+                    .pending
+                    .filter(|(_, missed)| now <= *missed + PROOF_WINDOW);
             }
 
-            let blocked = watched.runs.iter().any(|run| run.blocked.is_some());
-            let quiet = watched.runs.iter().all(Run::is_clean)
-                && !watched.large_wanted
-                && watched.wanted_until <= now;
-            let idle = quiet || now.since(watched.changed) > QUIET;
-            active(member) && (blocked || !idle || now.since(watched.changed) < BESIDE)
+            let blocked = path.runs.iter().any(|run| run.blocked.is_some());
+            let quiet = path.runs.iter().all(Run::is_clean)
+                && !path.large_wanted
+                && path.wanted_until <= now;
+            let idle = quiet || now.since(path.changed) > IDLE_TIMEOUT;
+            active(member) && (blocked || !idle || now.since(path.changed) < PROOF_WINDOW)
         });
     }
 
     /// Takes the next due probe, rotating through the paths.
     pub fn take_due(&mut self, now: Instant) -> Option<PathProbe> {
         let cursor = self.cursor;
-        let due = |(&member, watched): (&NameHash, &Watched)| {
-            let way = Way::ALL
-                .into_iter()
-                .find(|&way| is_due(watched, way, now))?;
+        let due = |(&member, path): (&NameHash, &Path)| {
+            let way = Way::ALL.into_iter().find(|&way| is_due(path, way, now))?;
             Some((member, way))
         };
         let after = self
-            .watched
+            .tracked
             .range(cursor..)
             .filter(|(member, _)| **member > cursor);
-        let before = self.watched.range(..=cursor);
+        let before = self.tracked.range(..=cursor);
         let (member, way) = after.chain(before).find_map(due)?;
         self.cursor = member;
 
-        let watched = self.watched.get_mut(&member)?;
-        let run = &mut watched.runs[way as usize];
+        let path = self.tracked.get_mut(&member)?;
+        let run = &mut path.runs[way as usize];
         // A miss will bring the next probe forward.
         let doubtful = run.blocked.is_none() && run.misses > 0;
         run.next = now + if doubtful { pace(way) } else { PACE_BLOCKED };
 
-        watched.asked = watched.asked.wrapping_add(1);
+        path.asked = path.asked.wrapping_add(1);
         Some(PathProbe {
             member,
             way,
-            number: watched.asked,
+            number: path.asked,
         })
     }
 
     /// The members with blocked traffic, ordered by name hash.
     pub fn blocked(&self, now: Instant) -> impl Iterator<Item = (NameHash, Blocked)> + '_ {
-        self.watched.iter().filter_map(move |(&member, watched)| {
-            let blocked = watched.blocked(now);
+        self.tracked.iter().filter_map(move |(&member, path)| {
+            let blocked = path.blocked(now);
             let any = blocked.since.iter().any(Option::is_some);
             any.then_some((member, blocked))
         })
     }
 }
 
-impl Watched {
+impl Path {
     fn blocked(&self, now: Instant) -> Blocked {
         let [small, large, streams] = &self.runs;
         // A lost large datagram indicates an MTU problem only if small ones pass.
         let small_ones_pass = small.blocked.is_none() && small.answered >= Some(large.first);
         let begun = small.blocked.or(streams.blocked);
+        // Only a datagram from after the start of the block shows that the reverse direction still works.
         let heard = self.heard.is_some_and(|at| {
-            now.since(at) <= HEARD_WITHIN && begun.is_none_or(|begun| at > begun + BESIDE)
+            now.since(at) <= HEARD_WITHIN && begun.is_none_or(|begun| at > begun + PROOF_WINDOW)
         });
 
         Blocked {
@@ -419,15 +430,15 @@ const fn pace(way: Way) -> Duration {
 
 /// Whether a probe is due. A path is probed periodically while it has misses or a probe is wanted.
 /// Small datagrams need two consecutive misses.
-fn is_due(watched: &Watched, way: Way, now: Instant) -> bool {
-    let run = &watched.runs[way as usize];
-    let wanted = watched.wanted_until > now;
+fn is_due(path: &Path, way: Way, now: Instant) -> bool {
+    let run = &path.runs[way as usize];
+    let wanted = path.wanted_until > now;
     let is_needed = match way {
         Way::Datagrams => (run.misses > 0 && run.unanswered > 1) || wanted,
         Way::LargeDatagrams => {
-            let small = &watched.runs[Way::Datagrams as usize];
+            let small = &path.runs[Way::Datagrams as usize];
             let lost = run.misses > 0 || run.pending.is_some();
-            small.blocked.is_none() && (lost || watched.large_wanted)
+            small.blocked.is_none() && (lost || path.large_wanted)
         }
         Way::Streams => run.misses > 0,
     };
@@ -556,7 +567,7 @@ mod tests {
         paths.answered(end, member(), Way::Datagrams, end);
         assert_eq!(paths.take_due(end + 100 * SECOND), None);
         paths.sweep(end + 100 * SECOND, |_| true);
-        assert!(!paths.is_watched(member()));
+        assert!(!paths.is_tracked(member()));
     }
 
     #[test]
@@ -604,9 +615,9 @@ mod tests {
         for n in 0..1000 {
             paths.missed(begin(), who(n), Way::Datagrams, begin(), 2.0);
         }
-        assert_eq!(paths.watched.len(), WATCHED_MAX);
+        assert_eq!(paths.tracked.len(), TRACKED_MAX);
         paths.sweep(begin(), |member| member == who(3));
-        assert_eq!(paths.watched.keys().collect::<Vec<_>>(), [&who(3)]);
+        assert_eq!(paths.tracked.keys().collect::<Vec<_>>(), [&who(3)]);
     }
 
     #[test]

@@ -10,7 +10,7 @@ use crate::member::NameHash;
 use crate::protocol::context::{Context, Exchange, Timer};
 use crate::protocol::probe::Prober;
 use crate::protocol::probe::pending::Purpose;
-use crate::protocol::probe::ping::{STREAM_PING_TIMEOUT, STREAMS_MAX};
+use crate::protocol::probe::tcp::ping::{STREAM_PING_TIMEOUT, STREAMS_MAX};
 use crate::time::Instant;
 use crate::util::situation;
 use crate::util::sorted::SortedMap;
@@ -76,6 +76,8 @@ impl Prober {
             if cx.needs_tcp(member) {
                 self.repeat_over_tcp(cx, to, &ping, purpose);
             } else if self.tcp_fallback.is_trial_due(cx, member) {
+                let timer = Timer::Probe(ping.seq);
+                cx.timers.set(timer, cx.now, STREAM_PING_TIMEOUT);
                 return send_over_tcp(cx, to, ping);
             }
         }
@@ -83,31 +85,23 @@ impl Prober {
     }
 
     fn repeat_over_tcp(&mut self, cx: &mut Context, to: SocketAddr, ping: &Ping, purpose: Purpose) {
-        if self.tcp_fallback.admit(cx, ping.target.member)
-            && let Some(seq) = self.open_probe(cx, ping.target, purpose, purpose.priority())
+        if !self.tcp_fallback.admit(cx, ping.target.member) {
+            return;
+        }
+
+        let priority = purpose.priority();
+        if let Some(seq) = self.open_probe(cx, ping.target, purpose, priority, STREAM_PING_TIMEOUT)
         {
             situation::note("ping-is-repeated-over-tcp");
-            send_over_tcp(
-                cx,
-                to,
-                Ping {
-                    seq,
-                    ..ping.clone()
-                },
-            );
+            let mut repeat = ping.clone();
+            repeat.seq = seq;
+            send_over_tcp(cx, to, repeat);
         }
     }
 }
 
 fn send_over_tcp(cx: &mut Context, to: SocketAddr, ping: Ping) {
-    cx.timers
-        .set(Timer::Probe(ping.seq), cx.now, STREAM_PING_TIMEOUT);
-    let exchange = cx.new_exchange_id();
-    cx.open_exchange(
-        exchange,
-        Exchange::Ping,
-        to,
-        &[Message::Ping(ping)],
-        STREAM_PING_TIMEOUT,
-    );
+    let id = cx.new_exchange_id();
+    let request = [Message::Ping(ping)];
+    cx.open_exchange(id, Exchange::Ping, to, &request, STREAM_PING_TIMEOUT);
 }

@@ -9,8 +9,8 @@ use crate::protocol::gossip::Piggyback;
 use crate::protocol::interface::effects::StreamId;
 use crate::protocol::probe::indirect::{build_nack, build_relayed_ack, may_relay};
 use crate::protocol::probe::pending::{Probe, Purpose};
-use crate::protocol::probe::ping::{STREAM_PING_TIMEOUT, STREAMS_MAX};
 use crate::protocol::probe::relay_limiter::RELAYING_MAX;
+use crate::protocol::probe::tcp::ping::{STREAM_PING_TIMEOUT, STREAMS_MAX};
 use crate::protocol::probe::{Priority, Prober};
 use crate::protocol::stats::{Queue, Rejection};
 use crate::wire::{Message, PingReq};
@@ -40,6 +40,7 @@ impl Prober {
             return cx.count_dropped(Queue::Streams);
         }
 
+        // The relay nacks only after its own TCP ping has timed out.
         let timeout = 2 * STREAM_PING_TIMEOUT;
         let opened = self.open_ping_req(cx, piggyback, relay, member, Priority::Reserved, timeout);
         if let Some((to, request)) = opened {
@@ -70,13 +71,8 @@ impl Prober {
 
         let seq = request.seq;
         self.ping_over_tcp_for(cx, piggyback, member, Purpose::TcpRelay { stream, seq });
-        self.ping_at_priority(
-            cx,
-            piggyback,
-            member,
-            Purpose::Path { large: false },
-            Priority::Exempt,
-        );
+        let udp_ping = Purpose::Path { large: false };
+        self.ping_at_priority(cx, piggyback, member, udp_ping, Priority::Exempt);
     }
 
     /// Sends the outcome of `probe` to the member that has requested it over TCP.
@@ -89,6 +85,7 @@ impl Prober {
         let reply = if cx.answered_at(member) >= Some(probe.sent_at) {
             Some(Message::RelayedAck(build_relayed_ack(cx, seq)))
         } else if punctuality == Punctuality::Late || cx.is_restarting(member) {
+            // This node's own delay, or the announced restart, explains the silence.
             None
         } else {
             let miss_rate = self.tcp_miss_rate(cx);
