@@ -1,4 +1,7 @@
-//! Member records and heartbeats.
+//! The state that members gossip about each other.
+//!
+//! A [`Record`] changes rarely, and converges to the same value on all nodes. A [`HeartbeatState`] changes every
+//! probe period, and each node keeps only the latest that it has heard.
 
 use std::sync::Arc;
 
@@ -24,9 +27,10 @@ impl HeartbeatState {
     /// (scylladb/scylladb#2419).
     #[must_use]
     pub fn accepts(self, next: HeartbeatState) -> bool {
-        next > self
-            && (next.generation > self.generation
-                || next.version.0 - self.version.0 <= VERSION_JUMP_MAX)
+        if next.generation != self.generation {
+            return next.generation > self.generation;
+        }
+        next.version > self.version && next.version.0 - self.version.0 <= VERSION_JUMP_MAX
     }
 }
 
@@ -35,13 +39,13 @@ impl HeartbeatState {
 /// [`merge`](Record::merge) is commutative, associative and idempotent, so records may arrive in
 /// any order and any number of times. It takes the maximum of two independent parts: the
 /// [`StatusClaim`], with the name's spelling, and the metadata. Metadata is visible only while it
-/// belongs to the instance in the claim, so tags from an earlier generation never show.
+/// belongs to the process in the claim, so tags from an earlier generation never show.
 /// Heartbeats differ between observers and are kept outside the record, which lets it be shared.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Record {
     /// The member's name.
     pub name: NodeName,
-    /// The winning claim.
+    /// The highest claim about the member's status, by the order of [`StatusClaim`].
     pub claim: StatusClaim,
     /// The newest metadata.
     pub metadata: Option<Arc<Metadata>>,
@@ -51,8 +55,8 @@ impl Record {
     /// Merges `other`, which must describe the same member, into this record.
     pub fn merge(&mut self, other: &Record) {
         debug_assert_eq!(self.name.hash(), other.name.hash());
-        // The winning claim sets the spelling, so a restart can change the name's case. Ties must
-        // break the same way on every node.
+        // The winning claim sets the spelling, so a restart can change the name's case. Between equal claims
+        // the lower spelling wins, so that every node keeps the same one.
         let claims = other.claim.cmp(&self.claim);
         if claims.then_with(|| self.name.cmp(&other.name)).is_gt() {
             self.name = other.name.clone();
@@ -75,16 +79,16 @@ impl Record {
         }
     }
 
-    /// The metadata of the current instance. `None` if it is unknown or the member was forgotten.
+    /// The metadata of the current process. `None` if it is unknown or the member was forgotten.
     #[must_use]
     pub fn current_metadata(&self) -> Option<&Arc<Metadata>> {
         if self.claim.forgotten {
             return None;
         }
-        let instance = self.claim.process();
+        let process = self.claim.process();
         self.metadata
             .as_ref()
-            .filter(|metadata| (metadata.generation, metadata.node_id) == instance)
+            .filter(|metadata| (metadata.generation, metadata.node_id) == process)
     }
 }
 

@@ -1,5 +1,16 @@
 //! The member table: merged records, the hash ring and the fingerprint.
 //!
+//! Every record that a node receives or decides goes through [`Table::merge`]. A member is in one of three stages:
+//!
+//! | Stage | Status | Shown and gossiped | Lasts |
+//! |---|---|---|---|
+//! | *Active* | Alive or suspect | Yes | Until it dies or leaves |
+//! | *Gone*, and *listed* | Dead or left | Yes | For the retention |
+//! | *Gone*, and unlisted | Dead or left | No; the tombstone only rejects older records | As long again |
+//!
+//! The active members, in the order of their name hashes, form the *ring*. The *fingerprint* is a checksum of the
+//! listed records, by which two nodes compare their tables. The *revision* counts changes for local readers.
+//!
 //! A member costs 60 bytes in addition to its shareable record: 48 for the entry and 12 in the
 //! index. A cluster with [`zones`] needs about 100 more.
 
@@ -39,17 +50,17 @@ pub const MEMBERS_MAX: usize = 100_000;
 /// The number of revisions for which the changed member is recorded.
 const RECENT_CHANGES_MAX: usize = 64;
 
-/// The records of all members, including the local one.
+/// The records of all members, including the local one. `A` holds the statistics of a member's heartbeats.
 #[derive(Clone, Debug)]
 pub struct Table<A> {
-    /// Unordered; the indexes point into it.
+    /// The entries in no order. A *slot* is a position in this list, and the indexes map members to slots.
     entries: Vec<Entry<A>>,
-    /// The index of the local entry.
+    /// The slot of the local entry.
     own: Option<usize>,
     /// The latest lookup. Handling a message looks up its sender several times.
-    asked: Cell<Option<(NameHash, usize)>>,
-    /// The latest ring position, from which a walk continues.
-    walked: Cell<usize>,
+    last_lookup: Cell<Option<(NameHash, usize)>>,
+    /// The latest ring position that was read, which saves a search when a walk around the ring continues.
+    last_position: Cell<usize>,
     /// Alive and suspect members without the local one: the hash ring.
     active: Index,
     /// Dead and left members, including unlisted tombstones.
@@ -75,8 +86,8 @@ impl<A> Table<A> {
         Table {
             entries: Vec::new(),
             own: None,
-            asked: Cell::new(None),
-            walked: Cell::new(0),
+            last_lookup: Cell::new(None),
+            last_position: Cell::new(0),
             active: Index::default(),
             gone: Index::default(),
             dead: Vec::new(),
@@ -93,19 +104,19 @@ impl<A> Table<A> {
     /// The member under this hash.
     #[must_use]
     pub fn get(&self, member: NameHash) -> Option<&Entry<A>> {
-        Some(&self.entries[self.index_of(member)?])
+        Some(&self.entries[self.slot_of(member)?])
     }
 
     /// The member under this hash; its record is changed only by [`merge`](Table::merge).
     pub fn get_mut(&mut self, member: NameHash) -> Option<&mut Entry<A>> {
-        let slot = self.index_of(member)?;
+        let slot = self.slot_of(member)?;
         Some(&mut self.entries[slot])
     }
 
     #[inline]
-    fn index_of(&self, member: NameHash) -> Option<usize> {
-        match self.asked.get() {
-            Some((asked, slot)) if asked == member => Some(slot),
+    fn slot_of(&self, member: NameHash) -> Option<usize> {
+        match self.last_lookup.get() {
+            Some((cached, slot)) if cached == member => Some(slot),
             _ => self.search(member),
         }
     }
@@ -118,14 +129,14 @@ impl<A> Table<A> {
             .active
             .find(member)
             .or_else(|| self.gone.find(member))?;
-        self.asked.set(Some((member, slot)));
+        self.last_lookup.set(Some((member, slot)));
         Some(slot)
     }
 
     /// Clears the lookup caches and the record of recent changes.
     pub fn clear_caches(&mut self) {
-        self.asked.set(None);
-        self.walked.set(0);
+        self.last_lookup.set(None);
+        self.last_position.set(0);
         self.recent_changes.clear();
     }
 
@@ -142,8 +153,8 @@ impl<A> Table<A> {
         self.active.members()
     }
 
-    /// The ring position and entry of the only active peer whose hash has this high half. The
-    /// position `near` is tried first.
+    /// The ring position and entry of the only active peer whose hash has this high half, which is how a forwarded
+    /// heartbeat names its member. The position `near` is tried first.
     pub fn active_with(
         &mut self,
         high: NameHashHigh,
@@ -168,7 +179,7 @@ impl<A> Table<A> {
     /// The ring is shorter.
     #[must_use]
     pub fn active_at(&self, position: usize) -> (NameHash, &Entry<A>) {
-        self.walked.set(position);
+        self.last_position.set(position);
         let slot = self.active.slot(position);
         (self.active.members()[position], &self.entries[slot])
     }
@@ -177,9 +188,9 @@ impl<A> Table<A> {
     /// is none.
     #[must_use]
     pub fn ring_after(&self, member: NameHash) -> usize {
-        let walked = self.walked.get();
-        if self.active.members().get(walked) == Some(&member) {
-            return walked + 1;
+        let last = self.last_position.get();
+        if self.active.members().get(last) == Some(&member) {
+            return last + 1;
         }
         match self.active.position(member) {
             Ok(position) => position + 1,
@@ -251,11 +262,11 @@ impl<A> Table<A> {
         self.changed_at
     }
 
-    /// Adds the members of `roster`.
+    /// Adds the members of `roster` without merging them one by one.
     ///
     /// # Panics
     /// The table already holds another member.
-    pub fn preload(&mut self, now: Instant, roster: &Roster, no_arrivals: A)
+    pub fn preload(&mut self, now: Instant, roster: &Roster, new_arrivals: A)
     where
         A: Copy,
     {
@@ -269,22 +280,15 @@ impl<A> Table<A> {
                 continue;
             }
             self.active.push(member, self.entries.len());
-            self.entries.push(Entry {
-                record: Arc::clone(record),
-                version: Version(1),
-                counted_at: now,
-                since: now,
-                listed: true,
-                isolated_verdict: false,
-                keeps_metadata: false,
-                arrivals: no_arrivals,
-            });
-            self.relocate(member, None, self.place(record));
+            let entry = Entry::new(Arc::clone(record), Version(1), now, new_arrivals);
+            self.entries.push(entry);
+            self.update_zones(member, None, self.place(record));
             self.note_change(member, now, 0, *hash);
         }
     }
 
-    /// Replaces the metadata of `member` by an equal copy. Returns whether `metadata` is one.
+    /// Replaces the metadata of `member` by an equal copy, so that simulated nodes share its memory.
+    /// Returns whether `metadata` is one.
     pub fn share_metadata(&mut self, member: NameHash, metadata: &Arc<Metadata>) -> bool {
         match self.get_mut(member) {
             Some(entry) if entry.record.metadata.as_ref() == Some(metadata) => {
@@ -301,37 +305,39 @@ impl<A> Table<A> {
         &mut self,
         now: Instant,
         incoming: &RecordUpdate,
-        no_arrivals: impl FnOnce() -> A,
+        new_arrivals: impl FnOnce() -> A,
     ) -> Option<Change> {
         let member = incoming.record.name.hash();
+        // A death or a leave is dated from its decision, so that all nodes unlist it at about the same time.
         let decided = now.before(incoming.age.duration());
-        let Some(slot) = self.index_of(member) else {
-            return self.learn(now, incoming, decided, no_arrivals());
+        let Some(slot) = self.slot_of(member) else {
+            return self.insert(now, incoming, decided, new_arrivals());
         };
 
         let retention = self.retention();
         let entry = &mut self.entries[slot];
         let record_before = Arc::clone(&entry.record);
         let hash_before = entry.listed_hash();
-        let was_served = record_before.claim.status.is_active() && entry.shown_metadata().is_some();
+        let since_before = entry.since;
+        let showed_metadata =
+            record_before.claim.status.is_active() && entry.shown_metadata().is_some();
 
         entry.record = Record::joined(&record_before, &incoming.record);
-        entry.keeps_metadata = was_served && entry.record.claim.status.is_active();
         entry.join_version(&record_before, incoming);
+        // A member that restarts while it is active shows its old metadata until the new has arrived.
+        entry.keeps_metadata = showed_metadata && entry.record.claim.status.is_active();
 
-        let before = record_before.claim;
-        let claim = incoming.record.claim;
-        let since = entry.since;
-        let another = entry.note_since(before, claim, now, decided);
         // A newer death is listed again, as on every other node, unless it has expired too.
-        if another {
+        let is_new_status =
+            entry.update_since(record_before.claim, incoming.record.claim, now, decided);
+        if is_new_status {
             entry.listed = now.since(entry.since) < retention;
         }
 
-        let change = change(&record_before, &entry.record, since);
+        let change = change(&record_before, &entry.record, since_before);
         if !Arc::ptr_eq(&record_before, &entry.record) {
             let after = self.place(&self.entries[slot].record);
-            self.relocate(member, self.place(&record_before), after);
+            self.update_zones(member, self.place(&record_before), after);
         }
 
         let change = change?;
@@ -346,10 +352,11 @@ impl<A> Table<A> {
     /// Whether `member` is unknown and the table is full.
     #[must_use]
     pub fn is_full_for(&self, member: NameHash) -> bool {
-        self.entries.len() >= MEMBERS_MAX && self.index_of(member).is_none()
+        self.entries.len() >= MEMBERS_MAX && self.slot_of(member).is_none()
     }
 
-    fn learn(
+    /// Adds an unknown member, unless its record has expired or the table is full.
+    fn insert(
         &mut self,
         now: Instant,
         incoming: &RecordUpdate,
@@ -367,14 +374,13 @@ impl<A> Table<A> {
         }
 
         let entry = Entry {
-            record: Arc::clone(&incoming.record),
-            version: incoming.version,
-            counted_at: now,
             since,
-            listed: true,
-            isolated_verdict: false,
-            keeps_metadata: false,
-            arrivals,
+            ..Entry::new(
+                Arc::clone(&incoming.record),
+                incoming.version,
+                now,
+                arrivals,
+            )
         };
         let hash = entry.listed_hash();
         grow_gently(&mut self.entries);
@@ -382,7 +388,7 @@ impl<A> Table<A> {
 
         let member = incoming.record.name.hash();
         self.reindex(member, self.entries.len() - 1, after.status);
-        self.relocate(member, None, self.place(&incoming.record));
+        self.update_zones(member, None, self.place(&incoming.record));
         self.note_change(member, now, 0, hash);
         Some(Change {
             before: None,
@@ -393,19 +399,20 @@ impl<A> Table<A> {
         })
     }
 
-    /// Increments the revision for a visible change outside the records.
+    /// Increments the revision for a visible change outside the records. No single member accounts for it, so
+    /// [`Self::changed_since`] has no answer for earlier revisions.
     pub fn note_seen_change(&mut self) {
         self.revision += 1;
         self.recent_changes.clear();
     }
 
-    /// Sets or lifts the verdict of an isolated node.
+    /// Shows `member` as dead on this node only, because this node reaches nobody, or lifts that verdict.
     pub fn set_isolated_verdict(&mut self, member: NameHash, verdict: bool) {
         if let Some(entry) = self.get_mut(member)
             && entry.isolated_verdict != verdict
         {
             entry.isolated_verdict = verdict;
-            self.revise(member);
+            self.bump_revision(member);
         }
     }
 
@@ -416,7 +423,7 @@ impl<A> Table<A> {
                 continue;
             };
             let before = self.entries[slot].listed_hash();
-            self.relocate(member, self.place(&self.entries[slot].record), None);
+            self.update_zones(member, self.place(&self.entries[slot].record), None);
             self.active.remove(member);
             self.remove_entry(slot);
             self.note_change(member, now, before, 0);
@@ -426,7 +433,7 @@ impl<A> Table<A> {
     /// Removes an unindexed entry and moves the last entry into its slot.
     fn remove_entry(&mut self, slot: usize) {
         self.entries.swap_remove(slot);
-        self.asked.set(None);
+        self.last_lookup.set(None);
         let Some(moved) = self.entries.get(slot) else {
             return;
         };
@@ -464,7 +471,7 @@ impl<A> Table<A> {
     }
 
     /// Updates the zones after the entry of `member` has changed.
-    fn relocate(&mut self, member: NameHash, before: Option<Place>, after: Option<Place>) {
+    fn update_zones(&mut self, member: NameHash, before: Option<Place>, after: Option<Place>) {
         match &mut self.zones {
             Some(zones) if before != after => {
                 if let Some(place) = before {
@@ -474,6 +481,7 @@ impl<A> Table<A> {
                     zones.insert(member, place);
                 }
             }
+            // The zones cost memory, so they are built only when the first member has one.
             None if after.is_some_and(Place::is_tagged) => self.zones = Some(self.group_by_zone()),
             _ => {}
         }
@@ -486,6 +494,7 @@ impl<A> Table<A> {
         Zones::new(self.local, places)
     }
 
+    /// Adds `member` to the listed dead members, or removes it.
     fn list_dead(&mut self, member: NameHash, is_dead: bool) {
         match (self.dead.binary_search(&member), is_dead) {
             (Err(position), true) => self.dead.insert(position, member),
@@ -494,7 +503,7 @@ impl<A> Table<A> {
         }
     }
 
-    fn revise(&mut self, member: NameHash) {
+    fn bump_revision(&mut self, member: NameHash) {
         self.revision += 1;
         if self.recent_changes.len() == RECENT_CHANGES_MAX {
             self.recent_changes.pop_front();
@@ -502,8 +511,9 @@ impl<A> Table<A> {
         self.recent_changes.push_back(member);
     }
 
+    /// Counts a change of `member`, whose contribution to the fingerprint has gone from `before` to `after`.
     fn note_change(&mut self, member: NameHash, now: Instant, before: u64, after: u64) {
-        self.revise(member);
+        self.bump_revision(member);
         if before != after {
             self.fingerprint = self.fingerprint.wrapping_sub(before).wrapping_add(after);
             self.changed_at = now;

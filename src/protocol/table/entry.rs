@@ -32,6 +32,20 @@ pub struct Entry<A> {
 }
 
 impl<A> Entry<A> {
+    /// Creates a listed entry whose status and heartbeat date from `now`.
+    pub(super) fn new(record: Arc<Record>, version: Version, now: Instant, arrivals: A) -> Self {
+        Entry {
+            record,
+            version,
+            counted_at: now,
+            since: now,
+            listed: true,
+            isolated_verdict: false,
+            keeps_metadata: false,
+            arrivals,
+        }
+    }
+
     /// The latest known heartbeat.
     #[must_use]
     pub fn heartbeat(&self) -> HeartbeatState {
@@ -83,9 +97,7 @@ impl<A> Entry<A> {
         }
         Age::from_duration(now.since(self.since))
     }
-}
 
-impl<A> Entry<A> {
     /// Merges the heartbeat version, which is valid only within its generation.
     pub(super) fn join_version(&mut self, before: &Record, incoming: &RecordUpdate) {
         let generation = self.record.claim.generation;
@@ -99,7 +111,7 @@ impl<A> Entry<A> {
 
     /// Updates `since` and returns whether a new status, death or leave began. Repeating a verdict
     /// must not make the death younger (quickwit-oss/chitchat PR#123).
-    pub(super) fn note_since(
+    pub(super) fn update_since(
         &mut self,
         before: StatusClaim,
         incoming: StatusClaim,
@@ -108,15 +120,15 @@ impl<A> Entry<A> {
     ) -> bool {
         let after = self.record.claim;
         let gone = !after.status.is_active();
-        let another = after.status != before.status
+        let is_new_status = after.status != before.status
             || after.process() != before.process()
             || (gone && after != before);
-        if another {
+        if is_new_status {
             self.since = if gone { decided } else { now };
         } else if gone && incoming == after {
             self.since = self.since.min(decided);
         }
-        another
+        is_new_status
     }
 
     /// The entry's contribution to the fingerprint.

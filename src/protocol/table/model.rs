@@ -119,12 +119,12 @@ impl Pair {
         let change = self.table.merge(now, &update, || ());
         let changed = match self.map.get_mut(&record.name.hash()) {
             Some(held) => held.join(&record, now, decided),
-            None => self.learn(record, decided),
+            None => self.insert(record, decided),
         };
         assert_eq!(change.is_some(), changed);
     }
 
-    fn learn(&mut self, record: Record, decided: Instant) -> bool {
+    fn insert(&mut self, record: Record, decided: Instant) -> bool {
         let active = record.claim.status.is_active();
         let since = if active { self.now } else { decided };
         let held = Held {

@@ -18,21 +18,18 @@ impl<A> Table<A> {
     /// members.
     pub fn sweep(&mut self, now: Instant) -> Vec<NameHash> {
         self.review_retention(now);
-        if self.gone.members().is_empty() {
-            return Vec::new();
-        }
-        let passed = |slot: usize, times: u32| {
-            now.since(self.entries[slot].since) >= self.retention().saturating_mul(times)
-        };
-        let passed = |times: u32| -> Vec<(NameHash, usize)> {
+
+        let older_than = |age: Duration| -> Vec<(NameHash, usize)> {
             let gone = self.gone.iter();
-            gone.filter(|&(_, slot)| passed(slot, times)).collect()
+            gone.filter(|&(_, slot)| now.since(self.entries[slot].since) >= age)
+                .collect()
         };
-        let unlisted = passed(1);
-        let mut purged = passed(2);
+        let unlisted = older_than(self.retention());
+        let mut purged = older_than(self.retention().saturating_mul(2));
         if now < self.retention.purge_from {
             purged.clear();
         }
+
         for (member, slot) in unlisted {
             let entry = &mut self.entries[slot];
             let before = entry.listed_hash();
@@ -41,6 +38,7 @@ impl<A> Table<A> {
                 self.note_change(member, now, before, 0);
             }
         }
+
         let purged: Vec<NameHash> = purged.into_iter().map(|(member, _)| member).collect();
         for &member in &purged {
             self.purge(member);
@@ -61,20 +59,20 @@ impl<A> Table<A> {
         let entries = self.gone.iter().map(|(_, slot)| &self.entries[slot]);
         let mut near: Vec<&Entry<A>> = entries.filter(near).collect();
         near.sort_unstable_by_key(|entry| (entry.since, entry.record.name.hash()));
-        let (listed, retired): (Vec<_>, Vec<_>) = near.into_iter().partition(|entry| entry.listed);
+        let (listed, unlisted): (Vec<_>, Vec<_>) = near.into_iter().partition(|entry| entry.listed);
+
+        // The other node may have unlisted the oldest that are listed here, or still list the latest that are not.
         let mut ahead = self.fingerprint;
-        let mut behind = self.fingerprint;
         let other_is_ahead = listed.iter().any(|entry| {
             ahead = ahead.wrapping_sub(entry::record_hash(&entry.record));
             ahead == other
         });
-        let mut other_is_behind = || {
-            retired.iter().rev().any(|entry| {
-                behind = behind.wrapping_add(entry::record_hash(&entry.record));
-                behind == other
-            })
-        };
-        other_is_ahead || other_is_behind()
+        let mut behind = self.fingerprint;
+        let other_is_behind = unlisted.iter().rev().any(|entry| {
+            behind = behind.wrapping_add(entry::record_hash(&entry.record));
+            behind == other
+        });
+        other_is_ahead || other_is_behind
     }
 
     /// Whether the fingerprint `other` differs only because that table holds `member` dead, or has unlisted it.

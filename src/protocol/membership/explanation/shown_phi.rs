@@ -43,14 +43,18 @@ impl Membership {
             Status::Suspect => cx.config.phi_suspect,
             Status::Dead => death_threshold(cx),
         };
+
+        // A status proves its threshold, or the phi that came with the verdict if that is higher.
         let decided = cx.verdict_origin(member).map_or(0.0, |origin| origin.phi());
         let floor = decided.max(threshold);
 
         let phi = match self.suspicions.get(&member) {
+            // Loss may be ruled out while a stall could still explain the silence.
             Some(suspicion) if status == Status::Alive => suspicion
                 .phi()
                 .min(self.stall_phi(cx, member, suspicion, now)),
             Some(suspicion) => suspicion.phi().max(floor),
+            // Each heartbeat that a dead member has not sent counts like one more missed ping.
             None if status == Status::Dead => {
                 let per_heartbeat = miss_phi(cx.loss.share());
                 let dead_for = now.since(entry.since);

@@ -1,5 +1,9 @@
 //! Evicts members with heavy packet loss, and quarantines this node when it is evicted.
 //!
+//! An *eviction* is a death with one more *strike*, which no ordinary refutation undoes. It follows a
+//! [loss test](member_loss). The evicted member waits out a [quarantine](super::quarantine), and returns once its
+//! probes are answered.
+//!
 //! An eviction needs three witnesses, and one peer that reaches the member reliably prevents it. Two agents on one bad
 //! host can therefore protect each other.
 
@@ -185,16 +189,11 @@ impl Membership {
         match test.judge(now, misses) {
             Finding::Open => {
                 let round = test.panel.round(test.seems_lossy(misses));
+                let priority = Priority::Auxiliary;
                 for relay in round.into_iter().take(relays) {
                     if relay == cx.local.hash {
                         prober.ping(cx, piggyback, member, Purpose::LossTest);
-                    } else if !prober.ping_through(
-                        cx,
-                        piggyback,
-                        relay,
-                        member,
-                        Priority::Auxiliary,
-                    ) {
+                    } else if !prober.ping_through(cx, piggyback, relay, member, priority) {
                         break;
                     }
                     test.panel.on_request(relay);
@@ -228,14 +227,14 @@ impl Membership {
             return;
         };
         let held = entry.record.claim;
+        // The member has restarted since the test began.
         if (member, held.generation) != (test.target.member, test.target.generation) {
             self.drop_loss_test(cx, member);
             return;
         }
 
-        let (_, _, phi) = test.evidence(misses);
         let evidence = Evidence {
-            phi,
+            phi: test.phi(misses),
             witnesses: test.witnesses(),
             ..Evidence::new(RULE, self.silence_of(cx, member))
         };
@@ -260,7 +259,7 @@ impl Membership {
     ) {
         self.quarantine = Some(Quarantine::new(claim.strikes, cx.now));
         self.suspicions.clear();
-        self.assert_claim(cx, gossip, claim);
+        self.publish_own_claim(cx, gossip, claim);
     }
 
     /// Tests, after the quarantine, whether this node has recovered. Runs once per period.
@@ -303,7 +302,7 @@ impl Membership {
             ..own
         };
         cx.stats.refutations += 1;
-        self.assert_claim(cx, gossip, back);
+        self.publish_own_claim(cx, gossip, back);
     }
 
     /// Drops the quarantine, because the evicted generation has ended.
@@ -312,7 +311,7 @@ impl Membership {
     }
 
     /// Sets the state of this node and reports the change.
-    fn assert_claim(&self, cx: &mut Context, gossip: &mut Disseminator, claim: StatusClaim) {
+    fn publish_own_claim(&self, cx: &mut Context, gossip: &mut Disseminator, claim: StatusClaim) {
         if let Some(change) = set_own_claim(cx, gossip, claim, Form::Status) {
             let silence = cx.now.since(self.contact_at);
             let evidence = Evidence::new(RULE, silence);

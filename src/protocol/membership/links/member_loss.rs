@@ -114,7 +114,7 @@ impl LossTest {
 
     /// Whether the pooled results justify an eviction at the local miss rate `misses`.
     pub fn seems_lossy(&self, misses: f64) -> bool {
-        self.witnesses.len() >= WITNESSES && self.evidence(misses).2 >= EVICTION_PHI
+        self.witnesses.len() >= WITNESSES && self.phi(misses) >= EVICTION_PHI
     }
 
     fn has_failures(&self) -> bool {
@@ -127,7 +127,7 @@ impl LossTest {
             self.answered.pop_front();
         }
         self.answered.push_back(now);
-        self.wait(seq, None, now);
+        self.push_result(seq, None, now);
     }
 
     /// Records an ack that followed a nack. A slow member is not lossy.
@@ -140,10 +140,10 @@ impl LossTest {
 
     /// Records a nack.
     pub fn failed(&mut self, seq: ProbeSeq, relay: NameHash, now: Instant) {
-        self.wait(seq, Some(relay), now);
+        self.push_result(seq, Some(relay), now);
     }
 
-    fn wait(&mut self, seq: ProbeSeq, failed: Option<NameHash>, at: Instant) {
+    fn push_result(&mut self, seq: ProbeSeq, failed: Option<NameHash>, at: Instant) {
         if self.pending.len() < PENDING_MAX {
             self.pending.push_back(Outcome { seq, at, failed });
         }
@@ -162,13 +162,14 @@ impl LossTest {
         }
 
         let usual = 1.0 - misses;
-        let lossy = LOSSY_SHARE.min(LOSSY_OF_USUAL * usual);
+        let lossy = lossy_ack_rate(misses);
         let results = self.answers + self.failures + self.pending.len();
         let waiting = self
             .pending
             .iter()
             .filter(|outcome| outcome.failed.is_none());
         let share = (self.answers + waiting.count()) as f64 / results.max(1) as f64;
+        // The threshold lies a little below the midpoint between the two ack rates.
         let answers_well = results >= RESULTS_MIN && share > 0.45 * (lossy + usual);
 
         situation::note_if("one-relay-clears-a-member", || {
@@ -180,6 +181,7 @@ impl LossTest {
         Finding::Open
     }
 
+    /// Counts the results that have matured.
     fn settle(&mut self, now: Instant) {
         while let Some(&Outcome { at, failed, .. }) = self.pending.front() {
             if now.since(at) < MATURITY {
@@ -216,12 +218,11 @@ impl LossTest {
         }
     }
 
-    /// The counted acks and failures, and the phi against the member being healthy.
+    /// The phi against the member being healthy, at the local miss rate `misses`.
     #[must_use]
-    pub fn evidence(&self, misses: f64) -> (usize, usize, f64) {
-        let lossy = LOSSY_SHARE.min(LOSSY_OF_USUAL * (1.0 - misses));
-        let weight = binomial_phi(self.answers + self.failures, self.answers, lossy);
-        (self.answers, self.failures, weight)
+    pub fn phi(&self, misses: f64) -> f64 {
+        let results = self.answers + self.failures;
+        binomial_phi(results, self.answers, lossy_ack_rate(misses))
     }
 
     /// Distinct relays whose failures counted.
@@ -229,6 +230,11 @@ impl LossTest {
     pub fn witnesses(&self) -> usize {
         self.witnesses.len()
     }
+}
+
+/// The ack rate below which a member is lossy, at the local miss rate `misses`.
+fn lossy_ack_rate(misses: f64) -> f64 {
+    LOSSY_SHARE.min(LOSSY_OF_USUAL * (1.0 - misses))
 }
 
 /// The probe results of a suspicion closed by an ack. Nacks take longer than acks, so most arrive
@@ -413,11 +419,11 @@ mod tests {
         }
         assert_eq!(paused.relays(at(4100), false), RELAYS_OF_SILENT);
         paused.answered(ProbeSeq(999), at(4200));
-        let counted = paused.evidence(0.02).1;
+        let counted = paused.failures;
         // No failure has a nearby ack on both sides.
         assert_eq!(counted, 0);
         paused.judge(at(6000), 0.02);
-        assert_eq!(paused.evidence(0.02).1, 0);
+        assert_eq!(paused.failures, 0);
     }
 
     /// Compares 80 % loss with 20 % loss.
@@ -447,7 +453,7 @@ mod tests {
         }
         assert_eq!(slow.judge(at(200), 0.02), Finding::Cleared);
         slow.judge(at(2000), 0.02);
-        assert_eq!(slow.evidence(0.02), (21, 0, 0.0));
+        assert_eq!((slow.answers, slow.failures, slow.phi(0.02)), (21, 0, 0.0));
     }
 
     #[test]

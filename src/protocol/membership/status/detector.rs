@@ -94,7 +94,7 @@ impl Membership {
         let share = cx.loss.share().max(cx.health.miss_floor(cx.now));
         if let Some(suspicion) = self.suspicions.get_mut(&member) {
             let weight = context::miss_phi(share.max(suspicion.silent_share(&conditions)));
-            suspicion.missed(
+            suspicion.add_miss(
                 cx.local.hash,
                 probe.sent_at,
                 weight,
@@ -170,6 +170,7 @@ impl Membership {
         true
     }
 
+    /// Whether another suspicion may be opened. Members in maintenance have a limit of their own.
     fn has_room_for(&self, cx: &Context, accused: NameHash) -> bool {
         if !cx.has_windows() {
             return self.suspicions.len() < SUSPICIONS_MAX;
@@ -207,7 +208,8 @@ impl Membership {
             .take(REACHABLE_ENOUGH)
             .count();
 
-        // If only evicted members answer, this node is connected but has no relays.
+        // Without relays, the member is judged as in a cluster of two if this node cannot be the one at fault: the
+        // member is known to have stopped, or evicted members still answer.
         let has_no_relays = reachable == 0
             && (self.has_stopped(cx, member)
                 || answering.clone().any(|(other, _)| was_evicted(cx, other)));
@@ -277,7 +279,7 @@ impl Membership {
 
         let conditions = self.conditions(cx, member);
         if let Some(suspicion) = self.suspicions.get_mut(&member) {
-            suspicion.witnessed(witness, context::miss_phi(loss), cx.now, &conditions);
+            suspicion.add_nack(witness, context::miss_phi(loss), cx.now, &conditions);
             suspicion.note_witness_misses(miss_rate);
             suspicion.witnessed_stall = suspicion.witnessed_stall.max(stall);
         }
@@ -374,7 +376,7 @@ impl Membership {
             // New evidence may have changed the allowance.
             Verdict::Undecided => self.announce_when_due(cx, piggyback, prober, member),
             Verdict::Suspect => self.rule_out_loss(cx, piggyback, prober, member),
-            // The window arrived only just now.
+            // A member in maintenance is never declared dead. Its window was announced after the last round began.
             Verdict::Dead if cx.in_maintenance(member) => {}
             Verdict::Dead => self.declare_dead(cx, piggyback, prober, member),
         }
@@ -390,7 +392,7 @@ impl Membership {
     ) {
         let is_first = !cx.is_suspect(member);
         if let Some(suspicion) = self.suspicions.get_mut(&member) {
-            suspicion.suspect(cx.now, cx.health.awake(cx.now));
+            suspicion.begin_pause_tolerance(cx.now, cx.health.awake(cx.now));
         }
         self.announce_when_due(cx, piggyback, prober, member);
 
@@ -454,6 +456,7 @@ impl Membership {
         self.declare_status(cx, gossip, prober, member, Status::Dead, evidence);
         piggyback.send_status(cx, member);
 
+        // A node without peers is a cluster of one.
         if cx.table.active().is_empty() {
             self.end_isolation(cx);
         }

@@ -69,20 +69,15 @@ impl Membership {
             // Ask enough relays to reach the threshold in one round.
             let nacks = cx.config.phi_suspect / context::miss_phi(cx.loss.share());
             let relays = (nacks as usize).clamp(EXTRA_RELAYS_MIN, EXTRA_RELAYS_MAX);
-            self.ask_relays(
-                cx,
-                piggyback,
-                prober,
-                member,
-                relays,
-                Priority::Confirmation,
-            );
+            let priority = Priority::Confirmation;
+            self.ask_relays(cx, piggyback, prober, member, relays, priority);
         }
 
         let Some(suspicion) = self.suspicions.get_mut(&member) else {
             return;
         };
-        // A proxy in front of the member accepts the next connection, so no refusal may follow.
+        // The closed watch alone shortens the allowance, because no refusal follows if a proxy accepts the next
+        // connection.
         suspicion.is_reported = true;
         let signal = Signal {
             suspicion_began: suspicion.began,
@@ -159,7 +154,8 @@ impl Membership {
         is_exit
     }
 
-    /// Drops the origin that `change` outdates, and notes if the member has refuted an exit.
+    /// Drops the recorded origin of a verdict that `change` outdates. If that verdict was an exit and the same process
+    /// is alive, its closed watches are distrusted.
     pub(super) fn review_origin(&mut self, cx: &mut Context, member: NameHash, change: &Change) {
         let outdated = cx.take_outdated_origin(member, change.after);
         let distrusted = &mut self.exits.distrusted_until;

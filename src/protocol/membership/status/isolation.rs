@@ -41,7 +41,8 @@ impl Membership {
 
         let age = cx.health.awake(cx.now).since(suspicion.opened);
         let is_old = age >= 2 * cx.config.pause_tolerance;
-        if conditions.reachable > 0 || conditions.cluster <= 2 || !is_old {
+        // With a witness, or in a cluster of two, the ordinary rule reaches a verdict.
+        if conditions.reachable > 0 || conditions.is_pair() || !is_old {
             return;
         }
         self.declare_unreachable(cx, member);
@@ -59,6 +60,7 @@ impl Membership {
         }
     }
 
+    /// Shows `member` as dead on this node only.
     fn declare_unreachable(&mut self, cx: &mut Context, member: NameHash) {
         self.record_isolated_verdict(cx, member);
         cx.table.set_isolated_verdict(member, true);
@@ -73,7 +75,7 @@ impl Membership {
         self.isolated = false;
         self.suspicions
             .values_mut()
-            .for_each(Suspicion::reconnected);
+            .for_each(Suspicion::forget_silent_relays);
 
         let members: Vec<NameHash> = cx
             .table

@@ -2,6 +2,9 @@
 //!
 //! A round either gets the probes that a safe verdict needs, or is postponed as a whole. Overload
 //! therefore delays a verdict and does not lower its thresholds.
+//!
+//! Each [`Phase`] of a suspicion has its own kind of round. Those of the open phase are called *stages*, and ask more
+//! and more relays.
 
 use std::time::Duration;
 
@@ -9,7 +12,7 @@ use rand::seq::IndexedRandom;
 
 use super::relay_choice;
 use super::relay_choice::Candidate;
-use super::suspicion::{FEW, Phase, SMALL_CLUSTER, Suspicion, WITNESSES_FOR_DEATH};
+use super::suspicion::{Phase, SMALL_CLUSTER, Suspicion, TINY_CLUSTER, WITNESSES_FOR_DEATH};
 use crate::member::NameHash;
 use crate::protocol::context::{Context, Punctuality, Timer};
 use crate::protocol::gossip::Piggyback;
@@ -22,9 +25,9 @@ use crate::util::situation;
 /// The relays per stage, in sixths of `Config::relays`. The number grows until loss cannot explain
 /// the silence. At low loss most first misses are harmless, so the first stage is smaller.
 const STAGES: [usize; 5] = [6, 12, 24, 48, 48];
-const STAGES_OF_CALM: [usize; 5] = [2, 6, 18, 48, 48];
+const LOW_LOSS_STAGES: [usize; 5] = [2, 6, 18, 48, 48];
 /// The miss rate below which the smaller stages apply. It corresponds to 13 % packet loss.
-const CALM: f64 = 0.25;
+const LOW_MISS_RATE: f64 = 0.25;
 /// The relays for each later stage, one per period, in the same unit.
 const LATER_STAGE: usize = 24;
 const STAGE_UNIT: usize = 6;
@@ -33,7 +36,7 @@ const SMALL_CLUSTER_GAP: Duration = Duration::from_millis(110);
 const SMALL_CLUSTER_STAGES: usize = 40;
 /// The round interval during the pause tolerance, and a shorter one for very small clusters.
 const ROUND: Duration = Duration::from_millis(500);
-const ROUND_OF_FEW: Duration = Duration::from_millis(250);
+const TINY_CLUSTER_ROUND: Duration = Duration::from_millis(250);
 /// The ping interval during maintenance, which may last long.
 const MAINTENANCE_ROUND: Duration = Duration::from_secs(10);
 /// The relays per round during the pause tolerance.
@@ -70,7 +73,7 @@ impl Membership {
         };
         // A node whose own timer is late draws no conclusion, because the delay may be its own.
         if punctuality == Punctuality::Late {
-            suspicion.fall_back();
+            suspicion.discard_late_window();
             let wait = probe::relay_timeout(cx, member);
             cx.timers.set(Timer::Suspicion(member), cx.now, wait);
             return;
@@ -82,13 +85,14 @@ impl Membership {
             _ if !self.admits_round(cx, prober, Priority::Detection) => {
                 self.postpone_round(cx, member)
             }
+            // The pause tolerance is still running.
             Phase::Suspect { since }
                 if cx.health.awake(cx.now) < self.final_at(cx, member, since) =>
             {
-                self.wait_round(cx, piggyback, prober, member, since);
+                self.tolerance_round(cx, piggyback, prober, member, since);
             }
             Phase::Suspect { .. } | Phase::Final { .. } if cx.in_maintenance(member) => {
-                self.wait_for_window(cx, piggyback, prober, member);
+                self.maintenance_round(cx, piggyback, prober, member);
             }
             Phase::Suspect { .. } | Phase::Final { .. } => {
                 self.final_round(cx, piggyback, prober, member)
@@ -131,11 +135,11 @@ impl Membership {
             return self.postpone_round(cx, member);
         }
 
-        let is_calm = cx.loss.share() < CALM;
+        let is_loss_low = cx.loss.share() < LOW_MISS_RATE;
         let Some(suspicion) = self.suspicions.get_mut(&member) else {
             return;
         };
-        let plan = if is_calm { STAGES_OF_CALM } else { STAGES };
+        let plan = if is_loss_low { LOW_LOSS_STAGES } else { STAGES };
         let units = plan.get(suspicion.stages).copied().unwrap_or(LATER_STAGE);
         suspicion.stages += 1;
         let stages = suspicion.stages;
@@ -155,6 +159,8 @@ impl Membership {
             prober.ping_over_tcp(cx, piggyback, member, Priority::Reserved);
         }
 
+        // The planned stages follow each other at once. A small cluster soon runs out of new relays, and must then
+        // wait until the same ones count again.
         let is_small = cx.table.size() <= SMALL_CLUSTER;
         let gap = if stages <= plan.len() && (!is_small || self.has_fresh_relays(cx, member)) {
             probe::relay_timeout(cx, member)
@@ -168,7 +174,7 @@ impl Membership {
 
     /// Runs a round within the pause tolerance: one ping, and two relays unless another member
     /// raised the suspicion first.
-    fn wait_round(
+    fn tolerance_round(
         &mut self,
         cx: &mut Context,
         piggyback: &mut Piggyback,
@@ -185,14 +191,8 @@ impl Membership {
 
         ping_in_round(cx, piggyback, prober, member);
         if !was_raised_elsewhere {
-            self.ask_relays(
-                cx,
-                piggyback,
-                prober,
-                member,
-                ROUND_RELAYS,
-                Priority::Redundant,
-            );
+            let priority = Priority::Redundant;
+            self.ask_relays(cx, piggyback, prober, member, ROUND_RELAYS, priority);
         }
 
         if rounds.is_multiple_of(STREAM_ROUNDS) {
@@ -212,7 +212,7 @@ impl Membership {
 
     /// Pings occasionally while the member is in maintenance, during which it is never declared
     /// dead.
-    fn wait_for_window(
+    fn maintenance_round(
         &mut self,
         cx: &mut Context,
         piggyback: &mut Piggyback,
@@ -220,7 +220,7 @@ impl Membership {
         member: NameHash,
     ) {
         if let Some(suspicion) = self.suspicions.get_mut(&member) {
-            suspicion.fall_back();
+            suspicion.discard_late_window();
         }
         ping_in_round(cx, piggyback, prober, member);
 
@@ -245,7 +245,7 @@ impl Membership {
         let is_first = matches!(suspicion.phase, Phase::Suspect { .. });
         suspicion.begin_final_round();
         if is_first {
-            suspicion.missed_heartbeats(heartbeats);
+            suspicion.add_heartbeat_phi(heartbeats);
         }
 
         let share = cx.loss.share().max(suspicion.silent_share(&conditions));
@@ -341,9 +341,11 @@ impl Membership {
     /// Whether some members have not yet been asked to probe `member`.
     fn has_fresh_relays(&self, cx: &Context, member: NameHash) -> bool {
         let asked = self.suspicions.get(&member).map_or(0, Suspicion::asked);
+        // The active members include `member`, which is no relay.
         asked + 1 < cx.table.active().len()
     }
 
+    /// The end of a pause tolerance that has run `since` that time, on the awake clock.
     fn final_at(&self, cx: &Context, member: NameHash, since: Instant) -> Instant {
         since + self.tolerance(cx, member) + FINAL_MARGIN + DELAY_MARGIN * cx.backoff.delay()
     }
@@ -369,13 +371,8 @@ fn ping_in_round(
     prober: &mut Prober,
     member: NameHash,
 ) {
-    prober.ping_at_priority(
-        cx,
-        piggyback,
-        member,
-        Purpose::Suspicion,
-        Priority::Reserved,
-    );
+    let purpose = Purpose::Suspicion;
+    prober.ping_at_priority(cx, piggyback, member, purpose, Priority::Reserved);
 }
 
 /// The heartbeat phi of `member` above the median of the others. Only small clusters forward
@@ -395,8 +392,8 @@ fn excess_heartbeat_phi(cx: &Context, member: NameHash) -> f64 {
 
 /// The time between probe rounds.
 pub(super) fn round_interval(cx: &Context) -> Duration {
-    let interval = if cx.table.size() <= FEW {
-        ROUND_OF_FEW
+    let interval = if cx.table.size() <= TINY_CLUSTER {
+        TINY_CLUSTER_ROUND
     } else {
         ROUND
     };

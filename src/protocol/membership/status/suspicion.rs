@@ -1,10 +1,21 @@
-//! Accrues the evidence against one silent member.
+//! The phi accrual detector: adds up the evidence against one silent member.
 //!
-//! The unit of evidence is a nack from a *witness*: a relay that this node reaches and that gets no
-//! ack from the member. Each nack adds -log10 of the witness's own miss rate to phi, as in Wald's
-//! sequential likelihood-ratio test. Loss must be ruled out at both ends of the pause tolerance: an
-//! early window establishes the start of the silence and a late window shows that it lasted.
-//! Evidence is never copied from other nodes' suspicions.
+//! *Phi* is -log10 of the probability that packet loss alone explains the silence. Each unanswered ping adds -log10
+//! of its sender's miss rate, as in Wald's sequential likelihood-ratio test. At a miss rate of 1 %, that is 2.
+//!
+//! The senders are the *observers*: this node, and the *witnesses*. A witness is a relay that this node reaches, and
+//! that reports with a nack that it got no ack either. Evidence is never copied from other nodes' suspicions.
+//!
+//! Loss must be ruled out at both ends of the pause tolerance, so a suspicion has three phases:
+//!
+//! | Phase | Purpose | Ends when |
+//! |---|---|---|
+//! | [`Phase::Open`] | The *early window* establishes that the silence has begun | Phi reaches `phi_suspect` |
+//! | [`Phase::Suspect`] | The member may only be paused | The pause tolerance has passed |
+//! | [`Phase::Final`] | The *late window* shows that the silence has lasted | `phi_dead` and `phi_late` are reached |
+//!
+//! The *awake clock* stops while this node is stalled, so that its own stalls do not count as the member's silence.
+//! [`probe_rounds`](super::probe_rounds) sends the probes, and [`detector`](super::detector) acts on the verdict.
 
 use std::time::Duration;
 
@@ -20,10 +31,12 @@ const WITNESSES_FOR_SUSPICION: usize = 2;
 const LATE_PHI_OF_TWO: f64 = 0.7;
 /// The lower bound of the cap on one observer's phi.
 const OBSERVER_CAP_MIN: f64 = 6.0;
-/// Up to this cluster size, a witness may count again sooner during the open phase.
+/// The factor by which the caps of all observers together exceed the threshold for a death, at least.
+const OBSERVER_CAP_MARGIN: f64 = 1.1;
+/// Up to this cluster size, observers are so few that each counts again sooner during the open phase.
 pub const SMALL_CLUSTER: usize = 9;
 /// Up to this cluster size, that applies to later phases too.
-pub const FEW: usize = 5;
+pub const TINY_CLUSTER: usize = 5;
 /// The number of relays needed to estimate loss from their silence.
 const RELAYS_FOR_SHARE: usize = 6;
 /// The maximum age of a miss that a reply can validate. Contact now says nothing about the distant
@@ -44,8 +57,9 @@ pub enum Phase {
     },
     /// The pause tolerance has passed; fresh evidence is being collected.
     Final {
+        /// As in `Suspect`, to which a local stall returns the suspicion.
         since: Instant,
-        /// Rounds begun.
+        /// The number of probe rounds begun in this phase.
         rounds: u32,
     },
 }
@@ -65,6 +79,13 @@ pub struct Conditions {
     pub phi_dead: f64,
 }
 
+impl Conditions {
+    /// Whether there is no third member, which could be a witness or show that the local link works.
+    pub fn is_pair(&self) -> bool {
+        self.cluster <= 2
+    }
+}
+
 /// The conclusion that the evidence supports.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Verdict {
@@ -73,10 +94,18 @@ pub enum Verdict {
     Dead,
 }
 
-#[derive(Clone, Copy, Debug)]
+/// The phi that one observer has contributed, and the time of its latest result that counted.
+#[derive(Clone, Copy, Debug, Default)]
 struct Tally {
     weight: f64,
     counted_at: Instant,
+}
+
+/// A ping of this node that went unanswered, and the phi that it would add.
+#[derive(Clone, Copy, Debug)]
+struct Miss {
+    sent_at: Instant,
+    weight: f64,
 }
 
 /// The evidence against one generation of a member.
@@ -91,9 +120,9 @@ pub struct Suspicion {
     pub phase: Phase,
     /// Whether this node has declared the member suspect.
     pub is_announced: bool,
-    /// Stages of relays asked while open.
+    /// The number of probe rounds in the open phase. Each such *stage* asks more relays.
     pub stages: usize,
-    /// Rounds of waiting for the pause tolerance.
+    /// The number of probe rounds during the pause tolerance.
     pub rounds: u32,
     /// Whether the member was already suspect when this node reached that verdict.
     pub already_suspect: bool,
@@ -107,21 +136,25 @@ pub struct Suspicion {
     pub witnessed_stall: Option<Duration>,
     /// The time of the latest round over TCP, once the suspicion needs those.
     pub tcp_round_at: Option<Instant>,
+
+    /// The end of the open phase.
     suspected_at: Option<Instant>,
     phi: f64,
+    /// The phi of the late window, without the limits per observer.
     late_phi: f64,
     /// The part of phi that comes from missing heartbeats.
     heartbeat_phi: f64,
     observers: SortedMap<NameHash, Tally>,
     witnesses: SortedSet<NameHash>,
+    /// The relays that have been asked.
     asked: SortedSet<NameHash>,
-    /// The numbers of nacks and of silent relays.
     nacks: usize,
+    /// The number of requests to which a relay sent neither an ack nor a nack.
     silent_relays: usize,
     /// The sum of the miss rates reported by witnesses.
     witness_misses: f64,
-    /// The latest local miss that has not been validated.
-    pending: Option<(Instant, f64)>,
+    /// The latest local miss, while no reply has shown that the local link works.
+    unvalidated: Option<Miss>,
 }
 
 impl Suspicion {
@@ -152,17 +185,16 @@ impl Suspicion {
             nacks: 0,
             silent_relays: 0,
             witness_misses: 0.0,
-            pending: None,
+            unvalidated: None,
         }
     }
 
-    /// Whether an ack to a probe sent at `asked_at` closes the suspicion. A `stale` ack does not if
-    /// the suspicion was announced on evidence that is newer than its probe.
+    /// Whether an ack to a probe sent at `asked_at` closes the suspicion. A `stale` ack is one that took long.
     #[must_use]
     pub fn is_disproved_by(&self, asked_at: Instant, stale: bool) -> bool {
         match self.suspected_at {
-            // An ack that was long under way shows only that the member was running when it was
-            // probed.
+            // A stale ack shows only that the member was running when it was probed. It must not undo an
+            // announcement that rests on newer evidence.
             Some(suspected_at) if stale && self.is_announced => asked_at >= suspected_at,
             _ => asked_at >= self.began,
         }
@@ -186,6 +218,7 @@ impl Suspicion {
         self.late_phi
     }
 
+    /// The number of distinct witnesses.
     #[must_use]
     pub fn witnesses(&self) -> usize {
         self.witnesses.len()
@@ -197,7 +230,7 @@ impl Suspicion {
         self.asked.contains(&relay)
     }
 
-    /// Relays asked.
+    /// The number of distinct relays that have been asked.
     #[must_use]
     pub fn asked(&self) -> usize {
         self.asked.len()
@@ -208,8 +241,8 @@ impl Suspicion {
         self.asked.insert(relay);
     }
 
-    /// Adds a nack from a witness.
-    pub fn witnessed(
+    /// Adds a nack from `witness`, which is worth the phi `weight`.
+    pub fn add_nack(
         &mut self,
         witness: NameHash,
         weight: f64,
@@ -255,7 +288,7 @@ impl Suspicion {
     }
 
     /// Discards the silent relays after isolation, since they say nothing about packet loss.
-    pub fn reconnected(&mut self) {
+    pub fn forget_silent_relays(&mut self) {
         self.silent_relays = 0;
     }
 
@@ -266,14 +299,14 @@ impl Suspicion {
     pub fn silent_share(&self, conditions: &Conditions) -> f64 {
         let asked = self.nacks + self.silent_relays;
         let late = matches!(self.phase, Phase::Final { .. });
-        if asked < RELAYS_FOR_SHARE || !late || conditions.cluster <= 2 {
+        if asked < RELAYS_FOR_SHARE || !late || conditions.is_pair() {
             return 0.0;
         }
         self.silent_relays as f64 / asked as f64
     }
 
     /// Adds the phi of missing heartbeats, as one more observer.
-    pub fn missed_heartbeats(&mut self, weight: f64) {
+    pub fn add_heartbeat_phi(&mut self, weight: f64) {
         self.heartbeat_phi += weight;
         self.phi += weight;
         self.late_phi += weight;
@@ -289,35 +322,35 @@ impl Suspicion {
         }
     }
 
-    /// Adds a missed local ping. It counts only once another member has replied after `sent_at`
-    /// (`contact` is the latest reply), because the local link may be at fault. In a cluster of two
-    /// it counts at once.
-    pub fn missed(
+    /// Adds a missed local ping. It counts only once another member has replied after `sent_at`,
+    /// because the local link may be at fault. In a cluster of two it counts at once.
+    pub fn add_miss(
         &mut self,
         own: NameHash,
         sent_at: Instant,
         weight: f64,
         now: Instant,
-        contact: Instant,
+        last_reply_at: Instant,
         conditions: &Conditions,
     ) {
-        if contact > sent_at || conditions.cluster <= 2 {
+        if last_reply_at > sent_at || conditions.is_pair() {
             self.count(own, weight, now, conditions);
-        } else if self.pending.is_none_or(|(latest, _)| latest <= sent_at) {
-            self.pending = Some((sent_at, weight));
+        } else if self.unvalidated.is_none_or(|miss| miss.sent_at <= sent_at) {
+            self.unvalidated = Some(Miss { sent_at, weight });
         }
     }
 
     /// Counts the latest miss, if recent, after a reply from another member. One reply validates
     /// one miss, so that the end of a local outage does not turn all its misses into evidence.
     pub fn validate_miss(&mut self, own: NameHash, now: Instant, conditions: &Conditions) {
-        if let Some((sent_at, weight)) = self.pending.take()
+        if let Some(Miss { sent_at, weight }) = self.unvalidated.take()
             && now.since(sent_at) <= VALIDATED_WITHIN
         {
             self.count(own, weight, now, conditions);
         }
     }
 
+    /// Adds one unanswered ping of `observer` to phi, within that observer's limits.
     fn count(&mut self, observer: NameHash, weight: f64, now: Instant, conditions: &Conditions) {
         if matches!(self.phase, Phase::Final { .. }) {
             // Uncapped, because a few observers would already have reached their caps.
@@ -326,13 +359,10 @@ impl Suspicion {
 
         let gap = observer_gap(self.phase, conditions.cluster);
         let cap = observer_cap(conditions);
-        let tally = self.observers.get_or_insert_with(observer, || Tally {
-            weight: 0.0,
-            counted_at: Instant::ORIGIN,
-        });
+        let tally = self.observers.get_or_insert_with(observer, Tally::default);
 
-        let repeated = tally.weight > 0.0 && now.since(tally.counted_at) < gap;
-        if !repeated && tally.weight < cap {
+        let is_too_soon = tally.weight > 0.0 && now.since(tally.counted_at) < gap;
+        if !is_too_soon && tally.weight < cap {
             let counted = weight.min(cap - tally.weight);
             tally.weight += counted;
             tally.counted_at = now;
@@ -343,14 +373,13 @@ impl Suspicion {
     /// The verdict that the evidence supports now.
     #[must_use]
     pub fn verdict(&self, conditions: &Conditions) -> Verdict {
-        let is_pair = conditions.cluster <= 2;
+        // A node that reaches nobody cannot tell the member's failure from its own.
         let enough_witnesses = |needed: usize| {
-            is_pair
-                || (conditions.reachable > 0
-                    && self.witnesses() >= needed.min(conditions.reachable))
+            let reachable = conditions.reachable;
+            conditions.is_pair() || (reachable > 0 && self.witnesses() >= needed.min(reachable))
         };
 
-        let late_phi_needed = if is_pair {
+        let late_phi_needed = if conditions.is_pair() {
             LATE_PHI_OF_TWO
         } else {
             conditions.phi_late
@@ -370,7 +399,7 @@ impl Suspicion {
     }
 
     /// Moves from Open to Suspect, at `now`, which is `awake` on the awake clock.
-    pub fn suspect(&mut self, now: Instant, awake: Instant) {
+    pub fn begin_pause_tolerance(&mut self, now: Instant, awake: Instant) {
         self.suspected_at = Some(now);
         self.phase = Phase::Suspect { since: awake };
     }
@@ -397,8 +426,8 @@ impl Suspicion {
         };
     }
 
-    /// Discards the late window after a local stall.
-    pub fn fall_back(&mut self) {
+    /// Returns from Final to Suspect, so that a death needs fresh evidence.
+    pub fn discard_late_window(&mut self) {
         if let Phase::Final { since, .. } = self.phase {
             self.late_phi = 0.0;
             self.phase = Phase::Suspect { since };
@@ -418,8 +447,11 @@ impl Suspicion {
         let lacking = (conditions.phi_dead - self.phi)
             .max(conditions.phi_late - self.late_phi)
             .max(0.0);
-        let answers = lacking / weight.max(0.05) / (1.0 - miss.min(0.9));
-        (answers.ceil() as usize + 1).clamp(WITNESSES_FOR_DEATH, max)
+
+        // The bounds keep the quotients finite when almost every probe is lost.
+        let nacks = lacking / weight.max(0.05);
+        let relays = nacks / (1.0 - miss.min(0.9));
+        (relays.ceil() as usize + 1).clamp(WITNESSES_FOR_DEATH, max)
     }
 }
 
@@ -427,7 +459,7 @@ impl Suspicion {
 fn observer_gap(phase: Phase, cluster: usize) -> Duration {
     if phase == Phase::Open && cluster <= SMALL_CLUSTER {
         Duration::from_millis(100)
-    } else if cluster <= FEW {
+    } else if cluster <= TINY_CLUSTER {
         Duration::from_millis(250)
     } else {
         Duration::from_millis(500)
@@ -438,7 +470,7 @@ fn observer_gap(phase: Phase, cluster: usize) -> Duration {
 /// has too few observers to reach the threshold.
 fn observer_cap(conditions: &Conditions) -> f64 {
     let others = conditions.cluster.saturating_sub(1).max(1) as f64;
-    OBSERVER_CAP_MIN.max(1.1 * conditions.phi_dead / others)
+    OBSERVER_CAP_MIN.max(OBSERVER_CAP_MARGIN * conditions.phi_dead / others)
 }
 
 #[cfg(test)]
@@ -470,12 +502,12 @@ mod tests {
         let c = conditions(20, 3);
         let mut suspicion = Suspicion::new(at(0), at(20), at(20));
         for witness in 1..=3 {
-            suspicion.witnessed(who(witness), 2.0, at(50), &c);
+            suspicion.add_nack(who(witness), 2.0, at(50), &c);
         }
         assert_eq!(suspicion.verdict(&c), Verdict::Suspect);
-        suspicion.suspect(at(50), at(50));
+        suspicion.begin_pause_tolerance(at(50), at(50));
         for round in 1..=8 {
-            suspicion.witnessed(who(10 + round), 2.0, at(500 * round as u32), &c);
+            suspicion.add_nack(who(10 + round), 2.0, at(500 * round as u32), &c);
         }
         assert!(suspicion.phi() > c.phi_dead);
         assert_eq!(
@@ -484,9 +516,9 @@ mod tests {
             "no late evidence yet"
         );
         suspicion.begin_final_round();
-        suspicion.witnessed(who(1), 2.0, at(5100), &c);
+        suspicion.add_nack(who(1), 2.0, at(5100), &c);
         assert_eq!(suspicion.verdict(&c), Verdict::Undecided);
-        suspicion.witnessed(who(2), 2.0, at(5101), &c);
+        suspicion.add_nack(who(2), 2.0, at(5101), &c);
         assert_eq!(suspicion.verdict(&c), Verdict::Dead);
     }
 
@@ -494,10 +526,10 @@ mod tests {
     fn a_death_needs_three_witnesses_if_that_many_are_reachable() {
         let c = conditions(20, 3);
         let mut suspicion = Suspicion::new(at(0), at(20), at(20));
-        suspicion.suspect(at(50), at(50));
+        suspicion.begin_pause_tolerance(at(50), at(50));
         suspicion.begin_final_round();
         for witness in 1..=2 {
-            suspicion.witnessed(who(witness), 6.0, at(5100), &c);
+            suspicion.add_nack(who(witness), 6.0, at(5100), &c);
         }
         assert_eq!(suspicion.verdict(&c), Verdict::Undecided);
         assert_eq!(suspicion.verdict(&conditions(20, 2)), Verdict::Dead);
@@ -509,12 +541,12 @@ mod tests {
     fn departed_relays_do_not_block_a_verdict() {
         let c = conditions(3, 0);
         let mut suspicion = Suspicion::new(at(0), at(20), at(20));
-        suspicion.suspect(at(50), at(50));
+        suspicion.begin_pause_tolerance(at(50), at(50));
         suspicion.begin_final_round();
         (0..RELAYS_FOR_SHARE).for_each(|_| suspicion.note_silent_relay());
         assert_eq!(suspicion.silent_share(&c), 1.0);
         assert_eq!(suspicion.silent_share(&conditions(2, 0)), 0.0);
-        suspicion.reconnected();
+        suspicion.forget_silent_relays();
         assert_eq!(suspicion.silent_share(&c), 0.0);
     }
 
@@ -524,17 +556,17 @@ mod tests {
         let c = conditions(14, 3);
         let mut suspicion = Suspicion::new(at(0), at(20), at(20));
         for witness in 1..=5 {
-            suspicion.witnessed(who(witness), 2.0, at(50), &c);
+            suspicion.add_nack(who(witness), 2.0, at(50), &c);
         }
-        suspicion.suspect(at(50), at(50));
+        suspicion.begin_pause_tolerance(at(50), at(50));
         suspicion.begin_final_round();
         for miss in 1..=20 {
-            suspicion.missed(who(0), at(5000 + 30 * miss), 2.0, at(7000), at(60), &c);
+            suspicion.add_miss(who(0), at(5000 + 30 * miss), 2.0, at(7000), at(60), &c);
         }
         suspicion.validate_miss(who(0), at(7000), &c);
         assert_eq!(suspicion.late_phi(), 0.0, "they are old");
         for miss in 1..=20 {
-            suspicion.missed(who(0), at(7000 + 10 * miss), 2.0, at(7300), at(60), &c);
+            suspicion.add_miss(who(0), at(7000 + 10 * miss), 2.0, at(7300), at(60), &c);
         }
         suspicion.validate_miss(who(0), at(7300), &c);
         assert_eq!(suspicion.late_phi(), 2.0, "one answer, one miss");
@@ -544,8 +576,8 @@ mod tests {
     #[test]
     fn only_a_long_gap_in_contact_discards_missing_heartbeats() {
         let mut suspicion = Suspicion::new(at(0), at(20), at(20));
-        suspicion.witnessed(who(1), 1.5, at(50), &conditions(3, 1));
-        suspicion.missed_heartbeats(2.0);
+        suspicion.add_nack(who(1), 1.5, at(50), &conditions(3, 1));
+        suspicion.add_heartbeat_phi(2.0);
 
         for (gap, expected) in [(500, (3.5, 2.0)), (2000, (1.5, 0.0)), (2000, (1.5, 0.0))] {
             suspicion.note_contact(Duration::from_millis(gap));
@@ -558,7 +590,7 @@ mod tests {
     fn an_own_miss_counts_once_somebody_answers() {
         let c = conditions(3, 1);
         let mut suspicion = Suspicion::new(at(0), at(20), at(20));
-        suspicion.missed(who(0), at(0), 2.0, at(20), Instant::ORIGIN, &c);
+        suspicion.add_miss(who(0), at(0), 2.0, at(20), Instant::ORIGIN, &c);
         assert_eq!(suspicion.phi(), 0.0);
         suspicion.validate_miss(who(0), at(21), &c);
         assert_eq!(suspicion.phi(), 2.0);
@@ -572,7 +604,7 @@ mod tests {
         let c = conditions(2, 0);
         let mut suspicion = Suspicion::new(at(0), at(20), at(20));
         for round in 0..12 {
-            suspicion.missed(
+            suspicion.add_miss(
                 who(0),
                 at(500 * round),
                 1.7,
@@ -582,10 +614,10 @@ mod tests {
             );
         }
         assert_eq!(suspicion.verdict(&c), Verdict::Suspect);
-        suspicion.suspect(at(200), at(200));
+        suspicion.begin_pause_tolerance(at(200), at(200));
         suspicion.begin_final_round();
         assert_eq!(suspicion.verdict(&c), Verdict::Undecided);
-        suspicion.missed(who(0), at(7000), 1.7, at(7020), at(0), &c);
+        suspicion.add_miss(who(0), at(7000), 1.7, at(7020), at(0), &c);
         assert_eq!(suspicion.verdict(&c), Verdict::Dead);
     }
 
@@ -594,7 +626,7 @@ mod tests {
         let c = conditions(4, 0);
         let mut suspicion = Suspicion::new(at(0), at(20), at(20));
         for round in 0..20 {
-            suspicion.missed(
+            suspicion.add_miss(
                 who(0),
                 at(500 * round),
                 2.0,
@@ -615,8 +647,8 @@ mod tests {
         let c = conditions(4, 1);
         let mut suspicion = Suspicion::new(at(0), at(20), at(20));
         for round in 0..10 {
-            suspicion.witnessed(who(1), 2.0, at(100 * round), &c);
-            suspicion.missed(
+            suspicion.add_nack(who(1), 2.0, at(100 * round), &c);
+            suspicion.add_miss(
                 who(0),
                 at(100 * round),
                 2.0,
@@ -626,10 +658,10 @@ mod tests {
             );
         }
         assert_eq!(suspicion.verdict(&c), Verdict::Suspect);
-        suspicion.suspect(at(1000), at(1000));
+        suspicion.begin_pause_tolerance(at(1000), at(1000));
         suspicion.begin_final_round();
-        suspicion.witnessed(who(1), 2.0, at(6000), &c);
-        suspicion.missed(who(0), at(6000), 2.0, at(6020), at(9999), &c);
+        suspicion.add_nack(who(1), 2.0, at(6000), &c);
+        suspicion.add_miss(who(0), at(6000), 2.0, at(6020), at(9999), &c);
         assert_eq!(suspicion.verdict(&c), Verdict::Dead);
     }
 
@@ -637,11 +669,11 @@ mod tests {
     fn one_observer_counts_once_per_gap_and_up_to_its_cap() {
         let c = conditions(20, 3);
         let mut suspicion = Suspicion::new(at(0), at(20), at(20));
-        suspicion.witnessed(who(1), 2.0, at(50), &c);
-        suspicion.witnessed(who(1), 2.0, at(60), &c);
+        suspicion.add_nack(who(1), 2.0, at(50), &c);
+        suspicion.add_nack(who(1), 2.0, at(60), &c);
         assert_eq!(suspicion.phi(), 2.0);
         for round in 1..20 {
-            suspicion.witnessed(who(1), 2.0, at(50 + 500 * round), &c);
+            suspicion.add_nack(who(1), 2.0, at(50 + 500 * round), &c);
         }
         assert_eq!(suspicion.phi(), OBSERVER_CAP_MIN);
     }
@@ -650,10 +682,10 @@ mod tests {
     fn waking_late_voids_the_late_window() {
         let c = conditions(20, 3);
         let mut suspicion = Suspicion::new(at(0), at(20), at(20));
-        suspicion.suspect(at(50), at(50));
+        suspicion.begin_pause_tolerance(at(50), at(50));
         suspicion.begin_final_round();
-        suspicion.witnessed(who(1), 2.0, at(5100), &c);
-        suspicion.fall_back();
+        suspicion.add_nack(who(1), 2.0, at(5100), &c);
+        suspicion.discard_late_window();
         assert_eq!(suspicion.late_phi(), 0.0);
         assert_eq!(suspicion.phase, Phase::Suspect { since: at(50) });
     }

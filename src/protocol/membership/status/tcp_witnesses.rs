@@ -49,6 +49,8 @@ impl Membership {
         }
     }
 
+    /// The first round is due once UDP has had its time, and has brought fewer witnesses than this node reaches. Later
+    /// rounds follow once per period.
     fn is_tcp_round_due(&self, cx: &Context, member: NameHash) -> bool {
         if self.isolated {
             return false;
@@ -82,7 +84,7 @@ impl Membership {
         let weight = context::miss_phi(prober.tcp_miss_rate(cx));
 
         if let Some(suspicion) = self.suspicions.get_mut(&member) {
-            suspicion.missed(
+            suspicion.add_miss(
                 cx.local.hash,
                 probe.sent_at,
                 weight,

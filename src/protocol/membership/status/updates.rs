@@ -49,6 +49,7 @@ impl Membership {
             return None;
         }
 
+        // A repeated death or leave still goes on to the merge, because its age may be a correction.
         let nothing_new = claim < held || (claim == held && held.status.is_active());
         if nothing_new && incoming.member != cx.local.hash {
             self.record_accusation(cx, incoming.member, claim);
@@ -71,6 +72,8 @@ impl Membership {
         source: Source,
     ) -> bool {
         let member = incoming.record.name.hash();
+
+        // A process that shares no wire version with this node must not be listed as active. Its tombstone is merged.
         if cx.incompatible_metadata(&incoming.record).is_some() {
             if self.expel_incompatible(cx, gossip, prober, incoming) {
                 return true;
@@ -102,6 +105,7 @@ impl Membership {
         };
 
         if change.after.status == Status::Suspect {
+            // This node takes over if the members that raised the suspicion never reach a verdict.
             let wait = self.takeover_delay(cx, member);
             cx.timers.set(Timer::ForeignSuspicion(member), cx.now, wait);
         }
@@ -222,6 +226,7 @@ impl Membership {
             return;
         };
         let update = restated(entry, claim);
+        // A verified exit is news even about a member that is suspect already.
         let adds_exit = evidence.is_exit() && !cx.has_exited(member);
         if claim <= entry.record.claim && !adds_exit {
             return;
@@ -268,6 +273,7 @@ impl Membership {
         claim: StatusClaim,
     ) {
         let own = cx.own_claim();
+        // An eviction for packet loss adds a strike, which a higher incarnation cannot outrank.
         let is_eviction = claim.status == Status::Dead && claim.strikes > own.strikes;
         if is_eviction {
             self.record_own_accusation(cx, claim);
@@ -279,6 +285,7 @@ impl Membership {
             return self.enter_quarantine(cx, gossip, evicted);
         }
 
+        // No probe reaches this node, so a refutation would only be followed by the next verdict.
         if self.unprobed.is_withholding(cx) {
             situation::note("refutation-is-withheld");
             self.unprobed.on_withheld_refutation();
@@ -312,6 +319,7 @@ impl Membership {
     ) {
         self.apply_locally(cx, prober, member, change, evidence);
 
+        // The broadcast tree spreads large metadata, so only a changed claim still needs a push.
         let is_broadcast = change.metadata && gossip.continue_broadcast(cx, member);
         if is_broadcast && change.before == Some(change.after) {
             return;
@@ -342,6 +350,7 @@ impl Membership {
         self.deferred.settle(member, after);
         self.note_if_returned(cx, member, change);
 
+        // What was measured of the previous process says nothing about this one.
         if new_process {
             self.flaps.forget(member);
             cx.contacts.remove(member);
@@ -388,6 +397,7 @@ impl Membership {
 
         if before.status == Status::Dead || before.forgotten {
             self.deferred.note_return(member, Absence::Long, cx.now);
+            // The same process is back and was not evicted, so its death was false.
             if is_same_process && before.strikes == after.strikes && after.status.is_active() {
                 self.flaps.survived(member, cx.now);
             }
@@ -420,14 +430,14 @@ impl Membership {
 fn arm_retention(cx: &mut Context, member: NameHash) {
     let entry = cx.table.get(member);
     let gone = entry.filter(|entry| !entry.record.claim.status.is_active());
-    let left = gone.and_then(|entry| {
+    let remaining = gone.and_then(|entry| {
         let retention = entry.record.current_metadata()?.ephemeral_retention()?;
         let retention = retention.min(cx.table.retention());
         Some(retention.saturating_sub(cx.now.since(entry.since)))
     });
 
-    match left {
-        Some(left) => cx.timers.set(Timer::Retention(member), cx.now, left),
+    match remaining {
+        Some(wait) => cx.timers.set(Timer::Retention(member), cx.now, wait),
         None => cx.timers.cancel(Timer::Retention(member)),
     }
 }
@@ -456,6 +466,7 @@ fn urgency(cx: &Context, member: NameHash, change: &Change) -> Urgency {
         (_, Status::Suspect) if is_congested => Urgency::PiggybackOnly,
         (_, Status::Suspect) => Urgency::Suspicion,
         (_, Status::Dead | Status::Left) => Urgency::Verdict,
+        // A refutation must overtake the verdict that it answers.
         (Some(Status::Suspect | Status::Dead), Status::Alive) => Urgency::First,
         (_, Status::Alive) if change.is_routine && cx.loss.is_low() => Urgency::Routine,
         (_, Status::Alive) => Urgency::Normal,

@@ -160,13 +160,14 @@ impl LinkTest {
         }
     }
 
-    /// Evaluates `matured` results that suggest a fault.
+    /// Evaluates results that suggest a fault. The `matured` ones are old enough that no more replies are expected.
     fn judge_loss(&self, matured: &Results<'_>, now: Instant) -> Finding {
         let results = matured.without_cuts();
         let losses = results.losses(Kind::Witness);
         let undecided = self.undecided_peers(&results);
 
-        // A reply counts at once. The replies that are still due only make a peer look worse.
+        // A peer that loses far fewer pings than the witnesses shows that the fault lies beyond this node's link.
+        // The immature rounds may count here, because the replies that are still due only make a peer look worse.
         let latest = Results::until(&self.rounds, now).without_cuts();
         let share = losses.share().min(latest.losses(Kind::Witness).share());
         let has_unaffected_peer = undecided.iter().any(|&peer| {
@@ -174,15 +175,18 @@ impl LinkTest {
             binomial_phi(tried, failed, AFFECTED_PART * share) >= OTHERS_PHI
         });
 
+        // Without the cuts, either no probes or hardly any losses may remain.
         let is_cut_off = losses.tried == 0 && matured.losses(Kind::Witness).tried >= TRIES;
         let was_only_cut = losses.tried >= TRIES && losses.share() < SUGGESTIVE_SHARE / 2.0;
         if is_cut_off || was_only_cut || has_unaffected_peer {
             return Finding::Unproven;
         }
 
+        // A faulty link delays TCP pings too, which a limit on UDP would not.
         let tcp_pings = results.slow_tcp_pings(now);
         let needs_tcp = tcp_pings.failed < SEVERAL && tcp_pings.tried < TRIES;
 
+        // Cross-checks show whether the other peers reach the witnesses, or share a bad switch with this node.
         let others_nacks = results.nacks(Kind::CrossCheck);
         let are_others_connected = losses.share() >= OTHERS_CONTRAST * others_nacks.share();
         let is_clear = are_others_connected && losses.phi_of_exceeding(others_nacks) >= OTHERS_PHI;
@@ -190,6 +194,7 @@ impl LinkTest {
             && !is_clear
             && results.losses(Kind::CrossCheck).tried < 2 * TRIES;
 
+        // The test ends when every question is settled. Until then, the next round probes the open ones.
         let is_proved = self.is_loss_proved(&results);
         if is_proved && undecided.is_empty() && !needs_tcp && !needs_cross_checks {
             let share = results.datagram_losses().share();
