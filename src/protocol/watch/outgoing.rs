@@ -1,4 +1,7 @@
 //! The watches that this node holds on its ring successors.
+//!
+//! A watch without a connection reconnects after an exponential backoff. Two situations cannot wait for that, and
+//! first get a few [`QuickRetries`]: a new watch, and one that its member has just closed.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -14,12 +17,10 @@ use crate::wire::{Ack, Message, News, Ping, ProbeSeq, Target, WatchHandshake};
 
 /// The number of watched successors.
 const WATCHED: usize = 2;
-/// The delays between connection attempts after a FIN. An exiting process closes its sockets one by
-/// one, so its listener may still accept the first attempt.
-const RECHECK_DELAYS: [Duration; 2] = [Duration::from_millis(2), Duration::from_millis(10)];
-/// The delays after the first failed handshakes of a new watch. Its member may be about to learn of this
-/// node, or to complete its own join.
+/// The delays of [`QuickRetries::Opening`].
 const OPENING_DELAYS: &[Duration] = &[Duration::from_millis(10), Duration::from_millis(50)];
+/// The delays of [`QuickRetries::CheckingExit`].
+const EXIT_CHECK_DELAYS: &[Duration] = &[Duration::from_millis(2), Duration::from_millis(10)];
 /// The bounds of the reconnect delay.
 const BACKOFF_MIN: Duration = Duration::from_secs(1);
 const BACKOFF_MAX: Duration = Duration::from_secs(60);
@@ -41,7 +42,7 @@ pub enum WatchSignal {
 #[derive(Clone, Debug, Default)]
 pub struct OutgoingWatches {
     watches: Vec<Watch>,
-    /// The member of the last established watch that ended, if it closed it, and the time.
+    /// The member and the time of the last loss of an established watch, if the member closed it.
     closed: Option<(NameHash, Instant)>,
 }
 
@@ -57,14 +58,32 @@ struct Subject {
 struct Watch {
     subject: Subject,
     connection: Option<Connection>,
-    /// The reconnect delays drawn since the backoff was reset.
-    retries: u32,
-    /// The remaining [`OPENING_DELAYS`], until the watch is first established.
-    opening_delays: &'static [Duration],
-    /// The number of failed attempts since a FIN, while the port is being checked.
-    rechecks: Option<usize>,
-    /// A FIN before this time is not checked, so that a proxy cannot cause a reconnect loop.
-    next_check: Instant,
+    quick_retries: QuickRetries,
+    /// The number of times that the backoff has doubled.
+    backoffs: u32,
+    /// A FIN before this time starts no check for an exit, so that a proxy cannot cause a reconnect loop.
+    next_exit_check: Instant,
+}
+
+/// The reason to retry a failed handshake before the backoff applies, with the delays that are left.
+#[derive(Clone, Copy, Debug)]
+enum QuickRetries {
+    None,
+    /// The watch has never been established. Its member may be about to learn of this node, or to complete its own
+    /// join.
+    Opening(&'static [Duration]),
+    /// The member has closed the watch, and a refused connection would confirm its exit. An exiting process closes
+    /// its sockets one by one, so its listener may still accept the first attempts.
+    CheckingExit(&'static [Duration]),
+}
+
+impl QuickRetries {
+    fn take_delay(&mut self) -> Option<Duration> {
+        match self {
+            Self::None => None,
+            Self::Opening(delays) | Self::CheckingExit(delays) => delays.split_off_first().copied(),
+        }
+    }
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -73,6 +92,12 @@ struct Connection {
     opened_at: Instant,
     /// The nonce that the member has yet to echo.
     challenge: Option<u64>,
+}
+
+impl Connection {
+    fn is_established(self) -> bool {
+        self.challenge.is_none()
+    }
 }
 
 impl OutgoingWatches {
@@ -109,14 +134,9 @@ impl OutgoingWatches {
 
     /// The members whose watch is established.
     pub fn established(&self) -> impl Iterator<Item = NameHash> {
-        let is_established = |watch: &&Watch| {
-            watch
-                .connection
-                .is_some_and(|connection| connection.challenge.is_none())
-        };
         self.watches
             .iter()
-            .filter(is_established)
+            .filter(|watch| watch.connection.is_some_and(Connection::is_established))
             .map(Watch::member)
     }
 
@@ -160,10 +180,10 @@ impl OutgoingWatches {
 
         connection.challenge = None;
         self.closed = None;
-        watch.rechecks = None;
-        watch.opening_delays = &[];
+        watch.quick_retries = QuickRetries::None;
         cx.timers.cancel(timer);
 
+        // Echoing the member's nonce proves to it that the request was no replay.
         let handshake = WatchHandshake {
             nonce: 0,
             echo: answer.nonce,
@@ -175,14 +195,12 @@ impl OutgoingWatches {
         });
         let to = subject.address;
         let frame = cx.encode_frame(&news);
-        request(
-            cx,
-            WatchAction::Confirm {
-                exchange,
-                to,
-                frame,
-            },
-        );
+        let action = WatchAction::Confirm {
+            exchange,
+            to,
+            frame,
+        };
+        request(cx, action);
 
         subject.is_current(cx).then_some(connection.opened_at)
     }
@@ -197,16 +215,18 @@ impl OutgoingWatches {
         let index = self.watches.iter().position(|watch| watch.uses(exchange))?;
         let watch = &mut self.watches[index];
         let connection = watch.connection.take()?;
-        if connection.challenge.is_none() {
+        if connection.is_established() {
             self.closed = (end == WatchEnd::Closed).then_some((watch.member(), cx.now));
         }
         if !watch.subject.is_current(cx) {
             self.watches.remove(index).close(cx);
             return None;
         }
-        let signal = match connection.challenge {
-            None => watch.on_lost(cx, connection, end),
-            Some(_) => watch.on_attempt_failed(cx, end)?,
+
+        let signal = if connection.is_established() {
+            watch.on_lost(cx, connection, end)
+        } else {
+            watch.on_attempt_failed(cx, end)?
         };
         Some((watch.member(), signal))
     }
@@ -252,10 +272,9 @@ impl Watch {
         let mut watch = Watch {
             subject,
             connection: None,
-            retries: 0,
-            opening_delays: OPENING_DELAYS,
-            rechecks: None,
-            next_check: cx.now,
+            quick_retries: QuickRetries::Opening(OPENING_DELAYS),
+            backoffs: 0,
+            next_exit_check: cx.now,
         };
         watch.connect(cx);
         watch
@@ -297,14 +316,12 @@ impl Watch {
         });
         let to = self.subject.address;
         let frame = cx.encode_frame(&ping);
-        request(
-            cx,
-            WatchAction::Connect {
-                exchange,
-                to,
-                frame,
-            },
-        );
+        let action = WatchAction::Connect {
+            exchange,
+            to,
+            frame,
+        };
+        request(cx, action);
 
         cx.timers.set(self.timer(), cx.now, HANDSHAKE_TIMEOUT);
     }
@@ -316,48 +333,54 @@ impl Watch {
         }
     }
 
+    /// Handles the end of an established connection.
     fn on_lost(&mut self, cx: &mut Context, connection: Connection, end: WatchEnd) -> WatchSignal {
         if cx.now.since(connection.opened_at) >= STABLE {
-            (self.retries, self.next_check) = (0, cx.now);
+            self.backoffs = 0;
+            self.next_exit_check = cx.now;
         }
-        if end != WatchEnd::Closed || cx.now < self.next_check {
+        if end != WatchEnd::Closed || cx.now < self.next_exit_check {
             self.retry_later(cx);
             return WatchSignal::Lost;
         }
-        self.next_check = cx.now + self.next_delay(cx);
-        self.rechecks = Some(0);
+
+        self.next_exit_check = cx.now + self.next_backoff(cx);
+        self.quick_retries = QuickRetries::CheckingExit(EXIT_CHECK_DELAYS);
         self.connect(cx);
         WatchSignal::Closed
     }
 
+    /// Handles the end of a connection whose handshake was not complete.
     fn on_attempt_failed(&mut self, cx: &mut Context, end: WatchEnd) -> Option<WatchSignal> {
-        if end != WatchEnd::Refused
-            && let Some(&delay) = self.opening_delays.split_off_first()
-        {
+        // A refusal is a definite answer: nothing listens on the port.
+        let is_refused = end == WatchEnd::Refused;
+        if !is_refused && let Some(delay) = self.quick_retries.take_delay() {
             cx.timers.set(self.timer(), cx.now, delay);
             return None;
         }
-        let refused = self.rechecks.is_some() && end == WatchEnd::Refused;
-        match self.rechecks {
-            Some(failed) if !refused && failed < RECHECK_DELAYS.len() => {
-                self.rechecks = Some(failed + 1);
-                cx.timers.set(self.timer(), cx.now, RECHECK_DELAYS[failed]);
-            }
-            _ => self.retry_later(cx),
-        }
-        refused.then_some(WatchSignal::Refused)
+
+        let confirms_exit = is_refused && self.is_checking_exit();
+        self.retry_later(cx);
+        confirms_exit.then_some(WatchSignal::Refused)
     }
 
+    fn is_checking_exit(&self) -> bool {
+        matches!(self.quick_retries, QuickRetries::CheckingExit(_))
+    }
+
+    /// Reconnects after the backoff. A refusal that comes so late no longer confirms an exit.
     fn retry_later(&mut self, cx: &mut Context) {
-        self.rechecks = None;
-        let delay = self.next_delay(cx);
+        if self.is_checking_exit() {
+            self.quick_retries = QuickRetries::None;
+        }
+        let delay = self.next_backoff(cx);
         cx.timers.set(self.timer(), cx.now, delay);
     }
 
-    /// Draws a delay and doubles the backoff.
-    fn next_delay(&mut self, cx: &mut Context) -> Duration {
-        let backoff = doubled(BACKOFF_MIN, self.retries, BACKOFF_MAX / 2);
-        self.retries = self.retries.saturating_add(1);
+    /// Draws a delay of one to two times the backoff, and doubles the backoff.
+    fn next_backoff(&mut self, cx: &mut Context) -> Duration {
+        let backoff = doubled(BACKOFF_MIN, self.backoffs, BACKOFF_MAX / 2);
+        self.backoffs = self.backoffs.saturating_add(1);
         backoff.mul_f64(cx.rngs.watches.random_range(1.0..2.0))
     }
 }
