@@ -1,4 +1,7 @@
 //! The encodings of the values that do not derive theirs.
+//!
+//! Most are declared with `wire_as!`, as a conversion to and from a simpler type. Plain integers are encoded as
+//! varints. Hashes and other values that use all their bits are shorter with a fixed width, as `Raw2` to `Raw8`.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -27,8 +30,6 @@ use crate::member::{
     Status, StatusClaim, Tags, UserEvent, Version, WireRange,
 };
 
-/// Memory limit for decoding a datagram. It counts decoded structures, so it is much larger than
-/// the datagram.
 /// A 16-bit value in two bytes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 struct Raw2(u16);
@@ -108,7 +109,7 @@ wire_as!(
     PeriodPhase => [u8; 4],
     |place| {
         let [a, b] = place.period.to_be_bytes();
-let [c, d] = place.phase.to_be_bytes();
+        let [c, d] = place.phase.to_be_bytes();
         [a, b, c, d]
     },
     |[a, b, c, d]| Ok(PeriodPhase {
@@ -220,6 +221,7 @@ impl Encode for SharedTags {
 
 type TagText = Text<METADATA_BYTES_MAX>;
 
+/// Tags that are decoded within the limits of metadata, and without duplicate keys.
 struct TagsOnWire(Tags);
 
 impl<C> Decode<C> for TagsOnWire {
@@ -239,7 +241,7 @@ impl<C> Decode<C> for TagsOnWire {
     }
 }
 
-/// Status and the forgotten mark in one byte.
+/// The status in the low seven bits, and the forgotten mark in the highest. Only a member that has left has the mark.
 struct StatusByte {
     status: Status,
     forgotten: bool,

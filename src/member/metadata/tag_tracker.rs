@@ -73,17 +73,22 @@ impl TagTracker {
             Some(new) => self.latest.insert(member.clone(), Arc::clone(new)),
             None => self.latest.remove(member),
         };
+
         let known = old.as_ref().and_then(known);
-        let none = SharedTags::default();
-        let [old, new] =
-            [old.as_ref(), new].map(|version| version.map_or(&none, |metadata| &metadata.tags));
-        for key in &*known.unwrap_or_else(|| ChangedKey::of_tags(old, new).collect()) {
+        let no_tags = SharedTags::default();
+        let old = old.as_ref().map_or(&no_tags, |metadata| &metadata.tags);
+        let new = new.map_or(&no_tags, |metadata| &metadata.tags);
+        let changed = known.unwrap_or_else(|| ChangedKey::of_tags(old, new).collect());
+
+        for key in &*changed {
             let key = match key {
                 ChangedKey::Tag(key) if key.starts_with(&self.prefix) => key,
                 _ => continue,
             };
             match self.outdated.entry((member.clone(), key.into())) {
+                // The reader was up to date, and so has the old value.
                 Entry::Vacant(reported) => _ = reported.insert(tags::get(old, key).map(Into::into)),
+                // The tag is back at the value that the reader has.
                 Entry::Occupied(reported) if reported.get().as_deref() == tags::get(new, key) => {
                     reported.remove();
                 }
@@ -99,6 +104,7 @@ impl TagTracker {
                 self.round.extend(self.outdated.keys().cloned());
             }
             let next = self.round.pop_front()?;
+            // A tag may have changed back since the round began.
             if self.outdated.remove(&next).is_some() {
                 let (member, key) = next;
                 let value = self

@@ -28,6 +28,7 @@ use crate::member::keyed_hash;
 pub(super) const DEFINITION_BYTES_MAX: usize = 512 * 1024;
 /// The same with room for an application's check on every instance. It bounds the memory per member.
 const EXPANDED_BYTES_MAX: usize = DEFINITION_BYTES_MAX + 576 * 1024;
+/// Digests cover the compressed bytes, so every member must use this level.
 const LEVEL: u8 = 4;
 const HASH_DOMAIN: u64 = 33;
 
@@ -73,6 +74,7 @@ enum Form {
     Binary,
 }
 
+/// Copies definitions field by field from one form into the other. Only the numbers differ between the forms.
 struct Converter<'a> {
     input: &'a [u8],
     output: Vec<u8>,
@@ -82,16 +84,16 @@ struct Converter<'a> {
 impl Converter<'_> {
     fn definitions(&mut self) -> Option<()> {
         for _ in 0..self.number(4)? {
-            // The ID, name and address; the port, weights and flags; the tags, meta and checks.
-            self.texts(3)?;
-            (0..4).try_for_each(|_| self.number(2).map(drop))?;
-            [1, 2, 4]
-                .into_iter()
-                .try_for_each(|fields| self.list(fields))?;
+            self.texts(3)?; // The ID, name and address.
+            (0..4).try_for_each(|_| self.number(2).map(drop))?; // The port, two weights and the flags.
+            self.list(1)?; // The tags.
+            self.list(2)?; // The keys and values of `Meta`.
+            self.list(4)?; // The checks.
         }
-        self.list(4)
+        self.list(4) // The checks of the node itself.
     }
 
+    /// Converts a count, and that many items of `fields` texts each.
     fn list(&mut self, fields: usize) -> Option<()> {
         (0..self.number(4)?).try_for_each(|_| self.texts(fields))
     }

@@ -1,5 +1,5 @@
 //! The table of [`Config`](super::Config)'s fields, from which its serde support and the agent's
-//! settings are derived.
+//! settings are derived. It also gives the words for the two fields that are choices.
 
 use super::{Schedule, Spreading};
 use crate::util::value::Choice;

@@ -25,6 +25,7 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 /// A running refresh.
 #[derive(Clone, Debug)]
 pub struct Refresh {
+    /// The members whose coordinates have not arrived.
     missing: SortedSet<NameHash>,
     /// The members that the current attempt has yet to ask.
     unsent: Vec<NameHash>,
@@ -37,6 +38,7 @@ impl Locator {
         if self.refresh.is_some() {
             return;
         }
+
         let active = cx.table.active();
         let ttl = TTL_MIN.max(TTL_PER_MEMBER * active.len() as u32);
         let is_due = |member: &NameHash| {
@@ -65,12 +67,14 @@ impl Locator {
         if refresh.unsent.is_empty() || cx.run_state != RunState::Ready {
             return self.end_refresh(cx);
         }
+
         let rest = refresh.unsent.len().saturating_sub(BATCH_MAX);
         for member in refresh.unsent.split_off(rest) {
             if let Some(address) = cx.address_of(member) {
                 self.send_request(cx, address);
             }
         }
+
         let delay = if rest == 0 {
             RETRY_INTERVAL
         } else {

@@ -94,10 +94,8 @@ impl UserEvents {
     ) -> Broadcast {
         let fits = fits_datagram(cx, event);
         let (what, link) = if fits {
-            (
-                EventContent::Whole(Arc::clone(event)),
-                self.link_before(event),
-            )
+            let link = self.link_before(event);
+            (EventContent::Whole(Arc::clone(event)), link)
         } else {
             (EventContent::Announced(event.event_ref()), None)
         };
@@ -141,10 +139,8 @@ impl UserEvents {
             return None;
         }
         let due = self.broadcasts.next_due()?;
-        Some(
-            due.max(self.last_broadcast_at + cx.config.push_window)
-                .max(self.budget_ready_at(cx)),
-        )
+        let window_end = self.last_broadcast_at + cx.config.push_window;
+        Some(due.max(window_end).max(self.budget_ready_at(cx)))
     }
 
     /// Sends the broadcasts that are due, as far as the byte budget allows.

@@ -72,6 +72,7 @@ impl UserEvents {
             return;
         }
 
+        // A *reverted* origin runs from a snapshot of its memory, and reuses sequence numbers; see `revert`.
         let reverted = self.find_reverted(cx, events, ages);
         // A reverted origin's retry gets no answer. This node has the events of the discarded run,
         // and the origin would take their acknowledgement for that of its new events.
@@ -212,12 +213,8 @@ impl UserEvents {
                     collects,
                     what: EventContent::Announced(*event),
                 };
-                Broadcast::new(
-                    item,
-                    Some(sender),
-                    SINGLE_ROUND,
-                    cx.now + cx.config.push_delay,
-                )
+                let due = cx.now + cx.config.push_delay;
+                Broadcast::new(item, Some(sender), SINGLE_ROUND, due)
             }
         };
         broadcast.item.collects = collects;
@@ -239,30 +236,16 @@ impl UserEvents {
         let is_at_least_once = event.delivery == Delivery::AtLeastOnce;
 
         let offered = self.offer(cx, event, &reference);
-        // The counter for an event that is not delivered at once.
-        let undelivered = match &offered {
-            Offered::New(ready) if ready.is_empty() => Some(EventCount::Held),
-            Offered::New(_) => None,
-            Offered::Duplicate => Some(EventCount::Duplicate),
-            Offered::Late => Some(EventCount::Late),
-            Offered::Refused => Some(EventCount::Beyond),
-            Offered::Obsolete => Some(EventCount::Old),
-        };
-        if let Some(reason) = undelivered {
-            cx.stats.events.add(reason, 1);
-            // A later series has already started, so this one is given up. That can be done now,
-            // because a first event arrives with its link, which has revealed any earlier missing
-            // series.
-            if is_at_least_once && reason == EventCount::Late && event.sequence == 1 {
-                self.skip_overtaken(cx, Series::of(&reference), 1);
+        match &offered {
+            Offered::New(ready) if ready.is_empty() => {
+                self.on_undelivered(cx, &reference, sender, EventCount::Held);
             }
-            // The event or its predecessors are still missing. They are fetched unless they arrive soon.
-            if is_at_least_once && reason != EventCount::Duplicate {
-                let delay = cx.config.event_link * FETCH_DELAY_HOPS;
-                self.want(cx, &reference, sender, delay);
-            }
-        } else if is_at_least_once {
-            self.gaps.note_progress(Series::of(&reference));
+            Offered::New(_) if is_at_least_once => self.gaps.note_progress(Series::of(&reference)),
+            Offered::New(_) => {}
+            Offered::Duplicate => cx.stats.events.add(EventCount::Duplicate, 1),
+            Offered::Late => self.on_undelivered(cx, &reference, sender, EventCount::Late),
+            Offered::Refused => self.on_undelivered(cx, &reference, sender, EventCount::Beyond),
+            Offered::Obsolete => self.on_undelivered(cx, &reference, sender, EventCount::Old),
         }
 
         let Offered::New(ready) = offered else {
@@ -278,6 +261,30 @@ impl UserEvents {
         true
     }
 
+    /// Counts an event that cannot be delivered now for this `reason`, and fetches what is missing.
+    fn on_undelivered(
+        &mut self,
+        cx: &mut Context,
+        event: &EventRef,
+        sender: NameHash,
+        reason: EventCount,
+    ) {
+        cx.stats.events.add(reason, 1);
+        if event.delivery == Delivery::AtMostOnce {
+            return;
+        }
+
+        // A later series has already started, so this one is given up. That can be done now,
+        // because a first event arrives with its link, which has revealed any earlier missing series.
+        if reason == EventCount::Late && event.sequence == 1 {
+            self.skip_overtaken(cx, Series::of(event), 1);
+        }
+
+        // The event or its predecessors are still missing. They are fetched unless they arrive soon.
+        self.want(cx, event, sender, cx.config.event_link * FETCH_DELAY_HOPS);
+    }
+
+    /// Passes `event` to the buffer that orders its kind of delivery, unless it must be refused.
     fn offer(&mut self, cx: &Context, event: &Arc<UserEvent>, reference: &EventRef) -> Offered {
         let series = Series::of(reference);
         if event.sequence > SEQUENCE_MAX {

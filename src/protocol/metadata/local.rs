@@ -1,4 +1,7 @@
-//! Changes the metadata of this node.
+//! Changes the tags, attributes, services and maintenance window of this node.
+//!
+//! Each change publishes a new version of the whole metadata. Its [`Pace`] decides how soon that is *released* to the
+//! peers, so that a burst of changes can share one update.
 
 use std::time::Duration;
 
@@ -26,41 +29,29 @@ pub fn change_local(
         maintenance,
         ..Metadata::clone(current)
     };
-    let (changed, pace) = match change {
+    let changed = match change {
         MetadataChange::Tags(tags) => {
             let mut metadata = Metadata::clone(current);
-            (
-                metadata.replace_tags(tags).then_some(metadata),
-                Pace::Prompt,
-            )
+            metadata.replace_tags(tags).then_some(metadata)
         }
-        MetadataChange::Tag(key, value) => (current.with_tag(key, value.as_deref()), Pace::Prompt),
+        MetadataChange::Tag(key, value) => current.with_tag(key, value.as_deref()),
         MetadataChange::Attribute(attribute, value) => {
             return update_attribute(cx, gossip, *attribute, Some(value));
         }
-        MetadataChange::BeginMaintenance(window) => {
-            (Some(with_window(Some(window.clone()))), Pace::Immediate)
-        }
-        MetadataChange::EndMaintenance => {
-            let ended = current.maintenance.is_some().then(|| with_window(None));
-            (ended, Pace::Immediate)
-        }
+        MetadataChange::BeginMaintenance(window) => Some(with_window(Some(window.clone()))),
+        MetadataChange::EndMaintenance => current.maintenance.is_some().then(|| with_window(None)),
     };
-    let Some(mut metadata) = changed else {
+    let Some(metadata) = changed else {
         return Ok(MetadataOutcome::Unchanged);
     };
     if change.is_for_tags() {
-        cx.with_compression(cx.local.hash, |compression| {
-            metadata.refit_services(compression)
-        });
+        return publish_tags(cx, gossip, metadata);
     }
 
-    let window_left = match (change, &metadata.maintenance) {
-        (MetadataChange::BeginMaintenance(window), _) => window.length,
-        (_, Some(_)) => cx.window_left(cx.local.hash),
-        (_, None) => Duration::ZERO,
-    };
-    replace_local(cx, gossip, metadata, window_left, pace)?;
+    // A maintenance window affects failure detection, so the peers must learn of it at once.
+    let window = metadata.maintenance.as_ref();
+    let window_left = window.map_or(Duration::ZERO, |window| window.length);
+    replace_local(cx, gossip, metadata, window_left, Pace::Immediate)?;
     Ok(MetadataOutcome::Changed)
 }
 
@@ -87,19 +78,10 @@ pub fn change_services(
         metadata.set_services(&set, compression)
     })?;
 
-    // A failing instance must lose its traffic, even if its first report adds a check.
+    // A failing instance must lose its traffic, even if its first report adds a check that exceeds a limit.
     let is_health = |change: &ServiceChange| matches!(change, ServiceChange::SetHealth { .. });
-    let check_limits = |metadata: &Metadata| {
-        cx.with_compression(cx.local.hash, |compression| {
-            metadata.check_service_limits(compression)
-        })
-    };
-    if !changes.iter().all(is_health)
-        && let Err(error) = check_limits(&metadata)
-        // Services that such reports have taken past a limit can still shrink.
-        && (metadata.is_larger_than(current) || check_limits(current).is_ok())
-    {
-        return Err(error);
+    if !changes.iter().all(is_health) {
+        check_limits(cx, current, &metadata)?;
     }
 
     let changed = metadata != **current;
@@ -114,6 +96,20 @@ pub fn change_services(
         None => MetadataOutcome::Unchanged,
     };
     Ok(outcome)
+}
+
+/// Checks that the services of `changed` are within their limits. Health reports may have taken the `current` ones past
+/// a limit, and those must still be able to shrink.
+fn check_limits(cx: &Context, current: &Metadata, changed: &Metadata) -> Result<(), ServiceError> {
+    let check = |metadata: &Metadata| {
+        cx.with_compression(cx.local.hash, |compression| {
+            metadata.check_service_limits(compression)
+        })
+    };
+    match check(changed) {
+        Err(_) if !changed.is_larger_than(current) && check(current).is_err() => Ok(()),
+        result => result,
+    }
 }
 
 /// Removes all local service instances, and pushes that at once.
@@ -160,6 +156,15 @@ pub fn update_attribute(
         Some(value) => metadata.tags.insert(attribute.key().into(), value.into()),
         None => metadata.tags.remove(attribute.key()),
     }
+    publish_tags(cx, gossip, metadata)
+}
+
+/// Publishes `metadata`, whose tags have changed. They share their space with the outputs of checks.
+fn publish_tags(
+    cx: &mut Context,
+    gossip: &mut Disseminator,
+    mut metadata: Metadata,
+) -> Result<MetadataOutcome, MetadataError> {
     cx.with_compression(cx.local.hash, |compression| {
         metadata.refit_services(compression)
     });

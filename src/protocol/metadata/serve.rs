@@ -1,11 +1,11 @@
-//! Answers the fetches of other members.
+//! Serves metadata that is too large for gossip to the members that fetch it over TCP.
 
 use crate::protocol::context::Context;
 use crate::protocol::interface::effects::StreamId;
 use crate::protocol::stats::Queue;
 use crate::time::TokenBucket;
 use crate::wire::packing::PART_BYTES_MAX;
-use crate::wire::{Message, Pull, Values};
+use crate::wire::{Message, Pull, RecordUpdate, Values};
 
 /// The rate in bytes per second at which metadata is served. It covers one large change in a large
 /// cluster.
@@ -31,37 +31,35 @@ impl MetadataServer {
     /// version or is over its budget; the requester then asks another holder.
     pub fn on_pull(&mut self, cx: &mut Context, stream: StreamId, pull: &Pull) {
         cx.observe_sender(&pull.sender);
-        let entry = cx.table.get(pull.member).filter(|entry| entry.listed);
-        let held = entry.filter(|entry| {
-            let current = entry.record.current_metadata();
-            let asked = (pull.generation, pull.node_id);
-            entry.record.claim.process() == asked
-                && current.is_some_and(|held| held.version >= pull.digest.version)
-        });
-        let update = held.map(|entry| cx.unpacked_update(entry));
-        let served = self.serve_budget.wait(cx.now).is_zero();
-        if update.is_some() && !served {
+        let has_budget = self.serve_budget.wait(cx.now).is_zero();
+        let mut update = requested_update(cx, pull);
+        if !has_budget && update.take().is_some() {
             cx.drop_for_limit(Queue::Pulls);
         }
-        let (record, content) = if served {
-            update.map(|update| cx.pack(update)).unzip()
-        } else {
-            (None, None)
-        };
+
+        // What does not fit into the record is sent ahead of it, in parts.
+        let (record, content) = update.map(|update| cx.pack(update)).unzip();
         let content = content.unwrap_or_default();
         let part = |part: &[u8]| Message::MetadataPart(part.to_vec().into());
         let mut messages: Vec<_> = content.chunks(PART_BYTES_MAX).map(part).collect();
-        let values = Values {
+        messages.push(Message::Values(Values {
             sender: cx.sender(),
             records: Vec::from_iter(record).into(),
-        };
-        messages.push(Message::Values(values));
+        }));
 
         let frames = cx.encode_stream(&messages);
-        if served {
-            self.serve_budget
-                .take(cx.now, frames.iter().map(Vec::len).sum());
+        if has_budget {
+            let bytes = frames.iter().map(Vec::len).sum();
+            self.serve_budget.take(cx.now, bytes);
         }
         cx.answer_frames(stream, frames);
     }
+}
+
+/// The record that `pull` asks for, if this node has that version of its metadata or a newer one.
+fn requested_update(cx: &Context, pull: &Pull) -> Option<RecordUpdate> {
+    let entry = cx.table.get(pull.member).filter(|entry| entry.listed)?;
+    let is_same_process = entry.record.claim.process() == (pull.generation, pull.node_id);
+    let is_new_enough = entry.record.current_metadata()?.version >= pull.digest.version;
+    (is_same_process && is_new_enough).then(|| cx.unpacked_update(entry))
 }

@@ -20,7 +20,9 @@ pub const OPEN_MAX: usize = 32;
 /// The number of queries that may start without a pause.
 pub const BURST: u32 = 100;
 const QUERIES_PER_SECOND: u32 = 20;
+/// The maximum number of UDP requests that await a reply.
 pub const WINDOW: usize = 128;
+/// The maximum number of recipients that may send their result without being polled.
 pub const PUSH_CREDITS: usize = 128;
 /// Half of the connections that the tokio driver opens at once.
 const STREAMS_MAX: usize = 32;
@@ -42,6 +44,7 @@ struct Recipient {
     name: NodeName,
     generation: Generation,
     has_acked: bool,
+    /// Whether its result is too large for a datagram, and must be fetched over TCP.
     is_truncated: bool,
     /// The number of UDP requests since the last reply or TCP attempt.
     unanswered: u32,
@@ -72,6 +75,7 @@ pub struct Origin {
     udp_turn: u64,
     tcp_turn: u64,
     retries: BTreeSet<(Instant, Key)>,
+    /// The recipients that hold a share of each of the three limits.
     window: SortedSet<Key>,
     push_credits: SortedSet<Key>,
     streams: SortedSet<Key>,
@@ -182,6 +186,7 @@ impl Origin {
         recipient.has_acked = true;
         recipient.unanswered = 0;
         recipient.is_truncated |= is_truncated;
+        // The result is ready, so the retry that fetches it over TCP is due at once.
         if is_truncated && let Some(at) = &mut recipient.retry_at {
             let scheduled = std::mem::replace(at, cx.now);
             self.retries.remove(&(scheduled, key));
@@ -240,18 +245,13 @@ impl Origin {
 
     fn expire(&mut self, cx: &mut Context) {
         let mut expired = Vec::new();
-        for (&id, query) in self
-            .open
-            .iter()
-            .filter(|(_, query)| query.deadline <= cx.now)
-        {
-            expired.extend(
-                query
-                    .recipients
-                    .iter()
-                    .map(|(&member, recipient)| ((id, member), recipient.has_acked)),
-            );
+        let is_due = |(_, query): &(&u64, &OpenQuery)| query.deadline <= cx.now;
+        for (&id, query) in self.open.iter().filter(is_due) {
+            for (&member, recipient) in &query.recipients {
+                expired.push(((id, member), recipient.has_acked));
+            }
         }
+
         for (key, has_acked) in expired {
             let outcome = if has_acked {
                 QueryOutcome::TimedOut

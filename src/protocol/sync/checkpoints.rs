@@ -4,6 +4,9 @@
 //! has come, and asks the members over TCP. A question lists only the records that have changed here
 //! since, and covers the others by their fingerprint. A member that shows this node's current
 //! fingerprint need not be asked.
+//!
+//! A *mark* is the caller's number for a state of the table, and grows with it. A *round* checks one mark, and asks
+//! the members that have not confirmed it in repeated *passes*.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -151,12 +154,14 @@ impl Round {
             .map(|target| target.member)
     }
 
+    /// The question: the progress, at the start of the round, of each record that has changed since.
     fn checkpoint(&self, cx: &Context) -> Checkpoint {
         let current = listed(cx);
         let changed: Vec<_> = outer_join(&self.records, &current, |a, b| a.0.cmp(b.0))
             .filter(|[old, new]| old != new)
             .filter_map(|[old, new]| {
                 let (&member, _) = old.or(new)?;
+                // A record that was added or unlisted meanwhile is only left out of the fingerprint.
                 let least = new.and(old).map(|(_, &least)| least);
                 Some((member, least))
             })
@@ -177,6 +182,7 @@ pub fn answer_checkpoint(cx: &mut Context, stream: StreamId, checkpoint: &Checkp
             return false;
         };
         let held = progress(&entry.record);
+        // Metadata versions can be compared only within one process.
         let is_replaced = held.claim.forgotten || held.claim.process() != least.claim.process();
         held.claim >= least.claim && (is_replaced || held.version >= least.version)
     };

@@ -1,4 +1,8 @@
 //! The initiating side of a sync.
+//!
+//! The initiator sends a *digest* of its table, and the peer answers with the *difference*. The initiator then sends
+//! *deltas* with the records that the peer lacks and the ids of those that it wants itself. A sync starts over UDP,
+//! and moves to TCP if its messages are large or get no answer.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -236,12 +240,14 @@ impl AntiEntropy {
         };
 
         let had_cookie = session.cookie.replace(answer.cookie).is_some();
+        // The peer's count is capped, because it cannot have adopted more than was sent.
         let adopted_there = (answer.adopted as usize).min(session.sent);
         session.sent -= adopted_there;
         session.moved += adopted + adopted_there;
 
         match answer.advice {
             Advice::GoOn => self.reconcile(cx, prober, answer),
+            // The answer has brought the first cookie, with which the peer will send its whole reply.
             Advice::ProveAddress if !had_cookie && session.path() == Path::Datagrams => {
                 session.start_over();
                 self.send_digest(cx, prober);
@@ -256,6 +262,7 @@ impl AntiEntropy {
         }
     }
 
+    /// Sends the delta that `answer` calls for, and ends the sync if no request is open.
     fn reconcile(&mut self, cx: &mut Context, prober: &mut Prober, answer: &Difference) {
         let Some(salt) = self.session.as_ref().map(|session| session.salt) else {
             return;

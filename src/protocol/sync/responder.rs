@@ -1,4 +1,7 @@
 //! The responding side of a sync, and its rate limits.
+//!
+//! The initiator sends a *digest* of its table, and then *deltas* with the records that this node lacks and the ids
+//! of those that it wants. Both are answered with a *difference*, over the transport on which they came.
 
 use std::net::SocketAddr;
 
@@ -25,6 +28,7 @@ pub const HASHED_PER_SECOND: u32 = 2_000_000;
 /// The content of a reply.
 #[derive(Debug, Default)]
 struct Answer {
+    /// The number of the initiator's records that changed this node's table.
     adopted: u32,
     buckets: Vec<Bucket>,
     wanted: Vec<ShortId>,
@@ -85,6 +89,7 @@ impl AntiEntropy {
     /// Whether `delta` is within the limits. If so, merge its records and call
     /// [`Self::answer_delta`].
     pub fn accept_delta(&mut self, cx: &mut Context, asked: RequestSource, delta: &Delta) -> bool {
+        // A delta of several frames is answered only once, so the limits apply to its last frame.
         let partial = matches!(asked, RequestSource::Stream(_)) && !delta.last;
         partial || self.may_answer(cx, asked, !delta.wanted.is_empty())
     }
@@ -161,7 +166,11 @@ impl AntiEntropy {
         let reserved: usize = extensions.iter().map(wire::Extension::encoded_bytes).sum();
         let heading = Heading {
             ask,
-            cookie: Cookie(0),
+            cookie: match asked {
+                RequestSource::Datagram { from, .. } => self.cookie(cx, from, 0),
+                // The TCP handshake has proved the address.
+                RequestSource::Stream(_) => Cookie(0),
+            },
             adopted: answer.adopted,
             retention: answer.retention,
         };
@@ -185,10 +194,6 @@ impl AntiEntropy {
                 cx.answer(stream, &messages);
             }
             RequestSource::Datagram { from, bytes } => {
-                let heading = Heading {
-                    cookie: self.cookie(cx, from, 0),
-                    ..heading
-                };
                 let request = DatagramRequest {
                     asker,
                     from,
@@ -203,7 +208,8 @@ impl AntiEntropy {
         }
     }
 
-    /// The datagrams that answer `request`: the parts, or advice to retry differently.
+    /// The datagrams that answer `request`: the parts, or advice to retry differently. `parts` is `None` if the answer
+    /// is too large for UDP.
     fn fit_datagrams(
         &self,
         cx: &Context,
@@ -239,12 +245,12 @@ impl AntiEntropy {
         if may_send(&reply) { reply } else { Vec::new() }
     }
 
-    /// The cookie for `address` in the time window `spans` before the current one. Echoing it
+    /// The cookie for `address` in the current time window or an earlier one. Echoing it
     /// proves the address for one to two windows.
-    fn cookie(&self, cx: &Context, address: SocketAddr, spans: u64) -> Cookie {
+    fn cookie(&self, cx: &Context, address: SocketAddr, windows_ago: u64) -> Cookie {
         let length = nanos(cx.config.pause_tolerance).max(2) / 2;
-        let span = (cx.now.as_nanos() / length).wrapping_sub(spans);
-        let text = format!("{address} {span}");
+        let window = (cx.now.as_nanos() / length).wrapping_sub(windows_ago);
+        let text = format!("{address} {window}");
         Cookie(keyed_hash(self.cookie_secret, text.as_bytes()))
     }
 
@@ -283,6 +289,7 @@ fn difference_messages(
             place: Place { part: number, of },
             cookie: heading.cookie,
             advice,
+            // The initiator adds up the counts of all parts.
             adopted: if number == 0 { heading.adopted } else { 0 },
             buckets: part.buckets.into(),
             wanted: part.wanted.into(),

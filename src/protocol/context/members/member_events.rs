@@ -13,7 +13,7 @@ impl Context {
         let (Some(kind), Some(entry)) = (event_kind(change), self.table.get(member)) else {
             return;
         };
-        let verdict = matches!(kind, EventKind::MemberSuspect | EventKind::MemberDead);
+        let is_verdict = matches!(kind, EventKind::MemberSuspect | EventKind::MemberDead);
         self.emit(Event::Member(MemberEvent {
             kind,
             member: entry.record.name.clone(),
@@ -23,7 +23,7 @@ impl Context {
             incarnation: change.after.incarnation,
             from: change.before.map(|before| before.status),
             to: change.after.status,
-            evidence: if verdict { evidence } else { None },
+            evidence: evidence.filter(|_| is_verdict),
         }));
     }
 
@@ -53,9 +53,11 @@ impl Context {
 fn event_kind(change: &Change) -> Option<EventKind> {
     let after = change.after;
     if after.forgotten {
-        let shown = change.before.is_some_and(|before| !before.forgotten);
-        return shown.then_some(EventKind::MemberForgotten);
+        let was_shown = change.before.is_some_and(|before| !before.forgotten);
+        return was_shown.then_some(EventKind::MemberForgotten);
     }
+
+    // Readers have never seen an unknown member up, so its death or leave is no news to them.
     let Some(before) = change.before else {
         return match after.status {
             Status::Alive => Some(EventKind::MemberUp),
@@ -63,18 +65,21 @@ fn event_kind(change: &Change) -> Option<EventKind> {
             Status::Dead | Status::Left => None,
         };
     };
+
     let new_process = before.process() != after.process();
     match (before.status, after.status) {
         (Status::Alive | Status::Suspect, Status::Alive | Status::Suspect) if new_process => {
             Some(EventKind::MemberRestarted)
         }
         (Status::Dead | Status::Left, Status::Alive) => Some(EventKind::MemberUp),
+        // A higher incarnation alone is invisible to readers.
         (from, to) if from == to && !new_process => {
             change.metadata.then_some(EventKind::MemberUpdated)
         }
         (_, Status::Suspect) => Some(EventKind::MemberSuspect),
         (_, Status::Dead) => Some(EventKind::MemberDead),
         (_, Status::Left) => Some(EventKind::MemberLeft),
+        // The member has refuted a suspicion.
         (Status::Alive | Status::Suspect, Status::Alive) => Some(EventKind::MemberUpdated),
     }
 }

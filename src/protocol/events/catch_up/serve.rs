@@ -35,6 +35,7 @@ impl UserEvents {
             return cx.answer(stream, &[]);
         }
 
+        // Only a node with a store has a write window, and can read what has left the cache.
         let ranges: Vec<_> = if self.write_window.is_some() {
             let spans = request.wanted.iter();
             spans.filter_map(|span| self.uncached(cx, span)).collect()
@@ -87,6 +88,7 @@ impl UserEvents {
         }
     }
 
+    /// Sends the requested events that are cached or among the `stored` ones, up to the limits of a reply.
     fn reply(
         &mut self,
         cx: &mut Context,

@@ -118,6 +118,7 @@ impl UserEvents {
         let Some(collecting) = self.pending_acks.collecting else {
             return;
         };
+        // The counter is only a cheap precondition, because the members may have changed since it began.
         if self.collected >= cx.table.active().len()
             && self.acked_by(cx, collecting.generation, |_| true) >= collecting.upto
         {
@@ -177,8 +178,7 @@ impl UserEvents {
             return;
         }
 
-        let members: Vec<NameHash> = cx.table.active().to_vec();
-        for member in members {
+        for &member in cx.table.active() {
             let Some(target) = cx.target(member) else {
                 continue;
             };

@@ -1,4 +1,7 @@
 //! The differences between two versions of a member's metadata, entry by entry.
+//!
+//! Service instances are stored in two long tags, one with their definitions and one with their health states.
+//! [`Entries`] splits those by instance, so that a change of one instance does not repeat both tags.
 
 use bincode::{Decode, Encode};
 
@@ -12,12 +15,13 @@ const EDITS_MAX: usize = 128;
 /// The edits from one version to the next.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
 pub(super) struct Edits {
-    /// Keys with their new values.
+    /// Keys with their new values, or `None` for a removal.
     tags: List<(String, Option<String>), EDITS_MAX>,
     instances: List<InstanceEdit, EDITS_MAX>,
     services: ServicesEdit,
 }
 
+/// A change of one instance, or of the checks of the node itself. A change of health omits the definition.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
 enum InstanceEdit {
     Put { definition: String, states: String },
@@ -36,13 +40,15 @@ enum ServicesEdit {
 }
 
 impl Edits {
-    /// Returns `None` if there are too many, or if more than entries has changed.
+    /// Returns `None` if there are too many edits, or if a field has changed that edits cannot express.
     pub(super) fn between(base: &Metadata, target: &Metadata) -> Option<Self> {
         let [old, new] =
             [base, target].map(|metadata| (metadata.address, metadata.wire, &metadata.maintenance));
         if old != new {
             return None;
         }
+
+        // The tags that hold the instances are edited like any other if either version cannot be split.
         let entries = Entries::read(&base.tags).zip(Entries::read(&target.tags));
         let tags = base
             .tags
@@ -52,19 +58,17 @@ impl Edits {
                 let is_covered = entries.is_some() && Entries::KEYS.contains(&key.as_str());
                 (!is_covered).then(|| (key.clone(), new.map(|(_, value)| value.clone())))
             });
-        let instances = limited(
-            entries
-                .iter()
-                .flat_map(|(old, new)| InstanceEdit::between(old, new)),
-        )?;
+        let instances = entries
+            .iter()
+            .flat_map(|(old, new)| InstanceEdit::between(old, new));
         Some(Edits {
             tags: limited(tags)?,
             services: ServicesEdit::between(base, target)?,
-            instances,
+            instances: limited(instances)?,
         })
     }
 
-    /// After `None`, the metadata must be discarded.
+    /// Returns `None` if the edits do not fit `metadata`, which is then partly changed and must be discarded.
     pub(super) fn apply(&self, metadata: &mut Metadata) -> Option<()> {
         for (key, value) in self.tags.iter() {
             match value {
@@ -72,6 +76,7 @@ impl Edits {
                 None => metadata.tags.remove(key),
             }
         }
+
         if !self.instances.is_empty() {
             let mut entries = Entries::read(&metadata.tags)?;
             self.instances
@@ -85,15 +90,12 @@ impl Edits {
                 .tags
                 .extend(definitions.into_iter().chain([states]));
         }
-        match &self.services {
-            ServicesEdit::Keep => {}
-            ServicesEdit::Replace(removed, added) => {
-                metadata
-                    .services
-                    .retain(|service| !removed.contains(&service.name));
-                metadata.services.extend_from_slice(added);
-                metadata.services.sort();
-            }
+
+        if let ServicesEdit::Replace(removed, added) = &self.services {
+            let services = &mut metadata.services;
+            services.retain(|service| !removed.contains(&service.name));
+            services.extend_from_slice(added);
+            services.sort();
         }
         Some(())
     }
@@ -118,16 +120,16 @@ impl InstanceEdit {
             };
             Some(edit)
         });
-        let (old, new) = (old.node_checks, new.node_checks);
-        instances.chain((old != new).then(|| {
+        instances.chain(Self::of_node_checks(old.node_checks, new.node_checks))
+    }
+
+    fn of_node_checks(old: Entry<'_>, new: Entry<'_>) -> Option<Self> {
+        let states = new.states.into();
+        if old.definition != new.definition {
             let definition = new.definition.into();
-            let states = new.states.into();
-            if old.definition == new.definition {
-                Self::NodeHealth { states }
-            } else {
-                Self::NodeChecks { definition, states }
-            }
-        }))
+            return Some(Self::NodeChecks { definition, states });
+        }
+        (old.states != new.states).then_some(Self::NodeHealth { states })
     }
 
     fn is_health(&self) -> bool {
@@ -164,17 +166,16 @@ impl ServicesEdit {
         }
         let pairs = outer_join(&base.services, &target.services, |a, b| a.name.cmp(&b.name));
         let changed: Vec<_> = pairs.filter(|[old, new]| old != new).collect();
-        Some(Self::Replace(
-            limited(
-                changed
-                    .iter()
-                    .filter_map(|&[old, _]| Some(old?.name.clone())),
-            )?,
-            limited(changed.iter().filter_map(|&[_, new]| new.cloned()))?,
-        ))
+
+        // A service that has changed is removed and added again.
+        let removed = changed.iter().filter_map(|&[old, _]| old);
+        let added = changed.iter().filter_map(|&[_, new]| new.cloned());
+        let names = removed.map(|service| service.name.clone());
+        Some(Self::Replace(limited(names)?, limited(added)?))
     }
 }
 
+/// Collects `items`, unless there are more than [`EDITS_MAX`].
 fn limited<T>(items: impl Iterator<Item = T>) -> Option<List<T, EDITS_MAX>> {
     let items: Vec<T> = items.take(EDITS_MAX + 1).collect();
     (items.len() <= EDITS_MAX).then(|| items.into())
