@@ -44,7 +44,6 @@
 //! | cached query results | 256 | the oldest is dropped | |
 //! | evidence ledgers | 256 | the oldest is dropped | |
 //! | samples of this host's loss | 136 | the oldest is dropped | |
-//! | missed probes that may start a link test | 128 | the oldest is dropped | |
 //! | members with traffic reports | 256 | the oldest is dropped | |
 //! | early probes per period | 4 | left to the schedule | |
 //! | members per key poll round | 200 | asked in a later round | |
@@ -131,10 +130,6 @@ mod tests {
         (
             "samples of this host's loss",
             membership::SAMPLES_MAX as u64,
-        ),
-        (
-            "missed probes that may start a link test",
-            membership::MISSES_MAX as u64,
         ),
         (
             "members with traffic reports",

@@ -97,7 +97,7 @@ pub use status::updates::{Source, set_own_claim};
 #[cfg(test)]
 pub use {
     explanation::ledger::LEDGERS_MAX, explanation::ledger::traffic::TRAFFIC_MAX,
-    links::own_link::MISSES_MAX, links::own_link::SAMPLES_MAX, status::deferred::KEPT_MAX,
+    links::own_link::SAMPLES_MAX, status::deferred::KEPT_MAX,
     status::detector::MAINTENANCE_SUSPICIONS_MAX, status::detector::SUSPICIONS_MAX,
 };
 

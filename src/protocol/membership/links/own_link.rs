@@ -1,8 +1,8 @@
 //! Finds out whether this node's own link is faulty, and marks the node if so.
 //!
-//! A link is faulty if it fails a [link test](diagnosis), which lost probes to two peers start, or if it has repeated
-//! [`outages`]. The [`mark`] is [`Attribute::LinkFault`]. Lookups prefer the instances of other members, but
-//! no status changes. Loss that proves no fault is only [`report`]ed.
+//! A link is faulty if it fails a [link test](diagnosis), which [lost probes](probe_log) to two peers start, or if it
+//! has repeated [`outages`]. The [`mark`] is [`Attribute::LinkFault`]. Lookups prefer the instances of other members,
+//! but no status changes. Loss that proves no fault is only [`report`]ed.
 //!
 //! Only the node itself can compare all its paths, so no other member sets or questions a mark. A link that
 //! is bad enough for an [`eviction`](super::eviction) may not even carry the mark.
@@ -23,8 +23,8 @@
 
 mod diagnosis;
 mod mark;
-mod misses;
 mod outages;
+mod probe_log;
 mod report;
 mod rounds;
 
@@ -43,17 +43,19 @@ use crate::protocol::probe::{Probe, Prober};
 use crate::protocol::stats::ProbeOutcome;
 use crate::time::{Instant, doubled};
 use crate::util::situation;
+use crate::util::sorted::SortedSet;
 use diagnosis::{Finding, LinkTest};
 use mark::{Fault, Mark};
-use misses::Misses;
 use outages::Outages;
-use report::LossReport;
+use probe_log::{Fate, ProbeLog};
 
 #[cfg(test)]
-pub use {misses::MISSES_MAX, report::SAMPLES_MAX};
+pub use probe_log::SAMPLES_MAX;
 
 /// The maximum number of peers in a test.
 const PEERS_MAX: usize = 24;
+/// The probe periods for which a lost probe can start a test.
+const LOSS_PERIODS: u32 = 60;
 /// The miss rate from which a test is worthwhile. Slight loss on an ordinary network starts few.
 const MISS_RATE_MIN: f64 = 0.07;
 /// The rest after a test, per datagram that it has cost. It doubles with each test that proves no fault.
@@ -66,7 +68,7 @@ const REST_MAX: Duration = Duration::from_secs(240);
 pub struct Link {
     /// The effect of the mark, if a fault is published as one.
     pub(crate) marking: Option<MarkEffect>,
-    misses: Misses,
+    probes: ProbeLog,
     outages: Outages,
     test: Option<LinkTest>,
     /// Earlier losses start no test, because they have led to one or were due to congestion.
@@ -77,36 +79,34 @@ pub struct Link {
     mark: Mark,
     /// The share of lost probes when the fault was last proved.
     proved_loss: f64,
-    report: LossReport,
 }
 
 impl Link {
     /// Drops all measurements. A mark runs its course.
     pub fn reset(&mut self) {
-        self.misses = Misses::default();
+        self.probes = ProbeLog::default();
         self.outages = Outages::default();
         self.test = None;
-        self.clear_report();
     }
 
+    /// Drops the answered probes. They affect only the report, and so must not affect the state hash.
     pub fn clear_report(&mut self) {
-        self.report = LossReport::default();
+        self.probes.forget_answers();
     }
 
     /// The share of lost probes, if the link is faulty or the loss affects most peers.
     pub fn loss(&self, cx: &Context) -> Option<f64> {
         let proved = self.mark.fault(cx.now).map(|_| self.proved_loss);
-        proved.or_else(|| self.report.share(cx))
+        proved.or_else(|| report::widespread_loss(cx, &self.probes))
     }
 
     /// Records that UDP has shown `member` to be running.
     pub fn on_heard(&mut self, cx: &Context, member: NameHash) {
-        self.report.on_heard(cx, member);
+        self.probes.on_heard(cx, member);
     }
 
     pub fn on_probe(&mut self, cx: &Context, probe: &Probe, outcome: ProbeOutcome) {
-        self.misses.record(probe, outcome);
-        self.report.record(probe, outcome);
+        self.probes.record(probe, outcome);
         if let Some(test) = &mut self.test {
             test.record(probe, outcome, cx.now);
         }
@@ -127,7 +127,7 @@ impl Link {
         self.outages.on_refutation(cx.now);
     }
 
-    /// Evaluates the misses and outages, and starts a test if one is due and the node `may_test`.
+    /// Evaluates the outages, and starts a test if one is due and the node `may_test`.
     pub fn on_period(
         &mut self,
         cx: &mut Context,
@@ -135,7 +135,6 @@ impl Link {
         prober: &Prober,
         may_test: bool,
     ) {
-        self.misses.review(cx, prober);
         if self.outages.has_recurred(cx) && !nearest_peers(cx, prober).is_empty() {
             situation::note("link-keeps-dropping-out");
             self.proved_loss = cx.loss.share();
@@ -146,20 +145,30 @@ impl Link {
         if cx.backoff.factor() > 1 {
             self.explained_until = cx.now + REST_MIN;
         }
-        if may_test && self.is_test_due(cx) {
+        if may_test && self.is_test_due(cx, prober) {
             self.start_test(cx, prober);
         }
         self.publish(cx, gossip);
     }
 
-    fn is_test_due(&self, cx: &Context) -> bool {
+    fn is_test_due(&self, cx: &Context, prober: &Prober) -> bool {
         self.test.is_none()
             && cx.now >= self.rests_until
             && cx.config.spreading != Spreading::Infection
             && !cx.health.is_overloaded()
             && cx.loss.share() >= MISS_RATE_MIN
             && !self.mark.is_fresh(cx.now)
-            && self.misses.lossy_peers(self.explained_until).len() >= 2
+            && self.lossy_peers(cx, prober, self.explained_until).len() >= 2
+    }
+
+    /// The peers to which a recent probe was lost `since` that time. A blocked path looks lossy until it is recognised.
+    fn lossy_peers(&self, cx: &Context, prober: &Prober, since: Instant) -> SortedSet<NameHash> {
+        self.probes
+            .settled(cx, LOSS_PERIODS)
+            .filter(|sample| sample.fate == Fate::Lost && sample.sent_at >= since)
+            .map(|sample| sample.target.member)
+            .filter(|&member| !prober.is_udp_blocked(member))
+            .collect()
     }
 
     fn start_test(&mut self, cx: &mut Context, prober: &Prober) {
@@ -176,7 +185,7 @@ impl Link {
             let distance = own_site.distance(cx.site_of(peer));
             (is_unfit_witness(cx, peer), distance)
         };
-        let lossy = self.misses.lossy_peers(Instant::ORIGIN);
+        let lossy = self.lossy_peers(cx, prober, Instant::ORIGIN);
         peers.sort_by_key(|peer| (rank(peer), !lossy.contains(peer)));
 
         // Only one witness should be lossy. Two behind the same lossy link would suggest a fault of this node's own,
