@@ -1,6 +1,7 @@
 //! The agent: one node with its HTTP API, DNS server, health checks, handlers and locks.
 
 mod agent;
+mod alerts;
 pub(crate) mod build;
 mod consul;
 pub(crate) mod credentials;

@@ -10,7 +10,6 @@ pub(super) mod startup;
 use std::io::{self, Write};
 use std::sync::Arc;
 
-use tokio::net::TcpListener;
 use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::sync::{oneshot, watch};
 use tokio::task::{JoinHandle, JoinSet};
@@ -23,6 +22,7 @@ use self::process::{admin_socket, ready, socket, supervisor};
 use self::restart::Restarter;
 pub(crate) use self::shutdown::Ending;
 use self::shutdown::{Announcement, Serving};
+use super::alerts::{self, Alerts, Records};
 use super::credentials::Credentials;
 use super::diagnostics::history::History;
 use super::handlers::Callers;
@@ -73,7 +73,7 @@ pub(crate) async fn run(
     let node = start_node(&settings, &store, metadata, &restored, keyring, telemetry).await?;
     node.log_changed_keys().await;
     let seeds = seeds::Follower::start(&node, &settings);
-    let callers = start_handlers(&node, &settings, &store);
+    let (callers, records) = start_handlers(&node, &settings, &store);
     dedicate(&node).await;
 
     let registry = registry(restored, certificates, node.clone());
@@ -105,7 +105,7 @@ pub(crate) async fn run(
         credentials: Arc::clone(&credentials),
         access: http::Rules::of(&settings),
     };
-    let server = (!settings.http.is_off()).then(|| Server::start(listeners.http, subsystems));
+    let api = router::Api::new(listeners.http, subsystems);
 
     let _supervised = announce(&node, &bound, &settings, &supervisor);
     let reloader = Reloader {
@@ -118,11 +118,12 @@ pub(crate) async fn run(
         store: Arc::clone(&store),
         credentials,
         callers,
+        alerts: Alerts::start(api.app(), records, &settings.recipients),
         supervisor: Arc::clone(&supervisor),
     };
 
     let serving = Serving {
-        server,
+        server: (!settings.http.is_off()).then(|| Server::start(api)),
         names,
         views,
         registry,
@@ -145,10 +146,16 @@ async fn dedicate(node: &Node) {
 }
 
 /// Starts at once, so that the first queries find their handlers.
-fn start_handlers(node: &Node, settings: &AgentConfig, store: &Arc<SqliteStore>) -> Callers {
+fn start_handlers(
+    node: &Node,
+    settings: &AgentConfig,
+    store: &Arc<SqliteStore>,
+) -> (Callers, Arc<Records>) {
     // The handlers take every query that no earlier responder accepts.
     spawn_boxed(retirement::serve(node));
-    Callers::start_on(node, &settings.recipients, store.clone())
+    let records = Arc::new(Records::default());
+    let callers = Callers::start_on(node, &settings.recipients, store.clone(), records.clone());
+    (callers, records)
 }
 
 fn problem_sources(
@@ -221,14 +228,14 @@ struct Server {
 }
 
 impl Server {
-    fn start(listeners: UnboundedReceiver<TcpListener>, subsystems: router::Subsystems) -> Self {
+    fn start(api: router::Api) -> Self {
         let (stop, stopped) = oneshot::channel();
         let shutdown = async {
             let _ = stopped.await;
         };
         Server {
             stop,
-            task: spawn_boxed(router::serve_agent(listeners, subsystems, shutdown)),
+            task: spawn_boxed(api.serve(shutdown)),
         }
     }
 
@@ -316,6 +323,9 @@ async fn start_node(
     if let Some(retention) = settings.ephemeral {
         let key = Attribute::Ephemeral.key().into();
         metadata.tags.insert(key, retention.as_secs().to_string());
+    }
+    if let Some(value) = alerts::initial_attribute(&settings.recipients) {
+        metadata.tags.insert(Attribute::Alerts.key().into(), value);
     }
 
     let config = NodeConfig {

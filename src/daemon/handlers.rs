@@ -19,6 +19,6 @@ mod signing;
 mod webhook;
 
 pub use runner::Callers;
-pub(crate) use runner::{HeldBack, Recipient};
+pub(crate) use runner::{HeldBack, Receipts, Recipient};
 pub(crate) use serf::NAME_PREFIX as SERF_NAME_PREFIX;
 pub(crate) use signing::{SIGNATURE_HEADERS, SigningKey, SigningKeys};

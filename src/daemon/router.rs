@@ -30,7 +30,7 @@ use axum::{Extension, Router};
 use serde_json::json;
 
 pub use self::fuzz::read_untrusted;
-pub(crate) use self::serve::{Subsystems, serve_agent};
+pub(crate) use self::serve::{Api, Subsystems};
 use super::consul;
 use super::credentials::scope::Scope::{Admin, Events, Queries, Read, Services};
 use super::http::access::Peer;

@@ -20,7 +20,7 @@ pub(super) fn content_of(event: &UserEvent) -> Sum {
 
 /// Returns the idempotency key of a handler or webhook delivery, as 32 hex digits. It covers the
 /// content as well as the node id, so that it is unique even among clones of one data directory.
-pub(super) fn delivery_key(node_id: NodeId, target: &str, content: &[u8]) -> String {
+pub(crate) fn delivery_key(node_id: NodeId, target: &str, content: &[u8]) -> String {
     let sum = sum(&[&node_id.0.to_be_bytes(), target.as_bytes(), content]);
     sum[..16].iter().map(|byte| format!("{byte:02x}")).collect()
 }

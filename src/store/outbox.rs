@@ -12,10 +12,10 @@ use tokio::sync::{oneshot, watch};
 pub(crate) use self::ordered::{MemberCalls, Outbox};
 pub(crate) use self::payload::Payload;
 pub(crate) use self::serf_filter::SerfFilter;
-pub(crate) use self::target::QUERY_KIND;
 pub use self::target::{
     ATTEMPTS_DEFAULT, ATTEMPTS_MAX, Action, Filter, Subject, TIMEOUT_DEFAULT, TIMEOUT_MAX, Target,
 };
+pub(crate) use self::target::{PROBLEM_KIND, QUERY_KIND};
 
 /// The delivery of one event to one target.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -7,7 +7,7 @@ use tokio::sync::oneshot;
 
 use super::SqliteStore;
 use super::outbox::{MemberCalls, NextCall, Outbox};
-use super::tables::{call_rows, ordered_rows};
+use super::tables::{alert_row, call_rows, ordered_rows};
 use super::writer::inbox::Shared;
 use crate::protocol::LastRun;
 use crate::util::mutex::locked;
@@ -48,6 +48,27 @@ impl SqliteStore {
 
     pub(crate) fn has_forgotten_cluster(&self) -> bool {
         self.shared.progress().has_forgotten_cluster
+    }
+
+    /// Reads what [`Self::save_alerts`] has stored. This works on a full disk too.
+    pub(crate) fn load_alerts(&self) -> oneshot::Receiver<String> {
+        let (reply, answer) = oneshot::channel();
+        self.query(reply, alert_row::read);
+        answer
+    }
+
+    /// Stores the `records` of sent problems, and queues the `calls` (target and body) that they count as sent.
+    pub(crate) fn save_alerts(
+        &self,
+        records: String,
+        calls: Vec<(String, String)>,
+    ) -> oneshot::Receiver<()> {
+        let shared = Arc::clone(&self.shared);
+        self.job(move |transaction, _| {
+            shared.wake_callers();
+            ordered_rows::enqueue_unlogged(transaction, &calls, SystemTime::now())?;
+            alert_row::write(transaction, &records)
+        })
     }
 
     /// Evicts older routine entries from memory once they are stored. This suits only a node without

@@ -1,5 +1,6 @@
 //! The SQL of each table, and the clocks by which rows age.
 
+pub(super) mod alert_row;
 pub(super) mod call_heads;
 pub(super) mod call_queues;
 pub(super) mod call_rows;

@@ -1,5 +1,8 @@
 //! Network faults in the list of problems and in the history.
 
+use std::time::Duration;
+
+use serde_json::Value;
 use support::alerts::{Recording, scrape};
 use support::netns::{Host, Lab, status, v4};
 use support::problems::{await_problem, failed_checks, has_problem, history, lasting, problems};
@@ -273,4 +276,58 @@ pub fn an_advertised_address_that_leads_nowhere_is_a_problem() {
     await_rings(3);
 
     recording.verify();
+}
+
+pub fn each_side_of_a_partition_sends_one_message() {
+    let dir = Dir::new();
+    let log = dir.path("messages");
+    let handler = format!(
+        "[[handler]]\nname = 'ops'\nkinds = 'problem'\nnames = ['member-dead', 'isolated']\nafter = '20s'\n\
+         command = ['sh', '-c', 'cat >>{log}']"
+    );
+    let config = dir.write("rumord.toml", &handler);
+    let mut lab = Lab::new(6);
+    let seed = v4(1).to_string();
+    for (host, number) in lab.hosts.iter_mut().zip(1..) {
+        host.start(
+            &format!("n{number}"),
+            &["--config", &config, "--join", &seed],
+        );
+    }
+    all_alive(&lab);
+
+    // Waits for the last candidate's turn after the expected messages, and returns the keys of each message.
+    let messages = |expected: usize| {
+        let read = || std::fs::read_to_string(&log).unwrap_or_default();
+        poll_within(Duration::from_secs(180), "messages", || {
+            (read().lines().count() >= expected).then_some(())
+        });
+        std::thread::sleep(Duration::from_secs(65));
+        let keys = |line: &str| {
+            let message: Value = serde_json::from_str(line).unwrap();
+            let problems = message["problems"].as_array().unwrap().iter();
+            String::from_iter(
+                problems.map(|problem| format!("{}:{} ", problem["state"], problem["key"])),
+            )
+        };
+        Vec::from_iter(read().lines().map(keys))
+    };
+
+    let (small, large) = lab.hosts.split_at(2);
+    for (side, others) in [(small, (3, 6)), (large, (1, 2))] {
+        let rule = format!("ip saddr {}-{} drop", v4(others.0), v4(others.1));
+        side.iter().for_each(|host| host.filter(&rule));
+    }
+    let during = messages(2);
+    let mut deaths = Vec::from_iter(during.iter().map(|keys| keys.matches("open").count()));
+    deaths.sort_unstable();
+    assert_eq!(deaths, [2, 4], "{during:?}");
+
+    lab.hosts.iter().for_each(Host::clear_filter);
+    let all = messages(3);
+    assert_eq!(
+        (all.len(), all[2].matches("ended").count()),
+        (3, 6),
+        "{all:?}"
+    );
 }

@@ -116,6 +116,7 @@ fn slow_cases() -> Vec<Case> {
         problems::both_sides_of_a_partition_are_told_so,
         problems::a_host_that_is_cut_off_raises_one_alert,
         problems::a_split_raises_one_alert,
+        problems::each_side_of_a_partition_sends_one_message,
         problems::an_advertised_address_that_leads_nowhere_is_a_problem,
         problems::a_broken_path_and_its_repair_are_in_the_history,
         problems::only_a_lossy_host_reports_packet_loss,

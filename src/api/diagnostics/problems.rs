@@ -99,6 +99,26 @@ kinds! {
 }
 
 impl ProblemKind {
+    /// Returns `None` for a kind that only a newer agent knows.
+    pub(crate) fn named(name: &str) -> Option<Self> {
+        Self::ALL.iter().copied().find(|kind| kind.as_str() == name)
+    }
+
+    /// Whether any agent can list such a problem. The others concern the agent that lists them.
+    pub(crate) fn is_of_cluster(self) -> bool {
+        use ProblemKind::{LoopbackAddress, Partition, PathBroken, RestartOverdue};
+        matches!(
+            self,
+            LoopbackAddress | Partition | PathBroken | RestartOverdue
+        ) || self.as_str().starts_with("member-")
+            || self.is_about_service()
+            || self.is_about_locks()
+    }
+
+    pub(crate) fn is_about_service(self) -> bool {
+        self.as_str().starts_with("service-")
+    }
+
     /// Whether the voters must be asked to find such a problem.
     pub(crate) fn is_about_locks(self) -> bool {
         ["lock", "voter"]
@@ -140,10 +160,7 @@ impl Problem {
 
     /// Returns `None` for a kind that only a newer agent knows.
     pub(crate) fn kind(&self) -> Option<ProblemKind> {
-        ProblemKind::ALL
-            .iter()
-            .copied()
-            .find(|kind| kind.as_str() == self.kind)
+        ProblemKind::named(&self.kind)
     }
 }
 

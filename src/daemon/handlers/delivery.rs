@@ -32,7 +32,7 @@ pub(super) async fn await_due(
     None
 }
 
-/// Performs `call`. `is_first` says that its task has not performed another one.
+/// Performs `call`, and returns whether that has succeeded. `is_first` says that its task has not performed another one.
 pub(super) async fn deliver(
     target: &Target,
     keys: Option<&SigningKeys>,
@@ -40,13 +40,14 @@ pub(super) async fn deliver(
     call: &Call,
     is_first: bool,
     calls: &dyn Calls,
-) {
+) -> bool {
     // The last run may have ended during this delivery, and even because of it, as when a handler restarts
     // the agent. Such an attempt records no result, so it is counted in advance.
     if is_first && calls.predates_start(call.id) {
         let interrupted = Failure::retryable(INTERRUPTED);
         if call.attempts >= target.attempts {
-            return settle(target, call, Err(interrupted), calls).await;
+            settle(target, call, Err(interrupted), calls).await;
+            return false;
         }
 
         let counted = Settled::Retry {
@@ -58,7 +59,9 @@ pub(super) async fn deliver(
     }
 
     let result = attempt(target, keys, node, call).await;
+    let has_succeeded = result.is_ok();
     settle(target, call, result, calls).await;
+    has_succeeded
 }
 
 /// Waits for a change in the outbox, for at most `limit`.
@@ -94,13 +97,13 @@ async fn settle(target: &Target, call: &Call, result: Result<(), Failure>, calls
 }
 
 /// Insists, because the same delivery is due again until its result is stored.
-async fn record(call: &Call, settled: Settled, calls: &dyn Calls) {
+pub(super) async fn record(call: &Call, settled: Settled, calls: &dyn Calls) {
     while calls.settle_call(call.id, settled.clone()).await.is_err() {
         tokio::time::sleep(STORE_PAUSE).await;
     }
 }
 
-async fn attempt(
+pub(super) async fn attempt(
     target: &Target,
     keys: Option<&SigningKeys>,
     node: Option<&Node>,

@@ -2,17 +2,20 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use tokio::task::JoinSet;
 
 use super::SigningKeys;
-use super::delivery::{await_due, deliver};
+use super::delivery::{self, await_due, deliver};
 use super::queries::QueryHandlers;
 use super::serf_queue::SerfQueue;
 use crate::node::Node;
-use crate::store::outbox::{Calls, Outbox, Target};
+use crate::store::outbox::{Call, Calls, Outbox, Settled, Target};
 use crate::util::task::SpawnBoxed;
+
+/// The default time for which a problem must last before it is sent.
+const AFTER_DEFAULT: Duration = Duration::from_secs(60);
 
 /// A handler or webhook with all its settings.
 #[derive(Clone, Debug, PartialEq)]
@@ -20,6 +23,16 @@ pub(crate) struct Recipient {
     pub(crate) target: Target,
     pub(crate) keys: Option<SigningKeys>,
     pub(crate) held_back: HeldBack,
+    /// The time for which a problem must last before it is sent.
+    pub(crate) after: Duration,
+}
+
+/// Keeps track of the messages about problems, which several agents may have queued.
+pub(crate) trait Receipts: Send + Sync {
+    /// Whether any agent has told `target` all that `body` says.
+    fn is_delivered(&self, target: &str, body: &str) -> bool;
+
+    fn note_delivered(&self, target: &str, body: &str);
 }
 
 /// The later deliveries that wait while an earlier one is retried.
@@ -37,6 +50,7 @@ impl From<Target> for Recipient {
             target,
             keys: None,
             held_back: HeldBack::Related,
+            after: AFTER_DEFAULT,
         }
     }
 }
@@ -53,6 +67,7 @@ pub struct Callers {
 struct Agent {
     node: Node,
     outbox: Arc<dyn Outbox>,
+    receipts: Arc<dyn Receipts>,
     queries: QueryHandlers,
     serf: Option<SerfQueue>,
 }
@@ -71,12 +86,18 @@ impl Callers {
     }
 
     /// Like [`Self::start`], with queries and Serf's queue.
-    pub(crate) fn start_on(node: &Node, recipients: &[Recipient], outbox: Arc<dyn Outbox>) -> Self {
+    pub(crate) fn start_on(
+        node: &Node,
+        recipients: &[Recipient],
+        outbox: Arc<dyn Outbox>,
+        receipts: Arc<dyn Receipts>,
+    ) -> Self {
         let mut callers = Callers {
             calls: outbox.clone(),
             agent: Some(Agent {
                 node: node.clone(),
                 outbox,
+                receipts,
                 queries: QueryHandlers::start(node, &Recipient::targets(recipients)),
                 serf: None,
             }),
@@ -110,8 +131,14 @@ impl Callers {
             let kept = previous.remove(&name).filter(|(old, _)| *old == worker);
             let running = kept.unwrap_or_else(|| {
                 let outbox = self.agent.as_ref().map(|agent| Arc::clone(&agent.outbox));
+                let receipts = self.agent.as_ref().map(|agent| Arc::clone(&agent.receipts));
+                let receipts = receipts.filter(|_| worker.target.filter.takes_problems());
                 let mut task = JoinSet::new();
-                task.spawn_boxed(worker.clone().serve(Arc::clone(&self.calls), outbox));
+                task.spawn_boxed(
+                    worker
+                        .clone()
+                        .serve(Arc::clone(&self.calls), outbox, receipts),
+                );
                 (worker, task)
             });
             self.running.insert(name, running);
@@ -136,7 +163,36 @@ impl Recipient {
             .collect()
     }
 
-    async fn serve(self, calls: Arc<dyn Calls>, outbox: Option<Arc<dyn Outbox>>) {
+    /// Delivers a message about problems that the outbox has refused. It has the usual attempts, but is never parked.
+    pub(crate) async fn deliver_unstored(self, body: String, receipts: Arc<dyn Receipts>) {
+        let name = &self.target.name;
+        let mut call = Call {
+            id: 0,
+            event: 0,
+            body,
+            attempts: 0,
+        };
+        while !receipts.is_delivered(name, &call.body) {
+            let Err(failure) =
+                delivery::attempt(&self.target, self.keys.as_ref(), None, &call).await
+            else {
+                return receipts.note_delivered(name, &call.body);
+            };
+            call.attempts += 1;
+            tracing::warn!(name, call.attempts, failure.error, "cannot send problems");
+            match self.target.pause_after(call.attempts) {
+                Some(pause) => tokio::time::sleep(pause).await,
+                None => return,
+            }
+        }
+    }
+
+    async fn serve(
+        self,
+        calls: Arc<dyn Calls>,
+        outbox: Option<Arc<dyn Outbox>>,
+        receipts: Option<Arc<dyn Receipts>>,
+    ) {
         let name = &self.target.name;
         let mut changed = calls.calls_changed();
         let mut is_first = true;
@@ -151,11 +207,24 @@ impl Recipient {
                 }
                 _ => calls.next_call(name, now).await,
             };
-            if let Some(call) = await_due(next.ok(), &mut changed).await {
-                let keys = self.keys.as_ref();
-                deliver(&self.target, keys, None, &call, is_first, calls.as_ref()).await;
-                is_first = false;
+            let Some(call) = await_due(next.ok(), &mut changed).await else {
+                continue;
+            };
+            if receipts
+                .as_ref()
+                .is_some_and(|it| it.is_delivered(name, &call.body))
+            {
+                delivery::record(&call, Settled::Done, calls.as_ref()).await;
+                continue;
             }
+
+            let keys = self.keys.as_ref();
+            let has_succeeded =
+                deliver(&self.target, keys, None, &call, is_first, calls.as_ref()).await;
+            if has_succeeded && let Some(receipts) = &receipts {
+                receipts.note_delivered(name, &call.body);
+            }
+            is_first = false;
         }
     }
 }
@@ -163,14 +232,11 @@ impl Recipient {
 #[cfg(test)]
 mod tests {
     use std::sync::Mutex;
-    use std::time::Duration;
 
     use tokio::sync::{oneshot, watch};
 
     use super::*;
-    use crate::store::outbox::{
-        Action, Call, CallCursor, CallView, Filter, NextCall, Redriven, Settled,
-    };
+    use crate::store::outbox::{Action, CallCursor, CallView, Filter, NextCall, Redriven};
 
     /// An in-memory outbox that records the result of each attempt.
     struct Memory {

@@ -56,7 +56,7 @@ async fn serve(mut current: watch::Receiver<Vec<Target>>, node: Node, outbox: Ar
         if let Some((call, target)) = call.zip(position.and_then(|at| targets.get(at))) {
             let replaced = async { drop(current.wait_for(|all| !all.contains(target)).await) };
             tokio::select! {
-                () = deliver(target, None, Some(&node), &call, is_first, outbox.as_ref()) => {}
+                _ = deliver(target, None, Some(&node), &call, is_first, outbox.as_ref()) => {}
                 () = replaced => {}
             }
             is_first = false;

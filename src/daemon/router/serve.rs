@@ -45,82 +45,107 @@ pub(crate) struct Subsystems {
     pub(crate) access: Rules,
 }
 
-/// Serves the API on the `arriving` sockets until `shutdown` completes. Blocking queries then return
-/// immediately, and other requests get two seconds to finish.
-pub(crate) async fn serve_agent(
-    arriving: mpsc::UnboundedReceiver<TcpListener>,
-    subsystems: Subsystems,
-    shutdown: impl Future<Output = ()> + Send + 'static,
-) {
-    let has_tls = subsystems.credentials.tls().is_some();
-    let listener = Listener {
-        arriving,
-        ..Listener::new([], connections_max(subsystems.connections, has_tls))
-    };
-    run(listener, subsystems, shutdown).await;
+/// An agent's API that is not served yet.
+pub(crate) struct Api {
+    listener: Listener,
+    agent: Agent,
+    app: App,
+    /// Dropping this ends the blocking queries.
+    stopper: watch::Sender<()>,
 }
 
-pub(crate) async fn run(
-    listener: Listener,
-    subsystems: Subsystems,
-    shutdown: impl Future<Output = ()> + Send + 'static,
-) {
-    let (stopper, stop) = watch::channel(());
-    let budgets = Budgets::new(
-        listener.blocked_reads_max(),
-        Arc::clone(&subsystems.metrics),
-    );
-    let process = Process {
-        dns: subsystems.dns,
-        reported: subsystems.reported,
-        config: Some(subsystems.reloads.state.clone()),
-        credentials: Arc::clone(&subsystems.credentials),
-        #[cfg(feature = "locks")]
-        locks: subsystems.locks.clone(),
-    };
-    let app = App::new(
-        subsystems.node,
-        subsystems.store,
-        subsystems.metrics,
-        process,
-        subsystems.views,
-        budgets,
-        stop,
-    );
-    let drain_deadline = drain_deadline(app.clone());
-
-    let agent = Agent::new(AgentParts {
-        app,
-        writes: subsystems.writes,
-        credentials: subsystems.credentials,
-        access: Arc::new(subsystems.access),
-        registry: subsystems.registry,
-        history: subsystems.history,
-        locks: subsystems.locks,
-        restarts: subsystems.restarts,
-        reloads: subsystems.reloads,
-        working: Arc::default(),
-    });
-    let working = Arc::clone(&agent.working);
-
-    let shutdown = async move {
-        shutdown.await;
-        drop(stopper);
-    };
-    tokio::select! {
-        () = server::run(listener, agent.clone(), router(agent), shutdown) => {}
-        () = drain_deadline => tracing::warn!("closing HTTP connections that did not finish within the \
-                                         shutdown timeout"),
+impl Api {
+    /// Prepares to serve the `arriving` sockets.
+    pub(crate) fn new(
+        arriving: mpsc::UnboundedReceiver<TcpListener>,
+        subsystems: Subsystems,
+    ) -> Self {
+        let has_tls = subsystems.credentials.tls().is_some();
+        let listener = Listener {
+            arriving,
+            ..Listener::new([], connections_max(subsystems.connections, has_tls))
+        };
+        Api::with_listener(listener, subsystems)
     }
 
-    // Let idempotent requests store their results even if their clients have disconnected.
-    if tokio::time::timeout(DRAIN_TIMEOUT, working.write())
-        .await
-        .is_err()
-    {
-        tracing::warn!(
-            "abandoning idempotent requests that did not finish within the shutdown timeout"
+    pub(crate) fn with_listener(listener: Listener, subsystems: Subsystems) -> Self {
+        let (stopper, stop) = watch::channel(());
+        let budgets = Budgets::new(
+            listener.blocked_reads_max(),
+            Arc::clone(&subsystems.metrics),
         );
+        let process = Process {
+            dns: subsystems.dns,
+            reported: subsystems.reported,
+            config: Some(subsystems.reloads.state.clone()),
+            credentials: Arc::clone(&subsystems.credentials),
+            #[cfg(feature = "locks")]
+            locks: subsystems.locks.clone(),
+        };
+        let app = App::new(
+            subsystems.node,
+            subsystems.store,
+            subsystems.metrics,
+            process,
+            subsystems.views,
+            budgets,
+            stop,
+        );
+        let agent = Agent::new(AgentParts {
+            app: app.clone(),
+            writes: subsystems.writes,
+            credentials: subsystems.credentials,
+            access: Arc::new(subsystems.access),
+            registry: subsystems.registry,
+            history: subsystems.history,
+            locks: subsystems.locks,
+            restarts: subsystems.restarts,
+            reloads: subsystems.reloads,
+            working: Arc::default(),
+        });
+        Api {
+            listener,
+            agent,
+            app,
+            stopper,
+        }
+    }
+
+    /// The state of the read-only routes.
+    pub(crate) fn app(&self) -> App {
+        self.app.clone()
+    }
+
+    /// Serves until `shutdown` completes. Blocking queries then return immediately, and other requests get two seconds
+    /// to finish.
+    pub(crate) async fn serve(self, shutdown: impl Future<Output = ()> + Send + 'static) {
+        let Api {
+            listener,
+            agent,
+            app,
+            stopper,
+        } = self;
+        let working = Arc::clone(&agent.working);
+
+        let shutdown = async move {
+            shutdown.await;
+            drop(stopper);
+        };
+        tokio::select! {
+            () = server::run(listener, agent.clone(), router(agent), shutdown) => {}
+            () = drain_deadline(app) => tracing::warn!("closing HTTP connections that did not finish within the \
+                                             shutdown timeout"),
+        }
+
+        // Let idempotent requests store their results even if their clients have disconnected.
+        if tokio::time::timeout(DRAIN_TIMEOUT, working.write())
+            .await
+            .is_err()
+        {
+            tracing::warn!(
+                "abandoning idempotent requests that did not finish within the shutdown timeout"
+            );
+        }
     }
 }
 

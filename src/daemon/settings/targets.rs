@@ -9,6 +9,7 @@ use toml::de::{DeTable, DeValue};
 use super::error::{Location, SettingsError};
 use super::values::{Text, invalid};
 use super::{parse_member_name, split_tag, suggest};
+use crate::api::ProblemKind;
 use crate::connector::url::Url;
 use crate::daemon::credentials::redact::header_name;
 use crate::daemon::handlers::{
@@ -18,8 +19,8 @@ use crate::member::metadata::tags::KEY_BYTES_MAX;
 use crate::member::{NodeName, keyed_hash};
 use crate::protocol::EventKind;
 use crate::store::outbox::{
-    ATTEMPTS_DEFAULT, ATTEMPTS_MAX, Action, Filter, QUERY_KIND, SerfFilter, TIMEOUT_DEFAULT,
-    TIMEOUT_MAX, Target,
+    ATTEMPTS_DEFAULT, ATTEMPTS_MAX, Action, Filter, PROBLEM_KIND, QUERY_KIND, SerfFilter,
+    TIMEOUT_DEFAULT, TIMEOUT_MAX, Target,
 };
 use crate::util::value::{duration, normalize_word};
 
@@ -33,8 +34,8 @@ const OWN_HEADERS: [&str; 4] = ["content-type", "content-length", "host", "idemp
 /// The table names.
 const HANDLER: &str = "handler";
 const WEBHOOK: &str = "webhook";
-const COMMON_KEYS: [&str; 7] = [
-    "name", "kinds", "names", "tags", "timeout", "attempts", "ordered",
+const COMMON_KEYS: [&str; 8] = [
+    "name", "kinds", "names", "tags", "timeout", "attempts", "ordered", "after",
 ];
 /// Serf runs a script once, and its scripts are not written to be repeated.
 const SERF_ATTEMPTS: u32 = 1;
@@ -64,6 +65,14 @@ pub(crate) const EXAMPLE: &str = "
 # headers = { Authorization = \"Bearer secret\" }
 # kinds = [\"user\"]
 # names = [\"deploy\"]
+#
+# One of the agents that have this webhook sends each problem that lasts a minute, and its end.
+#
+# [[webhook]]
+# name = \"ops\"
+# url = \"https://chat.example.net/hooks/KEY\"
+# kinds = [\"problem\"]
+# after = \"1m\"
 ";
 
 /// Whether tables called `name` describe targets.
@@ -127,9 +136,9 @@ impl<F: Fn(std::ops::Range<usize>) -> Location> Source<'_, F> {
         };
         let mut recipient = Recipient::from(target);
 
-        // The format decides which kinds are valid, so it is read first.
+        // The format decides which kinds are valid, and the kinds decide about the other keys.
         let mut fields: Vec<_> = fields.iter().collect();
-        fields.sort_by_key(|(key, _)| key.get_ref() != "format");
+        fields.sort_by_key(|(key, _)| (key.get_ref() != "format", key.get_ref() != "kinds"));
         for (key, value) in fields {
             set(&mut recipient, key.get_ref(), value.get_ref()).map_err(|problem| {
                 let text = format!("{} of a {}: {problem}", key.get_ref(), self.kind);
@@ -221,6 +230,7 @@ fn set(
         target,
         keys,
         held_back,
+        after,
     }: &mut Recipient,
     key: &str,
     value: &DeValue<'_>,
@@ -240,7 +250,22 @@ fn set(
         ("kinds", _) if is_serf => {
             target.filter.kinds = serf_kinds(texts(value)?.iter().map(String::as_str))?
         }
-        ("kinds", action) => target.filter.kinds = kinds(value, action)?,
+        ("kinds", action) => {
+            target.filter.kinds = kinds(value, action)?;
+            // The receiver may be down for hours, and a parked message would tell nobody.
+            if target.filter.takes_problems() {
+                target.attempts = ATTEMPTS_MAX;
+            }
+        }
+        ("after", _) if target.filter.takes_problems() => *after = duration(&scalar(value)?)?,
+        ("after", _) => {
+            return Err(
+                "only problems can wait; add \"problem\" to kinds, or remove this key".into(),
+            );
+        }
+        ("names", _) if target.filter.takes_problems() && target.filter.kinds.len() == 1 => {
+            target.filter.names = problem_kinds(value)?
+        }
         ("names", _) => target.filter.names = names(value)?,
         ("tags", _) => target.filter.tags = tags(value)?,
         ("timeout", _) => target.timeout = timeout(value)?,
@@ -385,22 +410,35 @@ fn kinds(value: &DeValue<'_>, action: &Action) -> Result<Vec<String>, String> {
         if kind.eq_ignore_ascii_case(QUERY_KIND) && matches!(action, Action::Webhook { .. }) {
             return Err("a webhook cannot answer queries; use a [[handler]]".into());
         }
-        if event_kinds().all(|known| !known.eq_ignore_ascii_case(kind)) {
-            let known = event_kinds().collect::<Vec<_>>().join(", ");
-            let hint = match suggest::nearest(kind, event_kinds()) {
-                Some(near) => format!("did you mean {near}?"),
-                None => format!("expected one of {known}"),
-            };
-            return Err(format!("unknown event kind {kind:?}; {hint}"));
-        }
+        check_known("event kind", kind, &Vec::from_iter(event_kinds()))?;
     }
     Ok(kinds)
+}
+
+fn problem_kinds(value: &DeValue<'_>) -> Result<Vec<String>, String> {
+    let known = Vec::from_iter(ProblemKind::ALL.iter().map(|kind| kind.as_str()));
+    let kinds = texts(value)?;
+    for kind in &kinds {
+        check_known("kind of problem", kind, &known)?;
+    }
+    Ok(kinds)
+}
+
+fn check_known(what: &str, word: &str, known: &[&'static str]) -> Result<(), String> {
+    if known.iter().any(|known| known.eq_ignore_ascii_case(word)) {
+        return Ok(());
+    }
+    let hint = match suggest::nearest(word, known.iter().copied()) {
+        Some(near) => format!("did you mean {near}?"),
+        None => format!("expected one of {}", known.join(", ")),
+    };
+    Err(format!("unknown {what} {word:?}; {hint}"))
 }
 
 /// The event kinds that a filter can name.
 fn event_kinds() -> impl Iterator<Item = &'static str> {
     let of_members = EventKind::ALL.iter().map(|kind| kind.as_str());
-    of_members.chain(["user", "gap", "service-health", QUERY_KIND])
+    of_members.chain(["user", "gap", "service-health", QUERY_KIND, PROBLEM_KIND])
 }
 
 fn timeout(value: &DeValue<'_>) -> Result<Duration, String> {
@@ -494,7 +532,7 @@ mod tests {
             .map(|line| format!("{}\n", line.trim_start_matches('#').trim_start()))
             .collect();
         let targets = parsed(&bare).expect("valid").targets();
-        assert_eq!(targets.len(), 2);
+        assert_eq!(targets.len(), 3);
         assert_eq!(targets[0].filter.kinds, ["member-suspect", "member-dead"]);
         assert_eq!(targets[0].filter.tags["role"], "db");
         assert_eq!(targets[0].timeout, TIMEOUT_DEFAULT);
@@ -504,6 +542,18 @@ mod tests {
         assert_eq!(url, "http://127.0.0.1:9000/deploys");
         assert_eq!(headers["Authorization"], "Bearer secret");
         assert_eq!(targets[1].attempts, ATTEMPTS_DEFAULT);
+    }
+
+    #[test]
+    fn a_target_of_problems_waits_a_minute_and_keeps_trying_unless_told_otherwise() {
+        let read = |keys: &str| {
+            let text =
+                format!("[[handler]]\nname = 'a'\ncommand = 'true'\n{keys}\nkinds = 'problem'");
+            let recipient = parsed(&text).expect("valid").recipients.remove(0);
+            (recipient.after.as_secs(), recipient.target.attempts)
+        };
+        assert_eq!(read(""), (60, ATTEMPTS_MAX));
+        assert_eq!(read("after = '0s'\nattempts = 2"), (0, 2));
     }
 
     #[test]
@@ -556,6 +606,11 @@ mod tests {
                 "did you mean member-dead?",
             ),
             (format!("{handler}kinds = {{}}"), "expected a string"),
+            (format!("{handler}after = '1m'"), "only problems can wait"),
+            (
+                format!("{handler}kinds = 'problem'\nnames = 'service-dwn'"),
+                "did you mean service-down?",
+            ),
             (format!("{webhook}secret = 'c2hvcnQ='"), "at least 24 bytes"),
             (format!("{webhook}secret = []"), "at least one secret"),
             (

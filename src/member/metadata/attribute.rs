@@ -28,10 +28,12 @@ pub enum Attribute {
     LinkFault,
     /// The lock group that the member has used, whose leases may still run.
     LockGroup,
+    /// The member's handlers and webhooks for problems, and what they were told.
+    Alerts,
 }
 
 impl Attribute {
-    pub(crate) const ALL: [Attribute; 8] = [
+    pub(crate) const ALL: [Attribute; 9] = [
         Attribute::FullName,
         Attribute::Services,
         Attribute::Health,
@@ -40,6 +42,7 @@ impl Attribute {
         Attribute::Unreachable,
         Attribute::LinkFault,
         Attribute::LockGroup,
+        Attribute::Alerts,
     ];
 
     /// The tag key that carries the attribute.
@@ -54,6 +57,7 @@ impl Attribute {
             Attribute::Unreachable => "_rumord.unreachable",
             Attribute::LinkFault => "_rumord.link",
             Attribute::LockGroup => "_rumord.group",
+            Attribute::Alerts => "_rumord.alerts",
         }
     }
 
@@ -70,6 +74,7 @@ impl Attribute {
             Attribute::Unreachable,
             Attribute::LinkFault,
             Attribute::LockGroup,
+            Attribute::Alerts,
         ]
         .map(Attribute::key);
         Self::is_reserved(key) && !counted.contains(&key)

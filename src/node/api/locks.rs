@@ -1,4 +1,4 @@
-//! Crate-private [`Node`] methods for the agent's lock service.
+//! Crate-private [`Node`] methods for the agent's lock service and alerts.
 
 use std::sync::Arc;
 

@@ -108,7 +108,7 @@ pub enum MetadataChange {
     Tags(Tags),
     /// Sets one tag, or removes it.
     Tag(String, Option<String>),
-    /// Sets an attribute.
+    /// Sets an attribute, or removes it if the value is empty.
     #[doc(hidden)]
     Attribute(Attribute, String),
     /// Starts a maintenance window, or replaces the current one.

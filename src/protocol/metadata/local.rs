@@ -36,7 +36,8 @@ pub fn change_local(
         }
         MetadataChange::Tag(key, value) => current.with_tag(key, value.as_deref()),
         MetadataChange::Attribute(attribute, value) => {
-            return update_attribute(cx, gossip, *attribute, Some(value));
+            let value = (!value.is_empty()).then_some(value.as_str());
+            return update_attribute(cx, gossip, *attribute, value);
         }
         MetadataChange::BeginMaintenance(window) => Some(with_window(Some(window.clone()))),
         MetadataChange::EndMaintenance => current.maintenance.is_some().then(|| with_window(None)),

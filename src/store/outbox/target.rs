@@ -12,6 +12,8 @@ use crate::time::doubled;
 
 /// The kind with which a handler subscribes to queries.
 pub(crate) const QUERY_KIND: &str = "query";
+/// The kind with which a target subscribes to problems.
+pub(crate) const PROBLEM_KIND: &str = "problem";
 
 /// Default number of attempts per delivery.
 pub const ATTEMPTS_DEFAULT: u32 = 8;
@@ -62,7 +64,7 @@ pub enum Action {
 /// Selects the events that match all three fields. An empty field matches everything.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Filter {
-    /// Event kinds, such as `member-dead` or `user`. Queries match only if `query` is listed.
+    /// Event kinds, such as `member-dead` or `user`. `query` and `problem` match only if they are listed.
     ///
     /// A Serf handler lists Serf's filters instead, each with the prefix `serf:`, such as
     /// `serf:user:deploy` or `serf:*`. Its program gets Serf's variables and input.
@@ -153,9 +155,15 @@ impl Filter {
         self.takes_kind(subject) && (self.names.is_empty() || self.names.iter().any(matches))
     }
 
+    pub(crate) fn takes_problems(&self) -> bool {
+        self.kinds
+            .iter()
+            .any(|kind| kind.eq_ignore_ascii_case(PROBLEM_KIND))
+    }
+
     fn takes_kind(&self, subject: &Subject<'_>) -> bool {
         if self.kinds.is_empty() {
-            return subject.kind != QUERY_KIND;
+            return ![QUERY_KIND, PROBLEM_KIND].contains(&subject.kind);
         }
         self.kinds
             .iter()

@@ -43,20 +43,30 @@ pub(crate) fn next(
     Ok((position, NextCall::Now(call)))
 }
 
-/// Queues deliveries that have no log entry. They get negative event ids, because the column must be
-/// unique for each target, and those ids are read as 0.
-pub(crate) fn enqueue(
+/// Queues deliveries that have no log entry, each given as its target and body. They get negative event ids, because
+/// the column must be unique for each target, and those ids are read as 0.
+pub(crate) fn enqueue_unlogged(
     transaction: &Transaction<'_>,
-    batch: &MemberCalls,
+    calls: &[(String, String)],
     now: SystemTime,
 ) -> rusqlite::Result<()> {
-    for (target, body) in &batch.calls {
+    for (target, body) in calls {
         transaction.execute(
             "insert into call (target, event_id, body, due_ms, created_ms)
              values (?1, min(0, coalesce((select min(event_id) from call), 0)) - 1, ?2, ?3, ?3)",
             params![target, body, millis(now)],
         )?;
     }
+    Ok(())
+}
+
+/// Queues Serf's member events, and updates the list of running members.
+pub(crate) fn enqueue(
+    transaction: &Transaction<'_>,
+    batch: &MemberCalls,
+    now: SystemTime,
+) -> rusqlite::Result<()> {
+    enqueue_unlogged(transaction, &batch.calls, now)?;
     transaction.execute(RUNNING_TABLE, [])?;
     for (name, body) in &batch.running {
         match body {

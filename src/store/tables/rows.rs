@@ -83,7 +83,7 @@ pub(crate) fn begin_run(connection: &mut Connection, run: &Identity) -> rusqlite
         transaction.execute_batch(
             "delete from member; delete from event; delete from user_event; delete from event_key;
              delete from event_mark; delete from idempotency; delete from rejected_event;
-             drop table if exists last_run; drop table if exists log_span;",
+             drop table if exists last_run; drop table if exists log_span; drop table if exists alert;",
         )?;
     }
     // A start on a full disk skips the migrations, but comes here once there is room.

@@ -3,5 +3,6 @@
 mod crashes;
 mod events;
 mod handlers;
+mod problems;
 mod query_handlers;
 mod serf_handlers;

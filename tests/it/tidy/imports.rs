@@ -28,7 +28,7 @@ const LAYERS: Layers = &[
     ),
     (
         "crate::daemon",
-        "build os logging credentials handlers services dns settings locks diagnostics http consul loader router agent",
+        "build os logging credentials handlers services dns settings locks diagnostics http alerts consul loader router agent",
     ),
     (
         "crate::daemon::locks",

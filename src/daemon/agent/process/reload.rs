@@ -15,6 +15,7 @@ use super::supervisor::Supervisor;
 use crate::api;
 use crate::daemon::agent::seeds;
 use crate::daemon::agent::startup::check::Running;
+use crate::daemon::alerts::Alerts;
 use crate::daemon::credentials::Credentials;
 use crate::daemon::handlers::{Callers, Recipient};
 use crate::daemon::http::{ConfigState, Reloads};
@@ -87,6 +88,7 @@ pub(crate) struct Reloader {
     pub(crate) store: Arc<SqliteStore>,
     pub(crate) credentials: Arc<Credentials>,
     pub(crate) callers: Callers,
+    pub(crate) alerts: Alerts,
     pub(crate) supervisor: Arc<Supervisor>,
 }
 
@@ -184,6 +186,7 @@ impl Reloader {
         if targets {
             self.store.tell(Recipient::targets(&read.recipients));
             self.callers.replace(&read.recipients);
+            self.alerts.replace(&read.recipients);
             settings.recipients.clone_from(&read.recipients);
         }
         self.seeds.reload(&read);

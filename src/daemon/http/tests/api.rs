@@ -212,7 +212,7 @@ impl Api {
             handles: staged.as_ref().map_or(0, |staged| staged.stage.receivers()),
             staged: Mutex::new(staged),
             stop,
-            task: tokio::spawn(serve::run(bounded, subsystems, shutdown)),
+            task: tokio::spawn(serve::Api::with_listener(bounded, subsystems).serve(shutdown)),
             _catalog: catalog,
         }
     }

@@ -16,9 +16,9 @@ use serde_json::{Value, json};
 use support::{Agent, BOUND, Dir, key_file, keygen, poll};
 
 /// A request received by [`server`].
-struct Post {
+pub(super) struct Post {
     headers: BTreeMap<String, String>,
-    body: String,
+    pub(super) body: String,
     received: Instant,
 }
 
@@ -46,7 +46,7 @@ fn server(responses: &'static [&str]) -> (String, Receiver<Post>) {
     (url, posts)
 }
 
-fn read_post(stream: &TcpStream) -> Option<Post> {
+pub(super) fn read_post(stream: &TcpStream) -> Option<Post> {
     let mut reader = BufReader::new(stream);
     let header = |line: String| {
         let (name, value) = line.split_once(": ")?;

@@ -32,33 +32,8 @@ pub(crate) async fn list(State(app): State<App>) -> Result<Response, ApiError> {
     let uptime = started.elapsed().unwrap_or(JOIN_TIME);
     let _ = tokio::time::timeout(JOIN_TIME.saturating_sub(uptime), joined(&app)).await;
 
-    let mut all = Vec::new();
-    #[cfg(feature = "locks")]
-    if let Some(gateway) = &app.process.locks {
-        let group = gateway.overview().await;
-        let snapshot = app.node.snapshot();
-        let is_new = uptime < crate::telemetry::incidents::RESTART_TIME;
-        all = problems::locks::find(&group, is_new, |name| {
-            snapshot.member(name).is_some_and(|member| {
-                Plans::of(member, &app.metrics.incidents()).explain(Symptom::MissingVote)
-            })
-        });
-    }
-
-    let snapshot = app.sampled().await;
-    all.extend(known(&app, &snapshot).await);
-    members::advise_smaller_side(&mut all, &snapshot);
-    if let Some(isolated) = all
-        .iter_mut()
-        .find(|problem| problem.kind() == Some(api::ProblemKind::Isolated))
-    {
-        let last = app.store.last_run().view.unwrap_or_default();
-        node::name_absent(isolated, &snapshot, &last.names(PeerRole::Left));
-        services::name_last_resorts(isolated, ServiceTable::of(&app.view()));
-    }
-
     let body = api::ProblemList {
-        problems: problems::sorted(all),
+        problems: all(&app).await,
     };
     let response = if body.problems.len() <= SHORT_LIST_MAX {
         Json(body).into_response()
@@ -84,30 +59,50 @@ pub(crate) fn list_doc() -> Operation {
     .json::<api::ProblemList>(200, "The problems, with their remedies.")
 }
 
-/// The problems that are known without asking other members, which is all but those of locks.
-pub(crate) async fn known(app: &App, snapshot: &Snapshot) -> Vec<Problem> {
-    let stalls = app.node.event_stalls().await.unwrap_or_default();
-    let host_loss = app.node.host_loss().await.unwrap_or_default();
-    let recent = app.metrics.incidents().clone();
-    let own = api::AgentInfo::new(snapshot, &app.process);
-
-    let mut all = Vec::from_iter(conditions::find(snapshot).chain(node::find(&own)));
-    all.extend(
-        snapshot
-            .overdue_members()
-            .map(|member| members::missing_metadata(&member.name)),
-    );
-    all.extend(app.process.credentials.expiry().problem());
-    for source in &app.process.reported {
-        all.extend(source.problems().await);
+/// All problems, the most urgent first.
+pub(crate) async fn all(app: &App) -> Vec<Problem> {
+    let mut all = Vec::new();
+    #[cfg(feature = "locks")]
+    if let Some(gateway) = &app.process.locks {
+        let group = gateway.overview().await;
+        let snapshot = app.node.snapshot();
+        let uptime = snapshot.node.started.elapsed().unwrap_or_default();
+        let is_new = uptime < crate::telemetry::incidents::RESTART_TIME;
+        all = problems::locks::find(&group, is_new, |name| {
+            snapshot.member(name).is_some_and(|member| {
+                Plans::of(member, &app.metrics.incidents()).explain(Symptom::MissingVote)
+            })
+        });
     }
 
+    let snapshot = app.sampled().await;
+    all.extend(known(app, &snapshot).await);
+    members::advise_smaller_side(&mut all, &snapshot);
+    if let Some(isolated) = all
+        .iter_mut()
+        .find(|problem| problem.kind() == Some(api::ProblemKind::Isolated))
+    {
+        let last = app.store.last_run().view.unwrap_or_default();
+        node::name_absent(isolated, &snapshot, &last.names(PeerRole::Left));
+        services::name_last_resorts(isolated, ServiceTable::of(&app.view()));
+    }
+
+    problems::sorted(all)
+}
+
+/// The problems that are known without asking other members, which is all but those of locks.
+pub(crate) async fn known(app: &App, snapshot: &Snapshot) -> Vec<Problem> {
+    let mut all = of_agent(app, snapshot).await;
+    all.extend(app.store.failing_calls().into_iter().map(events::failing));
+
+    let recent = app.metrics.incidents().clone();
+    let overdue = snapshot.overdue_members();
+    all.extend(overdue.map(|member| members::missing_metadata(&member.name)));
     all.extend(of_members(app, snapshot).await);
     let view = app.view();
     all.extend(members::unhealthy(&view, &recent));
     let pairs = snapshot.unreached.iter().map(api::UnreachablePair::new);
     all.extend(pairs.map(|pair| members::broken_path(&pair)));
-    all.extend(incidents::find(&recent, snapshot));
 
     let (losses, flapping) = {
         let outages = app.views.cache.outages();
@@ -116,14 +111,9 @@ pub(crate) async fn known(app: &App, snapshot: &Snapshot) -> Vec<Problem> {
     all.extend(services::find(ServiceTable::of(&view), &recent, &losses));
     all.extend(flapping.into_iter().map(services::flapping));
 
-    let own_row = snapshot.member(snapshot.local.as_str());
-    let fault = own_row.and_then(MemberView::link_fault);
-    all.extend(host_loss.map(|share| node::packet_loss(share, fault)));
-    all.extend(stalls.iter().map(events::stalled));
-    all.extend(app.store.failing_calls().into_iter().map(events::failing));
-
     // A loopback address of this node is wrong if one of its seeds is on another host.
-    let attempts = match own.advertised {
+    let own_row = snapshot.member(snapshot.local.as_str());
+    let attempts = match own_row.and_then(|row| row.address) {
         Some(address) if address.ip().is_loopback() => {
             app.node.join_attempts().await.unwrap_or_default()
         }
@@ -131,6 +121,28 @@ pub(crate) async fn known(app: &App, snapshot: &Snapshot) -> Vec<Problem> {
     };
     let seeds = Vec::from_iter(attempts.iter().filter_map(|attempt| attempt.resolved));
     members::blame_loopback_addresses(&mut all, snapshot, &seeds);
+    all
+}
+
+/// The problems that this agent has or has witnessed, except for those of its deliveries.
+pub(crate) async fn of_agent(app: &App, snapshot: &Snapshot) -> Vec<Problem> {
+    let own = api::AgentInfo::new(snapshot, &app.process);
+    let mut all = Vec::from_iter(conditions::find(snapshot).chain(node::find(&own)));
+    all.extend(app.process.credentials.expiry().problem());
+    for source in &app.process.reported {
+        all.extend(source.problems().await);
+    }
+
+    let recent = app.metrics.incidents().clone();
+    all.extend(incidents::find(&recent, snapshot));
+
+    let host_loss = app.node.host_loss().await.unwrap_or_default();
+    let own_row = snapshot.member(snapshot.local.as_str());
+    let fault = own_row.and_then(MemberView::link_fault);
+    all.extend(host_loss.map(|share| node::packet_loss(share, fault)));
+
+    let stalls = app.node.event_stalls().await.unwrap_or_default();
+    all.extend(stalls.iter().map(events::stalled));
     all
 }
 

@@ -1,0 +1,212 @@
+//! Sends problems to the handlers and webhooks that have the kind `problem`.
+//!
+//! For each such target, an agent compares the problems that it lists with a [`ledger`] of what the target was told.
+//! The differences wait for their [`schedule`], and then enter the outbox as one [`message`].
+//!
+//! Each agent sends its own problems. Only the first three of the agents that have a target of the same name, its
+//! *candidates*, look for those of the cluster. Each waits longer than the one before, and learns by
+//! [gossip](reports) what the others have delivered. Nothing is agreed, so a message can arrive twice.
+//!
+//! The end of a problem is not sent while the problem may only be hidden from this agent:
+//!
+//! - Another candidate still lists it. Problems such as flapping depend on what an agent has witnessed.
+//! - This agent does not have the whole member table, or has started within the last minute.
+//! - A member that it concerns is restarting, which excuses failing checks.
+
+mod key;
+mod ledger;
+mod message;
+mod reports;
+mod schedule;
+mod sender;
+mod text;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::task::JoinSet;
+use tokio::time::{MissedTickBehavior, interval};
+
+pub(crate) use self::ledger::Records;
+pub(crate) use self::reports::initial_attribute;
+use self::reports::{Peers, Report};
+use self::sender::Sender;
+use super::diagnostics::problems::events;
+use super::handlers::Recipient;
+use super::http::routes::diagnostics::problems;
+use super::http::state::App;
+use crate::api::Problem;
+use crate::member::Attribute;
+use crate::util::task::SpawnBoxed;
+
+/// The time between two looks at the problems.
+const TICK: Duration = Duration::from_secs(5);
+/// An agent without problems of its own looks for them less often, because that reads its configuration.
+const TICKS_PER_IDLE_LOOK: u32 = 3;
+
+/// The task that sends problems. It runs only while a target wants them.
+pub(crate) struct Alerts {
+    app: App,
+    records: Arc<Records>,
+    recipients: Vec<Recipient>,
+    task: JoinSet<()>,
+}
+
+impl Alerts {
+    pub(crate) fn start(app: App, records: Arc<Records>, recipients: &[Recipient]) -> Self {
+        let mut alerts = Alerts {
+            app,
+            records,
+            recipients: Vec::new(),
+            task: JoinSet::new(),
+        };
+        alerts.replace(recipients);
+        alerts
+    }
+
+    /// Follows a reload. If the targets of problems have changed, the waits of unsent problems begin again.
+    pub(crate) fn replace(&mut self, all: &[Recipient]) {
+        let wanted = all.iter().filter(|it| it.target.filter.takes_problems());
+        let recipients = Vec::from_iter(wanted.cloned());
+        if recipients == self.recipients {
+            return;
+        }
+
+        let task = Task {
+            app: self.app.clone(),
+            records: Arc::clone(&self.records),
+            senders: recipients.iter().cloned().map(Sender::new).collect(),
+            own_problems: Vec::new(),
+            saved: String::new(),
+            published: None,
+            unstored: JoinSet::new(),
+        };
+        self.recipients = recipients;
+        self.task = JoinSet::new();
+        self.task.spawn_boxed(task.run());
+    }
+}
+
+struct Task {
+    app: App,
+    records: Arc<Records>,
+    senders: Vec<Sender>,
+    own_problems: Vec<Problem>,
+    /// The records as the store has them.
+    saved: String,
+    /// The value of the attribute.
+    published: Option<String>,
+    /// The deliveries that the outbox has refused.
+    unstored: JoinSet<()>,
+}
+
+impl Task {
+    async fn run(mut self) {
+        self.saved = self.app.store.load_alerts().await.unwrap_or_default();
+        let names = Vec::from_iter(self.senders.iter().map(Sender::name));
+        self.records.restore(&self.saved, &names);
+        if self.senders.is_empty() {
+            return self.publish().await;
+        }
+
+        // The schedules count ticks, so a pause of this agent does not make problems seem to have lasted.
+        let mut ticks = 0;
+        let mut timer = interval(TICK);
+        timer.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        loop {
+            let messages = tokio::select! {
+                _ = timer.tick() => {
+                    ticks += 1;
+                    self.look(ticks).await
+                }
+                () = self.records.delivery() => Vec::new(),
+            };
+            // The other candidates must hear of a delivery even if the disk hangs.
+            self.publish().await;
+            self.save(messages).await;
+        }
+    }
+
+    /// Returns the messages that are due, each with the name of its target.
+    async fn look(&mut self, tick: u32) -> Vec<(String, String)> {
+        let app = &self.app;
+        if tick % TICKS_PER_IDLE_LOOK == 1 || !self.own_problems.is_empty() {
+            self.own_problems = problems::of_agent(app, &*app.sampled().await).await;
+            self.own_problems.retain(key::is_own);
+        }
+
+        let snapshot = app.node.snapshot();
+        let all_reports = reports::read(&snapshot);
+        let mut of_cluster = None;
+        let mut messages = Vec::new();
+        for sender in &mut self.senders {
+            let peers = Peers::new(&all_reports, sender.name(), &snapshot);
+            let mut listed = self.own_problems.clone();
+            if peers.turn.is_some() {
+                if of_cluster.is_none() {
+                    of_cluster = Some(problems::all(app).await);
+                }
+                let all = of_cluster.iter().flatten();
+                listed.extend(all.filter(|problem| !key::is_own(problem)).cloned());
+            }
+
+            // A receiver that was down would otherwise hear of that from every candidate.
+            let failing = app.store.failing_calls().into_iter();
+            let of_others = failing.filter(|calls| calls.target != sender.name());
+            listed.extend(of_others.map(events::failing));
+
+            let incidents = app.metrics.incidents().clone();
+            let name = sender.name().to_owned();
+            let body = self.records.edit(&name, |record| {
+                sender.step(TICK * tick, listed, &peers, record, &snapshot, &incidents)
+            });
+            messages.extend(body.map(|body| (name, body)));
+        }
+        messages
+    }
+
+    async fn publish(&mut self) {
+        let report = |sender: &Sender| -> (String, Report) {
+            let report = self
+                .records
+                .edit(sender.name(), |record| sender.report(record));
+            (sender.name().to_owned(), report)
+        };
+        let value = reports::encode(&BTreeMap::from_iter(self.senders.iter().map(report)));
+        if self.published.as_ref() == Some(&value) {
+            return;
+        }
+
+        self.published = Some(value.clone());
+        if let Err(error) = self.app.node.set_attribute(Attribute::Alerts, value).await {
+            tracing::warn!(%error, "cannot tell the other agents which problems were sent");
+        }
+    }
+
+    /// Stores the records and queues the `messages` in one transaction.
+    async fn save(&mut self, messages: Vec<(String, String)>) {
+        let records = self.records.encode();
+        if records == self.saved && messages.is_empty() {
+            return;
+        }
+        let stored = self
+            .app
+            .store
+            .save_alerts(records.clone(), messages.clone());
+        if stored.await.is_ok() {
+            self.saved = records;
+            return;
+        }
+
+        // A failing disk is itself a problem to send.
+        while self.unstored.try_join_next().is_some() {}
+        for (name, body) in messages {
+            for sender in self.senders.iter().filter(|sender| sender.name() == name) {
+                let recipient = sender.recipient.clone();
+                let delivery = recipient.deliver_unstored(body.clone(), self.records.clone());
+                self.unstored.spawn_boxed(delivery);
+            }
+        }
+    }
+}

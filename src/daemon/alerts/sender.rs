@@ -1,0 +1,167 @@
+//! Finds what one target has not been told yet.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use super::key::{self, Key};
+use super::ledger::{Ledger, Record};
+use super::message::{self, Item};
+use super::reports::{Peers, Report};
+use super::schedule::{Change, Schedule, State};
+use crate::api::Problem;
+use crate::daemon::handlers::Recipient;
+use crate::node::Snapshot;
+use crate::store::outbox::{PROBLEM_KIND, Subject};
+use crate::telemetry::incidents::{Incidents, RESTART_TIME};
+
+/// The time for which a former candidate keeps its ledger, so that its successor can copy it.
+const HANDOVER: Duration = Duration::from_secs(60);
+/// Further problems wait until others have ended. This bounds the attribute and the body.
+const PROBLEMS_MAX: usize = 1000;
+
+pub(super) struct Sender {
+    pub(super) recipient: Recipient,
+    schedule: Schedule,
+    /// The problems that exist as far as this agent knows.
+    current: BTreeMap<Key, Problem>,
+    /// The last time at which this agent was a candidate.
+    candidate_at: Duration,
+}
+
+impl Sender {
+    pub(super) fn new(recipient: Recipient) -> Self {
+        Sender {
+            schedule: Schedule::new(recipient.after),
+            recipient,
+            current: BTreeMap::new(),
+            candidate_at: Duration::ZERO,
+        }
+    }
+
+    pub(super) fn name(&self) -> &str {
+        &self.recipient.target.name
+    }
+
+    /// Takes the problems that the agent has `listed` at `now`, and returns the body of a message if one is due.
+    pub(super) fn step(
+        &mut self,
+        now: Duration,
+        listed: Vec<Problem>,
+        peers: &Peers<'_>,
+        record: &mut Record,
+        snapshot: &Snapshot,
+        incidents: &Incidents,
+    ) -> Option<String> {
+        // A former candidate whose outbox has a message must still learn whether another has delivered it.
+        if peers.turn.is_some() || !record.queued.of_cluster().is_empty() {
+            self.candidate_at = now;
+            for (_, report) in &peers.reports {
+                record.delivered.merge(&report.delivered);
+            }
+        } else if now > self.candidate_at + HANDOVER && snapshot.has_peers() {
+            record.forget_cluster();
+        }
+
+        let told = record.told();
+        self.update_current(listed, &told, snapshot, incidents);
+
+        let unsent = self.unsent(now, &told, peers);
+        let due = self.schedule.due(now, unsent, peers.turn.unwrap_or(0));
+        let items = Vec::from_iter(due.into_iter().filter_map(|(key, state)| {
+            let sequence = told.sequence(&key).checked_add(1)?;
+            record.queued.note(key.clone(), sequence);
+            let problem = match state {
+                State::Open => self.current.get(&key)?.clone(),
+                State::Ended => message::ended(&key, snapshot)?,
+            };
+            Some(Item {
+                key,
+                state,
+                sequence,
+                problem,
+            })
+        }));
+
+        record.prune(|key| peers.has_open(key));
+        (!items.is_empty()).then(|| message::body(self.name(), items, snapshot))
+    }
+
+    pub(super) fn report(&self, record: &Record) -> Report {
+        let delivered = record.delivered.of_cluster();
+        let listed = delivered
+            .open_keys()
+            .filter(|key| self.current.contains_key(key));
+        Report {
+            listed: BTreeSet::from_iter(listed.cloned()),
+            delivered,
+        }
+    }
+
+    fn update_current(
+        &mut self,
+        listed: Vec<Problem>,
+        told: &Ledger,
+        snapshot: &Snapshot,
+        incidents: &Incidents,
+    ) {
+        // A restart excuses a member's failing checks for a minute, but does not repair them.
+        let is_restarting = |name: &String| {
+            name.parse()
+                .is_ok_and(|name| incidents.is_restarting(&name))
+        };
+        self.current
+            .retain(|key, problem| told.is_open(key) && problem.members.iter().any(is_restarting));
+
+        let local = snapshot.local.as_str();
+        let keyed = listed
+            .into_iter()
+            .flat_map(|problem| key::split(problem, local));
+        let selected = keyed.filter(|(key, problem)| self.selects(key, problem, snapshot));
+        let (open, new): (Vec<_>, Vec<_>) = selected.partition(|(key, _)| told.is_open(key));
+        self.current
+            .extend(open.into_iter().chain(new).take(PROBLEMS_MAX));
+    }
+
+    /// Whether the target's filter takes `problem`. The key makes `member-dead` select the members of a partition too.
+    fn selects(&self, key: &Key, problem: &Problem, snapshot: &Snapshot) -> bool {
+        let filter = &self.recipient.target.filter;
+        let takes = |member: &str| {
+            let metadata = snapshot
+                .member(member)
+                .and_then(|member| member.metadata.as_ref());
+            let names = [problem.kind.as_str()]
+                .into_iter()
+                .chain(key.kind().map(|kind| kind.as_str()));
+            names.into_iter().any(|name| {
+                filter.takes(&Subject {
+                    kind: PROBLEM_KIND,
+                    name,
+                    tags: metadata.map(|metadata| &metadata.tags as _),
+                })
+            })
+        };
+        match &problem.members[..] {
+            [] => takes(snapshot.local.as_str()),
+            members => members.iter().any(|member| takes(member)),
+        }
+    }
+
+    fn unsent(&self, now: Duration, told: &Ledger, peers: &Peers<'_>) -> Vec<Change> {
+        let begun = self.current.keys().filter(|key| !told.is_open(key));
+
+        let listed_elsewhere = peers.listed();
+        let can_tell = |key: &Key| {
+            let is_looking = key.is_own() || peers.turn.is_some();
+            // Some problems appear only a while after a start.
+            is_looking && key.kind().is_some() && now > RESTART_TIME
+        };
+        let is_gone =
+            |key: &Key| !self.current.contains_key(key) && !listed_elsewhere.contains(key);
+        let ended = told.open_keys().filter(|key| can_tell(key) && is_gone(key));
+
+        let begun = begun.map(|key| (key.clone(), State::Open));
+        begun
+            .chain(ended.map(|key| (key.clone(), State::Ended)))
+            .collect()
+    }
+}
