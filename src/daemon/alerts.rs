@@ -12,6 +12,7 @@
 //! - Another candidate still lists it. Problems such as flapping depend on what an agent has witnessed.
 //! - This agent does not have the whole member table, or has started within the last minute.
 //! - A member that it concerns is restarting, which excuses failing checks.
+//! - Its service may be on a dead member whose services this agent has never seen.
 
 mod key;
 mod ledger;
@@ -136,12 +137,12 @@ impl Task {
             self.own_problems.retain(key::is_own);
         }
 
-        let snapshot = app.node.snapshot();
-        let all_reports = reports::read(&snapshot);
+        let view = app.view();
+        let all_reports = reports::read(&view.snapshot);
         let mut of_cluster = None;
         let mut messages = Vec::new();
         for sender in &mut self.senders {
-            let peers = Peers::new(&all_reports, sender.name(), &snapshot);
+            let peers = Peers::new(&all_reports, sender.name(), &view.snapshot);
             let mut listed = self.own_problems.clone();
             if peers.turn.is_some() {
                 if of_cluster.is_none() {
@@ -159,7 +160,7 @@ impl Task {
             let incidents = app.metrics.incidents().clone();
             let name = sender.name().to_owned();
             let body = self.records.edit(&name, |record| {
-                sender.step(TICK * tick, listed, &peers, record, &snapshot, &incidents)
+                sender.step(TICK * tick, listed, &peers, record, &view, &incidents)
             });
             messages.extend(body.map(|body| (name, body)));
         }
@@ -184,7 +185,7 @@ impl Task {
         }
     }
 
-    /// Stores the records and queues the `messages` in one transaction.
+    /// Stores the records if they have changed, and queues the `messages`.
     async fn save(&mut self, messages: Vec<(String, String)>) {
         let records = self.records.encode();
         if records == self.saved && messages.is_empty() {

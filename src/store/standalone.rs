@@ -57,7 +57,7 @@ impl SqliteStore {
         answer
     }
 
-    /// Stores the `records` of sent problems, and queues the `calls` (target and body) that they count as sent.
+    /// Stores the `records` of sent problems, and queues the `calls`, each given as its target and body.
     pub(crate) fn save_alerts(
         &self,
         records: String,

@@ -91,7 +91,9 @@ impl Ledger {
 pub(super) struct Record {
     /// The changes that any agent has delivered.
     pub(super) delivered: Ledger,
-    /// The later changes in this agent's outbox.
+    /// The later changes that this agent has put into its outbox. A restart or a change of the target forgets them, so
+    /// that those of a parked message are sent again.
+    #[serde(skip)]
     pub(super) queued: Ledger,
 }
 
@@ -141,12 +143,14 @@ impl Records {
     pub(super) fn restore(&self, saved: &str, targets: &[&str]) {
         let saved: BTreeMap<String, Record> = serde_json::from_str(saved).unwrap_or_default();
         for (target, saved) in saved {
-            self.edit(&target, |record| {
-                record.delivered.merge(&saved.delivered);
-                record.queued.merge(&saved.queued);
-            });
+            self.edit(&target, |record| record.delivered.merge(&saved.delivered));
         }
-        locked(&self.by_target).retain(|target, _| targets.contains(&target.as_str()));
+
+        let mut records = locked(&self.by_target);
+        records.retain(|target, _| targets.contains(&target.as_str()));
+        for record in records.values_mut() {
+            record.queued = Ledger::default();
+        }
     }
 
     /// Waits until this agent has delivered a message.
@@ -253,9 +257,16 @@ mod tests {
     }
 
     #[test]
+    fn a_changed_target_is_told_again_what_was_only_queued() {
+        let records = Records::default();
+        records.edit("ops", |record| record.queued = old(1));
+        records.restore(&records.encode(), &["ops"]);
+        assert!(records.edit("ops", |record| record.told()).is_empty());
+    }
+
+    #[test]
     fn the_stored_format_stays_readable() {
-        let saved =
-            r#"{"ops":{"delivered":{"member-dead/n2":{"sequence":1,"unix_s":0}},"queued":{}}}"#;
+        let saved = r#"{"ops":{"delivered":{"member-dead/n2":{"sequence":1,"unix_s":0}}}}"#;
         let records = Records::default();
         records.restore(saved, &["ops"]);
         assert_eq!(records.edit("ops", |record| record.told()), old(1));

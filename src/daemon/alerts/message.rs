@@ -33,6 +33,9 @@ pub(super) fn ended(key: &Key, snapshot: &Snapshot) -> Option<Problem> {
     let kind = key.kind()?;
     let subject = key.subject();
     let detail = match (kind, snapshot.member(subject)) {
+        (_, Some(member)) if !kind.is_about_service() && member.maintenance_until.is_some() => {
+            format!("{subject} is in maintenance")
+        }
         (ProblemKind::MemberDead, Some(member)) => {
             format!("{subject} is {}", member.status.as_str())
         }

@@ -8,9 +8,12 @@ use super::ledger::{Ledger, Record};
 use super::message::{self, Item};
 use super::reports::{Peers, Report};
 use super::schedule::{Change, Schedule, State};
-use crate::api::Problem;
+use crate::api::{Problem, ProblemKind};
 use crate::daemon::handlers::Recipient;
-use crate::node::Snapshot;
+use crate::daemon::services::cluster_catalog::View;
+use crate::daemon::services::cluster_catalog::table::ServiceTable;
+use crate::member::{Health, Status};
+use crate::node::MemberView;
 use crate::store::outbox::{PROBLEM_KIND, Subject};
 use crate::telemetry::incidents::{Incidents, RESTART_TIME};
 
@@ -49,9 +52,11 @@ impl Sender {
         listed: Vec<Problem>,
         peers: &Peers<'_>,
         record: &mut Record,
-        snapshot: &Snapshot,
+        view: &View,
         incidents: &Incidents,
     ) -> Option<String> {
+        let snapshot = &view.snapshot;
+
         // A former candidate whose outbox has a message must still learn whether another has delivered it.
         if peers.turn.is_some() || !record.queued.of_cluster().is_empty() {
             self.candidate_at = now;
@@ -63,9 +68,9 @@ impl Sender {
         }
 
         let told = record.told();
-        self.update_current(listed, &told, snapshot, incidents);
+        self.update_current(listed, &told, view, incidents);
 
-        let unsent = self.unsent(now, &told, peers);
+        let unsent = self.unsent(now, &told, peers, view);
         let due = self.schedule.due(now, unsent, peers.turn.unwrap_or(0));
         let items = Vec::from_iter(due.into_iter().filter_map(|(key, state)| {
             let sequence = told.sequence(&key).checked_add(1)?;
@@ -101,7 +106,7 @@ impl Sender {
         &mut self,
         listed: Vec<Problem>,
         told: &Ledger,
-        snapshot: &Snapshot,
+        view: &View,
         incidents: &Incidents,
     ) {
         // A restart excuses a member's failing checks for a minute, but does not repair them.
@@ -112,48 +117,64 @@ impl Sender {
         self.current
             .retain(|key, problem| told.is_open(key) && problem.members.iter().any(is_restarting));
 
-        let local = snapshot.local.as_str();
+        // The filter applies only to new problems. An open one has not ended if the filter or a member's tags change.
+        let local = view.snapshot.local.as_str();
         let keyed = listed
             .into_iter()
             .flat_map(|problem| key::split(problem, local));
-        let selected = keyed.filter(|(key, problem)| self.selects(key, problem, snapshot));
-        let (open, new): (Vec<_>, Vec<_>) = selected.partition(|(key, _)| told.is_open(key));
-        self.current
-            .extend(open.into_iter().chain(new).take(PROBLEMS_MAX));
+        let (open, mut new): (Vec<_>, Vec<_>) = keyed.partition(|(key, _)| told.is_open(key));
+        new.retain(|(key, problem)| self.selects(key, problem, view));
+        new.truncate(PROBLEMS_MAX.saturating_sub(open.len()));
+        self.current.extend(open.into_iter().chain(new));
     }
 
     /// Whether the target's filter takes `problem`. The key makes `member-dead` select the members of a partition too.
-    fn selects(&self, key: &Key, problem: &Problem, snapshot: &Snapshot) -> bool {
-        let filter = &self.recipient.target.filter;
+    fn selects(&self, key: &Key, problem: &Problem, view: &View) -> bool {
+        let names = [
+            problem.kind.as_str(),
+            key.kind().map_or("", ProblemKind::as_str),
+        ];
         let takes = |member: &str| {
-            let metadata = snapshot
+            let metadata = view
+                .snapshot
                 .member(member)
                 .and_then(|member| member.metadata.as_ref());
-            let names = [problem.kind.as_str()]
+            let tags = metadata.map(|metadata| &metadata.tags as _);
+            let subject = |name| Subject {
+                kind: PROBLEM_KIND,
+                name,
+                tags,
+            };
+            names
                 .into_iter()
-                .chain(key.kind().map(|kind| kind.as_str()));
-            names.into_iter().any(|name| {
-                filter.takes(&Subject {
-                    kind: PROBLEM_KIND,
-                    name,
-                    tags: metadata.map(|metadata| &metadata.tags as _),
-                })
-            })
+                .any(|name| self.recipient.target.filter.takes(&subject(name)))
         };
-        match &problem.members[..] {
-            [] => takes(snapshot.local.as_str()),
-            members => members.iter().any(|member| takes(member)),
+        if problem.members.is_empty() {
+            return takes(view.snapshot.local.as_str());
         }
+
+        // A service's problem names only the host of its worst instance.
+        let table = ServiceTable::of(view);
+        let instances = problem
+            .service
+            .iter()
+            .flat_map(|service| table.instances(service));
+        let mut failing = instances.filter(|instance| instance.health() != Health::Passing);
+        problem.members.iter().any(|member| takes(member))
+            || failing.any(|instance| takes(instance.host.member.name.as_str()))
     }
 
-    fn unsent(&self, now: Duration, told: &Ledger, peers: &Peers<'_>) -> Vec<Change> {
+    fn unsent(&self, now: Duration, told: &Ledger, peers: &Peers<'_>, view: &View) -> Vec<Change> {
         let begun = self.current.keys().filter(|key| !told.is_open(key));
 
         let listed_elsewhere = peers.listed();
         let can_tell = |key: &Key| {
             let is_looking = key.is_own() || peers.turn.is_some();
             // Some problems appear only a while after a start.
-            is_looking && key.kind().is_some() && now > RESTART_TIME
+            is_looking
+                && key.kind().is_some()
+                && now > RESTART_TIME
+                && !may_be_on_unknown_host(key, view)
         };
         let is_gone =
             |key: &Key| !self.current.contains_key(key) && !listed_elsewhere.contains(key);
@@ -164,4 +185,17 @@ impl Sender {
             .chain(ended.map(|key| (key.clone(), State::Ended)))
             .collect()
     }
+}
+
+/// Whether `key` is about a service that only seems to be gone. An agent that has started after a member's death may
+/// have no record of that member's services.
+fn may_be_on_unknown_host(key: &Key, view: &View) -> bool {
+    let is_unknown =
+        |member: &MemberView| member.status == Status::Dead && member.metadata.is_none();
+    key.kind() == Some(ProblemKind::ServiceDown)
+        && ServiceTable::of(view)
+            .instances(key.subject())
+            .next()
+            .is_none()
+        && view.snapshot.members.iter().any(is_unknown)
 }

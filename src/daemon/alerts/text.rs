@@ -20,17 +20,27 @@ pub(super) fn inert(line: &str) -> String {
             // Markdown's `[label](URL)`.
             '(' if previous == ']' => text.push_str(" ("),
             '.' if !previous.is_whitespace() && next.is_alphabetic() => text.push_str("[.]"),
-            // Users, channels and the schemes of URLs.
-            '@' | '~' | '#' if !next.is_whitespace() => text.extend([character, ' ']),
-            ':' if (previous.is_alphabetic() || next == '/') && !next.is_whitespace() => {
-                text.push_str(": ")
-            }
+            // Users, channels, and entities such as `&commat;`, which Mattermost decodes first.
+            '@' | '~' | '#' | '&' if !next.is_whitespace() => text.extend([character, ' ']),
+            ':' if next == '/' || ends_with_scheme(&text) => text.push_str(": "),
             _ if character.is_control() => text.push(' '),
             _ => text.push(character),
         }
         previous = character;
     }
     text
+}
+
+/// Whether `text` ends with a scheme that forms a link without `//`.
+fn ends_with_scheme(text: &str) -> bool {
+    let word = text
+        .rsplit(|character: char| !character.is_alphabetic())
+        .next();
+    word.is_some_and(|word| {
+        ["mailto", "tel"]
+            .iter()
+            .any(|scheme| word.eq_ignore_ascii_case(scheme))
+    })
 }
 
 #[cfg(test)]
@@ -42,6 +52,7 @@ mod tests {
         for (line, expected) in [
             ("<!channel> <@U1>", "‹!channel› ‹@ U1›"),
             ("@all ~town-square #ops", "@ all ~ town-square # ops"),
+            ("&commat;all &#64;all", "& commat;all & # 64;all"),
             ("[pay](/login)", "[pay] (/login)"),
             ("https://evil.example/x", "https: //evil[.]example/x"),
             ("s3://1.2.3.4 mailto:a@b", "s3: //1.2.3.4 mailto: a@ b"),
@@ -54,7 +65,7 @@ mod tests {
 
     #[test]
     fn an_ordinary_description_is_unchanged() {
-        let line = "n3 is dead: dead since 2027-01-10T14:00:00.120Z; 10.0.0.3:7480 is silent. Run `rumord explain n3`";
+        let line = "n3 is dead: dead since 2027-01-10T14:00:00.120Z; service:web on 10.0.0.3:80 is critical. Run `rumord explain n3`";
         assert_eq!(inert(line), line);
     }
 }

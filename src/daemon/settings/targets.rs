@@ -49,7 +49,8 @@ pub(crate) const EXAMPLE: &str = "
 # The filters kinds, names and tags are optional. For member events they match the member's name
 # and tags; for user events, the event's name and the sender's tags. A handler reads the event as
 # JSON on stdin, and its fields from variables such as RUMORD_EVENT_KIND. A webhook receives it in
-# a POST request, which is signed if secret or secret_file is set.
+# a POST request, which is signed if secret or secret_file is set. With the kind problem, one of
+# the agents that have the target sends each problem that lasts for a while, and its end.
 #
 # [[handler]]
 # name = \"on-failure\"
@@ -65,8 +66,6 @@ pub(crate) const EXAMPLE: &str = "
 # headers = { Authorization = \"Bearer secret\" }
 # kinds = [\"user\"]
 # names = [\"deploy\"]
-#
-# One of the agents that have this webhook sends each problem that lasts a minute, and its end.
 #
 # [[webhook]]
 # name = \"ops\"

@@ -278,7 +278,7 @@ fn slow_joins_and_restarts_neither_repeat_an_open_problem_nor_lose_its_end() {
     chat.expect_none();
     chat.expect_none();
 
-    clean(&agents[0].command_line("service add web --port 80"));
+    clean(&agents[0].command_line("service report service:web passing"));
     chat.expect_one(&["ended service-down/web"]);
 }
 
@@ -303,6 +303,46 @@ fn slow_a_rolling_restart_a_deployment_and_a_short_outage_send_nothing() {
     cluster.restart(&mut agents, 3);
 
     chat.expect_none();
+    chat.expect_none();
+}
+
+#[test]
+#[ignore = "slow"]
+fn slow_a_service_stays_down_although_the_restarted_agents_know_nothing_of_it() {
+    let chat = Chat::start();
+    let cluster = cluster_with(&chat.target("20s"));
+    let mut agents = cluster.start_many(3);
+    clean(&agents[2].command_line("service add db --port 80 --persist"));
+    clean(&agents[2].command_line("wait --converged"));
+    agents[2].kill();
+    chat.expect_one(&["open member-dead/n3", "open service-down/db"]);
+
+    for index in 0..2 {
+        restart(&cluster, &mut agents, index);
+    }
+    chat.expect_none();
+    chat.expect_none();
+
+    cluster.restart(&mut agents, 2);
+    chat.expect(&["ended member-dead/n3", "ended service-down/db"]);
+}
+
+#[test]
+#[ignore = "slow"]
+fn slow_tags_select_a_service_by_any_of_its_failing_hosts() {
+    let chat = Chat::start();
+    let cluster = cluster_with(&(chat.target("0s") + "tags = { dc = 'b' }"));
+    let agents: [Agent; 3] = cluster.start();
+    clean(&agents[2].command_line("tags set dc=b"));
+    clean(&agents[1].command_line("service add web --port 80"));
+    for (index, service) in [(0, "web"), (0, "db"), (2, "web")] {
+        clean(
+            &agents[index].command_line(&format!("service add {service} --port 80 --check-ttl 1h")),
+        );
+    }
+    chat.expect_one(&["open service-degraded/web"]);
+
+    clean(&agents[2].command_line("tags set dc=a"));
     chat.expect_none();
 }
 
@@ -409,7 +449,7 @@ fn slow_the_recipe_works_as_printed() {
 fn slow_a_reload_adds_and_removes_a_target() {
     let chat = Chat::start();
     let dir = Dir::new();
-    let config = dir.write("rumord.toml", "");
+    let config = dir.write("rumord.toml", "# No target");
     let agent = Agent::start("n1", &["--config", &config]);
     clean(&agent.command_line("service add web --port 80 --check-ttl 1h"));
 
@@ -417,7 +457,7 @@ fn slow_a_reload_adds_and_removes_a_target() {
     clean(&agent.command_line("reload"));
     chat.expect(&["open service-down/web"]);
 
-    dir.write("rumord.toml", "");
+    dir.write("rumord.toml", "# No target");
     clean(&agent.command_line("reload"));
     clean(&agent.command_line("service add db --port 81 --check-ttl 1h"));
     chat.expect_none();
