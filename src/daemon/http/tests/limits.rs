@@ -221,7 +221,7 @@ async fn open_connections_do_not_delay_shutdown() {
 }
 
 #[tokio::test]
-async fn a_refusal_is_short_and_precedes_the_parsing_of_surplus_checks() {
+async fn a_refusal_is_short_and_a_body_with_too_many_objects_is_not_parsed() {
     let api = Api::serve(lone()).await;
     let register = "/v1/agent/service/register";
     // Only the parser would find that the body has no end.
