@@ -101,7 +101,8 @@ pub(crate) mod internals {
     pub use super::view::{MemberState, TableCursor};
 }
 
-// With its 12 bytes in the index, a member costs 60 bytes in addition to its record.
+// Every node holds one entry per member, so this guards the memory of large clusters. With its 12 bytes in the
+// table's index, a member costs 60 bytes in addition to its record.
 const _: () = assert!(size_of::<Entry<ArrivalWindow>>() <= 48);
 
 /// One node of the cluster.
@@ -278,6 +279,7 @@ impl Node {
         effects: &mut Effects,
         operation: impl FnOnce(&mut Subsystems, &mut Context) -> T,
     ) -> T {
+        // The context borrows the caller's buffer for the call, and the second swap returns it.
         self.cx.swap_effects(effects);
         self.subsystems.advance(&mut self.cx, now);
         let result = operation(&mut self.subsystems, &mut self.cx);

@@ -1,4 +1,5 @@
-//! Reads the core's startup options from the store, and saves this run's place in its cluster.
+//! Carries a node's state from one run to the next. It converts what the store has restored into the protocol
+//! core's startup options, and saves this run's cluster and join list for the next start.
 
 use std::collections::BTreeSet;
 use std::time::SystemTime;
@@ -9,12 +10,14 @@ use super::seeds::resolve;
 use crate::member::{Remembered, keyed_hash};
 use crate::protocol::{JoinEntry, LastRun, Node, SavedState};
 
-/// The hash domain of a join command, which may contain a secret.
+/// Separates the hash of a join command from other uses of `keyed_hash`.
 const COMMAND_DOMAIN: u64 = 40;
 /// Maximum former peers that a warning names.
 const NAMED_MAX: usize = 5;
 
-/// The configured join addresses and join command.
+/// The configured join addresses and join command. The core compares them with those of the last run, to notice a
+/// move to another cluster. The command appears only as a hash, because the list is stored and a command may
+/// contain a secret.
 pub(super) fn join_list(options: &NodeConfig) -> Vec<JoinEntry> {
     let addresses = options.join.iter().map(|text| {
         JoinEntry::new(
@@ -30,7 +33,7 @@ pub(super) fn join_list(options: &NodeConfig) -> Vec<JoinEntry> {
     addresses.chain(command).collect()
 }
 
-/// The core's share of `restored`, given the wall-clock time `now`.
+/// The part of `restored` that the protocol core needs, given the wall-clock time `now`.
 pub(super) fn saved_state(
     options: &NodeConfig,
     restored: &Restored,
@@ -57,7 +60,8 @@ pub(super) fn saved_state(
     }
 }
 
-/// Tells the operator how to return to the `former` peers, since a replaced seed looks like a move.
+/// Warns that the node takes its new join list for a move to another cluster. The operator may only have replaced a
+/// seed, so the warning says how to return to the `former` peers.
 pub(super) fn warn_of_move(mut former: Vec<Remembered>) {
     former.sort_by_key(|peer| peer.silence);
     let (names, addresses): (Vec<_>, Vec<_>) = former
@@ -91,6 +95,7 @@ impl RunRecorder {
         let mut run = core.last_run();
         let entries = BTreeSet::from_iter(join.cloned().chain(run.join));
         run.join = entries.into_iter().collect();
+        // A node that has never been a member has no view, and so no cluster to remember.
         if run.view.is_some() && self.saved.as_ref() != Some(&run) {
             store.record_last_run(self.saved.insert(run));
         }

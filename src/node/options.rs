@@ -40,14 +40,16 @@ pub(crate) struct NodeConfig {
     pub(crate) exit_detection: bool,
     pub(crate) mark_faulty_link: bool,
     pub(crate) omit_when_marked: bool,
-    /// The limit on a lost member's time in doubt.
+    /// The longest time for which a lost member is *in doubt*: lost with most of the cluster, and perhaps still
+    /// running.
     pub(crate) doubt_timeout: Duration,
     /// Whether members announce a restart even when they are removed for good.
     pub(crate) expects_scale_downs: bool,
     pub(crate) dedicated_thread: bool,
     /// A maintenance window that is in force before the first gossip.
     pub(crate) maintenance: Option<MaintenanceWindow>,
-    /// The source of join addresses that will be set later, so that an empty list starts no cluster.
+    /// The command whose output will provide join addresses. While it is set, an empty join list does not make the
+    /// node start a cluster of its own.
     pub(crate) join_command: Option<String>,
     /// Replaces the system's network, clocks and random numbers.
     pub(crate) host: Option<VirtualHost>,

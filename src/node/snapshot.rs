@@ -36,9 +36,9 @@ pub struct Snapshot {
     pub cluster: String,
     /// This node's name.
     pub local: NodeName,
-    /// Counts changes of name, address, status, generation, incarnation, tags, services, maintenance
-    /// and doubt. It never decreases, even across restarts. Each node counts in its own range, so
-    /// indexes from different nodes are not comparable.
+    /// Counts changes of name, address, status, generation, incarnation, tags, services, maintenance and doubt
+    /// (whether a lost member may still be running). It never decreases, even across restarts. Each node counts in
+    /// its own range, so indexes from different nodes are not comparable.
     pub index: u64,
     /// Equal on two nodes exactly when their tables are equal (suspect counted as alive).
     pub fingerprint: u64,
@@ -62,6 +62,7 @@ pub struct Snapshot {
     pub explanations: Arc<BTreeMap<NameHash, Arc<Explained>>>,
     /// This node itself.
     pub node: NodeView,
+    /// Decides which lookups this snapshot may answer.
     pub(crate) authority: Authority,
 }
 
@@ -109,12 +110,14 @@ impl Snapshot {
         matches!(self.view(), ClusterView::Alone | ClusterView::Whole)
     }
 
-    /// The running members whose first metadata is overdue. Only these have an address without it.
+    /// The running members whose first metadata is overdue. A row without metadata shows an address only once it is
+    /// overdue, which is how they are recognised.
     ///
     /// Large metadata arrives shortly after the news of its member. Until then, a restarted member is listed with its
     /// previous tags and instances. A new member's metadata is overdue after two probe periods, until it arrives or the
     /// member is dead. `rumord doctor` names such members.
     pub(crate) fn overdue_members(&self) -> impl Iterator<Item = &MemberView> {
+        // While no metadata is being fetched, none can be overdue, so the scan ends at once.
         let is_fetching = !self.node.queues.contains(&(Queue::MetadataPulls, 0));
         let members = self.members.iter().take_while(move |_| is_fetching);
         members.filter(|member| member.lacks_metadata() && member.address.is_some())
@@ -238,6 +241,7 @@ impl MemberView {
             .map_or(self.generation, |metadata| metadata.generation)
     }
 
+    /// Whether the member has asked to be forgotten some time after its death or leave.
     pub(crate) fn is_ephemeral(&self) -> bool {
         self.metadata
             .as_deref()

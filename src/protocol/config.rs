@@ -42,20 +42,22 @@ pub struct Config {
     /// Use about 1.5 times the 99.9th percentile of the round-trip time. If it is too short, slow
     /// acks cause needless indirect probes. Range 1 ms to `probe_period` / 4.
     pub ack_timeout: Duration,
-    /// The time to wait for a relay before asking more relays. At least `ack_timeout`.
+    /// The time to wait for a relay, a member that probes on this node's behalf, before asking more relays. Range
+    /// `ack_timeout` to `probe_period` / 2.
     pub relay_timeout: Duration,
     /// The number of indirect probes after the first miss (SWIM's k). A third as many are used at
     /// low loss, and up to eight times as many at later stages. Range 1 to 16.
     pub relays: usize,
     /// The timer delay above which a node attributes missing acks to itself.
     pub late_threshold: Duration,
-    /// The phi at which a member becomes suspect. Range 1 to 50. A higher value tolerates proportionally
-    /// longer stalls, up to half of `pause_tolerance`.
+    /// The phi at which a member becomes suspect. Phi is -log10 of the probability that a running member would be
+    /// this silent. Range 1 to 50. A higher value tolerates proportionally longer stalls, up to half of
+    /// `pause_tolerance`.
     pub phi_suspect: f64,
     /// The phi that must accrue after `pause_tolerance` before a member is dead. Range 0.1 to 50.
     pub phi_late: f64,
-    /// The minimum phi at which a member is dead. It is raised with the cluster size, so that the
-    /// whole cluster expects one false death per year. Range 1 to 50.
+    /// The minimum phi at which a member is dead. It is raised with the cluster size, so that the whole cluster
+    /// expects one false death per year. Range `phi_suspect` to 50.
     pub phi_dead: f64,
     /// The delay before the first push of an update, which batches updates that arrive together.
     pub push_delay: Duration,
@@ -75,13 +77,14 @@ pub struct Config {
     /// The time for which user events are retained for dead or partitioned members. Range 1 min to
     /// 10,000 h.
     pub event_retention: Duration,
-    /// The expected latency of one hop, about 2 ms in a data centre. A member aggregates event acks
-    /// for this long per hop below it. Range 100 us to 1 s.
+    /// The expected latency of one hop, about 2 ms in a data centre. Acks of an event return along the tree that
+    /// spread it, and a member gathers them for this long per level below it. Range 100 us to 1 s.
     pub event_link: Duration,
-    /// The additional time that an origin waits before it asks directly for missing acks. Range
+    /// The additional time that the sender of an event waits before it asks directly for missing acks. Range
     /// `event_link` to 1 min.
     pub event_patience: Duration,
-    /// The time for which a table must be unchanged before a fingerprint mismatch starts a sync.
+    /// The time for which a table must be unchanged before a mismatch with a peer's fingerprint, the hash of its
+    /// table, starts an exchange of the differing records (a sync).
     pub quiet: Duration,
     /// The time after which a fingerprint mismatch starts a sync even though tables keep changing.
     pub mismatch_timeout: Duration,
@@ -311,6 +314,7 @@ impl Config {
         )?;
         number("relays", self.relays, 1, 16)?;
         number("heartbeats_per_message", self.heartbeats_per_message, 0, 32)?;
+        // 1232 bytes fit into IPv6's minimum MTU, and 65,000 into the largest UDP datagram.
         number("datagram_bytes_max", self.datagram_bytes_max, 1232, 65_000)?;
         number("push_rate", self.push_rate, 4096, u32::MAX)?;
         number("push_burst", self.push_burst, self.push_rate, u32::MAX)?;

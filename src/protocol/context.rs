@@ -1,8 +1,8 @@
 //! The state that all subsystems share, and their only way to produce output.
 //!
-//! [`Context`] holds the configuration, the time, the member table with its side tables, the timers
-//! and the random number generators. It takes no protocol decisions. Effects apply immediately and
-//! in call order; nothing is queued for later.
+//! [`Context`] holds the configuration, the time, the member table, further state per member, the timers and the
+//! random number generators. It takes no protocol decisions. A change to any of these applies at once, so the next
+//! subsystem sees it. Output is appended to the caller's buffer in the order of the calls.
 
 mod estimates;
 mod local;
@@ -64,11 +64,14 @@ pub struct Context {
     pub now: Instant,
     /// The member table. Records are changed through [`Context::merge`].
     pub table: Table<ArrivalWindow>,
+    /// What this node has measured about the peers that it talks to, such as round-trip times.
     pub contacts: Contacts,
-    /// Announced metadata that has not arrived. Until it does, the announcement provides the
-    /// member's address and is gossiped in place of the record.
+    /// Metadata that is too large for gossip is only announced, and then fetched. These are the announcements whose
+    /// metadata has not arrived. Until it does, the announcement provides the member's address and is gossiped in
+    /// place of the record.
     pub announced: Announcements,
-    /// The local metadata that is sent to peers while later changes are withheld.
+    /// During a burst of changes to the local metadata, the node withholds them so as to send them as one.
+    /// Meanwhile peers get this version, the last that was released. `None` if nothing is withheld.
     pub released: Option<Arc<Metadata>>,
     pub timers: Timers,
     pub rngs: Rngs,
@@ -81,13 +84,18 @@ pub struct Context {
     pub stats: Stats,
     /// The sender of the message being handled or answered.
     pub current_sender: Option<NameHash>,
-    /// At most one verdict origin per member, with the state that it explains.
+    /// For a suspect or dead member, which node reached that verdict and on what evidence. The claim is the state
+    /// that the verdict produced.
     origins: SortedMap<NameHash, (StatusClaim, VerdictOrigin)>,
     /// At most one announced restart per member: its process, and the end of its grace period.
     restarts: SortedMap<NameHash, (ProcessKey, Instant)>,
+    /// The recent pauses of this process, which it reports to its peers.
     own_stalls: OwnStalls,
+    /// The ends of the members' maintenance windows.
     windows: Windows,
+    /// The compressed form and the digest of the members' metadata, which are expensive to compute.
     packing: PackingCache,
+    /// The purpose of each open outgoing stream.
     exchanges: SortedMap<ExchangeId, Exchange>,
     next_exchange: u64,
     /// Counted since the last report.
@@ -116,6 +124,7 @@ impl Context {
         let window = || ArrivalWindow::new(config.probe_period);
         table.merge(now, &identity.record()?, window);
 
+        // A random phase keeps nodes that start together from probing at the same instants.
         let first_period = now + config.probe_period.mul_f64(rngs.share());
         Ok(Context {
             cluster: ClusterTag::of(&identity.cluster),
@@ -219,24 +228,31 @@ impl Context {
         self.timers.next().unwrap_or(Instant::FAR_FUTURE)
     }
 
-    /// Whether the node will reset its state when it is next called at `now`.
+    /// Whether the node has been suspended for so long that it will reset its state when it is next called at
+    /// `now`. Its stale records could otherwise revive members that have died since. A node without active peers
+    /// has no such records.
     pub fn has_overslept(&self, now: Instant) -> bool {
         now > self.now + self.staleness_limit() && !self.table.active().is_empty()
     }
 
-    /// The longest time a record may go unverified: a quarter of the tombstone lifetime.
+    /// The longest time for which a record may go unverified. It must stay well below the lifetime of a tombstone,
+    /// which is twice `dead_retention`, because only the tombstone rejects a stale record.
     pub fn staleness_limit(&self) -> Duration {
         self.config.dead_retention / 2
     }
 
-    /// The position of this node within its probe periods. The period before the first has the
-    /// highest number, so a receiver can tell when the first begins.
+    /// The number of the current probe period, and the part of it that has passed. The period before the first has
+    /// the highest number, so a receiver can tell when the first begins.
     pub fn period_phase(&self) -> PeriodPhase {
         let period = nanos(self.config.probe_period).max(1);
-        let all_numbers = period.saturating_mul(1 << 16);
+        // Period numbers wrap at 2^16. Adding one whole cycle changes no number, but keeps the difference positive
+        // before the first period.
+        let wrap_around = period.saturating_mul(1 << 16);
         let first = self.local.first_period.as_nanos();
-        let passed = (self.now.as_nanos() + all_numbers).saturating_sub(first);
+        let passed = (self.now.as_nanos() + wrap_around).saturating_sub(first);
         PeriodPhase {
+            // Both fields have 16 bits: the number is taken modulo 2^16, and the phase counts 65,536ths of a
+            // period.
             period: ((passed / period) & 0xffff) as u16,
             phase: ((passed % period) * 65_536 / period) as u16,
         }

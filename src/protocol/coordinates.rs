@@ -53,7 +53,8 @@ pub struct Locator {
     refresh: Option<Refresh>,
 }
 
-/// Omits the coordinates, which must not affect the state hash.
+/// Omits the coordinates. `Node::state_hash` hashes the `Debug` output, and must cover only what affects the
+/// protocol.
 impl fmt::Debug for Locator {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Locator")
@@ -85,7 +86,8 @@ impl Locator {
             .unwrap_or(Coordinate::INITIAL)
     }
 
-    /// Adds the local coordinate to a finished ack, so that it never displaces gossip.
+    /// Adds the local coordinate to an ack if there is room. The ack is otherwise complete, so the coordinate never
+    /// displaces gossip.
     pub fn attach(&self, cx: &Context, reply: &mut Message, budget: usize) {
         let extension = Extension::coordinate(PackedCoordinate::new(&self.local(cx)));
         if wire::encode(cx.cluster, reply).len() + extension.encoded_bytes() <= budget
@@ -98,7 +100,7 @@ impl Locator {
 
     /// Updates the local coordinate from an ack that arrived after `rtt`.
     pub fn on_ack(&mut self, cx: &mut Context, ack: &Ack, rtt: Duration) {
-        // A rival for this node's name has a coordinate of its own.
+        // Another process that claims this node's name must not overwrite the local coordinate.
         if ack.sender.member == cx.local.hash {
             return;
         }

@@ -39,17 +39,23 @@ use crate::time::Instant;
 /// All subsystems of a node.
 #[derive(Clone, Debug)]
 pub struct Subsystems {
+    /// Network coordinates.
     pub locator: Locator,
     pub queries: Queries,
+    /// Gossip, user events and the keyring, which all put data on pings and acks.
     pub piggyback: Piggyback,
+    /// Serves metadata that is too large for gossip. The next three receive it: as a patch, in parts over TCP, or
+    /// in fragments over UDP.
     pub metadata: MetadataServer,
     pub patcher: Patcher,
     pub parts: Parts,
     pub fragments: Fragments,
     pub prober: Prober,
+    /// The idle TCP connections that reveal process exits.
     pub watches: Watches,
     pub membership: Membership,
     pub sync: AntiEntropy,
+    /// Finds out whether all members have caught up with an earlier state of the table.
     pub checkpoints: Checkpoints,
     pub lifecycle: Lifecycle,
 }
@@ -107,6 +113,8 @@ impl Subsystems {
 
             Command::Publish { events } => {
                 for event in events {
+                    // A node that no probe reaches stops refuting its death. Peers ignore a dead member's retries,
+                    // so publishing makes it refute again.
                     if event.delivery == Delivery::AtLeastOnce {
                         membership.note_event(cx, !fits_datagram(cx, event));
                     }
@@ -216,7 +224,8 @@ impl Subsystems {
         }
     }
 
-    /// Starts a leave. If its announcement has to wait, the services must not receive traffic meanwhile.
+    /// Starts a leave. The node first *hands over* its events, that is, waits until its peers have stored them. If
+    /// that delays the announcement, the services are withdrawn at once, so that they get no traffic meanwhile.
     fn leave(&mut self, cx: &mut Context, timeout: Duration) {
         self.piggyback.gossip.flush_local(cx);
         self.lifecycle.handover.begin(cx, Departure::Leave, timeout);
@@ -227,7 +236,7 @@ impl Subsystems {
         }
     }
 
-    /// Announces a departure whose handover is over.
+    /// Announces a leave or a restart once the handover of this node's events is over.
     fn depart_after_handover(&mut self, cx: &mut Context) {
         let Some((departure, timeout)) =
             self.lifecycle.end_handover(cx, &mut self.piggyback.events)
@@ -268,6 +277,7 @@ impl Subsystems {
     /// Resets and rejoins after a long suspension. Records that went unverified for so long could
     /// resurrect members whose tombstones have expired.
     fn wake_up(&mut self, cx: &mut Context, slept: Duration) {
+        // A node that is leaving must not rejoin.
         if cx.run_state == RunState::Leaving {
             return;
         }

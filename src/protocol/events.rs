@@ -86,7 +86,7 @@ pub use {
     series::sequencer::SERIES_MAX,
 };
 
-/// Upper bound of a message's size without its events.
+/// Upper bound of a message's size without its events. It is reserved in every datagram.
 const EVENTS_FIXED_BYTES: usize = HEADER_BYTES + 40;
 /// The hop count of an event as its origin sends it.
 const HOP_FIRST: u8 = 1;
@@ -126,17 +126,21 @@ pub struct UserEvents {
     gaps: Gaps,
     /// Whether the node has joined before. If not, it skips all events that precede its join.
     has_joined: bool,
-    /// Whether the node has found its cluster to be out of reach.
+    /// Whether the node has found its cluster to be out of reach. It then stops holding its broadcasts back for a
+    /// join.
     is_alone: bool,
     first_starts: FirstStarts,
     reverts: Reverts,
     /// Local events that the caller's store has yet to publish.
     unpublished: usize,
-    /// The last local event that an earlier run handed over.
+    /// The last local event that an earlier run saw stored by its peers, so that a leave need not wait for it
+    /// again.
     handed_over: Option<EventRef>,
+    /// The origins of the retained events, which may have gone from the table.
     origins: Origins,
+    /// The transfers that make no progress.
     stalls: Stalls,
-    /// Present if the caller has attached a store.
+    /// Limits the events that wait for the disk. Present if the caller has attached a store.
     write_window: Option<WriteWindow>,
 
     broadcasts: BroadcastQueue,
@@ -154,7 +158,7 @@ pub struct UserEvents {
     searched_revisions: Option<Revisions>,
     /// The earliest time for the next batch of retries.
     retry_at: Instant,
-    /// Acknowledgements received in this node's current collection.
+    /// The number of members that have acknowledged the local event whose acknowledgements are being collected.
     collected: usize,
     /// Acknowledgements being aggregated for other origins.
     collections: SortedMap<Series, Collection>,
@@ -173,6 +177,7 @@ pub struct UserEvents {
     cached_checksums: Option<CachedChecksums>,
     /// Whether the ping being answered carried a checksum, so that the ack must carry one too.
     owes_checksum: bool,
+    /// The heads of a join reply whose table is still arriving.
     join_heads: Option<JoinHeads>,
 }
 

@@ -126,7 +126,8 @@ impl AddressSpec {
         }
     }
 
-    /// Resolves an address that has a port. A name is always an interface, so nothing is looked up.
+    /// Resolves the address without DNS: a name is always taken for an interface. Returns `None` if the address has
+    /// no port or does not resolve.
     pub(crate) fn local_address(&self) -> Option<SocketAddr> {
         match self.host {
             Host::Name(_) | Host::Network(_) => {
@@ -185,6 +186,8 @@ impl AddressSpec {
     }
 }
 
+/// The best `usable` address of the host `name`. Loopback comes last, because a host's own name often resolves to
+/// it.
 fn look_up(name: &str, usable: impl Fn(IpAddr) -> bool) -> Result<IpAddr, AddressError> {
     let found = (name, 0).to_socket_addrs().map_err(|error| {
         no_match(&format!(
@@ -274,7 +277,8 @@ fn split_port(text: &str) -> Result<(&str, Option<&str>), &'static str> {
             .ok_or("expected [ADDRESS] or [ADDRESS]:PORT");
     }
     let host_and_port = match text.rsplit_once(':') {
-        // The last group of a bare IPv6 address is not a port.
+        // The last group of a bare IPv6 address is not a port. After a prefix length or a zone, the address has
+        // ended, so a colon there does start a port.
         Some((host, port)) if !host.contains(':') || host.contains(['/', '%']) => {
             (host, Some(port))
         }

@@ -1,8 +1,10 @@
-//! Finds out whether the instances of a missing member accept TCP connections.
+//! Finds out whether the service instances of a missing member accept TCP connections. A node that has lost most of
+//! its cluster cannot tell whether those members have failed. They are then *in doubt*, and discovery offers the
+//! instances that still accept connections.
 //!
-//! A check sends no data. It tries all ports of an IP address only after one has accepted or refused, because a
-//! connection to a host that is off holds one of the few slots until it times out. A failing port is tried for as long
-//! as the doubt lasts, since its service may return.
+//! A check sends no data. It first *searches* for one port of an IP address that accepts or refuses, and only then
+//! tries all the others, because each connection to a host that is off holds one of the few slots until it times
+//! out. A failing port is tried for as long as the doubt lasts, since its service may return.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::io::ErrorKind;
@@ -24,13 +26,14 @@ const OPEN_MAX: usize = 64;
 /// The mean time between the first attempts on two members. If all nodes begin together, each address gets
 /// connections at this rate too.
 const SPACING: Duration = Duration::from_millis(5);
-/// The time for one connection. It covers one lost SYN, and ends before the member's verdict.
+/// The timeout of one connection. It covers one lost SYN, and ends before the member can be declared dead.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum connections in progress to one address, and maximum ports in one retry.
 const PORTS_MAX: usize = 16;
-/// The time after which the search for an answer also tries the next port. A firewall may drop TCP to a UDP service's port.
+/// The time after which a search also tries the next port. A firewall may drop TCP to a UDP service's port.
 const PORT_DELAY: Duration = Duration::from_millis(100);
-/// The pause before failing ports are tried again. The pause for the others doubles with each attempt.
+/// The pause before failing ports are tried again. Ports that accept are checked less and less often: their pause
+/// doubles from this value up to `PAUSE_MAX`.
 const PAUSE_MIN: Duration = Duration::from_secs(5);
 const PAUSE_MAX: Duration = Duration::from_secs(300);
 
@@ -39,7 +42,7 @@ pub(in crate::node) struct Target {
     /// The member's gossip address.
     pub(in crate::node) member: SocketAddr,
     pub(in crate::node) ip: IpAddr,
-    /// The first is tried next.
+    /// The instances' ports. The first is tried next.
     pub(in crate::node) ports: VecDeque<u16>,
 }
 
@@ -67,7 +70,8 @@ pub(in crate::node) struct AddressCheck {
 struct Attempts {
     shared: Arc<Shared>,
     target: Target,
-    /// The number of ports that are tried while none has answered.
+    /// The number of ports that one search tries. It shrinks when many members are missing, so that they share the
+    /// connection slots.
     search_width: usize,
     failing: watch::Sender<BTreeSet<u16>>,
 }
@@ -93,8 +97,9 @@ impl AddressChecks {
         }
     }
 
-    /// Starts a check whose result is `presumed` until its first attempt has ended. The first attempts are
-    /// spread over a time that grows with the number of missing `members`.
+    /// Starts a check. Until its first attempt has ended, all ports count as accepting if `presumed` is true, and
+    /// as failing otherwise. The first attempts are spread over a time that grows with the number of missing
+    /// `members`.
     pub(in crate::node) fn start(
         &mut self,
         target: Target,
@@ -152,7 +157,8 @@ impl Shared {
 impl Attempts {
     async fn repeat(mut self) {
         let mut pause = PAUSE_MIN;
-        // A narrow search goes on without a pause until it has tried as many ports as the widest one.
+        // One search may cover only a few ports. At first, searches therefore follow each other without a pause
+        // until they have covered up to `PORTS_MAX`, so that a few filtered ports do not delay the result.
         let mut untried = self.target.ports.len().min(PORTS_MAX);
         loop {
             if !self.find_answering_port().await {

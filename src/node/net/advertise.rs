@@ -1,15 +1,18 @@
 //! Chooses the address that a node advertises, and keeps it current.
 //!
-//! An address that the operator gave never changes. An interface or network is followed. Otherwise
-//! the address is detected: the source of the route to the join targets, else of the default route,
-//! else the best interface address. A detected address follows the routes until a peer has used it.
-//! After that it changes only when the host loses it, or when peers reach the node exclusively at
-//! other addresses. The node returns to such a former address once it works again and the routes use it.
+//! An address that the operator gave never changes. If the operator gave an interface or a network, the node
+//! *follows* it: it takes whichever address the host has there. Otherwise the address is detected: the source of
+//! the route to the join targets, else of the default route, else the best interface address.
 //!
-//! A route through a gateway never moves the node off a tunnel that has gone away, because the cluster's traffic would
-//! bypass the tunnel. Once a peer has used a tunnel's address, the node follows that interface. It leaves a vanished
-//! tunnel only for a network that it shares with most peers, and returns when the routes to them use the tunnel again.
-//! A tunnel that only stands in for a lost address is left when that address returns.
+//! A detected address changes with the routes until a peer has used it, which *confirms* it. After that it changes
+//! only when the host loses it, or when peers reach the node exclusively at other addresses. The node returns to
+//! such a former address once it works again and the routes use it.
+//!
+//! Tunnels, such as WireGuard, have rules of their own, because the cluster's traffic must not bypass them. Once a
+//! peer has used a tunnel's address, the node follows that interface. If the tunnel vanishes, the node moves only
+//! to a network that it shares directly with most peers, never to a route through a gateway. It returns when the
+//! routes to the peers use the tunnel again. A tunnel that only stands in for a lost address is left when that
+//! address returns.
 //!
 //! Among interface addresses, private ones come before public ones, and container bridges and loopback come last.
 //! A configured interface or network is followed only within one address family. The node warns if the host loses a
@@ -34,7 +37,7 @@ use crate::time::Instant;
 const CANDIDATES_MAX: usize = 16;
 /// Probe periods without traffic to an address that no peer has used, before it is replaced.
 const UNCONFIRMED_PERIODS: u32 = 2;
-/// The same for an address that has worked before.
+/// The same for an address that has worked before. It is longer, because a short outage must not move the node.
 const CONFIRMED_PERIODS: u32 = 10;
 /// Probe periods for which an address counts as in use after its latest datagram.
 const IN_USE_PERIODS: u32 = 4;
@@ -85,6 +88,7 @@ pub(in crate::node) struct Advertised {
     reason: Reason,
     /// Peers whose routes decide a detected address.
     targets: Vec<SocketAddr>,
+    /// The resolved join addresses. Unlike `targets`, they are never replaced by the members' addresses.
     join_addresses: Vec<SocketAddr>,
     /// The detected addresses that the node had to give up, oldest first.
     former: Vec<Former>,
@@ -109,6 +113,7 @@ enum Policy {
     Interface(AddressSpec),
     /// Follows a detected tunnel that a peer has used.
     Tunnel(AddressSpec),
+    /// Chooses by the routes, and by the addresses at which peers reach the node.
     Detect,
 }
 
@@ -327,7 +332,8 @@ impl Advertised {
             "advertised address changed"
         );
 
-        // A return to a former address drops the later ones. An address is remembered if it has worked or was lost.
+        // A node that returns to a former address forgets that one and all that it took afterwards. Otherwise it
+        // remembers the address that it leaves, unless that was only a guess that no peer ever used.
         if let Some(index) = self
             .former
             .iter()
@@ -344,7 +350,7 @@ impl Advertised {
         }
 
         self.is_local = true;
-        // A renumbered interface stays what it was.
+        // A new address on the same interface does not change whether that interface is a tunnel.
         if reason != Reason::Renumbered {
             // A tunnel that only stands in for a lost address is not followed, so that the node can return.
             let is_fallback = self.former.iter().any(|former| !former.is_unreached);
@@ -417,8 +423,8 @@ impl Advertised {
         by_route(self.listening, &self.targets)
     }
 
-    /// A former address that the routes to the join addresses or to the `members` use again. A seed has no
-    /// join addresses, and the members may all have lost their addresses too.
+    /// A former address that the routes to the join addresses or to the `members` use again. Neither list suffices
+    /// alone: a seed has no join addresses, and the members may all have moved to other addresses too.
     fn restored(&self, members: &[SocketAddr]) -> Option<IpAddr> {
         let is_routed = |ip| {
             let mut routes = [&self.join_addresses[..], members]

@@ -29,6 +29,7 @@ pub(in crate::node) trait Connection:
     /// Closes the connection so that the peer sees an error.
     fn reset(self: Box<Self>) -> io::Result<()>;
 
+    /// The underlying socket, or `None` for an in-memory connection.
     fn into_tcp(self: Box<Self>) -> Option<TcpStream> {
         None
     }
@@ -40,6 +41,7 @@ impl Connection for TcpStream {
     }
 
     fn limit_unsent(&self) {
+        // This is one chunk of `write_frame`, whose timeout applies per chunk.
         sockets::limit_unsent(&SockRef::from(self), 16 * 1024);
     }
 

@@ -1,6 +1,7 @@
 //! The sockets of an in-memory network, which follows tokio's clock.
 //!
-//! turmoil and madsim bring their own runtimes. This network runs inside a plain `#[tokio::test]`.
+//! The crates turmoil and madsim offer such networks too, but bring their own runtimes. This one runs inside a
+//! plain `#[tokio::test]`.
 //!
 //! A `TestNetwork` replaces only these sockets, the clock and the random seeds.
 
@@ -21,7 +22,7 @@ use crate::util::task::spawn_boxed;
 use fabric::Fabric;
 use pipe::Pipe;
 
-/// Maximum unread datagrams, and unaccepted connections, per port.
+/// Maximum unread datagrams, and unaccepted connections, per port. The bound is generous.
 const QUEUE_MAX: usize = 4096;
 /// The source port of all connections.
 const EPHEMERAL_PORT: u16 = 49_152;

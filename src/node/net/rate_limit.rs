@@ -12,9 +12,9 @@ use std::time::Duration;
 
 use crate::time::{Instant, LeakyBucket};
 
-/// Sustained rate per host: 1,000 datagrams a second.
+/// The time that one datagram adds to its host's leaky bucket, which gives a sustained rate of 1,000 a second.
 const PACE: Duration = Duration::from_millis(1);
-/// Burst per host: 2,000 datagrams.
+/// The capacity of that bucket, which gives a burst of 2,000 datagrams.
 const BURST: Duration = Duration::from_secs(2);
 /// Maximum hosts tracked individually. All others share one allowance.
 const HOSTS_MAX: usize = 4096;
@@ -28,11 +28,12 @@ const REFRESH_PAUSE: Duration = Duration::from_micros(100);
 pub(in crate::node) struct RateLimiter {
     members: HashSet<SocketAddr>,
     /// The revision and time of the last refresh of `members`.
-    members_of: Option<(u64, Instant)>,
+    last_refresh: Option<(u64, Instant)>,
     /// The allowance of each host. The random hasher prevents deliberate collisions.
     hosts: HashMap<IpAddr, LeakyBucket>,
+    /// The time of the last scan for idle hosts.
     forgotten_at: Instant,
-    /// The same for all untracked hosts together.
+    /// The allowance that all untracked hosts share.
     others: LeakyBucket,
     refused: u64,
 }
@@ -70,12 +71,12 @@ impl RateLimiter {
     {
         let pause = REFRESH_PAUSE.mul_f64(self.members.len() as f64);
         let fresh = |(of, at)| of == revision || now.since(at) < pause;
-        if self.members_of.is_some_and(fresh) {
+        if self.last_refresh.is_some_and(fresh) {
             return;
         }
         self.members.clear();
         self.members.extend(addresses());
-        self.members_of = Some((revision, now));
+        self.last_refresh = Some((revision, now));
     }
 
     /// The allowance that applies to `ip`.

@@ -8,6 +8,7 @@ use crate::time::Instant;
 
 /// Long enough for the slowest reply, which is the result of an indirect probe.
 const LIFETIME: Duration = Duration::from_secs(3);
+/// Bounds the memory that a flood from many sources can take.
 const ENTRIES_MAX: usize = 4096;
 
 /// Remembers a value per address for [`LIFETIME`].

@@ -17,7 +17,8 @@ use tokio::time::timeout;
 const THREADS_MAX: usize = 32;
 /// Maximum names that are being looked up or whose addresses are remembered.
 const NAMES_MAX: usize = 4096;
-/// Time after which a lookup is overdue.
+/// The time after which a lookup is overdue. A healthy name server answers sooner, so a caller that accepts stale
+/// addresses waits no longer.
 const PATIENCE: Duration = Duration::from_millis(200);
 /// Maximum age of the addresses that replace an overdue lookup.
 const STALE_AGE_MAX: Duration = Duration::from_hours(1);
@@ -32,7 +33,7 @@ pub(crate) enum Stale {
     Accept,
 }
 
-/// A budget for lookups. Work that must not wait for other work has a resolver of its own.
+/// A pool of lookup threads with its queue. Work that must not wait behind other lookups has a resolver of its own.
 pub(crate) struct Resolver {
     look_up: fn(&str) -> Answer,
     state: Mutex<State>,
@@ -62,6 +63,7 @@ struct Ticket {
     answer: watch::Receiver<Option<Answer>>,
     /// The time until the lookup is overdue.
     patience: Duration,
+    /// The addresses that may replace an overdue lookup.
     previous: Option<Vec<SocketAddr>>,
 }
 
@@ -127,13 +129,13 @@ impl Resolver {
             patience: PATIENCE.saturating_sub(lookup.requested.elapsed()),
             previous,
         };
-        self.staff(&mut state)
+        self.start_worker(&mut state)
             .map_err(|error| format!("cannot start a thread ({error})"))?;
         Ok(ticket)
     }
 
     /// Starts a thread for the queue, within the limit.
-    fn staff(&'static self, state: &mut State) -> io::Result<()> {
+    fn start_worker(&'static self, state: &mut State) -> io::Result<()> {
         if !state.queue.is_empty() && state.threads < THREADS_MAX {
             let thread = thread::Builder::new().name("rumord-lookup".into());
             thread.spawn(|| self.work())?;
@@ -171,7 +173,8 @@ impl Name {
     fn settle(&mut self, answer: Answer, took: Duration) {
         match &answer {
             Ok(addresses) => self.known = Some((Instant::now(), addresses.clone())),
-            // A quick failure is the name server's answer; a slow one may be its timeout.
+            // A quick failure is the name server's answer, so the old addresses are wrong. A slow one may be a
+            // timeout, so they are kept.
             Err(_) if took < PATIENCE => self.known = None,
             Err(_) => {}
         }

@@ -14,7 +14,7 @@ use super::udp::Udp;
 use crate::node::error::StartError;
 use crate::system::sockets::allow_rebinding;
 
-/// Requested size of the UDP send and receive buffers.
+/// Requested size of the UDP send and receive buffers. They hold the bursts that arrive while the driver is busy.
 const BUFFER_BYTES: usize = 2 * 1024 * 1024;
 /// Connections that may wait to be accepted.
 const BACKLOG: i32 = 256;
@@ -81,6 +81,7 @@ impl Sockets {
                     setting: "bind",
                     source,
                 })?;
+        // "Any address" means both families, which takes one dual-stack IPv6 socket. A host may have IPv6 disabled.
         if spec.host == Host::Any {
             let address = (Ipv6Addr::UNSPECIFIED, address.port()).into();
             match bind_free_pair(Listening {

@@ -54,7 +54,7 @@ pub(in crate::node) enum StreamInput {
         to: SocketAddr,
         fault: ExchangeFault,
     },
-    /// The connection of an outgoing watch has ended.
+    /// The connection of an outgoing watch has ended. A watch is an idle connection that reveals a peer's exit.
     WatchEnded { exchange: ExchangeId, end: WatchEnd },
 }
 
@@ -70,8 +70,10 @@ pub(in crate::node) enum ExchangeFault {
 #[derive(Debug)]
 pub(in crate::node) struct Reply {
     pub(in crate::node) frames: Vec<Vec<u8>>,
-    /// If set, the connection stays open as a watch until this further reply.
+    /// If set, the connection stays open as a watch, which reveals this node's exit, until this further reply
+    /// arrives.
     pub(in crate::node) next: Option<oneshot::Receiver<Reply>>,
+    /// If set, the connection is passed on as a channel, and gets no frames.
     pub(in crate::node) handover: Option<Handover>,
 }
 

@@ -119,13 +119,14 @@ impl Udp {
             SocketAddr::V4(v4) if self.is_ipv6 => (v4.ip().to_ipv6_mapped(), v4.port()).into(),
             _ => to,
         };
-        // This fails if the host has lost the address since; then the kernel chooses.
+        // Reply from the address that the peer contacted. That fails if the host has lost the address since, and
+        // the plain send below then lets the kernel choose.
         if let Some(source) = self.contacted.get(to, now)
             && packet_info::try_send(socket, payload, source, destination).is_ok()
         {
             return self.tally.count(to, Ok(payload.len()));
         }
-        // Tokio refuses to send until it has first polled the socket.
+        // This bypasses Tokio, which refuses to send until it has first polled the socket.
         let result = SockRef::from(socket).send_to(payload, &destination.into());
         self.tally.count(
             to,

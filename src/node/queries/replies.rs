@@ -87,6 +87,7 @@ impl Stream for QueryReplies {
             self.pending.remove(&reply.member);
             return Poll::Ready(Some(reply));
         }
+        // The driver has dropped its sender, so the members that are still pending will never reply.
         Poll::Ready(self.pending.pop_first().map(|member| QueryReply {
             member,
             outcome: QueryOutcome::Unreachable,

@@ -91,6 +91,7 @@ impl IncomingQuery {
 
 impl Drop for IncomingQuery {
     fn drop(&mut self) {
+        // The origin has stopped waiting.
         if self.remaining().is_zero() {
             return;
         }

@@ -23,6 +23,7 @@ pub struct JoinAttempt {
     pub resolved: Option<SocketAddr>,
     /// `None` while the first attempt is in progress.
     pub outcome: Option<Result<JoinOutcome, ResolveError>>,
+    /// Why the connection got no reply, if the outcome is `Unreachable` and the cause is known.
     pub(super) fault: Option<ExchangeFault>,
 }
 

@@ -1,4 +1,8 @@
-//! Resolves the configured join list and join commands, and collects their outcomes.
+//! Resolves the addresses to join through, and collects the outcomes of the joins.
+//!
+//! Addresses have two sources. The *list* is configured, and its names are resolved again periodically. A *command*
+//! is one call of `Node::join`, whose caller waits for the outcomes. The protocol core dials the resolved
+//! addresses, its *seeds*, and retries them by itself.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -16,12 +20,12 @@ use crate::time::Instant;
 use crate::util::sorted::{SortedMap, SortedSet};
 use crate::util::task::SpawnBoxed;
 
-/// Intervals for re-resolving names without and with peers. DNS may be stale or incomplete
-/// at startup (prometheus/alertmanager#1449, grafana/mimir#10866).
+/// The intervals at which names are resolved again: the first while the node has no peers, and the second
+/// afterwards. DNS may be stale or incomplete at startup (prometheus/alertmanager#1449, grafana/mimir#10866).
 const RESOLVE_SOON: Duration = Duration::from_secs(5);
 const RESOLVE_LATER: Duration = Duration::from_secs(30);
 
-/// The maximum number of addresses from join requests that stay seeds.
+/// The maximum number of addresses from commands that stay seeds.
 const REQUESTED_MAX: usize = 256;
 /// Above this number, the outcomes of addresses that are not in the join list are dropped.
 const OUTCOMES_MAX: usize = 1024;
@@ -59,6 +63,7 @@ struct Pending {
     reply: oneshot::Sender<Vec<JoinResult>>,
     /// Number of lookups in progress.
     running_lookups: usize,
+    /// The addresses that have their final outcome.
     settled: Vec<JoinResult>,
     open: Vec<Open>,
 }
@@ -82,16 +87,17 @@ pub(in crate::node) struct Joins {
     running_lookups: usize,
     /// The socket addresses already passed to the core, per list entry.
     submitted: SortedMap<String, SortedSet<SocketAddr>>,
-    /// The socket addresses of the join requests since the list was last replaced, oldest first.
+    /// The socket addresses of the commands since the list was last replaced, oldest first.
     requested: Vec<SocketAddr>,
     /// Whether an address may have ceased to be a seed.
     has_changed: bool,
-    /// Whether the list still lacks the first output of `join_command`.
+    /// Whether the list still lacks the first output of the external program in the setting `join_command`.
     is_incomplete: bool,
     unresolved: SortedMap<String, ResolveError>,
     /// The last outcome of each socket address.
     outcomes: SortedMap<SocketAddr, (JoinOutcome, Option<ExchangeFault>)>,
-    /// The connections that have failed since the last flush. The core reports only that a join got no reply.
+    /// The connections that have failed since the last `forget_faults`. They supply the cause, because the core
+    /// reports only that a join got no reply.
     faults: SortedMap<SocketAddr, ExchangeFault>,
     /// The number of the latest join command.
     commands: u64,
@@ -157,7 +163,8 @@ impl Joins {
         self.list.iter()
     }
 
-    /// All addresses that the core may still dial, if they have changed and all lookups have ended.
+    /// All addresses that the core may still dial, so that it can drop its other seeds. Returns `None` if they have
+    /// not changed, or while lookups are running and the result would be incomplete.
     pub(in crate::node) fn take_changed_seeds(&mut self) -> Option<Vec<SocketAddr>> {
         if self.is_incomplete || self.running_lookups > 0 || !std::mem::take(&mut self.has_changed)
         {

@@ -2,8 +2,6 @@
 //!
 //! Host names use the system resolver, and SRV lookups follow `/etc/resolv.conf`. A node that is bound to one address
 //! family ignores records of the other.
-//!
-//! Names are resolved every 5 s until the node has peers, and then every 30 s.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
@@ -23,7 +21,7 @@ use crate::node::net::sockets::Listening;
 /// Lookup timeout. The system resolver waits 5 s per server, so this outlasts two dead ones.
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(15);
 const TIMED_OUT: &str = "no name server answered in time";
-/// Maximum addresses used per name.
+/// Maximum addresses used per name. One that answers is enough to join, so the bound is generous.
 const ADDRESSES_MAX: usize = 64;
 
 /// A join address did not resolve to any usable address.

@@ -13,7 +13,8 @@ use crate::node::net::dns::{Client, Failure, Reply, random_id};
 
 /// Maximum targets used per service.
 const TARGETS_MAX: usize = 64;
-/// Receive buffer size. Queries omit EDNS, because 512-byte answers pass every network.
+/// The receive buffer, which holds any datagram. Answers normally have at most 512 bytes: queries do not ask for
+/// more with EDNS, because some networks drop larger ones.
 const DATAGRAM_BYTES: usize = 65_536;
 const TCP_FAILED: &str = "the answer is truncated and TCP failed; allow TCP to the name server";
 
@@ -116,7 +117,8 @@ async fn ask(question: &Answer, conf: &ResolvConf) -> Result<Answer, String> {
     Err(reason)
 }
 
-/// The targets in `answer`, following CNAMEs. The target `.` means that there is no service.
+/// The targets in `answer`, following CNAMEs. The target `.` means that there is no service, and port 0 cannot be
+/// dialled, so both are left out.
 fn targets(answer: &Answer) -> Vec<Target> {
     let (Some(name), Ok(records)) = (answer.canonical_name(), answer.answer()) else {
         return Vec::new();

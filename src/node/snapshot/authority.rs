@@ -93,7 +93,8 @@ impl Snapshot {
         )
     }
 
-    /// Like [`view`](Self::view), which however treats a leaving node as an outsider at once.
+    /// The cluster view that applies to lookups. [`view`](Self::view) calls a leaving node an outsider at once,
+    /// whereas this keeps the view from before the leave until the node has stopped.
     fn lookup_view(&self) -> ClusterView {
         match self.node.readiness {
             Readiness::Leaving => self

@@ -1,4 +1,7 @@
 //! The lost members that may still be running, as the readers of a snapshot see them.
+//!
+//! A member that is lost together with most of the cluster is *in doubt*, because a partition explains that as well
+//! as a failure does. A node that reaches no peer at all is *isolated*.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,8 +22,9 @@ pub(in crate::node) fn is_isolated(rows: &[MemberView]) -> bool {
     rows.iter().any(|row| row.isolated_verdict)
 }
 
-/// Whether an isolated node has lost sight of this member through its isolation. That begins for all peers
-/// at once, although their verdicts come one at a time.
+/// Whether this node, which must be isolated, has lost sight of this member through its isolation. That includes
+/// the peers that it still lists as alive or suspect: it loses all of them at once, but declares them dead one at a
+/// time.
 pub(in crate::node) fn is_hidden_by_isolation(row: &MemberView) -> bool {
     row.isolated_verdict || (row.status.is_active() && !row.local)
 }

@@ -1,4 +1,8 @@
 //! Finds the service instances that should receive traffic.
+//!
+//! This module gathers the candidates, and `decide` chooses among them by their `Tier`, which is the confidence
+//! that an instance is running. A member whose network link loses packets *marks* it as faulty, and lookups then
+//! prefer other members' instances.
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
@@ -54,7 +58,9 @@ impl DiscoveredInstance {
 pub(crate) struct KnownInstance {
     pub(crate) found: DiscoveredInstance,
     pub(crate) tier: Tier,
+    /// How near its member is to the one that asks, by zone and region.
     pub(crate) distance: Distance,
+    /// How to treat the instance, if its member has marked its link.
     pub(crate) mark: Option<MarkEffect>,
 }
 
@@ -105,7 +111,8 @@ impl Candidate for KnownInstance {
     }
 }
 
-/// The fields of a member that discovery reads, from a snapshot or a follower's view.
+/// The fields of a member that discovery reads. They come from a snapshot, or from a client that follows an agent's
+/// API.
 pub(crate) struct Provider<'a, T, F> {
     pub(crate) name: &'a NodeName,
     pub(crate) ip: IpAddr,
@@ -119,8 +126,8 @@ pub(crate) struct Provider<'a, T, F> {
 /// Instances with their health.
 type Serving = Vec<(ServiceInstance, Health)>;
 
-/// Whether an instance can affect a lookup. One with a critical check gets no traffic, but its lease still
-/// supersedes that of a former holder.
+/// Whether an instance can affect a lookup. One with a critical check gets no traffic. If it is offered under a
+/// lock, though, its lease still shows that the instance of the lock's former holder is outdated.
 fn matters(health: Health, lease: Option<Lease<'_>>) -> bool {
     health != Health::Critical || lease.is_some()
 }
@@ -146,6 +153,7 @@ impl Selection {
             return Vec::new();
         };
 
+        // A member whose own link is faulty ignores all marks, so that it keeps using its local instances.
         let ignores_marks = origin.and_then(LinkMark::of).is_some();
         let site = origin.map(Site::of).unwrap_or_default();
 
@@ -191,7 +199,8 @@ impl Selection {
             accepts_hidden: true,
             nearby: self.nearby,
         };
-        // A list cannot be an error, so it needs no permission to be empty.
+        // `Knowledge` only decides whether an empty result may be reported as such. These callers get a list in any
+        // case.
         decide(candidates, Knowledge::Partial, policy)
     }
 
@@ -201,8 +210,8 @@ impl Selection {
     }
 }
 
-/// The start of a list from which a balancer chooses: the instances without a faulty link, if enough of them are
-/// healthy to take over the traffic of the others.
+/// The part of `instances` from which a balancer chooses: those without a faulty link, which come first in the
+/// list. If too few of them are healthy to replace each of the others, it is the whole list.
 pub(crate) fn preferred<T: Deref<Target = DiscoveredInstance>>(instances: &[T]) -> &[T] {
     let unmarked = &instances[..instances.partition_point(|instance| !instance.has_faulty_link)];
     let healthy = unmarked
@@ -233,7 +242,7 @@ impl MemberView {
         Some(self.link_mark()?.fault)
     }
 
-    /// The member's state if this node has no doubts.
+    /// The member's condition, without regard to whether this node is isolated or doubts the member's death.
     pub(crate) fn state(&self) -> MemberCondition<'_> {
         MemberCondition {
             status: self.status,

@@ -1,7 +1,7 @@
 //! Records which services are awaited, so that changes of the others wake no thread.
 //!
-//! A reader registers its interest and then loads the snapshot. The driver stores a snapshot and then
-//! looks for interests. One of the two therefore sees the other.
+//! A reader registers its interest and then loads the snapshot. The driver stores a snapshot and then looks for
+//! interests. So either the reader sees the new snapshot or the driver sees the interest, and no change is missed.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -14,7 +14,7 @@ use crate::member::keyed_hash;
 /// Domain separator for the keyed hash.
 const SERVICE_HASH_DOMAIN: u64 = 0x7376_6373;
 
-/// Identifies a service. It ignores case and trailing slashes, as routes do.
+/// Identifies a service. It ignores case and trailing slashes, as the HTTP routes do.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub(crate) struct ServiceKey(u64);
 
@@ -29,7 +29,7 @@ impl ServiceKey {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum Interest {
     Everything,
-    /// The instances of one service, and all that is not an instance.
+    /// The instances of one service, and every change that is not about instances, such as a member's status.
     Service(ServiceKey),
 }
 

@@ -1,4 +1,5 @@
-//! Tells whether a loopback address is a mistake. It is correct in a cluster on one machine.
+//! Tells whether the cluster spans several hosts. If it does, advertising a loopback address is a mistake. In a
+//! cluster on one machine, it is correct.
 
 use std::net::SocketAddr;
 
@@ -16,7 +17,7 @@ impl Snapshot {
 
     /// Whether a member advertises an address of another host. This consults the routing table.
     pub(crate) fn spans_hosts(&self) -> bool {
-        // Behind NAT, no interface has this node's own address.
+        // This node's own address is excluded explicitly. Behind NAT no interface has it, so it would look remote.
         let own = self.own_address().map(|address| address.ip());
 
         let members = self.members.iter();

@@ -2,6 +2,8 @@
 //!
 //! A service without instances is down if the last one had been failing for a minute when it
 //! disappeared, or if its member had failed. Anything else looks the same as an orderly stop.
+//!
+//! This module also counts the failures of each instance, to find those that *flap*: fail and recover repeatedly.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
@@ -14,8 +16,8 @@ use crate::member::{ChangedKey, Health, IndexedInstance, NodeName, ServiceIndex,
 
 /// The time for which a service without instances stays down.
 const LOSS_RETENTION: Duration = Duration::from_hours(24);
-/// The time for which checks must have failed. It is just under a minute, so that every member counts a
-/// deregistration after exactly one minute.
+/// The time for which checks must have failed. It is just under a minute because gossip delays vary: every member
+/// should count an instance that was deregistered after failing for exactly one minute.
 const OUTAGE_MIN: Duration = Duration::from_secs(58);
 /// An instance flaps from this many failures within the window.
 const FAILURES_MIN: usize = 3;
@@ -56,8 +58,11 @@ struct Onset {
 enum Outcome {
     /// The instance was removed before its checks ever passed. This neither begins nor ends an outage.
     NeverStarted,
+    /// The instance had been taken out of discovery on purpose. This ends an outage.
     Drained,
+    /// The instance or its member had failed, so its service is down.
     Lost,
+    /// The instance was stopped in an orderly way. This ends an outage.
     Stopped,
 }
 
@@ -73,7 +78,8 @@ enum End {
 
 #[derive(Default)]
 pub(crate) struct Outages {
-    /// By the service's lower-case name. A service that is listed again makes its entry meaningless.
+    /// The lost last instance of each service, by the service's lower-case name. An entry stays when the service
+    /// has instances again, so readers must check the table first.
     losses: BTreeMap<String, Loss>,
     failures: BTreeMap<(NodeName, String), Failures>,
     /// The start of each instance's current failure. One without an entry counts as failing for long.
@@ -87,7 +93,8 @@ pub(crate) struct Outages {
 }
 
 impl Outages {
-    /// Notes a change of `member`, in whose services `keys` differ.
+    /// Notes a change of `member`. `keys` name the instances and checks that differ between its `old` and `new`
+    /// services.
     pub(in crate::node) fn on_change(
         &mut self,
         member: &MemberView,
@@ -114,7 +121,8 @@ impl Outages {
         [old, new]: [&ServiceIndex; 2],
         keys: &[ChangedKey],
     ) {
-        // A process that changes its services has not ended.
+        // If the generation is the same, the process has removed the instances itself, so it was running whatever
+        // this node believed.
         let is_new_process = old.generation() != new.generation();
         let end = self
             .ended
@@ -147,7 +155,8 @@ impl Outages {
         let window = member
             .maintenance_until
             .map(|until| until.duration_since(now).unwrap_or_default());
-        // A new member has no keys.
+        // `keys` is empty for a new member, all of whose instances are new. Node checks and maintenance also
+        // concern every instance.
         let affects_all = keys.is_empty()
             || keys.contains(&ChangedKey::NodeChecks)
             || old.window() != new.window();
@@ -194,7 +203,7 @@ impl Outages {
         self.remove(member, end, services, services.instances());
     }
 
-    /// The members that can leave the table without an event.
+    /// The members whose process has ended. Their rows expire without an event, so the caller must look for them.
     pub(in crate::node) fn ended_members(&self) -> Vec<NodeName> {
         self.ended.keys().cloned().collect()
     }
@@ -280,7 +289,9 @@ impl Outages {
         trim(&mut self.losses, |loss| Some(loss.at));
     }
 
-    /// `window` is the remaining time of the member's maintenance, whose expiry has no event.
+    /// Records when `instance` began to fail. `window` is the remaining time of the member's maintenance, during
+    /// which a failure does not count. No event reports the end of the window, so the onset is set to that time in
+    /// advance.
     fn note_onset(
         &mut self,
         instance: (NodeName, String),
@@ -342,7 +353,7 @@ impl Outages {
         found
     }
 
-    /// The number of failures since the start with which an instance was flapping.
+    /// The number of failures, since this node started, that began or continued the flapping of an instance.
     pub(crate) fn flaps(&self) -> u64 {
         self.flaps
     }
@@ -356,7 +367,7 @@ fn excuse(end: Option<End>, member: &MemberView) -> Option<End> {
     }
 }
 
-/// Drops the older half of a full map, so that the search is rare.
+/// Drops the older half of a full map. Dropping so many at once makes the sort rare.
 fn trim<K: Ord, V>(map: &mut BTreeMap<K, V>, time: impl Fn(&V) -> Option<Instant>) {
     if map.len() > ENTRIES_MAX {
         let mut entries = Vec::from_iter(std::mem::take(map));

@@ -51,6 +51,7 @@ impl Record {
     pub(in crate::node) fn note(&mut self, event: &Event, now: SystemTime) {
         match event {
             Event::Member(change) if change.kind == EventKind::MemberDead => {
+                // The rule "own" marks a death that this node declared, as opposed to one that it learnt by gossip.
                 let evidence = change.evidence.as_ref();
                 if let Some(evidence) = evidence.filter(|evidence| evidence.rule == "own") {
                     *self
@@ -87,8 +88,8 @@ impl Record {
         let all: u64 = self.silences.values().sum();
         let rank = ((all as f64 * share).ceil() as u64).max(1);
         let mut counted = 0;
-        let mut grains = self.silences.iter();
-        let (&found, _) = grains.find(|&(_, &count)| {
+        let mut bucket_counts = self.silences.iter();
+        let (&found, _) = bucket_counts.find(|&(_, &count)| {
             counted += count;
             counted >= rank
         })?;

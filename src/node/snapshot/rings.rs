@@ -1,4 +1,5 @@
-//! Keeps hash rings up to date without placing unchanged members again.
+//! Keeps the consistent-hash rings that assign keys to members up to date. A member's ring entry is computed again
+//! only when its metadata has changed, because that may require decoding its services.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
@@ -26,7 +27,7 @@ pub(in crate::node) struct RingTracker {
 #[derive(Clone)]
 struct Row {
     name: NodeName,
-    /// The metadata from which `entry` was made. It is empty for an absent member.
+    /// The metadata from which `entry` was made, kept only to compare pointers. It is empty for an absent member.
     source: Weak<Metadata>,
     entry: Option<RingMember>,
 }
@@ -47,6 +48,8 @@ impl RingTracker {
             return Ring::default();
         }
         let mut has_changed = false;
+        // The cursor knows which rows have changed, unless members were added or removed, or this tracker is far
+        // behind.
         if let Some(replaced) = self.cursor.advance(snapshot) {
             for at in replaced {
                 let row = self.row(snapshot, &snapshot.members[at]);

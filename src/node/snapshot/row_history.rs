@@ -9,7 +9,8 @@ use super::Snapshot;
 /// The number of snapshots by which a reader can fall behind before it must read every row.
 const SNAPSHOTS_MAX: usize = 64;
 
-/// Identifies a snapshot. Holding the snapshot itself would keep the publisher from reusing its rows.
+/// Identifies a snapshot by its index and its time. The snapshot itself is not held, because the driver's publisher
+/// reuses the rows of a snapshot once nobody refers to it.
 type Mark = (u64, Instant);
 
 /// A snapshot, and the positions of the rows in which it differs from the one before.

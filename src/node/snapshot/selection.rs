@@ -76,9 +76,9 @@ impl Selection {
         self
     }
 
-    /// Limits lists of instances to this node's zone. If no instance there receives traffic,
-    /// they use its region, and otherwise the whole cluster. The member tags `zone` and `region` say
-    /// where a member is. A follower uses those of the agent that it currently follows.
+    /// Limits lists of instances to this node's zone. If no instance there receives traffic, they use its region,
+    /// and otherwise the whole cluster. The member tags `zone` and `region` say where a member is. A client that
+    /// follows an agent's API uses the tags of that agent.
     ///
     /// This applies after all other conditions. It affects neither rings nor lists of members.
     #[must_use]
@@ -155,8 +155,8 @@ impl Selection {
             .all(|(key, value)| tags::get(tags, key) == Some(value))
     }
 
-    /// A member's ring entry. The weight comes from its first usable instance of the selected
-    /// service, or else from the member's tags. The zone comes from the member's.
+    /// A member's ring entry. The weight comes from its first usable instance of the selected service, or else from
+    /// the member's tags. The zone always comes from the member's tags.
     #[must_use]
     pub fn place(&self, name: &NodeName, tags: &impl TagMap, services: &[Service]) -> RingMember {
         let set = self.service().map(|_| ServiceSet::decode(tags, services));
@@ -174,6 +174,8 @@ impl Selection {
         RingMember {
             name: name.clone(),
             zone: tags.value(ZONE_TAG).map(Into::into),
+            // The instance's weight tag wins, then its weight field, then the member's tag. The field defaults to
+            // 1, so that value counts as not set.
             weight: match instance {
                 Some(instance) if tag.is_none() && instance.weight != 1 => instance.weight.into(),
                 _ => weight_of(tag.or_else(|| tags::get(tags, WEIGHT_TAG))),
@@ -230,7 +232,8 @@ impl MemberView {
         self.status.is_active() || self.isolated_verdict
     }
 
-    /// Whether the member belongs on rings. An unreachable node is dead for all but itself.
+    /// Whether the member belongs on rings. If peers cannot reach this node's address, they list it as dead and
+    /// give its keys to others, so it must not claim them although it lists itself as alive.
     pub(crate) fn owns_keys(&self) -> bool {
         self.metadata.as_deref().is_some_and(|metadata| {
             let is_unreachable = self.local && metadata.attribute(Attribute::Unreachable).is_some();

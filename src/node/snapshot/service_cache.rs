@@ -1,4 +1,7 @@
 //! Shares the members' indexed services between the driver and the readers of its snapshots.
+//!
+//! A `ServiceIndex` is read from a member's metadata. Building it from an earlier index is cheaper than from
+//! scratch.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -16,8 +19,8 @@ pub(crate) struct ServiceCache {
 }
 
 impl ServiceCache {
-    /// The services in `metadata`. If the cache holds another version, they are derived from that
-    /// one, and if it holds none, from `fallback`.
+    /// The index of the services in `metadata`. Unless it is cached, it is built with the help of the member's
+    /// cached index of another version, or else of `fallback`.
     pub(crate) fn read(
         &self,
         member: &NodeName,
@@ -67,6 +70,7 @@ impl ServiceCache {
         let listed: BTreeSet<_> = listed.map(NodeName::hash).collect();
         #[cfg(feature = "daemon")]
         {
+            // `remove` also records the outage of a service whose last instance expires with its dead member.
             let ended = self.outages().ended_members();
             let expired = ended
                 .iter()

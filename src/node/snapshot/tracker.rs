@@ -2,6 +2,10 @@
 //!
 //! A node that lacks a part of the table cannot tell whether the missing members have failed. Their
 //! instances therefore stay as they were. The instances of all other members follow the table.
+//!
+//! An instance's `Tier` is the confidence that it is running, and only the best tier gets traffic. An instance is
+//! *in doubt* if its member was lost with most of the cluster, but may still be running. `Hidden` is the worst
+//! tier.
 
 use std::collections::BTreeSet;
 
@@ -66,7 +70,9 @@ impl Tracker {
 
         self.candidates.retain(|old| is_missing(&old.found.member));
 
-        // A source with doubts has judged the missing members, and none of them may displace those in doubt.
+        // A source that offers instances in doubt has checked the missing members, so its view is better than the
+        // remembered one. Remembered instances of a better tier would displace those that it offers, so they are
+        // dropped. The others stay as a last resort.
         if observed.iter().any(|new| new.tier >= Tier::InDoubt) {
             self.candidates.retain(|old| old.tier >= Tier::InDoubt);
             for old in &mut self.candidates {
@@ -90,7 +96,8 @@ impl Snapshot {
         selection: &Selection,
         cache: &ServiceCache,
     ) -> Observation {
-        // Where an isolated agent would return an error, a client that starts now still needs a first list.
+        // An isolated node cannot vouch for its peers' instances. A client that starts now still needs a first list
+        // and cannot take an error, so it gets them in the tier `Hidden`.
         let is_isolated = self.node.isolated && is_isolated(&self.members);
         let state = |member: &'a MemberView| MemberCondition {
             doubt: self.authority.doubts.get(&member.name),
@@ -109,7 +116,8 @@ impl Snapshot {
         }
     }
 
-    /// The members whose rows are reliable even if the table is incomplete, and the forgotten ones.
+    /// The members whose state is certain even if the table is incomplete, including those that were removed from
+    /// the cluster. A dead member, or a suspect of an isolated node, may only be out of reach.
     pub(crate) fn known_members(&self) -> impl Iterator<Item = &NodeName> {
         let is_known = |member: &&MemberView| match member.status {
             Status::Dead => false,

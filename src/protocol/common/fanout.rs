@@ -1,9 +1,15 @@
 //! Push schedules: how many peers receive a message in each round.
+//!
+//! A member sends a change in a few rounds. Each round goes to some of its successors on the *ring*, which is the
+//! list of active members in the order of their name hashes, and to some random members. The successors ensure that
+//! every member is sent a copy, and the random peers carry the change across the ring quickly.
 
 /// Above this size the first round must be wider to reach every member at 10 % loss.
 pub const LARGE_CLUSTER: usize = 2000;
 /// The loss rate from which more copies are sent.
 const LOSSY: f64 = 0.15;
+/// The arguments of `round` are the random peers, the successors, and the successors that earlier rounds have
+/// covered.
 const DEFAULT_ROUNDS: &[Round] = &[round(2, 3, 0), round(1, 2, 3), round(0, 2, 5)];
 const LARGE_ROUNDS: &[Round] = &[round(3, 4, 0), round(0, 2, 4), round(0, 2, 6)];
 const LOSSY_ROUNDS: &[Round] = &[round(4, 4, 0), round(2, 4, 4)];

@@ -1,5 +1,5 @@
-//! The phi of missing heartbeats. It adds at most 2 to a verdict; [`membership`](crate::protocol::membership) states the
-//! detector's whole rule.
+//! The suspicion level, phi, that a member's missing heartbeats give. The failure detector relies mainly on probes,
+//! and counts at most 2 of this phi; [`membership`](crate::protocol::membership) states its whole rule.
 //!
 //! phi = -log10 P(silence this long | alive), so phi 3 means one chance in a thousand (Hayashibara,
 //! Defago, Yared and Katayama, "The phi accrual failure detector", SRDS 2004). This implementation
@@ -17,7 +17,7 @@ pub const PHI_MAX: f64 = 1e6;
 
 /// Beyond this many periods, phi is far past any threshold and only the loss term matters.
 const LOSS_PERIODS_MAX: usize = 4096;
-/// Q(-9) equals 1 in floating point.
+/// Q(z) is the upper tail of the standard normal distribution, and Q(-9) equals 1 in floating point.
 const CERTAIN_DEVIATIONS: f64 = 9.0;
 /// A term smaller by a factor of e^40 does not change a sum.
 const NEGLIGIBLE: f64 = 40.0;
@@ -32,6 +32,8 @@ const PRIOR_WEIGHT: u16 = 2;
 
 /// -ln Q(z), where Q is the upper tail of the standard normal distribution.
 fn neg_ln_tail(z: f64) -> f64 {
+    // Each range has the form that keeps its precision: Q is close to 1 on the left, and underflows far to the
+    // right.
     if z < -1.0 {
         -log1p(-0.5 * erfc(-z / std::f64::consts::SQRT_2))
     } else if z < 5.0 {
@@ -82,6 +84,7 @@ pub fn phi_loss_aware(elapsed: f64, period: f64, sd: f64, loss: f64) -> f64 {
             break;
         }
 
+        // Q(z) is below e^(-z²/2), which shows that a term is negligible without evaluating the tail.
         if z > 0.0 && ln_rest - z * z / 2.0 < ln_least {
             continue;
         }
@@ -145,9 +148,9 @@ impl ArrivalWindow {
     /// A cheap lower bound of phi for very long silences, which adds a fixed amount per missing
     /// heartbeat. Ranges from 0 to [`PHI_MAX`].
     #[must_use]
-    pub fn phi_far(&self, silence: Duration, decades: f64) -> f64 {
+    pub fn phi_far(&self, silence: Duration, phi_per_heartbeat: f64) -> f64 {
         let missing = silence.as_secs_f64() / f64::from(self.mean).max(0.01);
-        (missing * decades).clamp(0.0, PHI_MAX)
+        (missing * phi_per_heartbeat).clamp(0.0, PHI_MAX)
     }
 
     /// Mean and deviation of the intervals.

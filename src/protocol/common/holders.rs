@@ -1,7 +1,11 @@
-//! A bit set over the alive members of one table.
+//! A bit set over the alive members of one table. It records the *holders*: the members that are known to have
+//! something, such as the same table or an event.
 //!
 //! Nodes with equal fingerprints have the same list of alive members, so an index means the same
 //! member on both. That does not hold across fingerprints, so any change clears the set.
+//!
+//! A client that waits for the set to become complete adds a *request*, which asks all nodes to exchange their sets
+//! more often. It travels with the set, as a `Wish`.
 
 use std::time::Duration;
 
@@ -9,7 +13,7 @@ use crate::time::Instant;
 use crate::wire;
 use crate::wire::{Centiseconds, HOLDER_BYTES_MAX, HolderMap, HolderPlaces, Holders, Wish};
 
-/// The maximum duration of a request for faster exchanges. A waiter renews it as needed.
+/// The maximum duration of a request for faster exchanges. A client that waits for longer renews it.
 const REQUEST_MAX: Duration = Duration::from_secs(60);
 /// Received requests shorter than this are ignored, so that forwarding ends.
 const REQUEST_MIN: Duration = Duration::from_secs(1);
@@ -185,6 +189,8 @@ impl HolderSet {
             return Holders::All;
         }
         let missing = self.missing();
+        // A list of the holders, or of the missing members, takes about a byte per entry. It is used if it is no
+        // longer than the bitmap.
         let listed = self.held.min(missing) <= HOLDER_BYTES_MAX.min(self.members / 8);
         let places = match listed {
             true if missing < self.held => HolderPlaces::Missing(self.gaps(false).into()),

@@ -18,6 +18,7 @@ pub fn favour_latest<T: Copy + Ord>(
     let all = latest_first.len();
     let prefixes = std::iter::successors(Some(PREFIX_MIN), |size| Some(size * PREFIX_GROWTH));
     let mut drawn = Vec::new();
+    // A prefix that covers more than half of the list would add little to the draw from the whole list.
     for size in prefixes.take_while(|size| 2 * size <= all).chain([all]) {
         drawn.extend(latest_first[..size].sample(rng, count));
     }

@@ -1,4 +1,6 @@
-//! Decides when a fingerprint mismatch starts a sync. That is rare, because push usually suffices.
+//! Decides when a mismatch of fingerprints, the hashes of two nodes' tables, starts a *sync*: an exchange of the
+//! records that differ. That is rare, because pushes usually deliver every change. A table is *quiet* if it has not
+//! changed for a moment.
 
 use std::time::Duration;
 
@@ -29,13 +31,15 @@ pub enum Comparison {
 /// Starts a sync at once if both tables are quiet, and otherwise after `mismatch_timeout`.
 #[derive(Clone, Debug)]
 pub struct SyncTrigger {
-    /// The peer of the next follow-up sync, and the number of follow-ups left.
+    /// A large sync is followed by further ones. This holds the peer of the next, and the number that are left.
     pub follow_up: Option<(NameHash, u8)>,
     mismatch_timeout: Duration,
     differing_since: Option<Instant>,
+    /// The number of consecutive mismatches, the first of which was at `differing_since`.
     differing: u32,
     running: bool,
     not_before: Instant,
+    /// The number of consecutive syncs that transferred nothing.
     fruitless: u32,
 }
 
@@ -87,7 +91,8 @@ impl SyncTrigger {
     pub fn ended(&mut self, now: Instant, moved: usize) {
         self.running = false;
         self.fruitless = if moved == 0 { self.fruitless + 1 } else { 0 };
-        // The loser of two racing syncs finds nothing, so only a series causes backoff.
+        // When two nodes start a sync at once, the slower one finds nothing. That is normal, so only a series of
+        // fruitless syncs causes a backoff.
         let spacing = match self.fruitless.checked_sub(FRUITLESS_MAX) {
             Some(excess) => doubled(BACKOFF_MIN, excess, BACKOFF_MAX),
             None => SPACING,

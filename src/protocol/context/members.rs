@@ -1,4 +1,8 @@
 //! Queries on the member table.
+//!
+//! *Active* members are the alive and suspect ones other than this node. A *process* is one run of a member,
+//! identified by its generation and node id. A *claim* is the part of a record that states its process, status and
+//! incarnation.
 
 pub(super) mod announcements;
 pub(super) mod contacts;
@@ -29,7 +33,7 @@ impl Context {
         }
     }
 
-    /// The current metadata of this node, including withheld changes.
+    /// The current metadata of this node, including changes that it has not yet released to its peers.
     pub fn own_metadata(&self) -> Option<&Arc<Metadata>> {
         let own = self.table.get(self.local.hash)?;
         own.record.current_metadata()
@@ -118,7 +122,8 @@ impl Context {
         address.or_else(|| self.announced.address(member, record.claim.process()))
     }
 
-    /// Whether `incoming` would list an active process that cannot be probed, and so never dies.
+    /// Whether merging `incoming` would list an active process whose address is unknown. Such a process cannot be
+    /// probed, so it would never be declared dead.
     pub fn lacks_address(&self, incoming: &Record) -> bool {
         let member = incoming.name.hash();
         let process = incoming.claim.process();
@@ -169,6 +174,7 @@ impl Context {
         }
         let own_before = usize::from(includes_local && self.local.hash < member);
         let active = self.table.is_active(member);
+        // `next_position` is one past the member on the ring, which does not contain this node.
         active.then(|| next_position - 1 + own_before)
     }
 

@@ -34,6 +34,8 @@ impl Rngs {
     /// Derives all generators from `rng_seed`.
     #[must_use]
     pub fn new(rng_seed: u64) -> Self {
+        // The multiplier, 2^64 divided by the golden ratio, spreads the small numbers over all bits. The numbers
+        // are arbitrary, but changing one changes the run that a seed reproduces.
         let fork = |consumer: u64| {
             Xoshiro256PlusPlus::seed_from_u64(
                 rng_seed ^ consumer.wrapping_mul(0x9e37_79b9_7f4a_7c15),

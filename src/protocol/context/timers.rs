@@ -1,4 +1,6 @@
-//! The core's deadlines: one slot per timer, kept in order.
+//! The core's deadlines. Each [`Timer`] value has at most one.
+//!
+//! The variants from `Push` on have a fixed slot in an array, which is fastest. All others share a sorted list.
 
 use std::time::Duration;
 
@@ -15,7 +17,7 @@ pub enum Timer {
     Probe(ProbeSeq),
     /// The next probe round of a suspicion.
     Suspicion(NameHash),
-    /// The end of a silent member's allowance, or the last ping before it.
+    /// The end of the silence that a member's known stalls could explain, or the last ping before that.
     Allowance(NameHash),
     /// The next round of a packet-loss test.
     LossTest(NameHash),
@@ -27,7 +29,7 @@ pub enum Timer {
     Watch(NameHash),
     /// The next probe of the holder of a contested name.
     Admission(StreamId),
-    /// The end of the wait for the seeds, after which held joiners are admitted.
+    /// The end of this node's wait for its own seeds, after which it admits the joiners that it has kept waiting.
     Founding,
     /// The next probe of a member that is to be forgotten.
     Forget(NameHash),
@@ -47,7 +49,7 @@ pub enum Timer {
     Push,
     /// The next work on user events.
     Events,
-    /// The next exchange of holder sets.
+    /// The next exchange of the sets of members that are known to have the same table.
     Convergence,
     /// A join address is due to be tried.
     Join,
@@ -55,7 +57,7 @@ pub enum Timer {
     Leave,
     /// The next deferred verdict to send or apply.
     DeferredVerdicts,
-    /// The next probe of the slotted schedule.
+    /// The next probe of the default schedule, in which members take turns to probe each other.
     Slot,
     /// The timeout of the running sync.
     Exchange,
@@ -147,6 +149,7 @@ impl Timers {
             let index = self.keyed.partition_point(|&before| before < entry);
             self.keyed.insert(index, entry);
         }
+        // Update the cache. If the earliest timer itself has moved, any other may now be first.
         match self.first {
             Some((_, first)) if first == timer => self.first = self.earliest(),
             Some(first) if first < (deadline, timer) => {}
@@ -154,8 +157,8 @@ impl Timers {
         }
     }
 
-    /// Makes `timer` follow a deadline that is derived from state. Work that is due keeps its timer, or
-    /// a stream of other input would postpone it for ever.
+    /// Sets or cancels `timer` for a deadline that is recomputed after every input. A timer that is already due is
+    /// left alone: `set` would move it just past `now`, so a steady stream of input would postpone it for ever.
     #[inline]
     pub fn arm(&mut self, timer: Timer, now: Instant, deadline: Option<Instant>) {
         let Some(at) = deadline else {

@@ -1,4 +1,6 @@
 //! Sends datagrams, opens and answers streams, and limits the size of replies.
+//!
+//! An outgoing TCP stream, with one request and its reply, is called an *exchange*.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -40,13 +42,14 @@ pub enum Exchange {
     Announce,
     /// A fetch of this member's metadata.
     Pull { member: NameHash },
-    /// A comparison of event high-water marks with this member.
+    /// A comparison with this member of how far each has received the user events.
     EventHeads { member: NameHash },
     /// A fetch of user events from this member.
     EventPull { member: NameHash },
     /// A query request to this member.
     Query { id: u64, member: NameHash },
-    /// A question about the checkpoint of the round that began at this time.
+    /// A question whether a member has all records that this node had at a checkpoint. `began` identifies the
+    /// round.
     Checkpoint { began: Instant },
     /// A ping, tracked as a pending probe.
     Ping,
@@ -83,6 +86,7 @@ impl Context {
     pub fn reply_budget(&self, sender: &Sender, from: SocketAddr, bytes: usize) -> usize {
         let proven =
             self.address_of(sender.member) == Some(from) && self.answered_recently(sender.member);
+        // The infection mode exists to study plain SWIM, whose acks must have room for updates.
         let trusting = self.config.spreading == Spreading::Infection;
         if proven || trusting {
             self.datagram_budget()

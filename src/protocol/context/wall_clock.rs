@@ -100,6 +100,7 @@ impl WallClock {
             return;
         }
         self.votes.insert(member, generation);
+        // The quorum is a majority, but never a single member.
         if self.votes.len() >= (cluster_size / 2 + 1).clamp(2, QUORUM_MAX) {
             let lowest = self
                 .votes
@@ -116,6 +117,7 @@ impl WallClock {
     #[must_use]
     pub fn is_ahead(&self, now: Instant, generation: Generation) -> bool {
         let limit = self.local.seconds(now).max(RELEASE_UNIX_SECONDS) + GENERATION_AHEAD_MAX;
+        // The cluster's time replaces the local clock only if that is more than a day behind it.
         match self.cluster.seconds(now) {
             cluster if cluster > limit => generation.0 > cluster + GENERATION_AHEAD_MAX,
             _ => generation.0 > limit,

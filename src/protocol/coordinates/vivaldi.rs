@@ -1,4 +1,7 @@
 //! The Vivaldi update rule with heights (Dabek, Cox, Kaashoek and Morris, SIGCOMM 2004).
+//!
+//! A coordinate is a point in space plus a *height*, which models the delay of the host's own access link. The
+//! predicted round trip is the distance between two points plus both heights.
 
 use std::array;
 use std::time::Duration;
@@ -30,7 +33,8 @@ impl MedianFilter {
     /// Adds a sample and returns the filtered round trip in seconds.
     pub fn add(&mut self, rtt: Duration, predicted: Duration) -> f64 {
         let sample = rtt.as_secs_f32();
-        // The fillers cap an unconfirmed first sample, and make two samples yield the smaller.
+        // The history starts with `cap` and 0. The median then limits the first sample, which nothing confirms, to
+        // `cap`. For the second sample, it is the smaller of the two.
         let cap = 2 * predicted + Duration::from_millis(1);
         let [older, newer] = self.0.unwrap_or([cap.as_secs_f32(), 0.0]);
         self.0 = Some([newer, sample]);
@@ -56,6 +60,8 @@ pub fn update(
     let error = local.error() + ERROR_GAIN * weight * (sample_error - local.error());
 
     let force = POSITION_GAIN * weight * (rtt - predicted);
+    // The correction, `force`, is split between the height (`lift`) and the position, in proportion to their shares
+    // of the prediction. Points that coincide move apart in a random direction instead.
     let lift = if norm(&direction) < DISTANCE_MIN {
         direction = array::from_fn(|_| rng.random_range(-1.0..1.0));
         0.0

@@ -61,7 +61,8 @@ impl Subsystems {
             Message::RelayedAck(ack) => self.on_relayed_ack(cx, ack),
             Message::WrongTarget(answer) => self.on_wrong_target(cx, answer),
             Message::News(news) => self.on_news(cx, news),
-            // A sync would transfer the same records as the download, and slow it down.
+            // A digest asks for a sync. While this node is downloading a large table from its seed, that would
+            // transfer the same records and slow the download.
             Message::Digest(_) if cx.is_downloading() => {}
             Message::Digest(digest) => self.sync.on_digest(cx, source, digest),
             Message::Delta(delta) => self.on_delta(cx, source, delta),
@@ -85,6 +86,7 @@ impl Subsystems {
             Message::QueryRequest(request) => self.queries.on_request(cx, source, request.clone()),
             Message::QueryStatus(status) => self.queries.origin.on_status(cx, status.clone()),
             Message::Coordinate(exchange) => self.locator.on_exchange(cx, from, exchange),
+            // These messages travel only over TCP.
             Message::Checkpoint(_)
             | Message::CheckpointReached(_)
             | Message::Join(_)
@@ -115,12 +117,14 @@ impl Subsystems {
         self.piggyback.events.on_gap_report(cx, news);
         self.piggyback.events.on_ahead(cx, news);
 
+        // A member whose TCP is blocked asks for this node's large metadata in UDP fragments.
         if Fragments::is_request(cx, news) {
             let member = news.sender.member;
             if cx.answered_recently(member) {
                 self.fragments.serve(cx, member);
             } else {
-                // The request could be forged. Its retry is served once the member has answered.
+                // The reply is large and the request could be forged, so this node first pings the member. The
+                // member repeats its request, which is served once it has answered.
                 self.prober.ping_at_priority(
                     cx,
                     &mut self.piggyback,

@@ -1,7 +1,7 @@
 //! Routes both sides of a join: the requests of joiners, and the replies to this node's own requests.
 //!
-//! An admitted joiner receives the event heads, the keyring, some gossip and then the table, whose last frame
-//! completes the join.
+//! An admitted joiner receives the event *heads* (the last event that this node has of each sender), the keyring,
+//! some gossip and then the table, whose last frame completes the join.
 
 use std::net::SocketAddr;
 
@@ -35,7 +35,8 @@ impl Subsystems {
     }
 
     fn serve_join(&mut self, cx: &mut Context, stream: StreamId, join: Join) {
-        // A joiner that has peers shows a lone node that there is a cluster, whose table it lacks.
+        // If the joiner has peers, a cluster already exists. A node that is alone thereby learns that its table is
+        // incomplete.
         if join.extensions.has(Extension::HAS_PEERS) {
             self.lifecycle.rejoin.search.expect_cluster(cx);
         }
@@ -75,19 +76,21 @@ impl Subsystems {
         let is_new = request.extensions.has(Extension::NEW_MEMBER);
         self.answer_table(cx, stream, is_new);
 
-        // This node may need a table itself, and now has a member to ask. A minority does not ask after admitting a
-        // newcomer: the request could overtake this answer, and the newcomer would pass its empty table off as whole.
+        // This node may need a table itself, and now has a member to ask. The exception is a node that still waits
+        // for most of its cluster and has just admitted a new member. Its request could overtake this answer, and
+        // the new member would then present its empty table as complete.
         if !(is_new && self.lifecycle.rejoin.is_in_minority(cx)) {
             self.lifecycle.join_through_any(cx);
         }
     }
 
-    /// Sends a joiner the event marks, the keyring and the table.
+    /// Sends a joiner the event heads, the keyring and the table.
     fn answer_table(&self, cx: &mut Context, stream: StreamId, is_new: bool) {
         let mut answer = self.piggyback.events.heads_for_joiner(cx, is_new);
         answer.extend(self.piggyback.keys.ring_for_joiner(cx));
 
         let rejoin = &self.lifecycle.rejoin;
+        // These extensions warn the joiner that the table is partial, or lacks members that may be restarting.
         let marks = [
             rejoin.search.table_mark(cx),
             rejoin.limits.awaited_restarts(cx, &rejoin.cache),
@@ -190,7 +193,8 @@ impl Subsystems {
         }
 
         cx.observe_sender(&table.sender);
-        // A reply through a balancer or a NAT gateway does not show that probes reach the sender again.
+        // A reply normally counts as contact with its sender. It ends this node's isolation only if it came from
+        // the sender's own address: one through a balancer or a NAT gateway does not show that probes arrive again.
         if !self.membership.is_isolated() || cx.address_of(sender) == Some(route.asked) {
             self.note_reply_from(cx, sender);
         }

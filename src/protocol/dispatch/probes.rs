@@ -34,10 +34,12 @@ impl Subsystems {
 
         self.lifecycle.note_ping(cx);
         self.membership.note_ping(cx);
+        // The ack says whether the table has been stable. That is noted before this ping's gossip can change it.
         let quiet = cx.is_quiet();
         let is_rival =
             self.lifecycle
                 .on_rival_ping(cx, &mut self.prober, &mut self.membership, ping);
+        // The sender claims this node's name. It gets an ack, but its heartbeat and gossip are not recorded.
         if is_rival {
             return probe::build_ack(cx, &mut self.piggyback, ping, budget, quiet, Fill::Updates);
         }
@@ -56,6 +58,8 @@ impl Subsystems {
         self.piggyback.events.note_event_sum(&ping.gossip);
         self.piggyback.keys.on_ping(&ping.gossip);
 
+        // A peer whose table differs probably lacks a recent change, so the ack repeats those. The infection mode
+        // models plain SWIM, which does not.
         let tables_differ = ping.gossip.fingerprint.0 != cx.table.fingerprint();
         let fill = if tables_differ && cx.config.spreading == Spreading::Prompt {
             Fill::Recent
@@ -121,12 +125,15 @@ impl Subsystems {
         let round_trip = cx.now.since(probe.sent_at);
         cx.observe_sender(&ack.sender);
 
-        // Other probes come in bursts while a member is slow, which would defeat the median filter.
+        // Only scheduled probes move the network coordinate. Others come in bursts while a member is slow, and
+        // several slow samples in a row would pass the median filter.
         if probe.purpose == Purpose::Scheduled {
             self.locator.on_ack(cx, ack, round_trip);
         }
 
-        // After a pause of the member, the ping has waited but the ack itself is fresh.
+        // The ack states the member's position in its probe period, which is out of date by the ack's transit time.
+        // That is normally half the round trip. After a pause of the member, the ping has waited but the ack is
+        // fresh.
         let was_paused = probe.timed_out && round_trip > cx.config.probe_period;
         let under_way = if was_paused {
             Duration::ZERO
@@ -164,7 +171,8 @@ impl Subsystems {
         self.membership
             .on_contact(cx, &mut self.piggyback, &mut self.prober, member);
         if let Purpose::Remembered { address } = probe.purpose {
-            // Its gossip would let this node take part without having been admitted.
+            // This probe went to a peer from the cache of former members, and this node may not have joined it yet.
+            // Merging the ack's gossip would let it take part without having been admitted.
             return self.lifecycle.on_cached_peer_reply(cx, member, address);
         }
 
@@ -184,7 +192,8 @@ impl Subsystems {
     /// `quiet` says whether the table was quiet before the ack, and `learnt` is the number of changes that it brought.
     fn compare_state(&mut self, cx: &mut Context, ack: &Ack, quiet: bool, learnt: usize) {
         let member = ack.sender.member;
-        // No sync can remove a death that this node does not refute.
+        // A node that no probe reaches stops refuting its own death. If that death is the only difference, a sync
+        // could not remove it, so the tables count as equal.
         if self.membership.withholds_refutations(cx)
             && cx
                 .table
@@ -211,7 +220,7 @@ impl Subsystems {
         self.piggyback.keys.on_ack(cx, member, &ack.gossip);
     }
 
-    /// Distributes the proof that `member` was alive after `asked_at`.
+    /// Tells the subsystems that `member` was alive after `asked_at`.
     fn on_alive(&mut self, cx: &mut Context, member: NameHash, asked_at: Instant) {
         self.prober.count_losses(cx, member, asked_at);
         self.lifecycle.generations.note_contact(cx);
@@ -268,6 +277,7 @@ impl Subsystems {
         let Some(probe) = self.prober.accept_relayed_ack(cx, ack) else {
             return;
         };
+        // A relay sends a nack when its own probe times out, and still forwards an ack that arrives later.
         let was_nacked = probe.is_nacked();
         let outcome = if was_nacked {
             ProbeOutcome::Late
@@ -340,8 +350,10 @@ impl Subsystems {
         self.membership
             .count_probe(cx, &probe, ProbeOutcome::WrongTarget);
 
-        // The responder has not been admitted at this address, so it must neither displace an active
-        // member elsewhere nor bring in a foreign cluster.
+        // The responder has not been admitted at this address, so its updates are merged only under three
+        // conditions. It must be a present or former member, or it could bring in a foreign cluster. The probe must
+        // not be one of a cached address, which leads to a join instead. And it must not displace an active member
+        // that is listed elsewhere.
         let responder = answer.sender.member;
         let is_acquainted = self.lifecycle.rejoin.cache.is_acquainted(cx, responder);
         let is_cached = matches!(probe.purpose, Purpose::Remembered { .. });
@@ -357,8 +369,8 @@ impl Subsystems {
             Purpose::Scheduled | Purpose::Suspicion | Purpose::Early => self
                 .membership
                 .on_wrong_target(cx, &mut self.piggyback, &mut self.prober, &probe),
-            // A holder that has just taken a new generation answers as a wrong target, but its name
-            // is not free.
+            // The probe asked whether a joiner's name is still in use. A holder of the name that has just taken a
+            // new generation answers as a wrong target, but the name is not free.
             Purpose::Admission(stream) if admissions.is_name_holder(cx, stream, &answer.sender) => {
                 situation::note("name-holder-has-a-new-generation");
                 admissions.refuse(cx, stream, responder);

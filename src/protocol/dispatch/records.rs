@@ -81,6 +81,8 @@ impl Subsystems {
         self.merge_validated(cx, &incoming, Source::Peer)
     }
 
+    /// Merges an announcement. If it comes with a patch for the version in the table, that yields the whole record
+    /// at once. Otherwise its status is merged now, and the metadata is fetched.
     fn merge_announcement(
         &mut self,
         cx: &mut Context,
@@ -117,7 +119,8 @@ impl Subsystems {
         source: Source,
     ) -> bool {
         let generation = incoming.record.claim.generation;
-        // A joiner trusts its seed over the local clock, which may be behind.
+        // Generations are Unix times, and those far ahead of the clock are rejected. The local clock may be behind,
+        // though, so a joiner trusts its seed's generations. Any other sender only casts a vote.
         if source == Source::JoinTable && cx.run_state == RunState::Joining {
             cx.wall.trust(cx.now, generation);
         } else {
@@ -130,7 +133,8 @@ impl Subsystems {
         }
     }
 
-    /// Fetches the whole metadata from the sender, or else from its owner.
+    /// Merges an excerpt as an announcement, once for each possible holder. The whole metadata is thus fetched from
+    /// the sender, or else from its owner.
     fn merge_excerpt(&mut self, cx: &mut Context, mut announcement: Announcement) -> bool {
         let mut changed = false;
         for holder in cx.current_sender.into_iter().chain([announcement.holder]) {
@@ -140,6 +144,7 @@ impl Subsystems {
         changed
     }
 
+    /// Decompresses, validates and merges a record that is no excerpt.
     pub(super) fn merge_whole(
         &mut self,
         cx: &mut Context,

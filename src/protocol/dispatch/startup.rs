@@ -76,10 +76,13 @@ impl Subsystems {
         rejoin.restore(cx, saved);
     }
 
-    /// Restores the events and their ages. The members must have been restored, because their ages are added here.
+    /// Restores the events and their ages, by which a member tells the events from before its first start, and
+    /// skips them. Call this after `restore_cluster`, because it also adds for how long each restored member has
+    /// been known.
     fn restore_events(&mut self, cx: &mut Context, saved: &SavedState) {
         let events = &mut self.piggyback.events;
-        // A new node that has not published starts after the events that its seed has.
+        // Restoring marks the node as having joined before, so that it fetches all events that it lacks. A new node
+        // must not do that: it starts after the events that its seed has.
         let is_new = !saved.has_known_others && saved.marks.is_empty() && saved.events.is_empty();
         if !is_new {
             events.on_restore_events(cx, &saved.events, &saved.marks);

@@ -19,6 +19,8 @@ impl Subsystems {
             Ok(message) => message,
             Err(error) => {
                 cx.reject(error.into());
+                // A node of another cluster is told so, which lets it explain its failed join. Otherwise the stream
+                // is just closed.
                 if error == DecodeError::Cluster {
                     cx.refuse(stream, RefusalCode::CLUSTER, None);
                 } else {
@@ -29,12 +31,13 @@ impl Subsystems {
         };
         cx.count_received(&message, Transport::Stream, frame.len());
 
+        // A watch, the idle connection that reveals this node's exit, handles its own frames.
         if self.watches.enabled && self.watches.incoming.on_request(cx, stream, &message) {
             return;
         }
 
-        // A node that has yielded its name asks the joiner in turn, even if it serves the request. Its only peer may
-        // have moved, and it would keep asking the old address.
+        // A *silent* node has yielded its name to another process, and keeps trying to join. It also tries through
+        // this joiner, because its only peer may have moved, and it would otherwise keep asking the old address.
         if let Message::Join(join) = &message
             && cx.is_silent()
         {
@@ -58,7 +61,8 @@ impl Subsystems {
             }
             Message::PingReq(request) => self.on_tcp_ping_req(cx, stream, &request),
             Message::Join(join) => self.on_join(cx, stream, join),
-            // A sync would transfer the same records as the download, and slow it down.
+            // A digest asks for a sync. While this node is downloading a large table from its seed, that would
+            // transfer the same records and slow the download.
             Message::Digest(_) if cx.is_downloading() => cx.answer_busy(stream, Vec::new()),
             Message::Digest(digest) => self.sync.on_digest(cx, source, &digest),
             Message::Delta(delta) => self.on_delta(cx, source, &delta),
@@ -111,6 +115,7 @@ impl Subsystems {
             (Exchange::Tables, Message::Difference(answer)) => {
                 self.on_difference(cx, ReplySource::Stream(exchange), &answer);
             }
+            // The request only pushed this node's record, so the answer is of no interest.
             (Exchange::Announce, Message::Difference(_) | Message::Busy(_)) => {}
             (Exchange::Tables, Message::Busy(_)) => {
                 self.sync.on_busy(cx, &mut self.prober, exchange)
@@ -190,7 +195,9 @@ impl Subsystems {
                 self.membership.on_ping_refused(member);
             }
 
-            // A firewall that rejects TCP does so whether or not the member is running.
+            // The refusal suggests that the process is gone, so its silence is no longer excused as a possible
+            // stall. That does not hold if TCP to the member fails anyway: a firewall rejects it whether or not the
+            // member runs.
             if !self.prober.is_tcp_failing(member) {
                 self.membership
                     .waive_allowance(cx, &mut self.piggyback, &mut self.prober, member);

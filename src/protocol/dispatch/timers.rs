@@ -6,7 +6,7 @@ use crate::protocol::interface::effects::Event;
 use crate::protocol::metadata;
 use crate::time::Instant;
 
-/// The maximum number of timers fired per deadline. The rest fire at the next, immediately.
+/// A generous bound on the timers fired per deadline. The rest fire at the next deadline, which is due at once.
 const TIMERS_PER_DEADLINE_MAX: usize = 10_000;
 
 impl Subsystems {
@@ -143,7 +143,8 @@ impl Subsystems {
         prober.report_load(cx);
         cx.report_zone_traffic();
 
-        // This caches the addresses of the dead members that the sweep is about to drop.
+        // This must precede `sweep_table`, because it also caches the addresses of the dead members that the sweep
+        // drops.
         let seeds = lifecycle.joins.seeds();
         lifecycle.rejoin.probe_cached_peers(cx, prober, seeds);
         lifecycle.rejoin.announce_return(cx, seeds);
@@ -166,7 +167,8 @@ impl Subsystems {
         lifecycle.join_through_any(cx);
         self.checkpoints.on_period(cx, is_connected);
 
-        // Probing before admission would spread this node's record without the name check.
+        // A node probes only once it is admitted. Its pings would otherwise spread its record before a seed has
+        // checked that its name is free.
         if cx.run_state == RunState::Ready {
             let lost = membership.force_overdue_verdicts(cx, &mut piggyback.gossip, prober);
             let rejoin = &mut lifecycle.rejoin;

@@ -1,4 +1,7 @@
 //! Routes the frames and socket events of outgoing watches.
+//!
+//! A *watch* is an idle TCP connection to a peer. The peer's kernel closes it when the process exits, which reveals
+//! a crash sooner than probes do.
 
 use super::Subsystems;
 use crate::protocol::context::Context;

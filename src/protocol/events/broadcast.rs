@@ -26,7 +26,7 @@ use crate::wire::{
     News,
 };
 
-/// Maximum batches per push.
+/// Maximum batches per push. It bounds the work of one call, and the rest follow in the next push.
 const DATAGRAMS_PER_PUSH: usize = 16;
 /// Maximum events per datagram.
 const EVENTS_PER_DATAGRAM: usize = 64;
@@ -127,9 +127,9 @@ impl UserEvents {
         })
     }
 
-    /// Whether broadcasts wait until this node has joined or has found itself alone. A node that is
-    /// alone does not hold them back, and leaves its events to retries. A broadcast does not state
-    /// an event's age, so after a long wait, members that started after the event would deliver it.
+    /// Whether broadcasts must wait because this node is still joining. Once it has found itself alone, it stops
+    /// waiting, and retries deliver its events later. Those state an event's age, whereas a broadcast does not, so
+    /// a late broadcast would also be delivered by members that started after the event.
     pub(super) fn defers_broadcasts(&self, cx: &Context) -> bool {
         cx.run_state == RunState::Joining && !self.is_alone
     }
@@ -153,6 +153,7 @@ impl UserEvents {
         }
 
         self.last_broadcast_at = cx.now;
+        // Broadcasts that are almost due go along now, instead of waiting a whole window for the next push.
         let until = cx.now + cx.config.push_window / 2;
         for _ in 0..DATAGRAMS_PER_PUSH {
             if !self.may_send(cx) {
@@ -171,7 +172,8 @@ impl UserEvents {
         let has_no_peers = cx.run_state != RunState::Ready || cx.table.active().is_empty();
         let is_collecting = self.start_collection(cx, &mut batch);
         if has_no_peers {
-            // Nothing is sent, so no acks will come. Ending the collection leaves the events to retries.
+            // Nothing is sent, so no acks will come. Ending the collection of acks at once leaves the events to
+            // direct retries.
             if is_collecting {
                 self.end_collection(cx);
             }
@@ -206,7 +208,8 @@ impl UserEvents {
             }
             if let Some(to) = cx.address_of(peer) {
                 cx.stats.events.add(EventCount::Told, count);
-                // An origin adds samples, by which a receiver notices reused sequence numbers.
+                // An origin adds *samples*, which are hashes of its recent events. They let a receiver notice that
+                // the origin was reverted to a snapshot and is reusing sequence numbers.
                 if has_own_at_least_once {
                     self.send_own_events(cx, peer, to, events.clone(), &[]);
                 } else {

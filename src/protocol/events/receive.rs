@@ -199,6 +199,7 @@ impl UserEvents {
         } = route;
         let is_new_collection = collects && self.join_collection(cx, event, sender, hop);
         let is_anything_new = is_new_collection || new.is_some();
+        // The next hop count must stay below `HOP_LAST`, which marks an event that is not to be forwarded.
         if !is_anything_new || hop >= HOP_LAST - 1 {
             return;
         }
@@ -231,6 +232,7 @@ impl UserEvents {
         event: &Arc<UserEvent>,
         sender: NameHash,
     ) -> bool {
+        // A node that has taken an event must not skip to its seed's heads in a later join, as a new member does.
         self.has_joined = true;
         let reference = event.event_ref();
         let is_at_least_once = event.delivery == Delivery::AtLeastOnce;

@@ -189,8 +189,8 @@ impl UserEvents {
         events: &Events,
         ages: Option<&EventAges>,
     ) -> Option<Series> {
-        // Look among the datagram's items (`told`) for an event that differs from the one that this
-        // node has cached under the same number.
+        // Look among the datagram's items for an event that differs from the one that this node has cached under
+        // the same number.
         let conflict = events.items.iter().find_map(|item| match &item.what {
             EventContent::Whole(event) if event.delivery == Delivery::AtLeastOnce => {
                 let cached = self.cache.get(&event.event_ref())?;

@@ -1,7 +1,12 @@
 //! Chooses the receivers of the broadcast [`tree`](super::tree).
 //!
-//! With zones, the tree has two levels. It enters each zone once, at a member that informs the rest of it.
-//! Members repeat within their zone, and a few of them also repeat to other zones.
+//! The *owner* of changed metadata is the root. Each member passes the change to a few children, and gives each a
+//! *span*: the number of members, or zones, after that child which it must inform in turn. Positions count from
+//! this node along the *ring*, the list of active members in the order of their name hashes. To fill the holes that
+//! a lost datagram leaves, each member later *repeats* the change to a member in another branch.
+//!
+//! With zones, the tree has two levels. It enters each zone once, at a member that informs the rest of it. Members
+//! repeat within their zone, and a few of them also repeat to other zones.
 
 use std::collections::BTreeSet;
 
@@ -35,6 +40,7 @@ pub fn children(cx: &Context, owner: NameHash, span: Span) -> Option<Vec<(NameHa
             return Some(divide(cx, count, member_at, Span::Ring));
         }
         Span::Neighbours(count) => (count as usize, 0),
+        // This node is the first in its zone, so it also informs all of its neighbours there.
         Span::Zones(count) => (usize::MAX, count as usize),
     };
 
@@ -72,17 +78,19 @@ pub fn remote_repeat_peers(cx: &Context, owner: NameHash, is_lossy: bool) -> Opt
         let position = (position + bridge).checked_rem(count)?;
         let is_past_owner = skipped.is_some_and(|skipped| skipped <= position);
         let zone = rings.other_zone(position + usize::from(is_past_owner));
-        // The receiver rotates, and all changes of a batch share it.
+        // The receiver changes with each period, to spread the load. Within a period it is the same, so that
+        // repeats can share a datagram.
         Some(zone[(cx.local.periods as usize + bridge) % zone.len()])
     };
     repeat_positions(count, is_lossy).map(peer).collect()
 }
 
-/// The opposite one of `count` successors, and also the first two under packet loss.
+/// The positions, among `count` successors, that get repeats: the one opposite on the ring, and under packet loss
+/// also the first two.
 fn repeat_positions(count: usize, is_lossy: bool) -> impl Iterator<Item = usize> {
-    // On a ring of even size, opposite members repeat to each other, so neither gets a change that the tree has
-    // withheld from both. Only a large ring often has such a pair. All members must compute the same positions,
-    // because a mix of positions leaves some members without a repeat.
+    // On a ring of even size, exactly opposite members repeat to each other, so neither gets a change that the tree
+    // has failed to bring to both. That is likely only on a large ring, which therefore shifts the position by one.
+    // All members must compute the same position, or some would get no repeat.
     let opposite = if count > LARGE_CLUSTER {
         count.div_ceil(2)
     } else {
@@ -93,7 +101,8 @@ fn repeat_positions(count: usize, is_lossy: bool) -> impl Iterator<Item = usize>
     BTreeSet::from_iter(next.chain([opposite])).into_iter()
 }
 
-/// Divides `count` positions among children. A member that may be down gets no other position than its own.
+/// Divides `count` positions into segments, and makes the first reliable member of each the child that informs the
+/// rest. A member before it may be down, so it gets the change directly and has nobody to inform.
 fn divide(
     cx: &Context,
     count: usize,

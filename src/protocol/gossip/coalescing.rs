@@ -1,7 +1,10 @@
 //! Combines bursts of local metadata changes, because every version costs every member work.
 //!
-//! The local table always has the latest version. While that is withheld, peers get the last
-//! released one on every path, so that a fetch or a sync cannot start spreading it.
+//! A change is first *withheld*, and later *released* to the peers as a patch, together with those that have
+//! followed it. The local table always has the latest version. Until the release, peers get the last released one
+//! on every path, so that a fetch or a sync cannot start spreading the newer one.
+//!
+//! A *registration* is a change that only adds service instances. A *lull* is a pause that ends a burst of them.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,15 +20,14 @@ use crate::wire::{MetadataDigest, Patch};
 /// The versions released per second, and their burst.
 const RELEASE_RATE: u32 = 10;
 const RELEASE_BURST: u32 = 3;
-/// The pause that ends a burst of registrations, per member, and its range. Larger clusters wait
-/// longer, because a release costs them more.
+/// The length of a lull per member, and its range. Larger clusters wait longer, because a release costs them more.
 const LULL_PER_MEMBER: Duration = Duration::from_millis(5);
 const LULL_MIN: Duration = Duration::from_millis(200);
 const LULL_MAX: Duration = Duration::from_millis(500);
-/// The second registration of a burst waits only this long for a third, because most bursts are
-/// short. Each further one waits twice as long, up to that pause.
+/// The second registration of a burst waits only this long for a third, because most bursts are short. Each further
+/// one waits twice as long, up to a lull.
 const FIRST_WAIT: Duration = Duration::from_millis(40);
-/// The maximum delay of a registration during a burst, as a multiple of that pause.
+/// The maximum delay of a registration in lulls, so that an endless burst is still released.
 const DELAY_MAX_LULLS: u32 = 10;
 /// A patch includes the earlier ones from within this time, since it may overtake them.
 const CHAIN_WINDOW: Duration = Duration::from_millis(500);
@@ -120,6 +122,8 @@ impl Disseminator {
     /// Spreads the local metadata, which has just replaced `previous`. Metadata that fits into a
     /// datagram is pushed whole.
     pub fn publish_local(&mut self, cx: &mut Context, previous: Arc<Metadata>, pace: Pace) {
+        // Withholding pays only for large metadata that has peers to go to. The infection mode models plain SWIM,
+        // which has no patches.
         if pace == Pace::Immediate
             || cx.own_metadata().is_none_or(|own| !own.is_large())
             || cx.run_state != RunState::Ready

@@ -1,6 +1,7 @@
 //! Tracks which members hold the same table as this node.
 //!
-//! Those members are the *holders*. Nodes with equal tables exchange them as a set with one bit per member.
+//! Those members are the *holders*. Tables are compared by their hash, the *fingerprint*. Nodes with equal tables
+//! exchange their holders as a set with one bit per member.
 //!
 //! The bit of a member means that its listed generation held a table with the same fingerprint at
 //! some instant. Tables only move forward, so from then on the member knows everything this node
@@ -70,6 +71,7 @@ impl Disseminator {
             return;
         }
 
+        // A client's request for faster exchanges applies even if the tables differ.
         if let Holders::Some(map) = &gossip.holders {
             self.holders.adopt_request(cx.now, map.wish);
         }
@@ -108,7 +110,8 @@ impl Disseminator {
         self.holders.request(cx.now, length, pause);
     }
 
-    /// Schedules the next holder exchange, which waits until the table is quiet.
+    /// Schedules the next exchange of holders, if a client has asked for them. It waits until the table has been
+    /// unchanged for a moment, because every change clears the set.
     pub fn arm_convergence(&mut self, cx: &mut Context) {
         self.track_table(cx);
         let wanted = self.holders.wanted(cx.now);
@@ -146,7 +149,8 @@ impl Disseminator {
         send_news(cx, to, gossip);
     }
 
-    /// Answers a set that lacks members, once this node knows that all agree.
+    /// Sends this node's set back to a peer whose set is smaller, once this node knows that all agree. It has then
+    /// stopped its own exchanges, so the peer would otherwise have to wait.
     pub fn answer_holders(&mut self, cx: &mut Context, news: &News) {
         if let Holders::Some(received) = &news.gossip.holders
             && news.gossip.fingerprint.0 == cx.table.fingerprint()
@@ -158,7 +162,8 @@ impl Disseminator {
         }
     }
 
-    /// Whether every awaited member is known to have held the table.
+    /// Whether every active member is known to have held the table, except those that are down during a maintenance
+    /// window.
     pub fn all_agree(&self, cx: &Context) -> bool {
         let off = cx.members_off_for_maintenance();
         let excused = off.filter(|&member| !self.is_holder(cx, member));

@@ -1,4 +1,7 @@
 //! The host's interface addresses and routes.
+//!
+//! A *floating* address moves between hosts, as the virtual IP of a failover pair does. It is useful as a join
+//! address, but a node must not advertise it, because it may later lead to another host.
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
@@ -84,7 +87,8 @@ pub(crate) fn tunnel_with(ip: IpAddr) -> Option<String> {
     Some(tunnel.name)
 }
 
-/// This host's address on a network that contains more than half of the `peers`, and is neither a tunnel nor a local bridge.
+/// This host's address on a network that contains more than half of the `peers`, and is neither a tunnel nor a
+/// local bridge.
 pub(in crate::node) fn shared_with_most(peers: &[SocketAddr]) -> Option<IpAddr> {
     let is_shared = |interface: &Interface| {
         let neighbours = peers.iter().filter(|peer| {
@@ -103,7 +107,8 @@ pub(in crate::node) fn route_source(target: SocketAddr) -> Option<IpAddr> {
     Some(socket.local_addr().ok()?.ip())
 }
 
-/// Like [`route_source`], but avoids a floating address, which is the source of the route to itself.
+/// Like [`route_source`], but avoids a floating address. If this host currently holds a floating `target`, the
+/// route to it starts at that very address, so the host's primary address is returned instead.
 pub(crate) fn own_source(target: SocketAddr) -> Option<IpAddr> {
     let source = route_source(target)?;
     if source != target.ip() || source.is_loopback() {
@@ -115,7 +120,8 @@ pub(crate) fn own_source(target: SocketAddr) -> Option<IpAddr> {
         .find(|ip| ip.is_ipv4() == source.is_ipv4())
         .and_then(|ip| route_source(SocketAddr::new(ip, 1)));
     let mut interfaces = list().unwrap_or_default();
-    // These arrive by themselves and may change, so they say nothing about an address that an operator has listed.
+    // Autoconfigured addresses may change at any time, so none of them may replace `source`, which an operator has
+    // listed. `source` itself stays in the list, because `primary_address` looks it up there.
     let autoconfigured = autoconfigured_addresses();
     interfaces.retain(|other| other.ip == source || !autoconfigured.contains(&other.ip));
     Some(primary_address(&interfaces, source, default_source).unwrap_or(source))
@@ -135,39 +141,40 @@ fn autoconfigured_addresses() -> Vec<IpAddr> {
     table.lines().filter_map(parse).collect()
 }
 
-/// The address to which `ip` was added, if it looks like a floating one.
+/// The primary address to use instead of `ip`, or `None` if `ip` does not look like a floating address.
 ///
-/// An address is the host's own if it has a network or is the source of the default route. Any other gives way
-/// to an own address whose network contains it, or else to one on its interface. The order of the addresses
-/// proves nothing, because a floating one may be listed first.
+/// An address counts as primary if its prefix covers a network or it is the source of the default route. Any other
+/// address is taken for floating. It is replaced by a primary address whose network contains it, or else by one on
+/// its interface. The order of the addresses proves nothing, because a floating one may be listed first.
 ///
-/// Linux itself routes a second IPv4 address of one network from the first. Nothing distinguishes two such
-/// IPv6 addresses.
+/// A floating address that has a network's prefix is not recognised here. In IPv4 that is harmless, because Linux
+/// routes to it from the first address of that network. In IPv6, nothing tells the two apart.
 fn primary_address(
     interfaces: &[Interface],
     ip: IpAddr,
     default_source: Option<IpAddr>,
 ) -> Option<IpAddr> {
     let is_default = |address: &Interface| Some(address.ip) == default_source;
-    let is_own = |address: &Interface| address.has_network() || is_default(address);
-    let held = interfaces
+    let is_primary = |address: &Interface| address.has_network() || is_default(address);
+    let floating = interfaces
         .iter()
-        .find(|held| held.ip == ip && !is_own(held))?;
+        .find(|floating| floating.ip == ip && !is_primary(floating))?;
 
     let is_usable = |other: &Interface| {
         other.ip.is_ipv4() == ip.is_ipv4()
             && !other.ip.is_loopback()
             && scope_rank(other.ip).is_some()
     };
-    // The addresses of tunnels and container bridges overlap with other networks only by chance.
+    // Another interface's network may contain `ip` by chance: when `ip` belongs to a tunnel, which has its own
+    // address range, or when that network is a container bridge's private range.
     let shares_network = |other: &Interface| {
-        other.network.contains(&ip) && !held.is_tunnel && !other.is_local_bridge()
+        other.network.contains(&ip) && !floating.is_tunnel && !other.is_local_bridge()
     };
 
     let primary = interfaces
         .iter()
-        .filter(|other| is_own(other) && is_usable(other))
-        .filter(|other| other.device() == held.device() || shares_network(other))
+        .filter(|other| is_primary(other) && is_usable(other))
+        .filter(|other| other.device() == floating.device() || shares_network(other))
         .min_by_key(|other| (!other.network.contains(&ip), !is_default(other)))?;
     Some(primary.ip)
 }
@@ -184,6 +191,8 @@ pub(in crate::node) fn wildcard_like(ip: IpAddr) -> IpAddr {
 pub(crate) fn best<'a>(interfaces: impl IntoIterator<Item = &'a Interface>) -> Option<IpAddr> {
     let ranked = interfaces.into_iter().filter_map(|interface| {
         let ip = interface.ip;
+        // Earlier fields weigh more, and `false` is better. An interface that is down still beats a local bridge,
+        // because it may come up, whereas other hosts never reach the bridge.
         let rank = (
             ip.is_loopback(),
             interface.is_local_bridge(),
@@ -205,7 +214,8 @@ fn scope_rank(ip: IpAddr) -> Option<u8> {
         IpAddr::V6(v6) if v6.is_unicast_link_local() => None,
         IpAddr::V4(v4) if v4.is_private() => Some(0),
         IpAddr::V6(v6) if v6.is_unique_local() => Some(0),
-        // Carrier-grade NAT, RFC 6598.
+        // Carrier-grade NAT (RFC 6598) is reachable only within one provider's network or an overlay such as
+        // Tailscale, so it comes last.
         IpAddr::V4(v4) if matches!(v4.octets(), [100, 64..128, ..]) => Some(2),
         _ => Some(1),
     }

@@ -8,7 +8,8 @@ use std::time::Duration;
 use rand::rngs::Xoshiro256PlusPlus;
 use rand::{RngExt, SeedableRng};
 
-/// The address of the first host. A program that dials a member's address stays on this machine.
+/// The address of the first host. It is a loopback address, so that a program under test that opens a real
+/// connection to a member's address stays on this machine.
 const FIRST_HOST: Ipv4Addr = Ipv4Addr::new(127, 77, 0, 1);
 
 /// A sender and a receiver.

@@ -16,8 +16,9 @@ use crate::util::task::spawn_boxed;
 
 /// Maximum bytes in flight in each direction.
 const WINDOW_BYTES: usize = 64 * 1024;
+/// The delay that a lost segment causes. It equals Linux's minimum retransmission timeout.
 const RETRANSMIT_AFTER: Duration = Duration::from_millis(200);
-/// Maximum transmissions of a segment before the connection fails.
+/// Maximum transmissions of a segment before the connection fails, which takes a minute.
 const TRANSMISSIONS_MAX: u32 = 300;
 
 /// One end of a connection.
@@ -46,6 +47,8 @@ pub(super) async fn transmit(fabric: &Mutex<Fabric>, link: Link) -> io::Result<(
 /// Creates the ends at `from` and at `to`, and the task that carries data between them.
 pub(super) fn pair(fabric: Arc<Mutex<Fabric>>, (from, to): Link) -> [Pipe; 2] {
     let is_reset = Arc::new(AtomicBool::new(false));
+    // Each end is one half of a duplex stream. The task below holds the other halves, `near` and `far`, and copies
+    // between them with the link's delay.
     let [(client, near), (server, far)] = [(); 2].map(|()| {
         let (stream, wire) = tokio::io::duplex(WINDOW_BYTES);
         let is_reset = Arc::clone(&is_reset);

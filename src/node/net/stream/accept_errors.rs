@@ -14,7 +14,7 @@ const LOG_INTERVAL: Duration = Duration::from_secs(60);
 #[derive(Debug)]
 pub struct Refusals {
     what: &'static str,
-    told: Option<Instant>,
+    logged_at: Option<Instant>,
     /// Errors since the last log line.
     unlogged: u64,
 }
@@ -25,7 +25,7 @@ impl Refusals {
     pub const fn new(what: &'static str) -> Self {
         Refusals {
             what,
-            told: None,
+            logged_at: None,
             unlogged: 0,
         }
     }
@@ -42,11 +42,11 @@ impl Refusals {
     /// Counts an error. If a log line is due, returns the number of errors it covers.
     fn note(&mut self, now: Instant) -> Option<u64> {
         self.unlogged += 1;
-        let quiet = |told: Instant| now.saturating_duration_since(told) < LOG_INTERVAL;
-        if self.told.is_some_and(quiet) {
+        let quiet = |logged_at: Instant| now.saturating_duration_since(logged_at) < LOG_INTERVAL;
+        if self.logged_at.is_some_and(quiet) {
             return None;
         }
-        self.told = Some(now);
+        self.logged_at = Some(now);
         Some(std::mem::take(&mut self.unlogged))
     }
 }

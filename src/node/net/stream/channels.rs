@@ -1,4 +1,5 @@
-//! Long-lived request and reply connections on the gossip port, which bypass the protocol core.
+//! *Channels*: long-lived request and reply connections on the gossip port, which bypass the protocol core. The
+//! lock service uses them.
 //!
 //! This module is the driver's side: it keeps the keys current and hands over inbound connections.
 //! Until something listens, a request for a channel goes to the core like any unknown message.
@@ -21,6 +22,7 @@ type Nonce = [u8; 16];
 pub(crate) struct Channels {
     /// The frame header and message type.
     prefix: Vec<u8>,
+    /// Encrypts and decrypts frames with the current gossip keys.
     sealer: Mutex<Sealer>,
     /// Takes each inbound connection with its client's nonce.
     listener: OnceLock<mpsc::Sender<(TcpStream, Nonce)>>,

@@ -2,6 +2,9 @@
 //!
 //! A slow peer cannot delay others. Every frame has a deadline, and at the connection limit the
 //! oldest incomplete request is evicted. A normal request arrives within one round trip.
+//!
+//! Most connections carry one request and its reply. A *watch* instead stays open and idle, so that the peer
+//! notices when this process exits.
 
 use std::io;
 use std::net::SocketAddr;
@@ -27,7 +30,7 @@ const STREAMS_MAX: usize = 256;
 const FRAME_TIMEOUT: Duration = Duration::from_secs(2);
 /// Timeout for receiving a whole request and preparing its reply.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
-/// Maximum frames per request.
+/// Maximum frames per request. The bound is generous, and only stops a peer that never ends its request.
 const FRAMES_MAX: usize = 4096;
 
 /// How far an incomplete request has come. Silent connections are evicted first.

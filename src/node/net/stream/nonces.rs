@@ -15,9 +15,10 @@ use crate::wire::{Carrier, NONCE_BYTES};
 #[derive(Default)]
 #[cfg_attr(test, derive(Clone))]
 pub(in crate::node) struct Nonces {
-    /// The random key of the hash, and a random suffix that separates senders. Drawn at first use.
+    /// Random bytes, drawn at first use. The first 16 are the key of the hash, which replaces them in each nonce.
+    /// The rest appear in every nonce unchanged, and separate this sender's nonces from those of others.
     secrets: Option<[u8; NONCE_BYTES]>,
-    /// Keeps observers from recognising repeated messages.
+    /// Goes into the hash, so that an eavesdropper cannot recognise a repeated message by its nonce.
     count: u64,
 }
 

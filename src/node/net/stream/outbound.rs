@@ -17,7 +17,8 @@ use super::{ExchangeFault, StreamInput, read_frame, write_frames};
 use crate::node::net::tcp::Dialer;
 use crate::protocol::{ExchangeId, TRANSFER_TIME_MAX};
 
-/// The bytes that must arrive within the time limit of a request to renew it.
+/// A request's time limit starts again if at least this many bytes arrived within it. A large reply thus survives a
+/// slow link, but a peer cannot hold the connection with a trickle.
 const PROGRESS_BYTES_MIN: usize = 4096;
 
 #[derive(Debug)]
@@ -112,10 +113,13 @@ async fn transfer(
         log(&error);
     }
 
+    // An error after the first frame is no fault here: the peer speaks gossip, and the core judges the partial
+    // reply.
     has_replied.ok_or(ExchangeFault::NoGossip)
 }
 
-/// Counts the bytes read from a stream. One frame can take longer than the time limit.
+/// Counts the bytes read from a stream. Counting frames would not show progress, because one frame can take longer
+/// than the time limit.
 struct Counted<'a, S> {
     stream: S,
     received: &'a AtomicUsize,

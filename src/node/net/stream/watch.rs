@@ -1,4 +1,7 @@
-//! The idle TCP connections through which nodes notice each other's exit.
+//! *Watches*: the idle TCP connections through which nodes notice each other's exit.
+//!
+//! The kernel closes the connections of a process that exits. An orderly close therefore signals an exit, and a
+//! node that ends a watch for another reason resets the connection or sends a last message.
 
 use std::io;
 use std::net::SocketAddr;

@@ -26,6 +26,7 @@ pub struct SendFailures {
     pub error: String,
 }
 
+/// Collects the `SendFailures` of the current interval.
 #[derive(Debug, Default)]
 pub(in crate::node) struct SendTally {
     current: SendFailures,
@@ -63,6 +64,7 @@ impl SendTally {
                 ..
             } = &taken;
             let remedy = match self.last_error {
+                // Linux reports this for a send from a loopback address to another host.
                 Some(io::ErrorKind::InvalidInput) => {
                     "check the routes, and that this node is not bound to a loopback address"
                 }

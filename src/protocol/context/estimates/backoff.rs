@@ -12,13 +12,13 @@ use crate::member::NameHash;
 use crate::protocol::config::Config;
 use crate::time::Instant;
 
-/// The number of different members whose late acks raise the level.
+/// The number of different members whose late acks raise the level. One or two may simply be slow themselves.
 const LATE_MEMBERS: usize = 3;
 /// The number of consecutive timely acks that cancel earlier late ones and may lower the level.
 const TIMELY_ACKS: u32 = 4;
 /// A round trip of up to this many ack timeouts is a long path with jitter, and no sign of congestion.
 const PATH_TIMEOUTS: f64 = 1.5;
-/// The highest level.
+/// The highest level, at which the node is 64 times slower.
 const LEVEL_MAX: u32 = 6;
 
 /// Exponential back-off, driven by the round-trip times of direct probes.
@@ -64,7 +64,8 @@ impl Backoff {
             self.timely_sent_at = self.timely_sent_at.max(sent_at);
             self.record_timely(round_trip);
         } else if sent_at >= self.timely_sent_at {
-            // A probe that a later one has overtaken waited at its target, not in a shared queue.
+            // A late ack counts only if no later probe was answered in time. Otherwise the delay arose at that one
+            // target, and not in a queue that all probes share.
             self.record_late(member, now);
         }
     }
@@ -88,6 +89,7 @@ impl Backoff {
         self.timely_acks += 1;
         self.slowest = self.slowest.max(round_trip);
         if self.timely_acks == TIMELY_ACKS {
+            // The level falls only if these acks would also have been timely at the lower level.
             if self.slowest <= (self.timeout() / 2).max(self.path_max()) {
                 self.level = self.level.saturating_sub(1);
             }

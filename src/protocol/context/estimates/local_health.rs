@@ -28,13 +28,17 @@ pub enum Punctuality {
 /// because received messages are handled before a late timer fires.
 #[derive(Clone, Debug)]
 pub struct LocalHealth {
-    /// The bounds of the threshold and the average delay, in nanoseconds for speed.
+    /// The lower bound of the threshold. This and the next two are in nanoseconds, for speed.
     late_threshold: u64,
-    usual_max: u64,
+    threshold_max: u64,
+    /// The moving average of the timers' delays.
     usual: u64,
+    /// For how long after a late timer the node distrusts its own missed probes.
     discount: Duration,
     score: u32,
+    /// The end of that time.
     late_until: Instant,
+    /// The total delay of all late timers.
     asleep: Duration,
 }
 
@@ -51,7 +55,7 @@ impl LocalHealth {
         let discount = 2 * probe_period;
         LocalHealth {
             late_threshold: nanos(late_threshold),
-            usual_max: nanos(
+            threshold_max: nanos(
                 (pause_tolerance / 3)
                     .max(probe_period / 2)
                     .max(late_threshold),
@@ -82,7 +86,7 @@ impl LocalHealth {
 
     /// The current delay above which a timer is late.
     fn threshold(&self) -> u64 {
-        (self.usual * USUAL_TIMES).clamp(self.late_threshold, self.usual_max)
+        (self.usual * USUAL_TIMES).clamp(self.late_threshold, self.threshold_max)
     }
 
     /// Improves the score after a period without late timers.
@@ -98,7 +102,8 @@ impl LocalHealth {
         now.before(self.asleep)
     }
 
-    /// The minimum miss rate to assume for this node: one half shortly after a stall.
+    /// The minimum rate of unanswered probes to assume for this node. It is one half shortly after a stall, so that
+    /// a missing ack then counts for little against its target.
     #[must_use]
     pub fn miss_floor(&self, now: Instant) -> f64 {
         if now < self.late_until { 0.5 } else { 0.0 }

@@ -2,11 +2,11 @@
 
 /// The initial miss rate.
 const PRIOR: f64 = 0.02;
-/// Weight of one probe.
+/// The weight of one probe, so the average covers about the last 32.
 const WEIGHT: f64 = 1.0 / 32.0;
-/// The minimum miss rate, which limits one missing ack to a phi of 2.
+/// The minimum miss rate. It limits one missing ack to a phi (suspicion level) of 2, even on a perfect network.
 const SHARE_MIN: f64 = 0.01;
-/// The miss rate from which gossip stops saving copies.
+/// Below this miss rate, gossip sends fewer copies of routine changes.
 const LOW_SHARE_MAX: f64 = 0.06;
 
 /// An exponential average of the miss rate. Only misses of members that later prove alive count, so

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::time::Instant;
 
-/// Weight of one sample in the mean (RFC 6298: 1/8) and in the deviation (1/4).
+/// The weights of one sample as right shifts: 1/8 in the mean and 1/4 in the deviation, as in RFC 6298.
 const MEAN_SHIFT: u32 = 3;
 const DEVIATION_SHIFT: u32 = 2;
 
@@ -20,7 +20,7 @@ pub struct RoundTrip {
 }
 
 impl RoundTrip {
-    /// Records one round trip.
+    /// Records one round trip. A sample counts as at least 1 us, because a mean of 0 stands for "no sample yet".
     pub fn record(&mut self, sample: Duration) {
         let sample = u32::try_from(sample.as_micros())
             .unwrap_or(u32::MAX)

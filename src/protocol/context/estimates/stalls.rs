@@ -1,18 +1,19 @@
 //! The longest recent stall of this node, and those that its peers have reported.
 //!
-//! Each member measures its own stalls from the lateness of its timers. An observer could not tell a stall
-//! from a short cut or a burst of packet loss. Those earn no allowance, because they also interrupt the
-//! member's services.
+//! A *stall* is a short pause of a running process, as on a busy virtual machine. A member that reports stalls gets
+//! an *allowance*: a silence that a stall could explain, during which it is not suspected.
 //!
-//! A member ignores delays during its start, and those over half the pause tolerance. Timers often see only a part
-//! of a stall, so a pause that is up to a probe period longer can still count.
+//! Each member measures its own stalls from the lateness of its timers, because a peer could not tell a stall from
+//! a network outage. Outages earn no allowance, since they also interrupt the member's services.
+//!
+//! A member ignores delays during its start, and those over half the pause tolerance, which is the longest
+//! allowance. A timer sees only the part of a pause after its deadline, so a pause that is up to a probe period
+//! longer can still count.
 //!
 //! With the default `phi_suspect`, an allowance is at most five probe periods, unless the member has stalled for
 //! longer than that twice within 30 minutes. This matters only with a longer tolerance or a shorter period.
 //!
-//! The reported length halves every 30 minutes, and a restart resets it. Network outages earn no allowance, because
-//! they interrupt the member's services too. An allowance never exceeds half the pause tolerance, and stalls longer
-//! than that are ignored.
+//! The reported length halves every 30 minutes, and a restart resets it.
 
 use std::time::Duration;
 
@@ -58,7 +59,8 @@ impl Context {
         self.config.probe_period / 8
     }
 
-    /// The longest silence that a reported `stall` can explain. Members report a long one only if it recurs.
+    /// The longest allowance for a member that reports `stall`. A long stall lifts the usual limit, because members
+    /// report one only if it has recurred.
     pub fn allowance_max(&self, stall: Duration) -> Duration {
         if stall > self.short_stall_max() {
             self.config.pause_tolerance / 2
@@ -67,6 +69,7 @@ impl Context {
         }
     }
 
+    /// The longest stall that counts after a single occurrence.
     fn short_stall_max(&self) -> Duration {
         let config = &self.config;
         let limit = config.probe_period.as_secs_f64() * PERIODS_PER_PHI * config.phi_suspect;
@@ -88,7 +91,8 @@ impl Context {
         }
 
         if length > self.short_stall_max() {
-            // Each queued command measures the same stall again.
+            // A long stall counts only if another one ended recently. `at < began` ensures that it really was
+            // another, because each command that was queued during a stall measures that stall again.
             let earlier = self.own_stalls.long_at.replace(now);
             if !earlier.is_some_and(|at| at < began && now.since(at) <= HALF_LIFE) {
                 return;

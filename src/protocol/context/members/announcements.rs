@@ -1,4 +1,8 @@
 //! Announcements of large metadata that has not been fetched yet.
+//!
+//! Metadata that is too large for a datagram is gossiped as an *announcement*, which has only its digest and the
+//! member's address. A *holder* is a member that has the metadata and can be asked for it. A *sweep* runs once per
+//! probe period, and serves as this module's clock.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, VecDeque};
@@ -14,10 +18,11 @@ pub const WANTED_MAX: usize = 4096;
 const SOURCES_MAX: usize = 4;
 /// The number of holders to try before leaving the fetch to anti-entropy.
 const ASKED_MAX: usize = 8;
-/// The sweep at which a fetch has taken more than a whole period.
+/// A fetch is overdue at its second sweep. The first may come at once, so only the second shows that a whole period
+/// has passed.
 const OVERDUE_SWEEP: u32 = 2;
 
-/// Identifies one process of a member, as `StatusClaim::instance` returns it.
+/// Identifies one process of a member, as `StatusClaim::process` returns it.
 pub type ProcessKey = (Generation, NodeId);
 
 /// The pending announcement of one member.
@@ -99,6 +104,8 @@ impl Announcements {
             return false;
         }
 
+        // A newer announcement inherits the running fetch and the age of the one that it replaces, so that frequent
+        // changes neither start parallel fetches nor keep the metadata from becoming overdue.
         let held = self.wanted.get(&member);
         let (running, sweeps) = held.map_or((None, 0), |held| (held.running, held.sweeps));
         let wanted = Wanted {

@@ -22,7 +22,8 @@ pub struct PeriodStart {
     pub number: u16,
 }
 
-/// The state for one peer. With the slotted schedule only a small part of a large cluster needs it.
+/// The state for one peer. Under the default probe schedule a node regularly probes only a few members, so most
+/// members of a large cluster have none.
 #[derive(Clone, Debug, Default)]
 pub struct Contact {
     pub round_trip: RoundTrip,
@@ -32,11 +33,11 @@ pub struct Contact {
     pub answered_at: Option<Instant>,
     /// The latest known start of one of the peer's probe periods.
     pub period_start: Option<PeriodStart>,
-    /// The time at which the peer last sent its fingerprint.
+    /// The time at which the peer last sent its fingerprint, the hash of its member table.
     pub table_at: Option<Instant>,
     /// The transport that is known to reach the peer. It is TCP only while UDP fails.
     pub transport: Option<Transport>,
-    /// The stall that the peer reported in its latest ack.
+    /// The longest recent pause of its process that the peer reported in its latest ack.
     pub(crate) stall: Option<Stall>,
 }
 
@@ -94,7 +95,7 @@ impl Contacts {
     }
 }
 
-/// Omits the lookup cache, which must not affect the state hash.
+/// Omits the lookup cache. `Node::state_hash` hashes the `Debug` output, and a cache must not affect it.
 impl fmt::Debug for Contacts {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_map().entries(self.iter()).finish()
@@ -128,7 +129,8 @@ impl Context {
         self.contact(member)?.answered_at
     }
 
-    /// Whether only TCP is expected to reach `member`. An untried path is assumed to carry UDP if any does.
+    /// Whether only TCP is expected to reach `member`. For a member that has not been tried, UDP is assumed to work
+    /// if it works for any other, or if the node has only just started.
     pub fn needs_tcp(&self, member: NameHash) -> bool {
         if let Some(transport) = self.contact(member).and_then(|contact| contact.transport) {
             return transport == Transport::Stream;

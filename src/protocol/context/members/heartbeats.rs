@@ -1,4 +1,4 @@
-//! Records heartbeats and evaluates their phi.
+//! Records the members' heartbeats, and computes the suspicion level (phi) that their absence gives.
 
 use std::time::Duration;
 
@@ -46,7 +46,8 @@ impl Context {
         }
     }
 
-    /// Records piggybacked heartbeats. They usually belong to consecutive ring members.
+    /// Records piggybacked heartbeats. They usually belong to members that are adjacent in the table's order, so
+    /// each search starts where the last one ended.
     pub fn record_forwarded_heartbeats(&mut self, heartbeats: &Heartbeats) {
         let mut near = 0;
         for incoming in heartbeats.iter() {
@@ -63,6 +64,8 @@ impl Context {
             return;
         };
         *near = position + 1;
+        // To save space, the entry has only the low bits of the generation and the version. The table supplies the
+        // rest.
         let held = entry.heartbeat();
         if GenerationLow::of(held.generation) != incoming.generation {
             return;

@@ -27,7 +27,8 @@ impl Context {
         }));
     }
 
-    /// Builds an event about this node that leaves its status unchanged.
+    /// Builds an event about this node that leaves its status unchanged. `rival` is the address of another process
+    /// that claims its name.
     pub fn own_event(
         &self,
         kind: EventKind,
@@ -52,6 +53,7 @@ impl Context {
 /// The kind of event for `change`, if readers should see one.
 fn event_kind(change: &Change) -> Option<EventKind> {
     let after = change.after;
+    // A forgotten member was removed from the cluster. That is news only to readers who could still see it.
     if after.forgotten {
         let was_shown = change.before.is_some_and(|before| !before.forgotten);
         return was_shown.then_some(EventKind::MemberForgotten);

@@ -1,7 +1,7 @@
-//! The origin of each member's suspect or dead status.
+//! The *origin* of each member's suspect or dead status: which node reached that verdict, and on what evidence.
 //!
-//! An origin is outside the merge order and the fingerprint. It belongs to one exact state of a
-//! member, so any later state invalidates it.
+//! An origin only explains a record. It affects neither which record wins a merge nor the table's fingerprint. It
+//! belongs to one exact state of a member, so any later state invalidates it.
 
 use crate::member::{NameHash, StatusClaim};
 use crate::protocol::context::Context;

@@ -1,4 +1,5 @@
-//! Caches what is expensive about the wire form of each member's metadata.
+//! Converts each member's metadata to and from its wire form, and caches the expensive parts: the compressed
+//! service definitions, and the digest by which large metadata is announced.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -26,7 +27,7 @@ impl PackingCache {
     }
 }
 
-/// Omits the content, which must not affect the state hash.
+/// Omits the content. `Node::state_hash` hashes the `Debug` output, and a cache must not affect it.
 impl fmt::Debug for PackingCache {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("PackingCache").finish_non_exhaustive()
@@ -46,6 +47,7 @@ impl Context {
         }
         let mut cached = Cached::default();
         let result = work(&mut cached.compression);
+        // A member without service definitions has nothing to cache.
         if !cached.compression.is_empty() {
             cache.insert(member, cached);
         }
@@ -83,7 +85,8 @@ impl Context {
             .digest = Some((process, digest));
     }
 
-    /// `update` in wire form, and the whole content if that holds only an excerpt.
+    /// `update` in wire form. Metadata that is too large for one record is cut to an excerpt, and the second result
+    /// is then its whole content, to be fetched in parts.
     pub fn pack(&self, update: RecordUpdate) -> (RecordUpdate, Vec<u8>) {
         let Some(metadata) = update.record.current_metadata() else {
             return (update, Vec::new());
@@ -94,8 +97,9 @@ impl Context {
         (with_metadata(update, packed), content)
     }
 
-    /// A received record in the form of the table, unless its metadata is outdated. Call
-    /// [`discard_unlisted`](Self::discard_unlisted) after the merge.
+    /// Decompresses a received record for the table. Outdated metadata is left as it is, because the merge will
+    /// discard it. This may create a cache entry, so call [`discard_unlisted`](Self::discard_unlisted) after the
+    /// merge.
     pub fn unpack(&self, update: RecordUpdate) -> RecordUpdate {
         let member = update.record.name.hash();
         let process = update.record.claim.process();

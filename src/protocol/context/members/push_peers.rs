@@ -1,14 +1,14 @@
 //! Chooses the receivers of a push, for updates and events alike.
 //!
-//! A member pushes to its successors on a ring, and to random members. With zones, it does that within
-//! its own zone, and each zone does the same among the zones. The first few members of a zone share that
-//! work, so a change leaves each zone 4 to 14 times, however large the zone is. Every zone forwards,
-//! which takes a change around a broken link. A zone that is smaller than a round has too few senders to make up
-//! for a lost datagram, so its members fill the round from the ring of all members.
+//! A member pushes to random members and to its successors on the *ring*, the list of active members in the order
+//! of their name hashes. With zones, it does that within its own zone, and each zone does the same among the zones.
+//! The first few members of a zone share that work, so a change leaves each zone 4 to 14 times, however large the
+//! zone is. Every zone forwards, which takes a change around a broken link. A zone that is smaller than a round has
+//! too few senders to make up for a lost datagram, so its members fill the round from the ring of all members.
 //!
-//! Verdicts and their refutations also go to the peers that would get them without zones. When most of a zone
-//! has failed, its few copies would rarely reach the survivors. Until the verdicts, changes of tags and services
-//! may reach them only with a probe.
+//! Verdicts (suspicions and deaths) and their refutations also go to the peers that would get them without zones.
+//! When most of a zone has failed, the few copies for that zone would rarely reach its survivors. Until the failed
+//! members are declared dead, other changes may reach those survivors only on a probe.
 //!
 //! The acks of an event return over the same few paths. Above 10 % packet loss, its origin therefore retries more
 //! often and waits longer than without zones.
@@ -32,8 +32,9 @@ impl Context {
         common::rounds(self.table.active().len(), self.loss.share())
     }
 
-    /// Like [`Self::push_rounds`], for routine changes. Their narrow first round relies on the ring,
-    /// where the members of a small zone have too few predecessors.
+    /// Like [`Self::push_rounds`], for forwarded changes of tags or services. Their narrow first round relies on
+    /// each member getting a copy from several predecessors. A small zone has too few, so it uses the normal
+    /// schedule.
     pub fn routine_push_rounds(&self) -> &'static [Round] {
         let is_small = |rings: ZoneRings<'_>| rings.neighbours() < common::ROUTINE_ROUNDS[0].ring;
         if self.table.zone_rings().is_some_and(is_small) {
@@ -62,6 +63,7 @@ impl Context {
         peers
     }
 
+    /// Applies the fanout that a simulator may have fixed for the first round.
     fn with_fanout(&self, mut round: Round) -> Round {
         if let Some(fanout) = self.push_fanout
             && round.is_first()
@@ -107,6 +109,7 @@ fn positions(count: usize, start: usize, round: Round, rng: &mut impl Rng) -> Ve
     chosen
 }
 
+/// The peers of `round` in this node's zone, and one random member of each other zone that this node informs.
 fn peers_by_zone(
     rings: ZoneRings<'_>,
     mut round: Round,
@@ -114,6 +117,8 @@ fn peers_by_zone(
     rng: &mut impl Rng,
 ) -> Vec<NameHash> {
     let mut zones = assigned_zones(rings, round, rng);
+    // The origin's copies to adjacent zones are additional. Any other copy to a zone replaces one within this zone,
+    // so that the round keeps its size.
     if is_origin && round.is_first() {
         let count = rings.other_zones();
         zones.extend((0..count.min(ADJACENT_ZONES)).flat_map(|zone| [zone, count - 1 - zone]));
@@ -129,9 +134,11 @@ fn peers_by_zone(
         .collect()
 }
 
-/// This node's share of the zones that its zone pushes to. Each round starts with another member.
+/// This node's share of the zones that its zone pushes to. The copies of a round are dealt to the zone's members in
+/// turn. As among members, the first go to the succeeding zones and the rest to random ones.
 fn assigned_zones(rings: ZoneRings<'_>, round: Round, rng: &mut impl Rng) -> BTreeSet<usize> {
-    // Earlier rounds had at most as many random peers as successors.
+    // The deal continues after the members that earlier rounds used. Those rounds sent `ring_offset` copies to
+    // successors, and at most as many to random zones.
     let first = 2 * round.ring_offset;
     let members = rings.neighbours() + 1;
     let count = rings.other_zones();

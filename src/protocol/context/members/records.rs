@@ -1,4 +1,7 @@
-//! Validates and merges records, keeps the side tables in step, and encodes records for sending.
+//! Validates and merges records, and encodes them for sending.
+//!
+//! A merge also updates the *side tables*, which hold state per member outside the table: the ends of maintenance
+//! *windows*, and the *announcements* of metadata that is too large for gossip and has yet to be fetched.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -15,7 +18,8 @@ use crate::time::Instant;
 use crate::util::situation;
 use crate::wire::{Age, Announcement, MetadataDigest, RecordUpdate, Update};
 
-/// The maximum heartbeat version accepted for an unknown member.
+/// The maximum heartbeat version accepted for an unknown member. It exceeds a century of heartbeats, but leaves the
+/// member room to count on after a bogus value.
 const VERSION_FIRST_MAX: u64 = 1 << 32;
 
 impl Context {
@@ -35,6 +39,8 @@ impl Context {
         }
         let held = self.table.get(record.name.hash());
         let claimed = record.claim;
+        // A huge incarnation or eviction count (`strikes`) could never be outbid, so each may rise only by a
+        // bounded step.
         let plausible = match held.map(|entry| entry.record.claim) {
             Some(held) if held.process() == claimed.process() => {
                 held.incarnation.accepts(claimed.incarnation) && held.accepts_strikes(claimed)
@@ -47,6 +53,7 @@ impl Context {
         if !plausible {
             return Err(Rejection::Incarnation);
         }
+        // The table is keyed by the hash of the name, and two names may have the same hash.
         let other_name = |held: &str| !held.eq_ignore_ascii_case(record.name.as_str());
         if held.is_some_and(|entry| other_name(entry.record.name.as_str())) {
             return Err(Rejection::NameCollision);
@@ -68,6 +75,7 @@ impl Context {
 
     /// Merges a record into the table and its side tables, without gossiping or reporting it.
     pub fn merge(&mut self, incoming: &RecordUpdate) -> Option<Change> {
+        // The cache knows metadata only by its version, so it could not tell the two contents apart.
         if self.conflicts_with_table(&incoming.record) {
             self.packing.drop(incoming.record.name.hash());
         }
@@ -97,13 +105,13 @@ impl Context {
 
     /// Brings a member's window into line with its merged record.
     fn update_window(&mut self, incoming: &RecordUpdate) {
-        let Some(said) = &incoming.record.metadata else {
+        let Some(received_metadata) = &incoming.record.metadata else {
             // A window ends with the metadata that states it.
             self.drop_stale_window(incoming.record.name.hash());
             return;
         };
         let member = incoming.record.name.hash();
-        if said.maintenance.is_none() && self.windows.is_empty() {
+        if received_metadata.maintenance.is_none() && self.windows.is_empty() {
             return;
         }
         let held = self.table.get(member).and_then(Entry::shown_metadata);
@@ -112,9 +120,10 @@ impl Context {
             return;
         };
         let key = |metadata: &Metadata| (metadata.generation, metadata.node_id, metadata.version);
-        if key(held) == key(said) {
+        // The remaining time in the message applies only if the table has kept that message's metadata.
+        if key(held) == key(received_metadata) {
             let ends_at = self.now + incoming.window_left;
-            self.windows.learn(member, key(said), ends_at);
+            self.windows.learn(member, key(received_metadata), ends_at);
         }
     }
 
@@ -140,7 +149,8 @@ impl Context {
             .is_some_and(|(held, received)| key(held) == key(received) && held != received)
     }
 
-    /// Counts a generation in the current message as its sender's evidence of the cluster's time.
+    /// Records that the sender of the current message has accepted `generation`. Generations are Unix times, so
+    /// enough such votes show that the local clock is behind.
     pub fn observe_generation(&mut self, generation: Generation) {
         if let Some(sender) = self.current_sender
             && self.table.get(sender).is_some()
@@ -192,7 +202,8 @@ impl Context {
         self.windows.ends_at(member, now)
     }
 
-    /// The record of `entry` without withheld changes.
+    /// The record of `entry` as peers may see it. For this node, that excludes the metadata changes that it is
+    /// still withholding in order to send them as one.
     fn released_record(&self, entry: &Entry<ArrivalWindow>) -> Arc<Record> {
         let record = &entry.record;
         match &self.released {
@@ -248,9 +259,9 @@ impl Context {
         })
     }
 
-    /// The address, digest and holder of metadata that is still being fetched. Forwarding them at
-    /// once keeps other members from waiting for this node's fetch. An owner that is gone may have
-    /// had the only copy, and its announcement would circulate for ever.
+    /// The address, digest and holder of metadata that is still being fetched. Forwarding them at once keeps other
+    /// members from waiting for this node's fetch. Nothing is forwarded for a member that is dead or has left: it
+    /// may have had the only copy, and its announcement would circulate for ever.
     fn pending_announcement(
         &self,
         member: NameHash,

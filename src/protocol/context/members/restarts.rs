@@ -1,7 +1,7 @@
 //! The grace periods of members that have announced a restart, by the local clock.
 //!
-//! A grace period is outside the merge order and the fingerprint. It belongs to one process, so the
-//! next generation ends it.
+//! During its grace period, a member may be silent without being suspected. The period is local state, which
+//! affects neither merges nor the table's fingerprint. It belongs to one process, so the next generation ends it.
 
 use std::time::Duration;
 

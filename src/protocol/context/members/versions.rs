@@ -1,7 +1,8 @@
 //! Finds and reports the members that have no wire version in common with this node.
 //!
-//! Such a member would drop this node's messages, so the table never keeps it as alive or suspect. Its tombstone is
-//! merged like any other. A peer may hold that for days, and the tables would differ for as long.
+//! Such a member would drop this node's messages, so the table never keeps it as alive or suspect. A record of its
+//! death or leave is merged like any other, though. A peer may hold that record for days, and refusing it would
+//! make the two tables differ for as long.
 
 use std::sync::Arc;
 use std::time::Duration;

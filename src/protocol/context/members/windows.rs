@@ -1,4 +1,7 @@
 //! The expiry of maintenance windows, by the local clock.
+//!
+//! A member announces a window in its metadata, and messages carry the time that is left of it. Each node turns
+//! that into a time of its own clock, so the hosts' clocks need not agree.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

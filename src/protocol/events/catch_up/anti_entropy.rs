@@ -35,7 +35,7 @@ const COMPARE_TIMEOUT: Duration = Duration::from_secs(1);
 const AFTER_CHANGE: Duration = Duration::from_secs(60);
 /// The result of an exchange of heads that found nothing to fetch.
 const NOTHING_WANTED: usize = 0;
-/// Maximum heads accepted from one join reply.
+/// Maximum heads accepted from one join reply: five full frames.
 const JOIN_HEADS_MAX: usize = 5 * EVENT_HEADS_MAX;
 /// Separates the hashes of heads from other uses of `keyed_hash`.
 const CHECKSUM_DOMAIN: u64 = 6;
@@ -81,6 +81,8 @@ impl UserEvents {
 
         let table_has_changed = cx.now.since(cx.table.changed_at()) < AFTER_CHANGE;
         let Checksums { listed, departed } = self.checksums(cx);
+        // A node with no events to offer saves the bytes, unless a peer has asked or a member may just have
+        // returned.
         if self.cache.is_empty() && !must_answer && !table_has_changed && departed.is_none() {
             return [None, None];
         }
@@ -213,8 +215,8 @@ impl UserEvents {
         self.heads_of(&|origin| self.is_offered(cx, origin))
     }
 
-    /// The heads of the origins that `selects` accepts. If they do not fit into one message, the
-    /// horizon is narrowed.
+    /// The heads of the origins that `selects` accepts. If they do not fit into one message, only each origin's
+    /// newest few series are included.
     fn heads_of(&self, selects: &dyn Fn(NameHash) -> bool) -> Vec<EventHead> {
         let within = |horizon| -> Vec<EventHead> {
             self.sequencer

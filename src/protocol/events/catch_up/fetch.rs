@@ -33,7 +33,7 @@ const FETCHES_MAX: usize = 8;
 const FETCH_TIMEOUT: Duration = Duration::from_secs(5);
 /// Random draws to find a member that was not asked yet.
 const DRAWS: usize = 8;
-/// Makes `skip_overtaken` give up only the events that the sequencer already knows of.
+/// As the `upto` of `skip_overtaken`, makes it give up only the events that this node already knows to exist.
 const NO_FURTHER_EVENTS: u64 = 0;
 
 impl UserEvents {

@@ -18,7 +18,7 @@ use crate::time::Instant;
 pub const WANTED_MAX: usize = 4096;
 /// Maximum peers per entry that are queued to be asked.
 const SOURCES_MAX: usize = 4;
-/// Maximum peers asked per round.
+/// Maximum peers asked per round. In a large cluster, so many denials stand for those of all members.
 pub const ASKED_MAX: usize = 32;
 /// Pause between rounds.
 const ROUND_PAUSE: Duration = Duration::from_secs(5);
@@ -399,9 +399,9 @@ impl FetchQueue {
         }
     }
 
-    /// The number of failing peers whose answer need not be awaited: all of them if the events have
-    /// expired, and otherwise those that keep failing and claim nothing. The result is capped at the
-    /// number of denials.
+    /// The number of failing peers whose answer need not be awaited: all of them if the events have expired, and
+    /// otherwise those that keep failing and claim nothing. The result is capped at the number of denials, so that
+    /// events are never given up mainly on the strength of silence.
     pub fn count_silent(&self, key: &FetchKey, has_expired: bool) -> usize {
         let Some(wanted) = self.wanted.get(key) else {
             return 0;
@@ -413,7 +413,8 @@ impl FetchQueue {
         silent.min(wanted.denials.len())
     }
 
-    /// Clears the denials after a skip, because those peers may have the remaining events.
+    /// Clears the denials after the missing events were given up, because those peers may have the events that
+    /// follow.
     pub fn clear_denials(&mut self, key: &FetchKey) {
         if let Some(wanted) = self.wanted.get_mut(key) {
             for (member, _) in std::mem::take(&mut wanted.denials) {

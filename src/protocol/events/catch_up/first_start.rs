@@ -3,11 +3,11 @@
 //! A member is *owed* every event from its first start on: it must deliver the event or report it as
 //! lost. A *series* is the events that one member, their *origin*, sent in one generation.
 //!
-//! A joiner begins each series after the last event that its seed has. That is too early if the seed
-//! is itself new or behind, and a node that joins because others contact it has no seed at all. Fetch
-//! replies and retries therefore state the [ages](crate::protocol::events::series::ages) of their events, and a member skips an
-//! event only if it is known to be older than the member. An event without an age is delivered.
-//! A sender that has rebooted relies on its [wall clock](wall_clock).
+//! A joiner begins each series after the last event that its seed has. That is too early if the seed is itself new
+//! or behind, and a node that joins because others contact it has no seed at all. Fetch replies and retries
+//! therefore state the [ages](crate::protocol::events::series::ages) of their events, and a member skips an event
+//! only if it is known to be older than the member. An event without an age is delivered. A sender that has
+//! rebooted relies on its [wall clock](wall_clock).
 //!
 //! A virtual machine's clock stands still while it is paused, so a member may be older than it
 //! thinks. Three rules keep it from skipping events that it is owed:

@@ -31,7 +31,8 @@ use crate::wire::{
 const PARENTS_MAX: usize = 2;
 /// Maximum concurrent collections.
 pub const COLLECTIONS_MAX: usize = 64;
-/// The lifetime of a collection, in hop latencies (`event_link`).
+/// The lifetime of a collection, in hop latencies (`event_link`). That is a second on a LAN, far longer than the
+/// acknowledgements need.
 const COLLECTION_LIFETIME_HOPS: u32 = 500;
 /// The factor by which each hop of a broadcast is assumed to multiply the members reached.
 const GROWTH_PER_HOP: usize = 5;
@@ -89,7 +90,7 @@ fn names_another_run(cx: &Context, samples: &[Sample]) -> bool {
 }
 
 impl UserEvents {
-    /// The expected depth of the broadcast tree, plus two.
+    /// The expected depth of the broadcast tree, plus a margin of two hops for longer paths.
     pub(super) fn tree_depth(&self, cx: &Context) -> u32 {
         let mut reached = 1;
         let mut hops = 0;

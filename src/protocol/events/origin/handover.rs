@@ -8,9 +8,9 @@
 //! node sent in one generation. The *awaited* members are those of an earlier run that may still be
 //! running, although the table does not list them. A *required* member is one for which the caller waits.
 //!
-//! A member that returns after the wait does not count, and fetches the events from the others.
-//! After a crash, the reported counts may be too high, because they can include the events of the
-//! last 5 s.
+//! A member that returns only after this node has stopped waiting fetches the events from the others. The progress
+//! of the handover is saved every few seconds, so after a crash the count of remaining events may include those of
+//! the last 5 s although they were handed over.
 
 use crate::member::{EventRef, Generation, NameHash, NodeName, Status};
 use crate::protocol::context::Context;

@@ -5,8 +5,8 @@
 //! its broadcast. When it ends, this node still *owes* the events to every member whose
 //! acknowledgement is missing, and sends retries to those members.
 //!
-//! A slow receiver can make the origin refuse new events with 429. The origin accepts them again if that receiver
-//! acknowledges nothing for about 40 s.
+//! Unacknowledged events cause *backpressure*: when there are too many, the origin refuses new ones. A receiver
+//! that acknowledges nothing for about 40 s no longer counts, so that it cannot block publishers for good.
 
 use std::time::Duration;
 

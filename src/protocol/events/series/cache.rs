@@ -24,7 +24,7 @@ const UNACKED_BYTES_MAX: usize = CACHE_BYTES_MAX / 4 * 3;
 const OVERHEAD_BYTES: usize = 256;
 /// Maximum cached at-most-once events.
 const TRANSIENT_MAX: usize = 64;
-/// How long an at-most-once event is cached.
+/// How long an at-most-once event is cached. Peers fetch it right after its announcement or not at all.
 const TRANSIENT_TIME: Duration = Duration::from_secs(30);
 
 /// A series and a sequence number in it.

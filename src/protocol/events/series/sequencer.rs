@@ -31,11 +31,12 @@ const BUFFERED_MAX: usize = 8192;
 const BUFFERED_BYTES_MAX: usize = 16 << 20;
 /// The series per origin that are compared whatever their age.
 const NEWEST_SERIES: usize = 4;
-/// How far an origin's history is compared, in generations: a week of seconds.
+/// How far back an origin's series are compared. Generations are Unix times in seconds, so this is a week.
 const HISTORY_GENERATIONS: u64 = 7 * 24 * 3600;
 
-/// Selects the series that anti-entropy compares. It depends only on generation numbers, so nodes
-/// with the same events select the same series. Catch-up follows links and is not limited by it.
+/// Selects the series whose heads two nodes compare to find missing events. It depends only on generation numbers,
+/// so nodes with the same events select the same series. Fetches are not limited by it, because each series names
+/// the one before.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Horizon {
     /// Each origin's newest four series.
@@ -73,6 +74,7 @@ pub struct Skipped {
 enum EvictionOrder {
     /// A later series of the same origin has started.
     Superseded,
+    /// The newest series of an origin that has gone from the table.
     NewestOfDeparted,
     NewestOfMember,
 }
@@ -87,8 +89,8 @@ struct Progress {
     /// Events up to here are durable or were skipped.
     stored: u64,
     buffered: BTreeMap<u64, Arc<UserEvent>>,
-    /// Whether the origin has renumbered the last events. Copies with the old numbers may still be
-    /// in transit, so nothing is buffered.
+    /// Whether the origin has renumbered the last events, after its host was reverted to a snapshot. Copies with
+    /// the old numbers may still be in transit, so nothing is buffered.
     is_renumbered: bool,
     /// Whether an event with a stated age has arrived too late for delivery.
     arrived_with_ages: bool,

@@ -20,8 +20,11 @@ use crate::node::net::stream::nonces::Nonces;
 use crate::node::net::stream::{read_frame, write_frame};
 use crate::wire::Carrier;
 
+/// The data per frame. A longer message takes several frames, and all but the last have `more` set.
 const CHUNK_BYTES: usize = 128 * 1024;
+/// Bounds the memory that a peer can make the receiver of one message allocate.
 const MESSAGE_BYTES_MAX: usize = 2 * 1024 * 1024;
+/// Inbound channels that may wait for the listener. Further ones are closed.
 const BACKLOG: usize = 128;
 
 impl Channels {
@@ -33,6 +36,8 @@ impl Channels {
         Listener { channels, incoming }
     }
 
+    /// Opens a channel. The handshake is one frame without data in each direction: the client's carries its nonce,
+    /// and the server's adds its own.
     pub(crate) async fn connect(self: &Arc<Self>, address: SocketAddr) -> io::Result<Channel> {
         let socket = TcpStream::connect(address).await?;
         socket.set_nodelay(true)?;

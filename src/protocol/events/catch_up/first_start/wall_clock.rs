@@ -1,12 +1,13 @@
 //! Keeps a host that returns after a long absence from giving its old events to the members that have joined since.
 //!
-//! After a reboot, only the wall clock tells the ages of the stored events, and it may be wrong. A host therefore states
-//! those ages only to a *stranger*: a member that was missing from its last table. That alone proves nothing either,
-//! because a partition can hide a member. A stranger skips an event that these ages place before its first start.
-//! If it has rebooted too, it takes that start from its own wall clock.
+//! After a reboot, only the wall clock tells the ages of the stored events, and it may be wrong. A host therefore
+//! states those ages only to a *stranger*: a member that was missing from its last table. That alone proves nothing
+//! either, because a partition can hide a member. A stranger skips an event that these ages place before its first
+//! start. If it has rebooted too, it takes that start from its own wall clock.
 //!
-//! The ages hold only for their recipient, which neither keeps them nor passes them on. It also ignores those of a member
-//! that it has saved itself, because a member that has left is missing from the tables although it is not new.
+//! The ages hold only for their recipient, which neither keeps them nor passes them on. It also ignores those of a
+//! member that it has saved itself, because a member that has left is missing from the tables although it is not
+//! new.
 
 use std::time::Duration;
 
