@@ -16,6 +16,10 @@
 //!
 //! Monitoring counts healthy instances by [`Availability`](crate::member::Availability) instead, because a last resort
 //! must not hide an outage.
+//!
+//! A member is *in doubt* if it was lost together with most of the cluster, and may still be running. A member *marks*
+//! itself while its own network link is faulty. An instance can be tied to a lock, so that only the lock's holder
+//! offers it.
 
 mod doubt;
 mod leases;
@@ -44,13 +48,13 @@ pub(crate) trait Candidate {
 
     fn distance(&self) -> Distance;
 
-    /// The effect of its member's link mark. The marks of others mean nothing to a node that is marked itself,
-    /// because every remote instance is behind its own bad link.
+    /// The effect of its member's mark for a faulty link, if it has one. A node that is marked itself ignores the marks
+    /// of others, because all remote instances are then behind its own bad link.
     fn mark(&self) -> Option<MarkEffect>;
 
     fn tags(&self) -> BTreeSet<&str>;
 
-    /// The keys and values in turn, ordered by key.
+    /// Its metadata as alternating keys and values, ordered by key.
     fn meta(&self) -> Vec<&str>;
 
     /// `None` for a host name.
@@ -85,7 +89,8 @@ pub(crate) struct Policy {
     pub(crate) keep_suspects: bool,
     /// Whether a warning is enough to withhold an instance.
     pub(crate) only_passing: bool,
-    /// Whether the client cannot take an error, and so prefers the instances of [`Tier::Hidden`] to none.
+    /// Whether the client has no way to handle an error, as a load balancer has none. It then prefers the instances of
+    /// [`Tier::Hidden`] to none.
     pub(crate) accepts_hidden: bool,
     pub(crate) nearby: Option<Nearby>,
 }
@@ -110,7 +115,9 @@ pub(crate) enum Reason {
     OutOfSight,
     /// Other instances have a better tier.
     Outranked,
+    /// Its member has marked its link as faulty, and other instances can replace it.
     FaultyLink,
+    /// A nearby lookup has found enough closer instances.
     Distant,
 }
 
@@ -120,7 +127,8 @@ pub(crate) struct Decision<T> {
     pub(crate) verdicts: Vec<(T, Verdict)>,
     /// The tier of the offered instances.
     pub(crate) tier: Option<Tier>,
-    /// Whether an empty answer is true. Otherwise the client must get an error.
+    /// Whether an empty answer would mean that the service has no instance. If not, the node may merely be unable to
+    /// see them, and the client must get an error instead.
     pub(crate) may_be_empty: bool,
 }
 
@@ -135,9 +143,11 @@ pub(crate) fn decide<T: Candidate>(
             .into_iter()
             .map(|candidate| (policy.tier_of(&candidate), candidate)),
     );
+    // Step 1. `tier_of` has already applied step 2.
     for position in leases::superseded(ranked.iter().map(|(_, candidate)| candidate)) {
         ranked[position].0 = Err(Reason::Superseded);
     }
+    // Step 3.
     let best = ranked.iter().filter_map(|(tier, _)| tier.ok()).min();
 
     let judge = |(tier, candidate)| match tier {
@@ -155,11 +165,13 @@ pub(crate) fn decide<T: Candidate>(
     decision
         .verdicts
         .sort_by_key(|(candidate, _)| candidate.is_marked());
+    // Step 4 has put the marked instances last, and now leaves out those that others can replace.
     let replaced = links::replaced(decision.offered());
     decision.withhold(Reason::FaultyLink, |position, _| {
         replaced.contains(&position)
     });
 
+    // Step 5.
     if let Some(nearby) = policy.nearby {
         let are_all_marked = decision.offered().all(T::is_marked);
         let counted = decision

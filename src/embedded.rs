@@ -172,6 +172,8 @@ fn restore_keyring(options: &mut NodeConfig, file: &RingFile) -> Result<(), Open
         return Ok(());
     };
     let saved = ring.primary_id();
+    // The saved keyring wins over the builder's keys, because it has the rotations since they were configured. A first
+    // key that it has never had belongs to another cluster, or is a mistake.
     let given = options
         .keyring
         .as_ref()

@@ -64,10 +64,11 @@ pub use table::{FollowedMember, View};
 use crate::member::Status;
 use crate::node::Selection;
 
-/// Initial backoff when no agent responds.
+/// The pause before the next attempt once every agent has failed. It doubles up to the maximum, so a restarted agent is
+/// found quickly, and a long outage causes little traffic.
 const BACKOFF: Duration = Duration::from_millis(100);
 const BACKOFF_MAX: Duration = Duration::from_secs(5);
-/// Maximum number of agent addresses.
+/// Maximum number of agent addresses. This is a generous bound.
 const AGENTS_MAX: usize = 256;
 
 /// An error from [`Follower::start`] or [`AgentClient::new`].
@@ -266,6 +267,7 @@ async fn run(agents: Vec<Agent>, access: Access, shared: Arc<Shared>, changed: w
         tracing::debug!(agent = agent.address(), %error, "trying the next agent");
         shared.error.store(Some(Arc::new(error)));
 
+        // An agent that has worked for a while starts a new round, in which its own failure is the first.
         if received {
             failed = 0;
             backoff = BACKOFF;

@@ -80,7 +80,7 @@ pub struct AgentConfig {
     pub(crate) data_dir: Option<PathBuf>,
     /// Whether `data_dir` is `off`, so that no default applies.
     pub(crate) is_data_dir_off: bool,
-    /// Whether `data_dir` is the default in the user's state directory.
+    /// Whether `data_dir` is the default in the user's state directory. The operator has then not chosen it.
     pub(crate) is_data_dir_in_home: bool,
     /// File of gossip encryption keys.
     pub key_file: Option<PathBuf>,
@@ -88,7 +88,7 @@ pub struct AgentConfig {
     pub(crate) key: Option<Keyring>,
     /// Whether gossip beyond loopback is allowed without a key.
     pub(crate) insecure: bool,
-    /// It has no effect without keys.
+    /// Whether gossip is sent encrypted, and whether plaintext is accepted. It has no effect without keys.
     pub(crate) sealing: Sealing,
     /// The preset that `protocol` started from.
     pub profile: Profile,
@@ -102,16 +102,18 @@ pub struct AgentConfig {
     pub(crate) leave_timeout: Duration,
     /// Parameters of the protocol core.
     pub protocol: Config,
+    /// The event handlers and webhooks.
     pub(crate) recipients: Vec<Recipient>,
     /// `bind` and `advertise` as written. The node resolves them when it starts.
     pub(crate) gossip: GossipAddresses,
     /// The services and checks defined in tables or files of their own.
     pub(crate) definitions: Definitions,
-    /// The files of Consul from which some of those come.
+    /// The setting `consul_config`: Consul's files from which some of the definitions come.
     pub(crate) link: Link,
     pub(crate) check_tls: TlsFiles,
     /// Whether discovery treats suspect members as alive.
     pub(crate) keep_suspects: bool,
+    /// How long lookups may fall back on the instances of members that were lost together with most of the cluster.
     pub(crate) doubt_timeout: Duration,
     /// Whether SIGTERM announces a restart instead of a leave.
     pub(crate) restart_on_sigterm: bool,
@@ -120,7 +122,7 @@ pub struct AgentConfig {
     pub(crate) http_reads: HttpReads,
     /// Maximum open HTTP connections. The default depends on TLS.
     pub(crate) http_connections: Option<usize>,
-    /// Whether the agent holds and accepts watches.
+    /// Whether the agent keeps and accepts the idle TCP connections that reveal the exit of a process.
     pub(crate) exit_detection: bool,
     pub(crate) mark_faulty_link: LinkMarking,
     /// Whether the agent may be part of the lock group.
@@ -133,9 +135,11 @@ pub struct AgentConfig {
     pub(crate) event_retention_size: Option<u64>,
     /// Values that are valid but probably not what the operator meant.
     pub(crate) warnings: Vec<String>,
+    /// The invalid definitions in Consul's files, which the agent runs without.
     pub(crate) skipped: Skipped,
     pub(crate) origin: Origin,
-    /// Whether the sources only add services, checks, tags or handlers to other files.
+    /// Whether the files only define services, checks, tags or handlers. They are then meant to extend another file,
+    /// which has the agent's own settings, such as its key.
     pub(crate) is_fragment: bool,
 }
 
@@ -144,7 +148,8 @@ pub struct AgentConfig {
 pub(crate) struct Origin {
     /// The absolute paths of `--config`.
     pub(crate) paths: Vec<PathBuf>,
-    /// Whether a flag or a variable sets `http`.
+    /// Whether a flag or a variable sets `http`. Several agents may then share their files, so the path of each one's
+    /// Unix socket also depends on its port.
     pub(crate) overrides_http: bool,
 }
 
@@ -159,7 +164,7 @@ pub(crate) enum Phase {
 }
 
 impl AgentConfig {
-    /// The defaults under `profile`; the name is a placeholder.
+    /// The defaults under `profile`. The member name is a placeholder, which the loader replaces.
     pub(crate) fn preset(profile: Profile) -> Self {
         AgentConfig {
             name: NodeName::from_bytes(b"unnamed").expect("a constant that is a valid name"),

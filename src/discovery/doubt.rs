@@ -14,7 +14,8 @@ pub(crate) struct Doubt {
     pub(crate) unreachable: BTreeSet<IpAddr>,
     /// The ports at its other IP addresses that accept none, in the same form.
     pub(crate) unreachable_ports: BTreeSet<SocketAddr>,
-    /// Whether this node's isolation hides the member. The failed connections then prove nothing.
+    /// Whether this node lost the member by losing contact with all of its peers. The failed connections then prove
+    /// nothing, because this node's own network may be down.
     pub(crate) is_hidden: bool,
 }
 

@@ -1,16 +1,18 @@
 //! Finds the instances whose lock has passed to a later holder.
 //!
-//! An agent that was frozen or cut off returns with its instance, and others may learn of the return before they learn
-//! of the withdrawal. The tokens tell which holder is the later one, even while its instance is not ready.
+//! An instance can be tied to a lock, so that only the lock's holder offers it. A holder that was frozen or cut off
+//! returns with its instance still registered, and others may learn of the return before they learn that it has
+//! withdrawn the instance. Each grant of a lock has a higher token, so the tokens tell which holder is the later one,
+//! even while its instance is not ready.
 //!
-//! The token of a dead member does not count. A new lock group with a wrong clock can issue lower tokens, and that
-//! member would then hide every holder for as long as it is listed.
+//! The token of a dead member does not count. If the voters that grant locks are set up anew with a wrong clock, they
+//! can issue lower tokens. The dead member would then hide every new holder for as long as it is listed.
 
 use std::collections::BTreeMap;
 
 use super::Candidate;
 
-/// The positions of those `candidates`.
+/// The positions of the `candidates` whose token is below another candidate's token for the same lock.
 pub(super) fn superseded<'a, T: Candidate + 'a>(
     candidates: impl Iterator<Item = &'a T>,
 ) -> Vec<usize> {

@@ -1,4 +1,5 @@
-//! Finds the marked instances that a lookup leaves out.
+//! Finds the marked instances that a lookup leaves out. An instance is *marked* while its member reports that its own
+//! network link is faulty.
 //!
 //! A marked instance still works, only badly, and a primary may look exactly like its standby. Its member must therefore
 //! allow the omission. Others must also be able to take its place: at least as many unmarked instances must have the same

@@ -9,14 +9,14 @@ use crate::member::{Availability, Health, Status};
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum Tier {
     Confirmed,
-    /// Its member is this leaving agent, or leaves with it. This precedes a suspicion, because the
-    /// agent's clients keep its last answer while it is away.
+    /// The instance was withdrawn by this agent's leave, or by that of a member that leaves at the same time. It ranks
+    /// above a suspect's instance, because the agent's clients keep its last answer while it is away.
     Withdrawn,
     Suspect,
-    /// Its member is in doubt, and its address accepts connections or cannot be tried.
+    /// Its member was lost together with most of the cluster, but its address accepts connections or cannot be tried.
     InDoubt,
-    /// This node is isolated, and has no evidence that the instance runs. Only a client that cannot take
-    /// an error gets it.
+    /// This node has lost contact with all peers, and has no evidence that the instance runs. It is offered only to a
+    /// client that has no way to handle an error.
     Hidden,
 }
 
@@ -25,8 +25,9 @@ pub(crate) enum Tier {
 pub(crate) struct MemberCondition<'a> {
     pub(crate) status: Status,
     pub(crate) in_maintenance: bool,
+    /// The results of connecting to its instances, if it was lost together with most of the cluster.
     pub(crate) doubt: Option<&'a Doubt>,
-    /// Whether this node's isolation hides the member.
+    /// Whether this node lost the member by losing contact with all of its peers.
     pub(crate) is_hidden: bool,
 }
 
@@ -38,6 +39,7 @@ impl MemberCondition<'_> {
         }
         match self.doubt {
             Some(doubt) if !doubt.rules_out(address) => Some(Tier::InDoubt),
+            // Failed connections prove nothing while this node's own network may be down.
             _ if self.is_hidden => Some(Tier::Hidden),
             Some(_) => None,
             None => match Availability::of(self.status, false, Health::Passing) {

@@ -13,7 +13,8 @@ use super::table::{View, read};
 use super::{AgentError, FollowError};
 use crate::connector::{self, Connection, Encryption, Endpoint, within};
 
-/// Long-poll timeout.
+/// How long the agent may hold a request while its table is unchanged. Together with [`TIMEOUT`], it bounds the time
+/// until a hung agent is noticed.
 const WAIT: Duration = Duration::from_secs(10);
 /// Timeout for connecting, and for a response after the long poll expires.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -38,6 +39,7 @@ pub(super) struct Access {
 impl Agent {
     /// Reads `host:port`, with or without a scheme.
     pub(super) fn parse(text: &str) -> Result<Self, FollowError> {
+        // This comes first, because the other errors quote the whole text, which would reveal a password.
         if let Some((_, address)) = text.rsplit_once('@') {
             return Err(FollowError::Address {
                 address: address.to_owned(),
@@ -85,31 +87,31 @@ impl Agent {
             Ok(connection) => connection,
             Err(error) => return error,
         };
-        let mut shown = 0;
+        let mut known_index = 0;
         loop {
-            let received = match self.fetch(&mut connection, access, shown).await {
+            let received = match self.fetch(&mut connection, access, known_index).await {
                 Ok(table) => table,
                 Err(error) => return error,
             };
             let index = received.index;
             // The wait may end without a change.
-            if index != shown
+            if index != known_index
                 && let Err(error) = publish(received)
             {
                 return error;
             }
-            shown = index;
+            known_index = index;
         }
     }
 
-    /// The table once its index is above `shown`, or as it is after [`WAIT`].
+    /// The table once its index is above `known_index`, or as it is after [`WAIT`].
     async fn fetch(
         &self,
         connection: &mut Connection,
         access: &Access,
-        shown: u64,
+        known_index: u64,
     ) -> Result<View, AgentError> {
-        let path = format!("/v1/members?index={shown}&wait={}s", WAIT.as_secs());
+        let path = format!("/v1/members?index={known_index}&wait={}s", WAIT.as_secs());
         let response = self
             .exchange(connection, access, Request::get(path), Bytes::new(), WAIT)
             .await?;

@@ -63,7 +63,8 @@ impl AgentCheck {
         }
     }
 
-    /// The check has the default ID, so that it keeps its state when a successor registers.
+    /// The check as the agent's API takes it. It has no ID, so the agent gives it the default `service:INSTANCE[:N]`.
+    /// The check therefore keeps its state when the program's next process registers the same instance.
     pub(super) fn definition(&self) -> Value {
         json!({
             self.kind: self.target,
@@ -73,7 +74,7 @@ impl AgentCheck {
         })
     }
 
-    /// Whether `state` is that of a critical check with a default ID.
+    /// Whether `state` belongs to a check of this type, which has a default ID, and is critical.
     pub(super) fn is_failing(state: &CheckState<'_>) -> bool {
         state.id.starts_with("service:") && state.status == Health::Critical.as_str()
     }

@@ -1,8 +1,11 @@
 //! Keeps a program's instance registered with the agent on its host.
 //!
-//! Each registration gives its TTL check a random ID. A successor's registration replaces that check, so a
-//! process owns the instance exactly as long as its check exists. This also holds across restarts of the
-//! agent. A replaced process takes the ID back from an owner whose TTL has expired, or whose checks keep failing.
+//! Each registration has a TTL check, which turns critical unless the program keeps renewing it. Two processes may
+//! register the same instance ID, as during a deployment. The later one, the *successor*, then *owns* the instance.
+//!
+//! To tell who that is, each registration gives its TTL check a random ID. A successor's registration replaces that
+//! check, so a process owns the instance exactly as long as its check exists, even across restarts of the agent. A
+//! replaced process takes the instance back from an owner whose TTL has expired, or whose checks keep failing.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -27,7 +30,8 @@ const RENEWAL_PERIOD_MAX: Duration = Duration::from_secs(3);
 const RETRY_TIME: Duration = Duration::from_secs(10);
 /// The agent keeps no more of a check's output.
 const REASON_CHARS_MAX: usize = 4096;
-/// The time that an owner gets to renew an expired TTL. The agent may have been away instead of the owner.
+/// The time that an owner gets to renew an expired TTL. The TTL may have expired because the agent was away, and a
+/// running owner then renews it at its next retry.
 const OWNER_GRACE: Duration = RETRY_PAUSE.saturating_mul(4);
 
 /// The timeouts of a [`Registration`].
@@ -92,6 +96,7 @@ struct Registrant {
     check_id: String,
     health: Health,
     reason: String,
+    /// Whether the program has called `deregister`.
     has_ended: bool,
     /// The time since which another process has owned the ID with a critical [`AgentCheck`].
     owner_failing_since: Option<Instant>,
@@ -228,7 +233,7 @@ impl Registrant {
             self.client.send(request, Some(&definition))
         };
 
-        // The program must also be found if the agent has no data directory, or cannot write to it.
+        // If the agent has no data directory, or cannot write to it, the instance is registered without being saved.
         let cannot_save = [StatusCode::BAD_REQUEST, StatusCode::SERVICE_UNAVAILABLE];
         match put("?persist").await {
             Err(AgentError::Refused { status, .. }) if cannot_save.contains(&status) => {
@@ -247,9 +252,11 @@ impl Registrant {
     }
 
     async fn renew(&mut self) -> Result<(), AgentError> {
+        // The time is cleared here, and set again only if the other owner is still failing.
         let failing_since = self.owner_failing_since.take();
         match self.report().await {
             Err(error) if error.has_status(StatusCode::NOT_FOUND) => {
+                // The TTL check is gone: the agent has lost the instance, or a successor has replaced it.
                 self.restore(failing_since).await
             }
             Ok(()) if self.health == Health::Critical => self.postpone_removal().await,
@@ -278,7 +285,8 @@ impl Registrant {
 
     /// The ETag of the instance, if this process should take it from its owner.
     async fn find_failed_owner(&mut self, failing_since: Option<Instant>) -> Option<HeaderValue> {
-        // A critical process would only keep a frozen owner out of discovery when that resumes.
+        // If this process is critical too, taking over gains nothing. It would only keep a frozen owner out of
+        // discovery once that resumes.
         if self.health == Health::Critical {
             return None;
         }
@@ -290,14 +298,16 @@ impl Registrant {
             return has_expired(&checks)?.then_some(etag);
         }
 
+        // An owner that renews its TTL is replaced only after its other checks have failed for the length of a TTL.
         let is_failing = checks.iter().any(AgentCheck::is_failing);
         let since = is_failing.then(|| failing_since.unwrap_or_else(Instant::now))?;
         self.owner_failing_since = Some(since).filter(|since| since.elapsed() < self.options.ttl);
         self.owner_failing_since.is_none().then_some(etag)
     }
 
-    /// The agent also removes the instance of a running program that stays critical, which would end a
-    /// drain. Registering it again restarts that timer.
+    /// Keeps a drained instance from being removed. After `deregister_after`, the agent removes an instance that stays
+    /// critical even if its program runs, and the operator's drain would end with it. Registering the instance again
+    /// restarts that timer.
     async fn postpone_removal(&self) -> Result<(), AgentError> {
         match self.find_own().await? {
             Some(owned) if owned.is_drained => self.register(Some((IF_MATCH, owned.etag))).await,
@@ -305,6 +315,8 @@ impl Registrant {
         }
     }
 
+    /// Removes the instance if this process owns it. A drained one is registered as critical instead, so that the drain
+    /// still applies when the program returns.
     async fn withdraw(&self) -> Result<(), AgentError> {
         let Some(owned) = self.find_own().await? else {
             return Ok(());

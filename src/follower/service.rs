@@ -1,7 +1,8 @@
 //! Follows one service through an agent's blocking query.
 //!
-//! The query lists all of the service's instances, and the client selects among them like a node. With
-//! `passing`, an isolated agent would refuse the query, and its own instances' drains would go unseen.
+//! The query asks for all of the service's instances, and this client selects the healthy ones, as a member would. It
+//! does not ask the agent for only the `passing` ones, because an agent that has lost contact with its cluster refuses
+//! that query. The client would then miss changes of that agent's own instances, such as drains.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -21,7 +22,8 @@ use crate::node::{
 
 /// The time for which the agent holds a query. It then sends the unchanged list.
 const WAIT: Duration = Duration::from_secs(30);
-/// Replaces `WAIT` while the list is not current, because the end of that may wake no query.
+/// Replaces `WAIT` while the agent sees only a part of its cluster. A blocking query may not return when the agent's
+/// view becomes complete, so the client has to ask again soon.
 const STALE_WAIT: Duration = Duration::from_secs(1);
 /// The time after a reconnection in which an empty list is held back. An agent that has lost its state
 /// knows no instances until its programs have registered again and its peers have found it.
@@ -121,6 +123,7 @@ impl Poller {
                 .iter()
                 .any(|candidate| selection.accepts(&candidate.found.instance));
             recovery_end = recovery_end.filter(|&end| is_empty && Instant::now() < end);
+            // An observation that covers no member leaves the previous instances in place.
             if recovery_end.is_some() {
                 observation.candidates.clear();
                 observation.coverage = Coverage::Only(BTreeSet::new());
@@ -150,6 +153,7 @@ fn observe(listing: api::ServiceInstances<'_>) -> Result<Observation, String> {
     })
 }
 
+/// The members whose instances the listing is reliable for. The feed keeps its last instances of all others.
 fn coverage(listing: &api::ServiceInstances<'_>) -> Result<Coverage, String> {
     if listing.complete {
         return Ok(Coverage::All);
@@ -159,6 +163,7 @@ fn coverage(listing: &api::ServiceInstances<'_>) -> Result<Coverage, String> {
     known.map(Coverage::Only)
 }
 
+/// The confidence that the instance is running, as far as the agent's flags show it. `None` if it gets no traffic.
 fn tier(listed: &api::ServiceInstance<'_>) -> Option<Tier> {
     let is_hidden = listed
         .details

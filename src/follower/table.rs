@@ -65,7 +65,7 @@ impl FollowedMember {
         ServiceSet::decode(&self.tags, &self.services)
     }
 
-    /// The member's state if the agent has no doubts.
+    /// The member's state by its status alone, without regard to whether it may have been lost in a network failure.
     fn state(&self) -> MemberCondition<'_> {
         MemberCondition {
             status: self.status,
@@ -100,11 +100,12 @@ impl View {
     #[must_use]
     pub fn ring(&self, selection: &Selection) -> Ring {
         let present = |member: &&FollowedMember| {
+            // An agent that its peers cannot reach is dead to them, so it must not own keys in its own view either.
             // Only the agent's own row can have this attribute.
             let is_unreachable = member.tags.contains_key(Attribute::Unreachable.key());
             (member.status.is_active() || member.isolated_verdict) && !is_unreachable
         };
-        // The address arrives with the tags.
+        // A member without an address has not sent its tags yet, so its zone and weight are unknown.
         let selected = self
             .members
             .iter()
@@ -152,11 +153,13 @@ impl View {
 
 #[cfg(feature = "tower")]
 impl View {
-    /// The instances that should receive traffic, which may be in doubt.
+    /// Like [`instances`](Self::instances), but falls back on members that the agent has lost and that may still be
+    /// running.
     pub(super) fn offered<'a>(&'a self, selection: &Selection) -> Vec<DiscoveredInstance> {
         let is_isolated = self.is_of_an_isolated_agent();
         let state = |member: &'a FollowedMember| {
             let is_peer = self.agent.as_ref() != Some(&member.name);
+            // An isolated agent has lost all of its peers at once, although it declares them dead one at a time.
             let awaits_verdict = is_isolated && is_peer && member.status.is_active();
             MemberCondition {
                 doubt: self.doubts.get(member.name.as_str()),

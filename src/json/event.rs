@@ -60,7 +60,8 @@ impl From<&EventRange> for api::Gap {
 }
 
 impl api::Gap {
-    /// A rejection is stored and shown as a gap with the further field `rejected`.
+    /// Describes an event that was not delivered because another event has its idempotency key. It is stored and shown
+    /// as a gap in its origin's sequence, with the further field `rejected`.
     fn rejecting(event: &RejectedEvent) -> Self {
         api::Gap {
             rejected: Some(api::Rejected {
@@ -155,6 +156,7 @@ impl api::Event {
                     .collect();
                 let event = member.into_event(&self.kind, time)?;
 
+                // Both variants have the same kind in JSON. Only an update names changed keys.
                 if keys.is_empty() {
                     Logged::Member(event)
                 } else {
@@ -242,6 +244,7 @@ impl api::UserEvent {
         }
     }
 
+    /// Describes the event that has won a conflict over an idempotency key, with a reference to the one that lost.
     fn overruling(conflict: &KeyConflict) -> Self {
         api::UserEvent {
             overruled: Some(api::Overruled {
@@ -273,6 +276,8 @@ impl api::UserEvent {
                 _ => return None,
             },
         };
+        // The JSON has no field for the idempotency key. A uid that is not made of the origin and the sequence number
+        // is that key.
         if event.uid().to_string() != self.uid {
             event.key = Some(key(&self.uid)?);
         }

@@ -1,4 +1,7 @@
 //! Converts failure detector evidence to JSON and back.
+//!
+//! A *case* is the detector's record of one silent member. Its reports give times as ages, and JSON gives timestamps,
+//! so each conversion takes the `time` to which the ages refer.
 
 use std::time::{Duration, SystemTime};
 

@@ -31,7 +31,8 @@ impl Serialize for LogEntry {
 impl<'de> Deserialize<'de> for LogEntry {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let mut event = api::Event::deserialize(deserializer)?;
-        // Callers match on `Logged::Member`.
+        // With keys, the entry would become the hidden variant `Logged::Update`, which callers that match on
+        // `Logged::Member` would miss.
         if let api::EventFields::Member(member) = &mut event.what {
             member.keys.clear();
         }

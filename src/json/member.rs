@@ -42,7 +42,7 @@ impl<'a> api::Member<'a> {
                 Attribute::LockGroup,
             ]
             .into_iter()
-            // Only the node's own ring depends on this.
+            // A follower needs this attribute only to leave the agent itself out of its hash ring.
             .filter(|&attribute| attribute != Attribute::Unreachable || member.local)
             .filter_map(|attribute| {
                 Some((
@@ -58,12 +58,13 @@ impl<'a> api::Member<'a> {
                 .map(|retention| retention.as_secs()),
             wire_version: metadata.map(|metadata| metadata.wire.max),
             isolated_verdict: member.isolated_verdict,
+            // A member that only the store remembers is listed as dead without a verdict, and this says why.
             rule: member.stored.then_some("stored".into()),
         }
     }
 }
 
-/// The service definitions in the form that followers read.
+/// The member's service definitions in compressed form, from which a `Follower` decodes its instances.
 fn compressed_definitions<'a>(
     member: &'a MemberView,
     cache: Option<&ServiceCache>,
@@ -88,6 +89,7 @@ impl<'a> api::UserTags<'a> {
 impl<'a> api::Maintenance<'a> {
     /// The member's active maintenance window, if any.
     pub(crate) fn new(member: &'a MemberView) -> Option<Self> {
+        // A member that only the store remembers has the end of its window, but no metadata with a reason.
         let reason = if member.stored {
             ""
         } else {

@@ -13,5 +13,6 @@ schemas! {
         .item(one_of(["serfHealth", "_node_maintenance", "_suspicion", "_faulty_link"]))
         .item(of_type(Type::String));
     ConsulCheckStatus = one_of(["passing", "warning", "critical"]);
+    // Consul's codes for alive, left and failed.
     ConsulMemberStatus = of_type(Type::Integer).enum_values(Some([1, 3, 4]));
 }

@@ -3,7 +3,8 @@
 use std::cmp::Ordering;
 use std::fmt;
 
-/// Maximum accepted increase of an incarnation within a generation.
+/// Maximum accepted increase of an incarnation within a generation. It is far above the refutations that a node can
+/// miss, and far below the range of the counter.
 const INCARNATION_JUMP_MAX: u32 = 1 << 16;
 
 /// A number that is fixed for one run of a member and increases with each restart.
@@ -36,7 +37,8 @@ impl Incarnation {
         next.0 <= self.0.saturating_add(INCARNATION_JUMP_MAX)
     }
 
-    /// Maximum incarnation accepted for a new generation: one refutation a second for half a year.
+    /// Maximum incarnation accepted in the first claim about a generation. It allows for one refutation a second over
+    /// half a year.
     pub const FIRST_MAX: Incarnation = Incarnation(1 << 24);
 }
 
@@ -117,9 +119,9 @@ impl fmt::Display for Status {
 
 /// A claim about a member's state, ordered by precedence.
 ///
-/// The greater claim wins. Claims compare by generation; then `forgotten`, which cannot be refuted;
-/// then `strikes`, the eviction count, which only the member itself may match; then node id, which
-/// separates two processes with the same generation; then whether the member has left; then
+/// The greater claim wins. Claims compare by generation; then `forgotten`, which cannot be refuted; then `strikes`, so
+/// that a member that was evicted (declared dead for heavy packet loss) stays dead until it adopts the raised count
+/// itself; then node id, which separates two processes with the same generation; then whether the member has left; then
 /// incarnation; and finally status.
 ///
 /// ```
@@ -146,12 +148,14 @@ pub struct StatusClaim {
 }
 
 impl StatusClaim {
-    /// Maximum eviction count accepted for a previously unknown member.
+    /// Maximum eviction count accepted for a previously unknown member. This generous bound keeps a false claim from
+    /// exhausting the counter.
     pub const STRIKES_FIRST_MAX: u16 = 1024;
-    /// Maximum accepted increase of the eviction count. That many quarantines take hours.
+    /// Maximum accepted increase of the eviction count. A member stays out for a while after each eviction, so that
+    /// many take hours.
     const STRIKES_MISSED_MAX: u16 = 16;
 
-    /// Whether the eviction count of `claim`, about the same instance, is plausible.
+    /// Whether the eviction count of `claim`, about the same process, is plausible.
     #[must_use]
     pub const fn accepts_strikes(&self, claim: StatusClaim) -> bool {
         claim.strikes <= self.strikes.saturating_add(Self::STRIKES_MISSED_MAX)

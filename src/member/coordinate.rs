@@ -13,9 +13,9 @@ pub struct Coordinate {
 
 impl Coordinate {
     pub(crate) const DIMENSIONS: usize = 4;
-    /// The error of a coordinate without samples.
+    /// The error of a coordinate without samples, and the limit of all errors.
     pub(crate) const ERROR_MAX: f64 = 1.5;
-    /// The maximum magnitude of the height and of each component.
+    /// The maximum magnitude of the height and of each component. Ten seconds is far beyond any real round trip.
     const LENGTH_MAX: f64 = 10.0;
 
     pub(crate) const INITIAL: Coordinate = Coordinate {

@@ -7,6 +7,7 @@
 #[must_use]
 pub fn keyed_hash(domain: u64, bytes: &[u8]) -> u64 {
     use std::hash::Hasher;
+    // The first key is "rumord" in ASCII, followed by the number 1.
     let mut hasher = siphasher::sip::SipHasher24::new_with_keys(0x7275_6d6f_7264_0001, domain);
     hasher.write(bytes);
     hasher.finish()

@@ -5,7 +5,8 @@
 //! members. Each entry carries a logical timestamp, and the later one wins in a merge. Merging is
 //! commutative, associative and idempotent.
 //!
-//! A key's id is eight bytes of an authentication tag.
+//! A removed key leaves a *tombstone*, an entry without its secret, so that a merge with an older keyring does not
+//! bring the key back.
 
 use std::fmt;
 use std::sync::Arc;
@@ -20,11 +21,12 @@ use crate::util::sorted::SortedMap;
 
 /// Key length in bytes.
 pub const KEY_BYTES: usize = 32;
-/// Maximum number of installed keys.
+/// Maximum number of installed keys. A rotation needs only two.
 pub const KEYS_MAX: usize = 8;
 /// Maximum number of entries, including tombstones. The oldest tombstones are pruned first.
 pub const KEYRING_ENTRIES_MAX: usize = 20;
 
+/// Keeps the keyring's checksum apart from other uses of the hash.
 const SUM_DOMAIN: u64 = 7;
 
 /// Identifies a key without revealing it: eight bytes of an authentication tag made with the key.
@@ -222,10 +224,10 @@ impl Keyring {
             Some(key) => key.id() == *id,
             None => entry.removed,
         };
-        let sealing = entries
+        let has_primary = entries
             .get(&primary)
             .is_some_and(|entry| entry.key.is_some());
-        if entries.len() > KEYRING_ENTRIES_MAX || !sealing || !entries.iter().all(fits) {
+        if entries.len() > KEYRING_ENTRIES_MAX || !has_primary || !entries.iter().all(fits) {
             return Err(MalformedKeyring);
         }
         Ok(Keyring {
@@ -313,6 +315,7 @@ impl Keyring {
             put(id, entry.at, entry.key.is_some());
         }
         bytes.extend_from_slice(&self.forgotten.to_be_bytes());
+        // 0 is reserved for a keyring from a file.
         keyed_hash(SUM_DOMAIN, &bytes).max(1)
     }
 
@@ -326,9 +329,11 @@ impl Keyring {
         author: NameHash,
     ) -> Result<bool, KeyringError> {
         let installed = |id: KeyId| self.key(id).is_some();
-        let stays = |id: KeyId| self.entries.get(&id).is_some_and(|entry| !entry.removed);
+        let is_kept = |id: KeyId| self.entries.get(&id).is_some_and(|entry| !entry.removed);
         match *change {
-            KeyringChange::Install(ref key) if stays(key.id()) && !self.is_of_file() => {
+            // Installing a present key changes nothing, except in a keyring from a file, which thereby becomes
+            // replicated.
+            KeyringChange::Install(ref key) if is_kept(key.id()) && !self.is_of_file() => {
                 return Ok(false);
             }
             KeyringChange::Install(ref key) => {
@@ -344,7 +349,7 @@ impl Keyring {
             KeyringChange::Remove(id) if !installed(id) => return Err(KeyringError::Unknown(id)),
             KeyringChange::Remove(_) => {}
         }
-        self.take_over(author);
+        self.start_replicating(author);
         self.put(change, author);
         Ok(true)
     }
@@ -352,11 +357,12 @@ impl Keyring {
     /// Whether the primary key was set by a [`KeyringChange::Use`] rather than by a key file.
     #[must_use]
     pub fn is_rotated(&self) -> bool {
+        // The file's keys have the count 0, and 1 once they are replicated.
         self.primary_at.count > 1
     }
 
     /// Turns the key file's keys into replicated entries.
-    fn take_over(&mut self, author: NameHash) {
+    fn start_replicating(&mut self, author: NameHash) {
         if self.is_of_file() {
             let first = Stamp { count: 1, author };
             self.primary_at = first;
@@ -407,9 +413,10 @@ impl Keyring {
         if theirs > (self.primary_at, self.primary) {
             (self.primary_at, self.primary) = theirs;
         }
-        self.leave_forgotten(other);
+        self.drop_pruned_by(other);
         let primary = self.primary;
         let forgotten = self.forgotten;
+        // An entry that is unknown here and no newer than the pruned tombstones was removed, and must not return.
         for (&id, theirs) in &other.entries {
             let known = self.entries.contains_key(&id) || id == primary;
             if known || theirs.at.count > forgotten {
@@ -423,7 +430,7 @@ impl Keyring {
     }
 
     /// Drops entries that `other` has pruned.
-    fn leave_forgotten(&mut self, other: &Keyring) {
+    fn drop_pruned_by(&mut self, other: &Keyring) {
         let primary = self.primary;
         self.entries.retain(|id, mine| {
             let known = other.entries.contains_key(id) || *id == primary;

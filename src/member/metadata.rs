@@ -1,4 +1,7 @@
 //! Member metadata: address, tags, services and supported wire versions.
+//!
+//! Members gossip their metadata in *records*, which have a limited size. Besides the operator's tags, the map of tags
+//! holds *attributes*: data that rumord itself keeps under reserved keys, such as the definitions of services.
 
 pub(super) mod attribute;
 pub(super) mod changed_key;
@@ -18,10 +21,10 @@ use super::{Attribute, Generation, NodeId, NodeName, SharedTags};
 pub const TAGS_MAX: usize = 4096;
 /// Maximum size of a member's tags, counting keys and values.
 pub const TAG_BYTES_MAX: usize = 512 * 1024;
-/// Maximum size of a member's attributes, in which the service definitions are not compressed.
+/// Maximum size of a member's attributes in memory, where the service definitions are not compressed.
 const ATTRIBUTE_BYTES_MAX: usize = 1536 * 1024;
-/// Maximum size of the metadata in one record, counting keys, values and names. It limits a member's
-/// services. Tags beyond it are fetched separately.
+/// Maximum size of the metadata in one record, counting keys, values and names. A member's services must fit into it.
+/// Tags that do not fit are fetched separately.
 pub const METADATA_BYTES_MAX: usize = 64 * 1024;
 /// Maximum size of metadata sent inline over UDP. Larger metadata is announced and fetched over
 /// TCP.
@@ -100,8 +103,8 @@ pub struct Metadata {
     pub address: SocketAddr,
     /// The member's tags in their wire form; see [`user_tags`](Self::user_tags).
     pub tags: SharedTags,
-    /// Plain services in their older wire form, which is empty for members of this release. Read `Snapshot::instances`
-    /// instead.
+    /// The member's services if each has only a name, a port and tags. Otherwise this is empty, and attributes describe
+    /// them all. `Snapshot::instances` reads both forms.
     pub services: Vec<Service>,
     /// Wire versions it understands.
     #[doc(hidden)]
@@ -147,6 +150,7 @@ pub enum MetadataError {
     },
 }
 
+/// The limit to name in an error, which carries only the count. A count within the larger limit broke the smaller one.
 fn count_limit(count: usize) -> usize {
     if count > TAGS_MAX {
         TAGS_MAX
@@ -155,6 +159,7 @@ fn count_limit(count: usize) -> usize {
     }
 }
 
+/// Like `count_limit`, for a size.
 fn size_limit(bytes: usize) -> usize {
     if bytes > TAG_BYTES_MAX {
         TAG_BYTES_MAX
@@ -212,6 +217,7 @@ impl Metadata {
         check_size(self.content_bytes(), METADATA_BYTES_MAX)
     }
 
+    /// Checks the limits on the whole metadata, which may be larger than one record.
     fn check_limits(&self) -> Result<(), MetadataError> {
         let mut tags = 0;
         let mut bytes = 0;
@@ -225,7 +231,8 @@ impl Metadata {
             }
         }
 
-        // Escaping does not count, but undoing it takes a hash of every key.
+        // The limit applies to the tags as their owner set them, which escaping only lengthens. Unescaping hashes every
+        // escaped key, so it is done only if the escaped size is over the limit.
         if bytes > TAG_BYTES_MAX {
             bytes = tags::unescape(&self.tags)
                 .map(|(key, value)| key.len() + value.len())
@@ -239,7 +246,8 @@ impl Metadata {
         check_size(self.service_bytes(), METADATA_BYTES_MAX)
     }
 
-    /// Whether the owner has added to `other`. The health of instances does not count.
+    /// Whether this has more tags or more bytes than `other`. The states of checks do not count, because they change
+    /// without the owner's doing.
     pub(crate) fn is_larger_than(&self, other: &Metadata) -> bool {
         let size = |metadata: &Metadata| {
             metadata.content_bytes() - metadata.attribute(Attribute::Health).map_or(0, str::len)
@@ -262,7 +270,8 @@ impl Metadata {
     /// Whether the metadata is too large to send inline over UDP.
     #[must_use]
     pub fn is_large(&self) -> bool {
-        // This runs for every gossiped update. The first test avoids walking many entries.
+        // This runs for every gossiped update. If there are many tags, the first few usually exceed the limit already,
+        // which saves walking the rest.
         tags_bytes(self.tags.iter().take(16)) > METADATA_INLINE_BYTES_MAX
             || self.content_bytes() > METADATA_INLINE_BYTES_MAX
     }
@@ -314,7 +323,8 @@ fn check_keys<'a>(
 
 /// Whether `key` can be a tag's key on the wire. Other keys are escaped.
 pub(crate) fn is_wire_key(key: &str) -> bool {
-    // Comparisons would be mispredicted throughout the hashes of escaped keys.
+    // A table is faster than comparisons here. Escaped keys contain hashes, whose random mix of digits and letters
+    // defeats branch prediction.
     static ALLOWED: [bool; 256] = {
         let mut table = [false; 256];
         let mut byte = 0_u8;

@@ -79,7 +79,8 @@ impl NodeName {
         }
         check_characters(full.as_bytes())?;
         let hash = super::keyed_hash(NAME_HASH_DOMAIN, full.to_ascii_lowercase().as_bytes());
-        // A DNS label must not begin with the hyphen.
+        // 50 bytes, a hyphen and 12 hex digits make the longest name. A dot is trimmed from the prefix, because the
+        // hyphen would otherwise begin a DNS label.
         let prefix = full[..50].trim_end_matches('.');
         format!("{prefix}-{:012x}", hash >> 16).parse()
     }
@@ -162,12 +163,13 @@ impl fmt::Debug for NodeName {
 
 /// The keyed hash of a lower-cased name. It identifies a member on the wire and in tables.
 ///
-/// Push rounds walk members in hash order, so a sorted table doubles as their ring.
+/// Gossip chooses the peers to push a change to by walking the members in hash order, so a table that is sorted by hash
+/// needs no second index for that.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct NameHash(u64);
 
 impl NameHash {
-    /// The smallest hash: where a walk around the ring begins.
+    /// The smallest hash, at which a walk over all members begins.
     pub const MIN: NameHash = NameHash(0);
 
     /// The hash from its raw wire bytes.

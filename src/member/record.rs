@@ -7,7 +7,8 @@ use std::sync::Arc;
 
 use super::{Generation, Metadata, NodeName, StatusClaim, Version};
 
-/// How far a heartbeat version may run ahead of the last one seen in a generation.
+/// How far a heartbeat version may run ahead of the last one seen in a generation. No real member comes near it, and it
+/// leaves most of the counter's range unused.
 const VERSION_JUMP_MAX: u64 = 1 << 32;
 
 /// A member's generation and heartbeat counter, as in Cassandra's gossiper.

@@ -18,7 +18,7 @@ pub struct Remembered {
     pub generation: Generation,
     /// Time since it was last known to be alive.
     pub silence: Duration,
-    /// Whether it was loaded from storage and has not been heard of since. Such a member is listed
-    /// as dead for the dead-member retention period.
+    /// Whether it was loaded from storage and has not been heard of since. Such a member is listed as dead for the
+    /// dead-member retention period. The setting for that period is `dead_retention`.
     pub stored: bool,
 }

@@ -160,11 +160,11 @@ impl Ring {
             .map(|member| member.zone.as_deref())
             .collect();
         let zones: Vec<Option<&str>> = zones.into_iter().collect();
-        let numbers: Vec<usize> = members
+        let zone_numbers: Vec<usize> = members
             .iter()
             .map(|member| zones.partition_point(|zone| *zone < member.zone.as_deref()))
             .collect();
-        let entries = members.into_iter().zip(numbers);
+        let entries = members.into_iter().zip(zone_numbers);
         Ring {
             entries: entries
                 .map(|(member, zone)| Entry {
@@ -189,6 +189,7 @@ impl Ring {
     pub fn owners(&self, key: impl AsRef<[u8]>, count: usize) -> Vec<&NodeName> {
         let mut scores: Vec<Score> = self.scores(key.as_ref()).collect();
         scores.sort_unstable_by(Score::order);
+        // The best member of each zone is in round 0, the second best in round 1, and so on.
         let mut seen = vec![0_usize; self.entries.len()];
         let mut rounds: Vec<(usize, usize)> = Vec::with_capacity(scores.len());
         for score in scores {

@@ -1,7 +1,9 @@
 //! A member's service instances and checks, and their place in its metadata.
 //!
-//! If [`Metadata::services`] can represent every instance, nothing else is sent. Otherwise two
-//! attributes carry the whole set, and `services` is empty.
+//! A *plain* service has only a name, a port and tags. If all instances are plain, [`Metadata::services`] lists them,
+//! and nothing else is sent. Otherwise `services` is empty, and two *attributes* (tags with reserved keys) carry the
+//! whole set: one has the definitions, and the other the states of the checks. *Node checks* apply to all of a member's
+//! instances.
 
 pub(super) mod compression;
 pub(super) mod encoding;
@@ -176,6 +178,7 @@ impl ServiceSet {
 
     fn validate(&self) -> Result<(), ServiceError> {
         within("service instances", self.instances.len(), INSTANCES_MAX)?;
+        // The check through which an application reports an instance's health does not count against the limit.
         let is_reported = |instance: &&ServiceInstance| {
             instance
                 .checks
@@ -224,8 +227,8 @@ impl Metadata {
 
     /// Stores `set`, without checking its size.
     ///
-    /// The check outputs use only the space that is left in a record, so that a change of health never
-    /// turns the record into an excerpt.
+    /// The check outputs use only the space that is left in the member's gossiped record. Otherwise a failing check
+    /// could make the metadata outgrow the record, and every peer would have to fetch the rest separately.
     pub(crate) fn set_services(
         &mut self,
         set: &ServiceSet,
@@ -245,6 +248,7 @@ impl Metadata {
         self.services.clear();
         self.tags
             .insert(definitions.into(), encoding::definitions(set));
+        // The states are first stored without outputs, in order to measure the space that is left.
         self.tags.insert(states.into(), encoding::states(set, 0));
 
         if self.has_check_outputs() {
@@ -256,7 +260,7 @@ impl Metadata {
         Ok(())
     }
 
-    /// Whether any output is gossiped, which that of a passing check is not.
+    /// Whether any check is not passing. Only such checks have their output gossiped.
     fn has_check_outputs(&self) -> bool {
         let states = self.attribute(Attribute::Health).unwrap_or_default();
         encoding::read_states(states).any(|(status, _)| status != Health::Passing)
@@ -278,7 +282,8 @@ impl Metadata {
         compression: &mut Compression,
     ) -> Result<(), ServiceError> {
         let text = self.attribute(Attribute::Services);
-        // The binary form is at most twice as long.
+        // The limit applies to the binary form. That is at most twice as long as the text, so a short text need not be
+        // converted.
         let text = text.filter(|text| 2 * text.len() > DEFINITION_BYTES_MAX);
         let bytes = text
             .and_then(compression::to_binary)
@@ -292,8 +297,9 @@ impl Metadata {
         )?)
     }
 
-    /// The size of the attributes in a record. If an upper bound leaves the `wanted` bytes free, that
-    /// is returned instead, which saves compressing every unreleased version.
+    /// The size of the attributes in a record, where the definitions are compressed. If a cheap upper bound already
+    /// leaves `wanted` bytes free, this returns the bound. That saves compressing versions that are replaced before
+    /// they are ever sent.
     fn attribute_bytes(&self, compression: &mut Compression, wanted: usize) -> usize {
         let all = tags_bytes(
             self.tags
@@ -310,9 +316,9 @@ impl Metadata {
         }
     }
 
-    /// The space that the attributes and the tags leave in a record, less a reserve for a maintenance
-    /// reason. A part that does not fit is sent separately and takes none. A result above `wanted` may
-    /// be too low.
+    /// The space that the attributes and the tags leave in a record, less a reserve for a maintenance reason. If either
+    /// does not fit, it is sent separately and takes no space. The result is exact only up to `wanted`, and may be too
+    /// low beyond it.
     fn spare_bytes(&self, compression: &mut Compression, wanted: usize) -> usize {
         let tags = tags_bytes(
             self.tags
@@ -330,6 +336,7 @@ impl Metadata {
 
 /// Validates the `tags` and services of a node that has not started, and returns their wire form.
 pub(crate) fn initial_metadata(tags: &Tags, set: &ServiceSet) -> Result<Metadata, ServiceError> {
+    // Only the tags and services matter. The other fields are placeholders that pass validation.
     let mut metadata = Metadata {
         generation: super::Generation(1),
         node_id: super::NodeId(1),

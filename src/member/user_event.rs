@@ -129,7 +129,7 @@ pub enum KeyContest {
 }
 
 impl KeyContest {
-    /// Judges `event`, and updates the `earliest` precedence under its key. Duplicates count too, or the
+    /// Judges `event`, and lowers `earliest`, the best precedence seen for its key. A duplicate lowers it too, or the
     /// winner would depend on the order of arrival.
     pub fn judge(earliest: &mut Precedence, event: &UserEvent, is_duplicate: bool) -> Self {
         let before = *earliest;
@@ -245,12 +245,14 @@ impl UserEvent {
         self.content() == other.content()
     }
 
-    /// Whether this event uses its key anew, although a node has `held` it for `age` by its wall clock.
-    /// Nodes forget a key at different times, because downtime does not count. Wall clocks can be wrong,
-    /// so the events' times need support: from `age`, or from an origin that has forgotten its own key.
+    /// Whether this event legitimately reuses an idempotency key that has expired, although this node still holds the
+    /// key. `held` belongs to the earlier event, which the node logged `age` ago by its wall clock.
     pub(crate) fn reuses_expired_key(&self, held: &Precedence, age: std::time::Duration) -> bool {
         /// A key's retention, less an hour for the skew of clocks and the time in transit.
         const REUSE_MS: u64 = 23 * 3600 * 1000;
+        // Nodes forget a key at different times, because their downtime does not count, so the timestamps of the two
+        // events decide. Those can be wrong, and need a second sign: both events are from one origin, which must have
+        // forgotten the key, or this node has itself held it for that long.
         self.unix_ms.saturating_sub(held.unix_ms) >= REUSE_MS
             && (self.origin.hash() == held.origin || age.as_millis() >= u128::from(REUSE_MS))
     }

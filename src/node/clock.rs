@@ -53,7 +53,8 @@ impl TimeSource {
 #[derive(Debug)]
 pub(super) struct Clock {
     pub(super) source: TimeSource,
-    /// The source's origin as of the last clock step.
+    /// The wall time at which the monotonic clock read zero. It is renewed only when the wall clock is set, so that an
+    /// instant always converts to the same wall time.
     origin: SystemTime,
 }
 

@@ -69,12 +69,12 @@ const RECEIVE_BATCH_MAX: usize = 1024;
 /// Maximum time for which replies wait for the rest of that batch. A busy host can take seconds
 /// over the backlog of a pause, and silence meanwhile would count against the pause tolerance.
 const REPLY_DELAY_MAX: Duration = Duration::from_millis(20);
-/// Maximum TCP inputs per wake-up.
+/// Maximum TCP inputs per wake-up, so that they cannot starve the datagrams and the timers.
 const STREAM_BATCH_MAX: usize = 32;
-/// Maximum time for them. Merging a large table takes seconds, during which probes must be answered
-/// and its connection must be read.
+/// Maximum time for the TCP inputs of one wake-up. Merging a large table takes seconds, during which probes must be
+/// answered and the table's connection must be read.
 const STREAM_BATCH_TIME: Duration = Duration::from_millis(100);
-/// Maximum store confirmations per wake-up.
+/// Maximum store confirmations per wake-up, for the same reason.
 const DURABLE_BATCH_MAX: usize = 64;
 /// Interval of the work that no input prompts, such as checking for a step of the wall clock.
 const HOUSEKEEPING_PERIOD: Duration = Duration::from_secs(5);
@@ -116,18 +116,23 @@ pub(super) struct Driver {
     publisher: Publisher,
     coordinates: watch::Sender<Coordinates>,
     events: EventPipeline,
+    /// Saves what the next run needs in order to rejoin.
     recorder: RunRecorder,
+    /// Logs this node's own problems, once per change.
     conditions: ConditionLog,
     queries: QueryRouter,
     waiters: Waiters,
+    /// The program's reports of successful and failed requests to members.
     traffic: Traffic,
     observer: Arc<dyn Observer>,
     store: Arc<dyn Store>,
     probe_period: Duration,
     leave_timeout: Duration,
-    /// Whether a leave has begun. It waits only for earlier changes, so later ones are refused.
+    /// Whether a leave has begun. The leave waits only for earlier changes of the metadata to spread, so later ones are
+    /// refused.
     is_metadata_final: bool,
-    /// The new numbers of this node's events after its machine was reverted. They are persisted with the generation.
+    /// Set when the node finds that its machine was reverted to a snapshot, and has reused sequence numbers. It holds
+    /// the new numbers of those events until they are persisted with the raised generation.
     renumbering: Option<Renumbering>,
     /// Whether the store knows that a member has accepted this run's generation.
     is_acceptance_recorded: bool,
@@ -193,12 +198,13 @@ impl Driver {
             }
             let wake = self.wait(requests).await;
 
-            // Input that was queued during a long suspend may predate expired tombstones.
+            // After a long suspend, queued input may describe members that the cluster has since removed and forgotten,
+            // and would bring them back.
             if self.core.node().has_overslept(self.clock.now()) {
                 self.transport.discard_queued();
             }
-            // Any input or timer can start a join, and peers keep using the address that it carries. A better one
-            // may just have appeared, for example with a tunnel.
+            // A node without peers may send a join request at any moment, and peers keep using the address in it. So
+            // the address is reviewed first, since a better one may just have appeared, for example with a tunnel.
             if !self.publisher.slot().load().has_peers() && self.advertised.may_be_outdated() {
                 self.review_address(self.clock.now());
             }
@@ -251,8 +257,8 @@ impl Driver {
             let snapshot = self.publisher.slot().load_full();
             self.conditions.review_loopback(&snapshot, &seeds);
 
-            // `execute` would read the clock again, and the deadline below would then go back in
-            // time.
+            // `execute` would read the clock again. The call below would then pass the core an earlier time than this
+            // one did.
             self.execute_at(now, Input::SeedsResolved(&seeds));
         }
 
@@ -384,7 +390,8 @@ impl Driver {
         true
     }
 
-    /// Handles the inputs from other tasks. `wait` prefers the UDP socket, so a flood would starve them.
+    /// Handles the inputs from other tasks. `wait` prefers the UDP socket to them, so without this, a flood of
+    /// datagrams would starve them.
     fn receive_local_inputs(&mut self) {
         if let Some(lookup) = self.joins.queued_lookup() {
             self.on_lookup(lookup);

@@ -125,6 +125,7 @@ impl StartError {
     #[doc(hidden)]
     pub fn fault(&self) -> Fault {
         match self {
+            // The default member name is the host's, which can change without a change of the settings.
             StartError::Name {
                 whose: "host's", ..
             }

@@ -1,14 +1,15 @@
-//! Refuses TOML and JSON that is too large before it is parsed. The parsers have no limits, and a
-//! table takes up to a kilobyte for two bytes of text.
+//! Refuses TOML and JSON that is too large before it is parsed. The parsers have no limits, and two bytes of text can
+//! make them allocate a table of up to a kilobyte. The limits here are generous, and only bound that memory.
 //!
 //! A configuration file may have 16 MiB, 100,000 tables and lists, and 1,500,000 tokens. The limits on services,
 //! checks and tags are applied after parsing.
 
 const TABLES_MAX: usize = 100_000;
 const TOKENS_MAX: usize = 1_500_000;
-/// Only the body of a check can be longer and still be of use.
+/// The longest key or value. The request body of an HTTP check is exempt, as the only value for which more is useful.
 const TOKEN_BYTES_MAX: usize = 1 << 20;
-/// Enough for a request with the most checks, and with headers that fill the agent's budget.
+/// The limits of an API request. They admit a registration with the maximum number of checks, and with as many HTTP
+/// headers in those checks as the agent accepts.
 const REQUEST_OBJECTS_MAX: usize = 10_000;
 const REQUEST_LISTS_MAX: usize = 40_000;
 
@@ -22,6 +23,7 @@ pub(crate) struct Excess {
 /// Applies the limits of every configuration file.
 pub(crate) fn check_file(text: &str) -> Result<(), Excess> {
     let mut tables = 0;
+    // When a value is reached, this is its key.
     let mut previous_word: &[u8] = &[];
     for (number, (offset, token)) in tokens(text).enumerate() {
         // Each dot in a TOML key opens a table.
@@ -101,15 +103,16 @@ fn is_body(key: &[u8]) -> bool {
 /// The length of the string at the start of `text`. Only one in triple quotes spans lines.
 fn string_length(text: &[u8], quote: u8) -> usize {
     let triple = [quote; 3];
-    let is_long = text.starts_with(&triple);
-    let delimiter = &triple[..if is_long { 3 } else { 1 }];
+    let is_multiline = text.starts_with(&triple);
+    let delimiter = &triple[..if is_multiline { 3 } else { 1 }];
     let mut at = delimiter.len();
     while let Some(rest) = text.get(at..).filter(|rest| !rest.is_empty()) {
         match rest[0] {
-            b'\n' if !is_long => break,
+            b'\n' if !is_multiline => break,
             b'\\' if quote == b'"' => at += 2,
             first if first == quote && rest.starts_with(delimiter) => {
-                // A long string may end in two quotes of its own.
+                // In triple quotes, the content may end in up to two quotes, so up to five in a row belong to the
+                // string.
                 let end = &rest[..rest.len().min(2 * delimiter.len() - 1)];
                 return at + prefix_length(end, |byte| byte == quote);
             }

@@ -1,7 +1,9 @@
 //! The settings that an import builds from the options of Serf or Consul.
 //!
-//! The result never allows more than the original, and drops nothing that clients depend on. Such an option is
-//! converted, or else [`Import::refuse`] keeps the result from starting.
+//! The result never grants more access than the original, and drops nothing that clients depend on. If an option that
+//! matters in either way cannot be converted, [`Import::refuse`] keeps the result from starting.
+//!
+//! In this file, an *option* belongs to Serf or Consul, and a *setting* to rumord.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,7 +21,8 @@ const KEY_FILE: &str = "/etc/rumord/gossip.key";
 const TOKEN_FILE: &str = "/etc/rumord/tokens";
 pub(crate) const WRONG_TYPE: &str = "the value has the wrong type; correct it and import again";
 
-/// The settings whose defaults may allow more than a value that they reject, or fail its clients.
+/// The settings that must not fall back on their defaults when the original's value is invalid for rumord. The default
+/// could grant more access, or break clients.
 const ESSENTIAL: [&str; 11] = [
     "bind",
     "cluster",
@@ -61,9 +64,10 @@ pub(crate) struct Import {
     pub(crate) decisions: BTreeMap<String, String>,
     /// The options from which each setting was made, by its key in a file.
     pub(crate) sources: BTreeMap<&'static str, BTreeSet<String>>,
-    /// The items that the lists in `settings` have, with the names of those.
+    /// Each item of the lists in `settings`, with the name of its list, so that no item is added twice.
     items: BTreeSet<(&'static str, String)>,
-    /// Whether the result may depend on this host's interfaces.
+    /// Whether the result may depend on this host's interfaces. It is off when the result is hashed to detect edits of
+    /// the files.
     pub(crate) reads_interfaces: bool,
     /// The options that were dropped or need the operator's attention, one line each.
     pub(crate) notes: Vec<String>,
@@ -90,7 +94,8 @@ impl Import {
         format!("# Converted from a {product:?} configuration.\n\n{decisions}{settings}")
     }
 
-    /// Naming a file that does not exist yet keeps the agent from starting unprotected.
+    /// Makes the result require a gossip key. It names a key file that does not exist yet, which keeps the agent from
+    /// starting unprotected.
     pub(crate) fn require_key(&mut self, option: &str) {
         if self.settings.contains_key("key_file") {
             return;
@@ -103,7 +108,7 @@ impl Import {
         );
     }
 
-    /// Keeps gossip unencrypted, unless a key is one of the answers to an open decision.
+    /// Keeps gossip unencrypted, unless an open decision suggests `key_file` to the operator.
     pub(crate) fn allow_plaintext(&mut self) {
         if self
             .decisions
@@ -138,7 +143,8 @@ impl Import {
         }
     }
 
-    /// Removes an option that may restrict access, so a value of another type cannot be ignored.
+    /// Removes and parses an option that may restrict access. Ignoring a value of the wrong type could lift the
+    /// restriction, so such a value is [refused](Self::refuse).
     pub(crate) fn take<T: DeserializeOwned>(
         &mut self,
         options: &mut Options,
@@ -151,7 +157,8 @@ impl Import {
         value
     }
 
-    /// Sets or appends to the setting `name`, if it accepts `text`.
+    /// Converts `option` by setting, or appending to, the setting `name`. If that rejects `text`, the option is skipped
+    /// with a note, or refused if the setting is essential.
     pub(crate) fn set(&mut self, option: &str, name: &str, text: &str) {
         let key = keys::all()
             .find(|key| key.name == name)
@@ -215,6 +222,7 @@ impl Import {
             .unwrap_or(text)
             .trim();
 
+        // A bare IPv6 address has several colons, but no port.
         let has_port = address.contains("]:") || address.matches(':').count() == 1;
         match address
             .strip_suffix(&format!(":{port}"))

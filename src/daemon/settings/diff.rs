@@ -14,8 +14,9 @@ impl AgentConfig {
     }
 }
 
-/// `Key::default` formats the current value of most settings. Those without a default are compared
-/// directly.
+/// Whether the setting `key` has one value in both. Despite its name, `Key::default` formats the value in any
+/// configuration, so most settings are compared as text. It returns `None` for the settings without a default, which
+/// are therefore listed here.
 fn is_same(key: &Key, one: &AgentConfig, other: &AgentConfig) -> bool {
     let (security, others) = (&one.http_security, &other.http_security);
     match key.name {

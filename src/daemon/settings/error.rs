@@ -11,7 +11,7 @@ use crate::util::text::ELLIPSIS;
 const FAILED: u8 = 1;
 /// Exit code for an invalid command line.
 const USAGE: u8 = 2;
-/// Exit code for an invalid environment variable or file.
+/// Exit code for an invalid environment variable or file. It is `EX_CONFIG` of `sysexits.h`.
 const BAD_CONFIGURATION: u8 = 78;
 
 /// The source of a value, ordered by increasing precedence.
@@ -35,15 +35,19 @@ pub struct SettingsError {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Origin {
+    /// A value that is invalid by itself.
     Value(Location),
     /// A value that is valid by itself but conflicts with another.
     Conflict(Location),
     /// An interface, network or host name that has no address at present.
     Unresolved(Location),
+    /// A file that is unusable as a whole.
     WholeFile(PathBuf),
-    /// A file that cannot be read for a reason that may pass.
+    /// A file that cannot be read for a reason that may be temporary.
     Unavailable(PathBuf),
+    /// The host name, which is the default member name.
     Host,
+    /// The user's home, which holds the default data directory.
     Home,
 }
 
@@ -149,8 +153,8 @@ impl fmt::Display for SettingsError {
 
 impl std::error::Error for SettingsError {}
 
-/// Ends a message before the first text that it quotes from the configuration, which may be a secret.
-/// The quotation may begin in a part that was left out.
+/// Cuts a message off before the first text that it quotes from the configuration, which may be a secret. It also cuts
+/// at an ellipsis, because a shortened message may have lost its opening quote there.
 pub(crate) fn without_value(message: String) -> String {
     match message.split_once(['"', ELLIPSIS]) {
         Some((start, _)) => format!("{start}... (see the log)"),

@@ -42,7 +42,8 @@ impl AgentConfig {
         self.key_file.is_some() || self.key.is_some()
     }
 
-    /// Whether these settings open plaintext gossip to the network without saying so. Blocks if `bind` is a host name.
+    /// Whether these settings expose unencrypted gossip to the network although `insecure` is off. Blocks if `bind` is
+    /// a host name.
     pub(crate) fn lacks_key(&self) -> bool {
         !self.has_key() && !self.insecure && !self.gossips_on_loopback()
     }
@@ -54,7 +55,7 @@ impl AgentConfig {
     }
 }
 
-/// Reads keys that are separated by commas or white space. Errors quote nothing.
+/// Reads keys that are separated by commas or white space. Errors do not quote the text, which is a secret.
 fn parse(text: &str) -> Result<Keyring, SettingsError> {
     let invalid = |problem| SettingsError::at(&Location::Variable(KEY_VARIABLE.into()), problem);
     let words = text.split(',').flat_map(str::split_whitespace);

@@ -23,7 +23,8 @@ pub struct Key {
     pub kind: Kind,
     /// An example, shown if there is no default.
     pub example: &'static str,
-    /// Formats the current value, which for a preset is the default. `None` if there is no default.
+    /// Formats the setting's value in a configuration. Called on a profile's preset, it gives the default. It returns
+    /// `None` if the setting has no default.
     pub(crate) default: fn(&AgentConfig) -> Option<String>,
     /// Parses and stores a value, or appends it to a list. The error quotes the value and says what
     /// was expected.
@@ -97,8 +98,8 @@ impl Key {
         self.value_name.contains('=')
     }
 
-    /// Whether the one value lists addresses. An array or a repeated flag supplies its items, but
-    /// unlike a [`Kind::List`], it is replaced by a later file.
+    /// Whether the setting is a single value that lists several addresses. It may be written as an array or a repeated
+    /// flag, like a [`Kind::List`], but a later file replaces it instead of adding to it.
     pub(crate) fn takes_addresses(&self) -> bool {
         matches!(self.name, "http" | "dns")
     }

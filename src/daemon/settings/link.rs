@@ -1,4 +1,6 @@
-//! The setting `consul_config`, which links to Consul's files, and the edits of those files that have no effect.
+//! The setting `consul_config`, which *links* Consul's files: the agent reads their services and checks at each start
+//! and reload. Their other options were converted once, by `rumord config import`, so editing those has no effect. This
+//! module detects such edits, in order to tell the operator.
 //!
 //! In linked files:
 //!
@@ -21,6 +23,7 @@ pub(crate) struct Link {
     pub(crate) allows_commands: bool,
     /// The fingerprints of the converted settings at the time of the import. Empty if they are unknown.
     pub(crate) imported: BTreeSet<String>,
+    /// What the files contained when they were read.
     pub(crate) found: Linked,
 }
 
@@ -31,11 +34,12 @@ pub(crate) struct Linked {
     /// A hash of each option that only an import converts. The values may be secrets.
     pub(crate) options: BTreeMap<String, u64>,
     pub(crate) fingerprints: Fingerprints,
+    /// The keys that are neither definitions nor known options, each with its file.
     pub(crate) unknown: Vec<(PathBuf, String)>,
 }
 
 impl Link {
-    /// The problem if the `current` files would no longer give the imported settings.
+    /// Returns a problem if a new import of the `current` files would give other settings than the last one did.
     pub(crate) fn outdated_import(&self, current: &Linked) -> Option<Problem> {
         if self.imported.is_empty() || current.options.is_empty() {
             return None;
@@ -84,6 +88,7 @@ impl Link {
         self.allows_commands = reloaded.allows_commands;
         self.found.unknown.clone_from(&reloaded.found.unknown);
 
+        // The old options are kept, so that every reload repeats the warning until the agent restarts.
         let old = &self.found.options;
         let new = &reloaded.found.options;
         let edited: BTreeSet<_> = old
@@ -110,7 +115,8 @@ pub(crate) fn describe_unknown((path, key): &(PathBuf, String)) -> String {
     )
 }
 
-/// Marks an import that has hashed its decisions. Without it, an option may have been decided on already.
+/// An item that shows that the import has also stored hashes of the options that needed a decision. If it is absent, a
+/// missing hash proves nothing, because the operator may have decided on that option already.
 const HAS_DECISIONS: &str = "=decisions";
 
 /// Hashes of the settings that an import makes of Consul's options.
@@ -118,19 +124,20 @@ const HAS_DECISIONS: &str = "=decisions";
 pub(crate) struct Fingerprints {
     /// `SETTING=HASH` for each converted setting.
     pub(crate) settings: BTreeSet<String>,
+    /// The options of Consul from which each setting was converted.
     pub(crate) sources: BTreeMap<&'static str, BTreeSet<String>>,
-    /// `=HASH` for each option that needs a decision, by its name.
+    /// `=HASH` for each option that cannot be converted and needs the operator's decision, by the option's name.
     pub(crate) decisions: BTreeMap<String, String>,
 }
 
 impl Fingerprints {
-    /// The items that an import stores.
+    /// The items that an import stores in the setting `consul_imported`.
     pub(crate) fn items(&self) -> BTreeSet<String> {
         let items = self.settings.iter().chain(self.decisions.values());
         items.cloned().chain([HAS_DECISIONS.into()]).collect()
     }
 
-    /// Names the options for which a new import would stop, unless the `imported` items have them.
+    /// Names the options that need a decision now, and were not among the `imported` items.
     pub(crate) fn undecided_since(&self, imported: &BTreeSet<String>) -> Vec<&str> {
         self.decisions
             .iter()
@@ -143,6 +150,7 @@ impl Fingerprints {
     pub(crate) fn changed_since(&self, imported: &BTreeSet<String>) -> Vec<String> {
         let differing = self.settings.symmetric_difference(imported);
         let names = differing.filter_map(|item| item.split('=').next());
+        // The items without a name are those of decisions.
         let settings = BTreeSet::from_iter(names.filter(|name| !name.is_empty()));
 
         let describe = |setting: &str| match self.sources.get(setting) {

@@ -1,4 +1,4 @@
-//! The definitions in Consul's files that an agent has left out.
+//! The invalid definitions of services and checks in Consul's files, which an agent leaves out instead of failing.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -9,7 +9,7 @@ use crate::util::text::shorten;
 /// The label that stands for all definitions in a file.
 pub(crate) const WHOLE_FILE: &str = "a file";
 
-/// The errors of the definitions that were left out, by file and label.
+/// The errors of the definitions that were left out, by file and label. The label names the definition in messages.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Skipped(pub(crate) BTreeMap<(PathBuf, String), Vec<SettingsError>>);
 
@@ -23,7 +23,7 @@ impl Skipped {
         })
     }
 
-    /// The number of them in the file or directory `path`.
+    /// The number of skipped definitions in the file or directory `path`.
     pub(crate) fn count_in(&self, path: &Path) -> usize {
         let within = self
             .0
@@ -41,6 +41,7 @@ impl Skipped {
     pub(crate) fn accept(&mut self, reloaded: &Skipped) -> Result<(), String> {
         for (key, errors) in &reloaded.0 {
             let known = self.0.get(key).map_or(0, Vec::len);
+            // Nothing runs from a file that was skipped as a whole, so a new error in it removes nothing.
             if errors.len() > known && !self.0.contains_key(&(key.0.clone(), WHOLE_FILE.into())) {
                 let messages = Vec::from_iter(errors.iter().map(ToString::to_string));
                 return Err(shorten(&messages.join("; ")));

@@ -29,13 +29,15 @@ impl Value {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct RawSettings {
     values: BTreeMap<&'static str, Vec<Value>>,
-    /// The names in `values` that only the overrides have set.
+    /// The names in `values` that only flags or variables have set, and no file.
     added_by_overrides: BTreeSet<&'static str>,
     /// The `[[handler]]` and `[[webhook]]` tables.
     pub(crate) recipients: Vec<Recipient>,
     /// Service and check definitions, which only files can contain.
     pub(crate) definitions: Definitions,
+    /// The place of the last definition, at which errors about all definitions together are reported.
     pub(crate) last_definition: Option<Location>,
+    /// The other contents of Consul's files in `consul_config`.
     pub(crate) linked: Linked,
     pub(crate) warnings: Vec<String>,
     pub(crate) skipped: Skipped,
@@ -59,7 +61,8 @@ impl RawSettings {
         let is_list = matches!(key.kind, Kind::List(_));
         let replaced: BTreeSet<_> = values.iter().map(Value::item_key).collect();
         let earlier = self.values.entry(key.name).or_default();
-        // Several handlers may have the same filter.
+        // The key of a handler's `FILTER=COMMAND` is its filter. Several handlers may share one, so none replaces
+        // another.
         if key.name != "event_handler" {
             earlier.retain(|value| is_list && !replaced.contains(value.item_key()));
         }
@@ -140,7 +143,8 @@ impl RawSettings {
         Ok(())
     }
 
-    /// Resolves those addresses in `http` that exist now.
+    /// Resolves those addresses in `http` that exist now, and ignores the others. A client command needs only one, and
+    /// an interface may have gone away since the agent started.
     pub fn resolve_present_http(&self, settings: &mut AgentConfig) {
         let text = self.last(HTTP.key).map(|value| value.text.as_str());
         if let Some(Ok(addresses)) = text.map(|text| HTTP.resolve_where(text, |_| true)) {

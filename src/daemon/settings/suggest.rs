@@ -6,12 +6,13 @@ pub(crate) fn nearest<'a>(
     candidates: impl Iterator<Item = &'a str>,
 ) -> Option<&'a str> {
     let word = word.to_ascii_lowercase();
-    let furthest = (word.len() / 3).max(2);
+    // A third of the letters may be wrong, and two even in a short word.
+    let distance_max = (word.len() / 3).max(2);
     candidates
         // The distance is at least the difference in length, and its cost grows with that of `word`.
-        .filter(|candidate| word.len().abs_diff(candidate.len()) <= furthest)
+        .filter(|candidate| word.len().abs_diff(candidate.len()) <= distance_max)
         .map(|candidate| (strsim::osa_distance(&word, candidate), candidate))
-        .filter(|(distance, _)| *distance <= furthest)
+        .filter(|(distance, _)| *distance <= distance_max)
         .min()
         .map(|(_, candidate)| candidate)
 }

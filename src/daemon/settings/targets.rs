@@ -1,4 +1,7 @@
 //! Parses the `[[handler]]` and `[[webhook]]` tables of a configuration file, and `--event-handler`.
+//!
+//! A *target* is a handler or a webhook. A `Recipient` is a target together with its signing keys and the rules for the
+//! order and delay of its deliveries.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -24,7 +27,7 @@ use crate::store::outbox::{
 };
 use crate::util::value::{duration, normalize_word};
 
-/// Maximum number of handlers and webhooks.
+/// Maximum number of handlers and webhooks. This is a generous bound.
 pub(super) const TARGETS_MAX: usize = 64;
 /// Domain separator for the hash that names an `--event-handler`.
 const NAME_HASH_DOMAIN: u64 = 0x7365_7266;
@@ -135,7 +138,8 @@ impl<F: Fn(std::ops::Range<usize>) -> Location> Source<'_, F> {
         };
         let mut recipient = Recipient::from(target);
 
-        // The format decides which kinds are valid, and the kinds decide about the other keys.
+        // `format` is applied first, because it decides which kinds are valid. `kinds` comes next, because it decides
+        // what `after` and `names` mean, and sets a default that `attempts` may override.
         let mut fields: Vec<_> = fields.iter().collect();
         fields.sort_by_key(|(key, _)| (key.get_ref() != "format", key.get_ref() != "kinds"));
         for (key, value) in fields {
@@ -240,7 +244,8 @@ fn set(
         ("format", Action::Program { .. }) => match normalize_word(text(value)?).as_str() {
             "json" => {}
             "serf" => {
-                // A target has no field for its format. Serf's kinds in the filter stand for it.
+                // A target has no field for its format: it counts as a Serf handler if its filter has kinds in Serf's
+                // syntax.
                 target.filter.kinds = vec![SerfFilter::ALL.to_kind()];
                 target.attempts = SERF_ATTEMPTS;
             }
@@ -251,7 +256,8 @@ fn set(
         }
         ("kinds", action) => {
             target.filter.kinds = kinds(value, action)?;
-            // The receiver may be down for hours, and a parked message would tell nobody.
+            // The receiver of an alert may be down for hours, and a delivery that has run out of attempts would alert
+            // nobody.
             if target.filter.takes_problems() {
                 target.attempts = ATTEMPTS_MAX;
             }
@@ -262,6 +268,7 @@ fn set(
                 "only problems can wait; add \"problem\" to kinds, or remove this key".into(),
             );
         }
+        // If only problems are delivered, every name must be a kind of problem, so a typo can be caught.
         ("names", _) if target.filter.takes_problems() && target.filter.kinds.len() == 1 => {
             target.filter.names = problem_kinds(value)?
         }

@@ -1,4 +1,5 @@
-//! The lines with which an import stops its result from starting until the operator has decided.
+//! The `undecided.OPTION` lines that `rumord config import` writes for options that it cannot convert safely. An agent
+//! refuses to start while its file has such a line, so the operator must decide on each.
 
 use std::collections::BTreeMap;
 

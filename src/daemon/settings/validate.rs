@@ -30,7 +30,8 @@ fn protocol(settings: &AgentConfig, raw: &RawSettings) -> Result<(), SettingsErr
     if let Some(value) = raw.last(error.key) {
         return Err(SettingsError::at(&value.place, problem));
     }
-    // The profile comes first in the table, so an individual setting is reported in preference.
+    // The operator has not set the parameter that is out of range, so another setting has moved its bounds. The last
+    // such setting in the table is blamed, which prefers an individual setting to the profile.
     let culprit = keys::all()
         .filter(|key| is_cause(key.name, &error, raw))
         .last()
@@ -166,7 +167,8 @@ fn scheme(settings: &AgentConfig, raw: &RawSettings) -> Result<(), SettingsError
     }
 }
 
-/// Reports `problem` at whichever of `names` came from the source with higher precedence.
+/// Reports `problem` at whichever of `names` came from the source with higher precedence. A problem of a single setting
+/// passes its name twice.
 fn blame(raw: &RawSettings, names: [&'static str; 2], problem: String) -> SettingsError {
     let places = names
         .iter()

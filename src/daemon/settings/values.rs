@@ -117,6 +117,7 @@ pub(super) fn log_directives(text: &str) -> Result<String, String> {
             "error, warn, info, debug, trace or off, or TARGET=LEVEL",
         )
     };
+    // Braces hold the conditions on span fields.
     if text.contains(['{', '}']) {
         return Err(error());
     }
@@ -124,6 +125,7 @@ pub(super) fn log_directives(text: &str) -> Result<String, String> {
     for directive in text.split(',').map(str::trim) {
         directives.push(match directive.rsplit_once('=') {
             Some((target, level)) => format!("{}={}", target.trim(), normalize_word(level)),
+            // A directive such as `[span]` names no level, and is left to `EnvFilter`.
             None if directive.contains('[') => directive.to_owned(),
             None => {
                 let level = normalize_word(directive);

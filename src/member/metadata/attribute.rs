@@ -1,7 +1,7 @@
 //! Member data that travels as tags with reserved keys.
 //!
-//! A member record has no room for new fields, and extensions are not forwarded. Every member stores
-//! and forwards tags unchanged, even those that it does not know.
+//! New fields in a member's record would break older releases, and those do not forward the extensions of a message
+//! either. Every member does store and forward tags unchanged, even those that it does not know.
 
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ pub enum Attribute {
     Services,
     /// The states of those checks.
     Health,
-    /// The voter id and lock group of a member that runs with `--voter`.
+    /// The voter id of a member that runs with `--voter`, and its *lock group*: the set of voters that grants locks.
     Voter,
     /// The seconds after its death or leave at which an ephemeral member is forgotten.
     Ephemeral,
@@ -28,7 +28,7 @@ pub enum Attribute {
     LinkFault,
     /// The lock group that the member has used, whose leases may still run.
     LockGroup,
-    /// The member's handlers and webhooks for problems, and what they were told.
+    /// The member's handlers and webhooks that receive alerts, and the problems that have been sent to them.
     Alerts,
 }
 
@@ -67,8 +67,9 @@ impl Attribute {
         key.starts_with('_') && Self::ALL.iter().any(|attribute| attribute.key() == key)
     }
 
-    /// Whether `key` is exempt from the limits on tags. The list is part of the wire format, because
-    /// receivers reject a member that exceeds a limit. Any further attribute therefore counts as a tag.
+    /// Whether `key` is exempt from the limits on tags. The set of exempt attributes is part of the wire format and
+    /// cannot grow: a release that does not know an attribute counts it as a tag, and rejects a member that exceeds a
+    /// limit. Every attribute that is added must therefore be listed as `counted`.
     pub(super) fn is_exempt_from_tag_limits(key: &str) -> bool {
         let counted = [
             Attribute::Unreachable,

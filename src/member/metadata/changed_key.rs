@@ -1,4 +1,4 @@
-//! The keys of a member's state.
+//! Names the parts of a member's metadata that a change has touched.
 
 use std::fmt;
 

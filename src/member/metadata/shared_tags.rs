@@ -21,7 +21,8 @@ pub struct SharedTags(
 
 /// Tags of either type, for code that reads both a member's metadata and a follower's copy.
 pub trait TagMap: fmt::Debug + Sync {
-    /// The value under this very key, which is not unescaped.
+    /// The value under exactly this key. A tag whose key had to be escaped for the wire is not found by its original
+    /// key.
     fn value(&self, key: &str) -> Option<&str>;
 }
 

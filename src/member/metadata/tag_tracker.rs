@@ -29,9 +29,10 @@ pub struct TagTracker {
     prefix: String,
     /// The latest metadata of the present members.
     latest: BTreeMap<NodeName, Arc<Metadata>>,
-    /// The reader's value of each tag for which that is not the latest.
+    /// The tags that have changed since the reader was last told, each with the value that the reader still has.
     outdated: BTreeMap<MemberKey, Option<String>>,
-    /// The tags to report before any others, so that busy ones cannot starve the rest.
+    /// The outdated tags that the current pass has yet to report. A pass ends before the next begins, so that tags that
+    /// change often cannot starve the rest.
     round: VecDeque<MemberKey>,
 }
 
@@ -59,7 +60,8 @@ impl TagTracker {
         self.replace_with(member, new, |_| None);
     }
 
-    /// Like [`replace`](Self::replace). `known` may supply the changes since the previous metadata.
+    /// Like [`replace`](Self::replace). `known` is called with the previous metadata, and may return the keys that have
+    /// changed since, which saves comparing all tags.
     pub(crate) fn replace_with(
         &mut self,
         member: &NodeName,

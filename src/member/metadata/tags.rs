@@ -9,6 +9,7 @@ use crate::member::{Attribute, Metadata, SharedTags, TagMap, Tags, keyed_hash};
 /// Maximum length of a tag key, in bytes.
 pub(crate) const KEY_BYTES_MAX: usize = 512;
 const ESCAPED_PREFIX: &str = "_rumord.tag.";
+/// Keeps the hashes of tag keys apart from other uses of the hash.
 const KEY_HASH_DOMAIN: u64 = 32;
 
 /// Whether a member tag may have this key.
@@ -64,13 +65,14 @@ pub(crate) fn unescape(tags: &SharedTags) -> impl Iterator<Item = (&str, &str)> 
 
 /// One tag as its owner set it, or `None` if the entry is an attribute.
 pub(crate) fn unescape_entry<'a>(key: &'a str, value: &'a str) -> Option<(&'a str, &'a str)> {
+    // An entry counts as escaped only if its value hashes back to its key. Any other is an ordinary tag.
     let original = key.starts_with(ESCAPED_PREFIX).then(|| split_tag(value));
     let original =
         original.filter(|(original, _)| needs_escaping(original) && escaped_key(original) == key);
     (!Attribute::is_reserved(key)).then(|| original.unwrap_or((key, value)))
 }
 
-/// Looks up `key` in tags of either form.
+/// Looks up `key` in tags that may or may not be escaped.
 pub(crate) fn get<'a>(tags: &'a (impl TagMap + ?Sized), key: &str) -> Option<&'a str> {
     match tags.value(key) {
         Some(value) => Some(value),

@@ -1,8 +1,10 @@
 //! The compressed form of service definitions, in which whole records and `/v1/members` carry them.
 //!
-//! It has the fields of the [text form](super::encoding) in the same order, with big-endian numbers.
+//! The [text form](super::encoding) is first converted to a binary one, which has the same fields in the same order,
+//! but big-endian numbers. That is deflated, and written in base64.
 //!
-//! Random values compress badly, so they reduce the number of instances that fit:
+//! The result must fit into a record of 64 KiB. Random values compress badly, so they reduce the number of instances
+//! that fit:
 //!
 //! | Each instance has | Instances that fit |
 //! |---|---|
@@ -26,9 +28,11 @@ use crate::member::keyed_hash;
 
 /// Maximum size of the registered definitions before compression.
 pub(super) const DEFINITION_BYTES_MAX: usize = 512 * 1024;
-/// The same with room for an application's check on every instance. It bounds the memory per member.
+/// Maximum size after decompression, which bounds the memory per member. It adds 576 bytes for each of 1,024 instances:
+/// room for the check through which an application reports its health, whose ID repeats the instance's ID of up to 512
+/// bytes.
 const EXPANDED_BYTES_MAX: usize = DEFINITION_BYTES_MAX + 576 * 1024;
-/// Digests cover the compressed bytes, so every member must use this level.
+/// The level of deflate. Members compare hashes of the compressed bytes, so all must use the same level.
 const LEVEL: u8 = 4;
 const HASH_DOMAIN: u64 = 33;
 
@@ -42,7 +46,8 @@ pub(crate) fn expand(compressed: &str) -> Option<String> {
     expand_known(compressed).and_then(|(text, is_all)| is_all.then_some(text))
 }
 
-/// The fields that this version knows, and whether there are no others.
+/// Decompresses the fields that this release knows into text form. Also returns whether those were all, since a later
+/// release may append more.
 pub(super) fn expand_known(compressed: &str) -> Option<(String, bool)> {
     let compressed = BASE64.decode(compressed).ok()?;
     let binary = inflate::decompress_to_vec_with_limit(&compressed, EXPANDED_BYTES_MAX).ok()?;
@@ -145,7 +150,8 @@ impl Compression {
 
     /// An upper bound for the length of [`of`](Self::of), which needs no compression.
     pub(super) fn size_bound(attribute: &str) -> usize {
-        // Deflate takes at most nine bits for a byte, and base64 adds a third.
+        // Deflate takes at most nine bits for a byte, and base64 adds a third. Together that makes 3/2, and the
+        // constant covers the headers.
         to_binary(attribute).map_or(attribute.len(), |binary| binary.len() * 3 / 2 + 64)
     }
 
@@ -161,7 +167,8 @@ impl Compression {
     }
 }
 
-/// Omits the content, which must not affect the state hash.
+/// Omits the content. The simulator hashes a node's `Debug` output to compare states, and a cache must make no
+/// difference there.
 impl fmt::Debug for Compression {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Compression").finish_non_exhaustive()
@@ -178,6 +185,7 @@ pub(super) fn leading_number(bytes: &[u8]) -> Option<(usize, usize)> {
     loop {
         match *bytes.get(digits)? {
             b':' if digits > 0 => return Some((number, digits + 1)),
+            // Eight digits exceed every valid length, and cannot overflow.
             digit @ b'0'..=b'9' if digits < 8 => number = 10 * number + usize::from(digit - b'0'),
             _ => return None,
         }

@@ -1,7 +1,9 @@
-//! The values of the service attributes in a member table. `docs/internals/wire-format.md` has the layout.
+//! The encoding of a member's services in two attributes, which are tags with reserved keys.
+//! `docs/internals/wire-format.md` has the layout.
 //!
-//! Definitions are text with length prefixes, so that they can be read in place. Check states are
-//! kept apart from them, so that their size does not depend on health.
+//! One attribute has the *definitions* of the instances and checks. A number is written as `DIGITS:`, a text as its
+//! length and its bytes, and a list as its length and its items, so that all can be read in place. The other has the
+//! *states* of the checks, in the same order. A change of health therefore leaves the definitions untouched.
 
 use std::borrow::Cow;
 use std::fmt::Write;
@@ -14,7 +16,7 @@ use crate::member::{
 
 /// Maximum gossiped output of one check.
 pub(super) const OUTPUT_BYTES_MAX: usize = 200;
-/// Maximum checks of all kinds.
+/// Maximum checks, including the one per instance through which an application reports its health.
 const ALL_CHECKS_MAX: usize = CHECKS_MAX + INSTANCES_MAX;
 
 pub(super) fn definitions(set: &ServiceSet) -> String {
@@ -24,12 +26,12 @@ pub(super) fn definitions(set: &ServiceSet) -> String {
     writer.0
 }
 
-/// One item per check, ended by `|`. Every check has an equal share of `output_bytes`, even while it
-/// is passing, so that the failure of one never shortens the output of another.
+/// Writes the states: for each check, the first letter of its status, its output and `|`. Every check has an equal
+/// share of `output_bytes`, even while it is passing, so that the failure of one never shortens the output of another.
 pub(super) fn states(set: &ServiceSet, output_bytes: usize) -> String {
     let share = match output_bytes / set.checks().count().max(1) {
         OUTPUT_BYTES_MAX.. => OUTPUT_BYTES_MAX,
-        // The share is rounded so that a registration rarely alters the other outputs.
+        // The share is rounded down to a power of two, so that a new check rarely alters the outputs of the others.
         share => share.checked_ilog2().map_or(0, |exponent| 1 << exponent),
     };
     let mut text = String::new();
@@ -61,7 +63,7 @@ pub(super) fn read_states(states: &str) -> impl Iterator<Item = (Health, &str)> 
     })
 }
 
-/// The definitions in an attribute of either form.
+/// The definitions as text, from an attribute that may be compressed.
 pub(super) fn as_text(attribute: &str) -> Option<Cow<'_, str>> {
     if attribute.starts_with(MARK) {
         Some(attribute.into())
@@ -213,13 +215,14 @@ impl<'a> Reader<'a> {
         })
     }
 
-    /// Passes an instance whose definition is known to have this many `bytes` and `checks`, and returns its states.
+    /// Skips an instance whose definition is known to have this many `bytes` and `checks`, and returns its states.
     pub(super) fn skip_instance(&mut self, bytes: usize, checks: usize) -> Option<&'a str> {
         self.fields.0 = self.fields.0.get(bytes..)?;
         self.take_states(checks)
     }
 
     pub(super) fn checks(&mut self) -> Option<Checks<'a>> {
+        // A check has four texts: its ID, name, kind and notes.
         let (count, fields) = self.fields.list(ALL_CHECKS_MAX, 4)?;
         let states = self.take_states(count)?;
         Some(Checks { fields, states })
@@ -230,6 +233,7 @@ impl<'a> Reader<'a> {
         let start = self.states;
         for _ in 0..count {
             let (_, output) = read_states(self.states).next()?;
+            // The two further bytes are the status letter and the `|`.
             self.states = self.states.get(output.len() + 2..).unwrap_or_default();
         }
         Some(consumed(start, self.states))

@@ -1,4 +1,5 @@
-//! The service attributes as keyed entries, which can be replaced without decoding the others.
+//! Splits a member's [encoded services](super::encoding) into one entry per instance, so that one can be replaced
+//! without decoding the others.
 
 use std::cmp::Ordering;
 
@@ -42,6 +43,7 @@ impl<'a> Entries<'a> {
     pub(crate) fn read(tags: &'a SharedTags) -> Option<Self> {
         let [definitions, states] = Self::KEYS.map(|key| tags.get(key));
         let (mut reader, count) = Reader::open(definitions?, states?)?;
+        // The spare slot lets a caller add an instance without a reallocation.
         let mut instances = Vec::with_capacity(count + 1);
         for _ in 0..count {
             let start = reader.fields.0;

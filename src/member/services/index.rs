@@ -1,7 +1,8 @@
 //! Locates the instances in a member's metadata, so that they can be read in place.
 //!
-//! Decoded instances take several times the memory of their encoding, so none is kept. The index of
-//! a new version lists the keys that have changed, and reads and validates only those instances.
+//! Decoded instances take several times the memory of their [encoding](super::encoding), so none is kept. An index is
+//! built for each *version* of a member's metadata. It lists the *keys* (tags and instances) that have changed since
+//! the previous version, and only those instances are parsed and validated again.
 
 #[cfg(test)]
 mod tests;
@@ -23,8 +24,9 @@ use crate::util::sorted::outer_join;
 /// The content of [`Metadata::service_set`].
 #[derive(Default)]
 pub(crate) struct ServiceIndex {
+    /// The metadata that the index was read from.
     source: Option<Arc<Metadata>>,
-    /// The definitions in text form, unless the source has them so.
+    /// The definitions in text form, if the source has them in another: compressed, or as plain services.
     converted: Option<Box<str>>,
     states: Box<str>,
     /// The start of each instance, followed by that of the node checks.
@@ -39,14 +41,18 @@ pub(crate) struct ServiceIndex {
     changes: Arc<[ChangedKey]>,
 }
 
+/// The start of one instance. It ends where the next slot starts.
 #[derive(Clone, Copy)]
 struct Slot {
+    /// The offset in the text of the definitions.
     definition: u32,
+    /// The offset in the text of the states.
     states: u32,
+    /// The number of checks of all earlier instances.
     checks: u16,
     /// The worst state of the instance's own checks.
     health: Health,
-    /// Spares lookups from reading the checks of other instances.
+    /// Whether a check ties the instance to a lock. Few do, and lookups need not read the checks of the others.
     has_lease: bool,
 }
 
@@ -69,7 +75,8 @@ pub(crate) struct IndexedInstance<'a> {
 }
 
 impl ServiceIndex {
-    /// Reads `metadata`. The content does not depend on `previous`.
+    /// Indexes `metadata`. The index of the `previous` version saves work and yields the changed keys, but does not
+    /// affect which instances the result has.
     pub(crate) fn new(metadata: &Arc<Metadata>, previous: Option<&Self>) -> Self {
         let of_attributes = || {
             let definitions = encoding::as_text(metadata.attribute(Attribute::Services)?)?;
@@ -89,7 +96,8 @@ impl ServiceIndex {
             is_valid.then_some(index)
         };
 
-        // Plain services, and attributes that are unsorted or malformed.
+        // The slow path decodes the services and encodes them again. It serves members that list plain services instead
+        // of attributes, and attributes that are unsorted or malformed.
         let of_set = || {
             let set = metadata.service_set();
             let states = set
@@ -103,7 +111,8 @@ impl ServiceIndex {
         of_attributes().or_else(of_set).unwrap_or_default()
     }
 
-    /// Returns `None` if the data is truncated, exceeds a count limit or is not sorted by ID.
+    /// Finds the start of each instance. Returns `None` if the data is truncated, exceeds a count limit or is not
+    /// sorted by ID.
     fn scan(
         source: &Arc<Metadata>,
         definitions: Cow<'_, str>,
@@ -120,6 +129,7 @@ impl ServiceIndex {
         };
 
         let mut slots = Vec::with_capacity(count + 1);
+        // The previous version is walked alongside. An instance whose bytes are unchanged is skipped without parsing.
         let mut known = previous.into_iter().flat_map(Self::instances).peekable();
         let mut last = "";
         let mut was_known = true;
@@ -141,7 +151,7 @@ impl ServiceIndex {
                 }
             };
 
-            // Two unchanged instances are still in order.
+            // The IDs must ascend. Two unchanged instances in a row were already in order in the previous version.
             let id = |text| Texts(text).next().unwrap_or_default();
             if !(was_known && unchanged.is_some()) && compare_folded(id(last), id(rest)).is_ge() {
                 return None;
@@ -183,7 +193,8 @@ impl ServiceIndex {
                 .map(Arc::downgrade)
                 .unwrap_or_default();
 
-            // The compressed form is made from the attribute, which is the text only if neither was converted.
+            // The derived values include the compressed attribute. Equal texts imply equal attributes only if neither
+            // text was converted.
             let are_verbatim = self.converted.is_none() && previous.converted.is_none();
             if are_verbatim && is_same(self.text(), previous.text()) {
                 self.derived = Arc::clone(&previous.derived);
@@ -192,8 +203,8 @@ impl ServiceIndex {
         self
     }
 
-    /// Whether the index is known to show the same as the decoded set, given that only the `unchecked`
-    /// instances can differ.
+    /// Whether the `unchecked` instances and the node checks are valid, and read in place as they would when decoded.
+    /// Decoding sorts the meta keys, so they must be sorted already. If this fails, the caller takes the slow path.
     fn is_valid<'a>(&self, mut unchecked: impl Iterator<Item = IndexedInstance<'a>>) -> bool {
         let is_valid = |instance: IndexedInstance<'_>| {
             instance
@@ -260,7 +271,7 @@ impl ServiceIndex {
         })
     }
 
-    /// The instances that `keys` name.
+    /// The instances that `keys` name, as far as this version has them.
     pub(crate) fn select<'a>(
         &'a self,
         keys: &[ChangedKey],

@@ -14,7 +14,7 @@ pub const INSTANCES_MAX: usize = 1024;
 pub const CHECKS_MAX: usize = 2048;
 /// The type of the check that an application reports.
 pub(super) const APPLICATION_CHECK: &str = "application";
-/// Maximum length of the ID or name of an instance or check, in bytes.
+/// Maximum length of the ID or name of an instance or check, in bytes. This is a generous bound.
 const LABEL_BYTES_MAX: usize = 512;
 
 /// One instance of a service. A member can run several instances of the same service.
@@ -169,7 +169,7 @@ impl ServiceInstance {
         self
     }
 
-    /// The lease under which it is offered, if any.
+    /// The grant of a lock that the instance is tied to, if any. Only the lock's latest holder is offered.
     pub(crate) fn lease(&self) -> Option<Lease<'_>> {
         Lease::among(self.checks.iter().map(|check| check.id.as_str()))
     }
@@ -303,6 +303,7 @@ impl Check {
 
 fn is_host(text: &str) -> bool {
     let allowed = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_');
+    // DNS limits a label to 63 bytes, and a name to 253.
     let is_label = |label: &str| (1..=63).contains(&label.len()) && label.bytes().all(allowed);
     match text.parse::<IpAddr>() {
         Ok(ip) => !ip.is_unspecified(),

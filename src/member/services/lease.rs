@@ -1,4 +1,6 @@
-//! The grant of a lock, as the instance that its holder offers shows it: in the ID of a check.
+//! Ties a service instance to a lock, so that lookups offer only the instance of the lock's latest holder.
+//!
+//! The holder gives its instance a check with the ID `_lock:NAME@TOKEN`, which every member receives with the instance.
 
 /// One grant of a lock.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

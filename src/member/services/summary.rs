@@ -11,8 +11,8 @@ use crate::member::metadata::tags::split_tag;
 use crate::member::{Attribute, Health, Metadata, Service, ServiceInstance, TagMap};
 
 impl Metadata {
-    /// For each service, the first instance that has a port on the member's address and no critical
-    /// check. The result is sorted by name, and has only the tags with simple keys.
+    /// For each service, the first instance that has a port on the member's address and no critical check. The result
+    /// is sorted by name, and omits the tags whose keys the wire format does not allow.
     pub(crate) fn service_summary(&self) -> Cow<'_, [Service]> {
         let ip = self.address.ip();
         let summary = with_serving(&self.tags, |mut instances| {
@@ -29,6 +29,7 @@ impl Metadata {
             services.sort();
             services
         });
+        // A member without the service attributes lists its services in this very form.
         summary.map_or(Cow::Borrowed(&self.services), Cow::Owned)
     }
 }
@@ -39,7 +40,7 @@ pub(crate) fn serves(tags: &impl TagMap, services: &[Service], name: &str) -> bo
     let has_instance =
         |instances: Vec<InstanceRef<'_>>| instances.iter().any(|instance| is_named(instance.name));
 
-    // A follower has the summary in `services`, which saves it expanding the definitions.
+    // `services` is tried first. In a follower's table it holds the summary, which saves decompressing the definitions.
     services
         .iter()
         .any(|service| is_named(service.name.as_str()))

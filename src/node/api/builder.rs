@@ -29,6 +29,7 @@ use crate::wire::SealingMode;
 #[derive(Clone)]
 #[must_use = "a builder does nothing until it is spawned"]
 pub struct Builder {
+    /// `None` stands for the host name.
     pub(super) name: Option<String>,
     services: Vec<(String, u16)>,
     instances: Vec<ServiceInstance>,
@@ -170,8 +171,9 @@ impl Builder {
         self
     }
 
-    /// Sets whether process exits are detected through idle TCP connections to four other members.
-    /// It is on by default, so a node that stops without leaving becomes suspect everywhere at once.
+    /// Sets whether process exits are detected through idle TCP connections to four other members. It is on by default,
+    /// so a node that stops without leaving becomes suspect everywhere at once. The node watches two peers, and two
+    /// watch it.
     pub fn exit_detection(mut self, enabled: bool) -> Self {
         self.options.exit_detection = enabled;
         self
@@ -287,7 +289,8 @@ impl Builder {
     }
 }
 
-/// Adds to `tags` what the plain list of services cannot represent, and returns that list.
+/// Encodes the services as they are gossiped. If any needs more than a name, a port and tags, all of them go into
+/// reserved entries of `tags`, and the returned list is empty.
 fn encode_instances(
     tags: &mut Tags,
     services: Vec<Service>,

@@ -11,7 +11,8 @@ use crate::node::error::Stopped;
 use crate::node::snapshot::Snapshot;
 use crate::protocol::{AgreementState, Command};
 
-/// Duration of one request for faster convergence reports.
+/// The time for which one request makes the members report their progress more often. A longer wait repeats the
+/// request, so the extra traffic ends by itself once the caller has gone.
 const AGREEMENT_ROUND: Duration = Duration::from_secs(60);
 /// Interval between a member's convergence reports during that time.
 const AGREEMENT_PAUSE: Duration = Duration::from_millis(200);
@@ -36,6 +37,8 @@ impl Node {
         loop {
             let length = AGREEMENT_ROUND;
             let mut converged = self.await_agreement(length, AGREEMENT_PAUSE).await?;
+            // The tables of a busy cluster may never all be equal at once. The checkpoint ends the wait in that case,
+            // once every member has caught up with the snapshot at `index`.
             tokio::select! {
                 biased;
                 agreed = agreed(&mut converged) => agreed?,
@@ -92,8 +95,8 @@ impl Node {
         Ok(self.converged.clone())
     }
 
-    /// Waits up to `length` until the members of a changing cluster have all that the snapshot with
-    /// `index` had. Otherwise names those that have not confirmed it.
+    /// Waits up to `length` until the members of a changing cluster have all that the snapshot with `index` had.
+    /// Otherwise names those that have not confirmed it. The outer error means that the node has stopped.
     pub(crate) async fn await_checkpoint(
         &self,
         index: u64,
@@ -109,6 +112,7 @@ impl Node {
         let laggards = self
             .call(|driver| driver.core().checkpoint_laggards())
             .await?;
+        // The last confirmation may have arrived while the laggards were being read.
         Ok(reached.try_recv().map_err(|_| laggards))
     }
 }

@@ -75,11 +75,12 @@ impl Node {
         self.call(|_| ()).await
     }
 
-    /// The longest round trip that is not taken for congestion.
+    /// The longest round-trip time that counts as normal. A longer one is attributed to congestion.
     pub(crate) async fn round_trip_max(&self) -> Result<std::time::Duration, Stopped> {
         self.call(|driver| driver.core().round_trip_max()).await
     }
 
+    /// The silence that this node allows `name` before it suspects that member.
     pub(crate) async fn allowance(
         &self,
         name: NodeName,
@@ -88,10 +89,12 @@ impl Node {
             .await
     }
 
+    /// The share of recent probes that were lost, if this node's own host is the likely cause.
     pub(crate) async fn host_loss(&self) -> Result<Option<f64>, Stopped> {
         self.call(|driver| driver.core().host_loss()).await
     }
 
+    /// The members whose verdict says that their process has exited.
     pub(crate) async fn exited_members(&self) -> Result<Vec<NodeName>, Stopped> {
         self.call(|driver| driver.core().exited_members().collect())
             .await

@@ -48,6 +48,8 @@ impl Node {
             return Err(EventError::LargePayload(draft.payload.len()).into());
         }
 
+        // Without a store, an earlier process that started in the same second had the same generation. Peers would take
+        // this one's events for duplicates of that one's.
         self.first_second.over().await;
         if self.requests.is_closed() {
             return Err(Stopped.into());

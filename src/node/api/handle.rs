@@ -117,15 +117,22 @@ pub enum PublishError {
 #[derive(Clone)]
 pub struct Node {
     pub(super) snapshot: Arc<ArcSwap<Snapshot>>,
+    /// The members' services, indexed for lookups.
     pub(crate) services: ServiceCache,
+    /// Tells readers which members have changed between snapshots.
     pub(crate) history: RowHistory,
+    /// The services that readers are waiting for.
     pub(crate) interests: Interests,
     /// The runtime of the node's task.
     pub(super) runtime: tokio::runtime::Handle,
     pub(super) rings: RingCache,
+    /// The members that are known to encrypt with the current primary key.
     pub(super) primary_users: Arc<std::sync::Mutex<super::keys::PrimaryUsers>>,
+    /// Tracks whether anybody reads the values that are costly to refresh, such as phi.
     pub(super) sampling: Sampling,
+    /// The snapshot's index. It signals changes of the table and of the readiness.
     pub(super) changes: watch::Receiver<u64>,
+    /// Signals every snapshot, and holds the cause of the stop with the last one.
     pub(super) published: watch::Receiver<Option<StopCause>>,
     pub(super) converged: watch::Receiver<bool>,
     pub(super) coordinates: watch::Receiver<Coordinates>,
@@ -133,10 +140,14 @@ pub struct Node {
     pub(super) requests: Requests,
     pub(super) events: EventLog,
     pub(super) store: Arc<dyn Store>,
+    /// Delays the first event of a node without a persistent store.
     pub(super) first_second: FirstSecond,
     pub(super) backlog: Backlog,
+    /// The program's reports of successful and failed requests to members.
     pub(super) traffic: Traffic,
+    /// The connections on the gossip port that bypass the protocol core, as for locks.
     pub(super) channels: Arc<Channels>,
+    /// The lock service derives its own timeouts from this.
     pub(crate) ack_timeout: std::time::Duration,
 }
 
@@ -200,7 +211,8 @@ impl Node {
     /// Waits until the node has stopped, its tasks have ended and its sockets are closed.
     /// [`stop_cause`](Self::stop_cause) then says why.
     pub async fn stopped(&self) {
-        // This first wait keeps the caller from waking at every change of the table.
+        // `changes` closes last, after the sockets. Waiting for the request queue first keeps the caller from waking at
+        // every change of the table until then.
         self.requests.closed().await;
         let mut changes = self.changes.clone();
         while changes.changed().await.is_ok() {}
@@ -223,7 +235,7 @@ impl Node {
         begin: fn(&mut Driver, oneshot::Sender<LeaveReport>),
     ) -> Result<LeaveReport, Stopped> {
         let (reply, report) = oneshot::channel();
-        // A departing node would refuse the tags that are still queued.
+        // The departure waits behind the queued changes of tags, because a departing node would refuse them.
         let request = Box::new(move |driver: &mut Driver| begin(driver, reply));
         self.requests.send_in_turn(request, None).await?;
 
@@ -263,7 +275,8 @@ impl Node {
         result.await.map_err(|_| Stopped)
     }
 
-    /// Like [`call`](Self::call), after all earlier writers of tags.
+    /// Like [`call`](Self::call), after all earlier writers of tags. With a `turn`, later writers then wait for this
+    /// caller's write.
     pub(super) async fn call_for_tags<T: Send + 'static>(
         &self,
         action: impl FnOnce(&mut Driver) -> T + Send + Sync + 'static,

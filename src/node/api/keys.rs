@@ -1,14 +1,20 @@
 //! Cluster-wide key rotation. A step is refused if it would cut a member off.
 //!
-//! Installing the key of peers whose gossip is rejected merges two keyrings, and the peers may adopt this
-//! node's primary key. They cannot guard against that, because a host that joins with the next key in the
-//! middle of a rotation receives the same kind of keyring, and must adopt it. So the installing node refuses,
-//! unless its side is clearly the cluster: it has more members, and none of those peers is its seed.
+//! A rotation installs a new key on all members, makes it the *primary* key, which encrypts, and removes the old one.
+//! Each node starts with the keys of its own file. The first change turns that node's keyring into a replicated one,
+//! which replaces the file's keys on every member that it reaches. That has three consequences.
 //!
-//! The first change replicates this node's whole key file. It is therefore refused if a member lacks one of those
+//! First, a node with a wrong key could take over the cluster by installing the cluster's key: its keyring would then
+//! reach the peers that have rejected it so far, and they would adopt its primary key. They cannot guard against that,
+//! because a host that joins in the middle of a rotation receives the same kind of keyring, and must adopt it. So the
+//! installing node refuses, unless its side is clearly the cluster: it has more members, and none of those peers is at
+//! one of its join addresses.
+//!
+//! Second, the first change spreads this node's whole key file. It is therefore refused if a member lacks one of those
 //! keys, which may be wrong or retired.
 //!
-//! Before that change, a node may replace its own keys with those of an edited key file, under the same checks.
+//! Third, an edited key file matters only until the first change. Until then a node may reload it, under the same
+//! checks.
 
 mod absent;
 
@@ -237,6 +243,7 @@ impl Node {
             let mut members = snapshot.members.iter();
             members.any(|member| member.address == Some(address))
         };
+        // A source that this node has contacted, but that is no member, is at one of its join addresses.
         let has_seed = users
             .iter()
             .any(|&(address, user)| user.expected && !is_member(address));
@@ -297,7 +304,8 @@ impl Node {
         let replaced = self.call(move |driver| driver.replace_file_keyring(&given));
         replaced.await.map_err(KeysError::from)?;
 
-        // A member keeps writing to this node with the key that it last got from it. The poll ends that.
+        // A member encrypts for this node with the key that this node last used towards it, which may now be gone.
+        // Polling all members shows them the new one.
         if needs_members {
             self.keys().await?;
         }
@@ -326,6 +334,7 @@ fn check(
     };
     let is_use = matches!(change, KeyringChange::Use(_));
     match ring.key(key) {
+        // A step that has already been taken succeeds, so that it can be repeated.
         None if !is_use && ring.has_removed(key) => return Ok(()),
         None => return Err(KeyringError::Unknown(key).into()),
         Some(_) if is_use && ring.primary_id() == key => return Ok(()),
@@ -397,12 +406,13 @@ fn check_first_change(change: &KeyringChange, report: &KeyringReport) -> Result<
     }
 
     let primary = report.ring.primary_id();
-    let stranger = report
+    let lacking_primary = report
         .held
         .iter()
         .find(|(_, held)| !held.keys.contains(&primary));
-    // `Use` names the primary key itself, and every member has that one.
-    if let Some((_, held)) = stranger
+    // A member that lacks this node's primary key would be switched to it. `Use` is exempt: it names the future primary
+    // key, and `check` has made sure that every member has that one.
+    if let Some((_, held)) = lacking_primary
         && !matches!(change, KeyringChange::Use(_))
     {
         return Err(KeysError::InUse {

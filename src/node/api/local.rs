@@ -11,7 +11,8 @@ use crate::node::driver::requests::inbox::{Turn, with_reply};
 use crate::node::driver::requests::results::{DescribeError, Described, Expected};
 use crate::protocol::MetadataChange;
 
-/// The time for which other writers wait for the first attempt of an update.
+/// The time for which other writers wait for the first attempt of an update. It is ample for a closure that only edits
+/// a map, and bounds the delay that a stalled caller causes.
 const FIRST_TURN: Duration = Duration::from_millis(250);
 
 /// # Tags and maintenance
@@ -51,6 +52,8 @@ impl Node {
     ) -> Result<Described, DescribeError> {
         let mut length = FIRST_TURN;
         loop {
+            // Reading the tags begins this caller's turn. Other writers wait until it sends its write through this
+            // channel, or `length` has passed.
             let (sender, write) = oneshot::channel();
             let read = |driver: &mut Driver| driver.core().own_metadata().cloned();
             let own = self
@@ -68,6 +71,7 @@ impl Node {
                 return result;
             }
 
+            // The turn has passed to another writer. A longer one lets even a slow `update` succeed eventually.
             length *= 2;
         }
     }

@@ -9,10 +9,12 @@ use crate::node::net::stream::channels::Channels;
 use crate::protocol::MetadataChange;
 
 impl Node {
+    /// The connections on the gossip port that bypass the protocol core.
     pub(crate) fn channels(&self) -> &Arc<Channels> {
         &self.channels
     }
 
+    /// Sets and gossips one of the reserved tags that rumord maintains itself.
     pub(crate) async fn set_attribute(
         &self,
         attribute: Attribute,

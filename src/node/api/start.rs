@@ -123,6 +123,7 @@ async fn assemble(
     Ok((node, Driver::new(parts, options).run(inbox)))
 }
 
+/// The node as its peers will know it.
 fn identity(options: &NodeConfig, address: SocketAddr) -> Identity {
     Identity {
         name: options.name.clone(),
@@ -172,8 +173,8 @@ async fn listen(options: &NodeConfig) -> Result<(Sockets, Advertised), StartErro
 }
 
 impl GossipAddresses {
-    /// Fails if a node could not start on these addresses once those in use that `will_be_free`
-    /// accepts are closed. Blocks if a name has to be looked up.
+    /// Fails if a node could not start on these addresses. An error from binding is excused if `will_be_free` accepts
+    /// it, as when the running agent holds the port that its successor will use. Blocks if a name has to be looked up.
     pub(crate) fn check(
         &self,
         join: &[String],

@@ -1,4 +1,7 @@
 //! Encrypts outgoing frames, decrypts incoming ones, and tracks failures.
+//!
+//! *Sealing* is the wire format's word for authenticated encryption. A *stranger* is a source whose frames are rejected
+//! because its keys or its mode differ from this node's.
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
@@ -109,8 +112,8 @@ impl Encryption {
                 Some(&bytes[opened.frame])
             }
             Err(error) => {
-                let strange = self.record_rejection(error, bytes, Some((from, expected)));
-                strange.is_none().then_some(bytes)
+                let mismatch = self.record_rejection(error, bytes, Some((from, expected)));
+                mismatch.is_none().then_some(bytes)
             }
         }
     }
@@ -150,8 +153,9 @@ impl Encryption {
                 Some(opened.frame)
             }
             Err(error) => {
-                let strange = self.record_rejection(error, bytes, Some((from, true)));
-                strange.is_none().then_some(0..bytes.len())
+                let mismatch = self.record_rejection(error, bytes, Some((from, true)));
+                // As for datagrams, the core gets a frame that is invalid for another reason.
+                mismatch.is_none().then_some(0..bytes.len())
             }
         }
     }
@@ -185,9 +189,10 @@ impl Encryption {
 
         let noted = self.strangers.note(source, strangeness, SystemTime::now());
         self.strangers.note_key(from, frame);
-        if let Some(logged) = noted {
+        // This holds only for the frame with which the source has failed often enough to be reported.
+        if let Some(should_log) = noted {
             self.revision += 1;
-            if !logged {
+            if !should_log {
                 return Some(strangeness);
             }
             let why = match strangeness {
@@ -262,7 +267,7 @@ impl Encryption {
         self.streams.remove(&stream);
     }
 
-    /// The reply to a request that cannot be decrypted.
+    /// The reply to a request that cannot be decrypted: a bare header, from which the peer learns that the keys differ.
     pub(in crate::node) fn mark(&self) -> Vec<u8> {
         self.sealer.mark()
     }

@@ -9,8 +9,8 @@ use crate::util::sorted::SortedMap;
 use crate::wire;
 use crate::wire::DecodeError;
 
-/// Maximum tracked addresses. The least recently seen is evicted, but unknown sources, which are
-/// easy to forge, never evict expected ones.
+/// Maximum tracked addresses. The least recently seen is evicted. An unknown source is easy to forge, so it never
+/// evicts an *expected* one: a member, or an address that this node has contacted.
 const SOURCES_MAX: usize = 64;
 /// An address expires after this much silence.
 const EXPIRY: Duration = Duration::from_secs(600);
@@ -69,7 +69,7 @@ pub struct Stranger {
     pub(crate) expected: bool,
     /// Whether a warning was logged.
     logged: bool,
-    /// The key byte of the latest rejected frame, if that was encrypted.
+    /// The byte of the key's id that the latest rejected frame had in its header, if it was encrypted.
     key_byte: Option<u8>,
 }
 
@@ -87,15 +87,15 @@ pub(in crate::node) struct RejectedSources {
 }
 
 impl RejectedSources {
-    /// Records a rejected frame. When `from` reaches the reporting threshold, returns whether to
-    /// log it.
+    /// Records a rejected frame. Returns `Some` only for the frame with which `from` reaches [`FRAMES_MIN`], and then
+    /// says whether the log's budget allows a warning.
     pub(in crate::node) fn note(
         &mut self,
         (from, expected): (SocketAddr, bool),
         strangeness: Strangeness,
         now: SystemTime,
     ) -> Option<bool> {
-        if !self.has_room(from, expected) {
+        if !self.make_room(from, expected) {
             return None;
         }
         let stranger = self.all.get_or_insert_with(from, || Stranger {
@@ -142,12 +142,13 @@ impl RejectedSources {
     }
 
     /// Makes room for `from` if necessary. Returns `false` if nothing can be evicted.
-    fn has_room(&mut self, from: SocketAddr, expected: bool) -> bool {
+    fn make_room(&mut self, from: SocketAddr, expected: bool) -> bool {
         if self.all.len() < SOURCES_MAX || self.all.contains_key(&from) {
             return true;
         }
-        let last = |(_, stranger): &(&SocketAddr, &Stranger)| (stranger.expected, stranger.last);
-        let Some((&address, least)) = self.all.iter().min_by_key(last) else {
+        let priority =
+            |(_, stranger): &(&SocketAddr, &Stranger)| (stranger.expected, stranger.last);
+        let Some((&address, least)) = self.all.iter().min_by_key(priority) else {
             return true;
         };
         let gives_way = expected || !least.expected;
@@ -181,13 +182,13 @@ impl RejectedSources {
         &self,
         now: SystemTime,
     ) -> impl Iterator<Item = (SocketAddr, Stranger)> {
-        let heard =
+        let is_reported =
             move |stranger: &Stranger| stranger.frames >= FRAMES_MIN && !stranger.has_expired(now);
         let all = self
             .all
             .iter()
             .map(|(&address, &stranger)| (address, stranger));
-        all.filter(move |(_, stranger)| heard(stranger))
+        all.filter(move |(_, stranger)| is_reported(stranger))
     }
 }
 

@@ -2,6 +2,9 @@
 //!
 //! A member event goes straight into the log, followed by the changes of health that it implies for the member's
 //! services. A received user event goes to the store first, and the core acknowledges it once that has confirmed it.
+//!
+//! A *mark* is the highest sequence number that this node has seen from one origin of events. The store keeps the
+//! marks, so that a later run neither logs nor fetches those events again.
 
 mod introductions;
 
@@ -61,12 +64,13 @@ pub(in crate::node) struct EventPipeline {
     store: Arc<dyn Store>,
     log: EventLog,
     expiry: Expiry,
+    /// Holds back a member's first event until its metadata has arrived.
     introductions: Introductions,
     /// Whether the next flush tells the store about new member events.
     log_grown: bool,
     /// Whether `member-updated` entries name their keys.
     logs_keys: bool,
-    /// Receives the changes that the log omits.
+    /// Receives the changes of instances and maintenance that log entries do not describe.
     unlogged: Option<mpsc::Sender<Unlogged>>,
     services: ServiceCache,
     /// The index of the snapshot against which `services` was last pruned.
@@ -214,7 +218,8 @@ impl EventPipeline {
         self.marks_due = true;
     }
 
-    /// Tells the store up to which local event a later run has nothing to hand over.
+    /// Tells the store up to which local event a later run has nothing to hand over. Other members already have the
+    /// events up to that one.
     pub(super) fn save_handover(&mut self, core: &Node) {
         if let Some(upto) = core.last_handed_over()
             && self.handed_over.replace(upto) != Some(upto)
@@ -286,7 +291,7 @@ impl EventPipeline {
         }
 
         if let Some((queue, change)) = self.unlogged.as_ref().zip(unlogged) {
-            // The queue holds as many changes as the history keeps.
+            // A full queue drops the change. It is as long as the history that its reader keeps.
             let _ = queue.try_send(change);
         }
         self.log_grown = true;
@@ -342,8 +347,8 @@ impl EventPipeline {
         });
     }
 
-    /// Passes the new events to the store. All events of `core` must have been handled, or the
-    /// store would take them for duplicates of its marks.
+    /// Passes the new events to the store. Call it only after `on_event` has seen all of the core's output. The core's
+    /// marks already cover those events, so the store would otherwise drop them as duplicates.
     pub(super) fn flush(&mut self, core: &Node) {
         if std::mem::take(&mut self.log_grown) {
             self.store.wake();

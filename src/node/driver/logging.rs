@@ -25,7 +25,7 @@ pub(super) struct ConditionLog {
 impl ConditionLog {
     pub(super) fn on_event(&mut self, event: &MemberEvent) {
         if event.kind == EventKind::Conflict {
-            // Only a new rival is worth another line.
+            // The rival is the other process that claims this node's name. Only a new one is worth another line.
             let previous = self.conflict.replace(event.clone());
             if previous.is_some_and(|previous| previous.rival == event.rival) {
                 return;
@@ -37,7 +37,7 @@ impl ConditionLog {
         }
     }
 
-    /// Examines a new `snapshot`, in which the members at the `changed` addresses differ.
+    /// Examines a new `snapshot`. `changed` has the addresses of the members that have come, gone or moved.
     pub(super) fn review(&mut self, snapshot: &Snapshot, changed: &BTreeSet<SocketAddr>) {
         if snapshot.node.rival.is_none() {
             self.conflict = None;

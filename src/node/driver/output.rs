@@ -21,7 +21,8 @@ impl Driver {
         }
     }
 
-    /// Shares the coordinates with the handles. The core copies them at its next change.
+    /// Shares the network coordinates with the handles. The clone is cheap, because the core copies the data only at
+    /// its next change.
     pub(super) fn publish_coordinates(&self) {
         self.coordinates
             .send_replace(self.core.node().coordinates().clone());
@@ -46,7 +47,7 @@ impl Driver {
         self.transport.flush(outbox.transmits.drain(..), now);
         self.core.recycle(outbox);
 
-        // Watchers come last, so that no ack waits while thousands of them are woken.
+        // The tasks that watch snapshots are woken last, so that no ack waits for thousands of them.
         if let Some(published) = published {
             self.publisher.announce(published);
         }
@@ -132,7 +133,8 @@ impl Driver {
         }
     }
 
-    /// Waits until `generation` is durable, together with the renumbering of a revert that has caused it.
+    /// Waits until `generation` is durable. If it was raised because the machine was reverted to a snapshot, the new
+    /// numbers of the node's events are saved in the same write.
     fn persist_generation(&mut self, generation: Generation) {
         let persisted = match self.renumbering.take() {
             Some(renumbering) => {

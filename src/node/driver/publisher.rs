@@ -1,10 +1,13 @@
 //! Builds and publishes snapshots.
 //!
-//! Two row buffers alternate. Once no reader holds the previous snapshot, its rows are reused and
-//! only changed members are replaced. Readers learn which from the [`RowHistory`].
+//! A snapshot has one *row* per member, and two buffers of rows alternate. Once no reader holds the previous snapshot,
+//! its rows are reused and only changed members are replaced. Readers learn which from the [`RowHistory`].
 //!
 //! *Samples* are the values that drift without a change of the table, such as phi. They need a read of all rows,
 //! so they are refreshed only once a second, and only while somebody [reads them](sampling).
+//!
+//! A snapshot's *index* is the number that blocking queries wait on. It rises with each change of the table or of the
+//! *doubts*: the members that were lost together with most of the cluster, and may still be running.
 
 mod catalog_waker;
 mod missing;
@@ -47,7 +50,8 @@ use sampling::{SampleGuard, Sampling};
 
 /// Refresh interval of sampled values: phi, round-trip times, heartbeats and counters.
 const SAMPLE_PERIOD: Duration = Duration::from_secs(1);
-/// Above this size the cache is rebuilt, to drop explanations that the core has discarded.
+/// An *explanation* is the evidence for one member's status. Above this many, their cache is rebuilt, to drop those
+/// that the core has discarded.
 const EXPLANATIONS_MAX: usize = 1024;
 
 /// What is new in a snapshot.
@@ -74,24 +78,28 @@ pub(in crate::node) struct Publisher {
     /// The core's state in the latest snapshot.
     shown: NodeState,
     changes: watch::Sender<u64>,
+    /// Wakes the readers that wait for changes of services.
     catalog: CatalogWaker,
     published: watch::Sender<Option<StopCause>>,
     converged: watch::Sender<bool>,
     published_at: Instant,
     sampled_at: Option<Instant>,
     sampling: Sampling,
-    /// Keeps the samples current for readers that hold no guard.
+    /// A guard of the publisher's own, which keeps the samples current until `sample_on_demand` drops it.
     default_reader: Option<SampleGuard>,
     /// The table position of the latest snapshot.
     cursor: TableCursor,
-    /// Whether the latest snapshot has rows from the store, whose changes are not tracked.
+    /// Whether the latest snapshot lists members that only the store remembers. The core does not report changes of
+    /// those, so the next snapshot must read all rows.
     has_stored_rows: bool,
     /// The rows of the previous snapshot.
     spare: Option<Rows>,
     history: RowHistory,
+    /// The state from before this node's leave, once that has begun.
     leave: Option<Arc<LeaveStart>>,
     /// Whether the process exits once the node has departed, so that its last table stays usable.
     ends_with_process: bool,
+    /// Decides which members are in doubt.
     missing: Missing,
     /// Counts the changes of the doubts, which raise the index like those of the table.
     doubt_revision: u64,
@@ -217,7 +225,8 @@ impl Publisher {
         &self.history
     }
 
-    /// Must be called before a leave withdraws anything.
+    /// Remembers the current rows for lookups during the leave. Call it before the leave withdraws this node's
+    /// instances.
     pub(in crate::node) fn begin_leave(&mut self, timeout: Duration) {
         self.leave
             .get_or_insert_with(|| LeaveStart::new(&self.slot.load(), timeout).into());
@@ -390,7 +399,7 @@ impl Publisher {
         self.explanations = all.into();
     }
 
-    /// Brings existing rows up to date, unless they must all be read again.
+    /// Brings existing rows up to date. Returns `None` if all rows must be read again, as when the samples are due.
     fn reuse_rows(
         &mut self,
         core: &Node,
@@ -459,8 +468,8 @@ impl Publisher {
             _ => None,
         };
 
-        // Watchers are notified last, so that they see the new snapshot. They are not woken while the cluster stays
-        // unconverged, as a busy one mostly does.
+        // The watchers of convergence are notified last, so that they see the new snapshot. They are not woken while
+        // the cluster stays unconverged, as a busy one mostly does.
         let converged = core.has_converged();
         self.converged.send_if_modified(|shown| {
             let was_converged = std::mem::replace(shown, converged);
@@ -471,8 +480,10 @@ impl Publisher {
         }
     }
 
+    /// The facts, besides the table, that decide which lookups the next snapshot can answer.
     fn next_authority(&self, core: &Node) -> Authority {
-        // Watchers wake only for a new index, so a wait for restarts ends only with one.
+        // While peers may be restarting, a lookup must not say that a service is absent. That state ends only together
+        // with a new index, because the blocked readers would not be woken otherwise.
         let latest = self.slot.load();
         let is_wait_kept = latest.authority.awaits_restarts && latest.index == self.index();
 

@@ -9,12 +9,15 @@ use crate::node::queries::replies::ReplySender;
 use crate::node::queries::responder::{Answer, IncomingQuery, Responders};
 use crate::protocol::{Event, ReceivedQuery};
 
-/// The maximum total size of the responses that callers have not read yet.
+/// The maximum total size of the responses that callers have not read yet. It bounds the memory that slow callers can
+/// hold, and fits 2,048 responses of the largest size.
 const UNREAD_BYTES_MAX: usize = 128 << 20;
 
 /// Routes the replies to local queries, and the queries of other members.
 pub(super) struct QueryRouter {
+    /// The callers of this node's running queries, by query id.
     open: BTreeMap<u64, ReplySender>,
+    /// Has one permit for each byte of [`UNREAD_BYTES_MAX`].
     unread_budget: Arc<Semaphore>,
     responders: Arc<Responders>,
     answer_sender: mpsc::UnboundedSender<Answer>,

@@ -45,7 +45,8 @@ impl Driver {
     pub(in crate::node) fn leave(&mut self, reply: Sender<LeaveReport>) {
         let timeout = self.leave_timeout;
         self.is_metadata_final = true;
-        // Local clients keep their last answer, so the node must not empty a lookup by its own leave.
+        // The leave withdraws this node's instances, but its own lookups keep them as a fallback. Local clients hold on
+        // to the agent's last answer while it is away, so that must not be empty.
         self.publisher.begin_leave(timeout);
         self.depart(Command::Leave { timeout }, reply);
     }
@@ -67,7 +68,8 @@ impl Driver {
         self.execute(command);
     }
 
-    /// Stops accepting events, and tells the core how many are still in the store.
+    /// Stops accepting events, and tells the core how many the store is still writing, so that a departure waits for
+    /// them.
     pub(super) fn expect_last_events(&mut self) {
         self.execute(Input::EventsPending(self.events.backlog().close()));
     }
@@ -105,7 +107,8 @@ impl Driver {
         self.events.report_unlogged(queue);
     }
 
-    /// `index` is that of a published snapshot. One beyond the latest is taken for the latest.
+    /// Replies once every alive member has all that the snapshot with this `index` had. An index beyond the latest is
+    /// taken for the latest.
     pub(in crate::node) fn await_checkpoint(
         &mut self,
         index: u64,
@@ -191,7 +194,8 @@ impl Driver {
         change: &MetadataChange,
         expected: &Expected,
     ) -> Result<Described, DescribeError> {
-        // An announced restart carries services and maintenance over to the next run, but not tags.
+        // During an announced restart, changes of services and maintenance are still accepted, because the next run
+        // takes them over. A change of tags would be lost, so it is refused.
         let loses_tags = change.is_for_tags() && self.core().state().leaving;
         if self.is_metadata_final || loses_tags {
             return Err(Stopped.into());

@@ -11,7 +11,8 @@ use crate::member::NameHash;
 use crate::protocol::TrafficTally;
 use crate::util::sorted::SortedMap;
 
-/// Maximum members with buffered reports. Reports about further members are dropped.
+/// Maximum members with buffered reports. Reports about further members are dropped. The driver empties the buffer at
+/// every wake-up, so this is a generous bound.
 const WAITING_MAX: usize = 1024;
 
 /// The buffered reports, shared between clones.

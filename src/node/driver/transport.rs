@@ -1,4 +1,8 @@
 //! Translates between the network and the core, which sees only admitted plaintext.
+//!
+//! The core's TCP traffic has three forms. An *exchange* is a request of this node with its reply, and a *stream* is an
+//! inbound connection. A *watch* is an idle connection whose end reveals that the peer's process has exited. *Channels*
+//! are connections that bypass the core, as for locks.
 
 pub(super) mod peers;
 mod streams;
@@ -38,6 +42,7 @@ pub(in crate::node) struct Transport {
     channels: Arc<Channels>,
     rate_limiter: RateLimiter,
     encryption: Encryption,
+    /// The addresses that several members advertise, so that each is reported once.
     conflicts: AddressConflicts,
     /// The actions that await the next flush.
     watch_actions: Vec<WatchAction>,
@@ -89,7 +94,8 @@ impl Transport {
         self.rate_limiter.refused()
     }
 
-    /// Exempts this `revision` of the member `addresses` from the rate limit.
+    /// Exempts the members' `addresses` from the rate limit. `revision` changes with them, so that an unchanged list
+    /// need not be built again.
     pub(super) fn exempt_members(
         &mut self,
         revision: u64,
@@ -196,6 +202,7 @@ impl Transport {
                 let frame = self.open_reply(from, storage, now);
                 Input::Reply { exchange, frame }
             }
+            // A refused connection shows that the host is up but the process is gone, which no other failure does.
             StreamInput::Failed {
                 exchange,
                 fault: ExchangeFault::Connect(io::ErrorKind::ConnectionRefused),

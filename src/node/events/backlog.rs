@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use crate::protocol::EventBacklog;
 
-/// Maximum events that are accepted but not yet broadcast.
+/// Maximum events that are accepted but not yet broadcast. The limits absorb a burst, and bound its memory.
 pub const BACKLOG_EVENTS_MAX: usize = 4096;
 /// Maximum payload bytes that are accepted but not yet broadcast.
 pub const BACKLOG_BYTES_MAX: usize = 4 * 1024 * 1024;
@@ -21,6 +21,7 @@ struct Waiting {
     /// Events queued in the core.
     core: EventBacklog,
     is_closed: bool,
+    /// See [`Backlog::not_handed_over`].
     not_handed_over: usize,
     partly_handed_over: usize,
 }
@@ -39,6 +40,7 @@ impl Backlog {
         let mut waiting = self.waiting();
         let held = waiting.total();
         let full = waiting.is_closed || held.lagging || held.events >= BACKLOG_EVENTS_MAX;
+        // The limit on bytes never refuses an event while the backlog is empty.
         if full || (held.events > 0 && held.bytes + bytes > BACKLOG_BYTES_MAX) {
             return None;
         }

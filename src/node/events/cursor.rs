@@ -10,6 +10,7 @@ use crate::member::{Generation, NodeName};
 /// The number after which `node` starts counting in `generation`. It grows with the generation and
 /// stays below 2^53, the integer limit of JavaScript, until the year 2106.
 pub(crate) fn base(node: &NodeName, generation: Generation) -> u64 {
+    // 32 bits of the name's hash and a generation below 2^32 add up to 33 bits. A block of ids takes the other 20.
     let offset = u64::from_be_bytes(node.hash().to_wire()) >> 32;
     let block = generation.0.saturating_add(offset);
     block.saturating_mul(IDS_PER_GENERATION)

@@ -1,4 +1,5 @@
-//! Expires the entries of the in-memory log by the monotonic clock. Their own times are only for display.
+//! Expires the entries of the in-memory log by the monotonic clock. Their own timestamps come from the wall clock,
+//! which can be set, so the log's *head*, its last id, is noted periodically instead.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -6,7 +7,7 @@ use std::time::Duration;
 use super::log::EVENT_AGE_MAX;
 use crate::time::Instant;
 
-/// The interval between checkpoints, by which an entry can outlive its limit.
+/// The interval at which the head is noted. An entry can outlive its limit of a week by this much.
 const INTERVAL: Duration = Duration::from_hours(1);
 
 /// The log's head at earlier times, oldest first.

@@ -28,6 +28,7 @@ pub(in crate::node) fn health_events(
     [old, new]: [&ServiceIndex; 2],
     keys: &[ChangedKey],
 ) -> Vec<HealthEvent> {
+    // Node checks count towards the health of every instance.
     let affected: Vec<_> = if keys.contains(&ChangedKey::NodeChecks) {
         new.instances().collect()
     } else {

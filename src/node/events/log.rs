@@ -1,4 +1,8 @@
 //! The in-memory event log: a bounded ring of entries with increasing ids.
+//!
+//! A reader resumes from a *cursor*, the last id that it has seen. The *head* is the last id assigned. A persistent
+//! store must know the ids of user events before it writes them, but may show them only afterwards, so it takes a
+//! [`Reservation`].
 
 mod entries;
 
@@ -341,6 +345,7 @@ impl EventLog {
         for (time, what) in entries {
             ring.append(time, what);
         }
+        // The ids of the evicted entries are skipped, so that readers see a gap.
         ring.head += deferred.lost;
         for (time, what) in deferred.waiting {
             ring.append(time, what);
@@ -357,7 +362,8 @@ impl EventLog {
         });
     }
 
-    /// Gives local events their new identities, so that none shares its uid with another event.
+    /// Gives local events their new identities after the machine was reverted to a snapshot. The node has then reused
+    /// sequence numbers, and two events would otherwise share a uid.
     pub(in crate::node) fn renumber(&self, renumbering: &Renumbering) {
         self.ring().entries.renumber(renumbering);
     }
@@ -389,6 +395,7 @@ impl EventLog {
         self.read_across_gaps(after, limit).until_gap(after)
     }
 
+    /// Like [`read`](Self::read), but the page does not end where entries are missing.
     pub(crate) fn read_across_gaps(&self, after: u64, limit: usize) -> Page {
         let ring = self.ring();
         let from = if after > ring.head { 0 } else { after };

@@ -1,4 +1,7 @@
 //! High-water marks that keep a store from logging an event twice.
+//!
+//! Each member numbers the events that it publishes, with one sequence per generation and delivery guarantee. A *mark*
+//! is the highest number seen in one such sequence.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -27,7 +30,7 @@ struct Mark {
 }
 
 impl Marks {
-    /// Maximum marks. This exceeds the number of streams that the core tracks.
+    /// Maximum marks. This exceeds the number of sequences that the core tracks.
     pub(crate) const CAPACITY: usize = 65_536;
 
     /// Creates a set from stored marks.
@@ -45,6 +48,8 @@ impl Marks {
             Some(mark) => event.sequence <= mark.upto,
             None if event.delivery == Delivery::AtLeastOnce => false,
             None => {
+                // If the limit is filled by newer generations, this one's mark may have been evicted. A repeat would
+                // break the guarantee of at most once, whereas a loss does not.
                 let newer = self.marks.range(generations_from(event, event.generation));
                 newer.count() >= MARK_GENERATIONS_MAX
             }
@@ -93,7 +98,7 @@ impl Marks {
         stalest.map(|(&key, _)| key)
     }
 
-    /// The highest sequence number seen in the stream of `event`, or 0.
+    /// The highest sequence number seen in the sequence of `event`, or 0.
     #[must_use]
     pub fn upto(&self, event: &EventRef) -> u64 {
         self.marks.get(&key(event)).map_or(0, |mark| mark.upto)

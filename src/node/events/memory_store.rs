@@ -17,6 +17,7 @@ use crate::util::sorted::SortedMap;
 #[derive(Debug, Default)]
 pub struct MemoryStore(Mutex<Option<Memory>>);
 
+/// The store's state, which exists once a node has called `follow`.
 #[derive(Debug)]
 struct Memory {
     kept: Kept,
@@ -24,7 +25,9 @@ struct Memory {
     /// The last sequence number assigned in this generation.
     sequences: SortedMap<Delivery, u64>,
     marks: Marks,
+    /// The events that have an idempotency key, by that key.
     keyed: BTreeMap<EventKey, Winner>,
+    /// The received events that have lost their key to another event, until the node takes them.
     rejected: Vec<EventRef>,
     /// Keys in eviction order, at most as many as the log has entries.
     ages: VecDeque<EventKey>,
@@ -99,6 +102,7 @@ impl Store for MemoryStore {
     }
 
     fn persist_generation(&self, generation: Generation) -> io::Result<()> {
+        // Sequence numbers start again in a new generation.
         if let Some(memory) = self
             .memory()
             .as_mut()

@@ -1,4 +1,8 @@
 //! The interface between a node and its persistent storage.
+//!
+//! A *mark* is the highest sequence number seen from one origin of events; the store drops anything up to it as a
+//! duplicate. An event's *key* is its client's idempotency key, and its *uid* is that key, or else its origin and
+//! number.
 
 use std::io;
 use std::sync::Arc;
@@ -46,8 +50,8 @@ pub trait Store: Send + Sync {
     /// them as [`Durable::Received`].
     fn receive(&self, arrivals: Vec<Arrival>);
 
-    /// Takes the received events that were not logged because their keys belong to different events, so
-    /// that their origins claim no delivery. Called before each [`Durable::Received`] takes effect.
+    /// Takes the received events that were not logged because their keys belong to different events. The node tells
+    /// their origins, which must not report them as delivered. Called before each [`Durable::Received`] takes effect.
     /// Include the at-least-once ones in [`Restored::gaps`] of later runs.
     fn take_rejected(&self) -> Vec<EventRef> {
         Vec::new()
@@ -86,8 +90,9 @@ pub trait Store: Send + Sync {
     /// start may have to raise again.
     fn persist_generation(&self, generation: Generation) -> io::Result<()>;
 
-    /// Replaces [`Store::persist_generation`] after a revert to a snapshot. In the same write, gives
-    /// the affected events their new identities and moves their old mark back before them.
+    /// Replaces [`Store::persist_generation`] after the machine was reverted to a snapshot, so that the node has reused
+    /// sequence numbers. In the same write, gives the affected events their new identities, and moves the mark of their
+    /// old generation back before them.
     ///
     /// # Errors
     /// As for `persist_generation`.

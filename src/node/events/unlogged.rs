@@ -1,4 +1,6 @@
 //! The changes of a member that can affect traffic, but that its log entry does not describe.
+//!
+//! The agent's history of services needs them, so they are passed to it beside the log.
 
 use super::log::Logged;
 use super::update::InstanceChange;
@@ -7,7 +9,8 @@ use crate::member::{ChangedKey, NodeName, ServiceIndex};
 /// A change of a member's instances, maintenance window or failed node checks.
 pub(crate) struct Unlogged {
     pub(crate) member: NodeName,
-    /// An update names only its first keys, and a restart names none.
+    /// The changed instances that the entry does not name. An update names only its first few keys, and a restart names
+    /// none.
     pub(crate) instances: Vec<InstanceChange>,
 }
 

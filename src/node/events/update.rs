@@ -1,12 +1,12 @@
 //! The log entry that names the changed keys of a member.
 //!
-//! The agent prints this entry only at `debug` level. A new member is logged once its tags and
-//! services have arrived. If it dies or leaves before that, only its death or departure is logged.
+//! A *key* is a tag, an instance, the health of an instance, or the node checks.
 
 use crate::member::{ChangedKey, ServiceIndex};
 use crate::protocol::MemberEvent;
 
-/// The maximum number of keys that one entry names, and their maximum total length.
+/// The maximum number of keys that one entry names, and their maximum total length. They keep an entry small when a
+/// member changes many keys at once.
 const KEYS_MAX: usize = 16;
 const KEY_BYTES_MAX: usize = 1024;
 

@@ -22,6 +22,7 @@ const DNS: &str = "DNS";
 const METADATA: &str = "Metadata";
 const LOGGING: &str = "Logging";
 
+// These bounds are generous. They only catch values that must be mistakes.
 const LEAVE_TIMEOUT_MAX: Duration = Duration::from_secs(600);
 const DNS_TTL_MAX: Duration = Duration::from_hours(24);
 const EPHEMERAL_MAX: Duration = Duration::from_hours(24);

@@ -11,7 +11,8 @@ use super::{Key, Kind};
 const DETECTION: &str = "Failure detection (defaults depend on the profile)";
 const GOSSIP: &str = "Gossip (defaults depend on the profile)";
 
-/// Defines the setting for a field of the protocol configuration. The profile supplies its default.
+/// Defines the setting for a field of the protocol configuration. The profile supplies its default. The first two rules
+/// choose the kind and the formatter from the parser's name, and the third builds the `Key`.
 macro_rules! key {
     ($field:ident, duration, $($rest:tt)*) => {
         key!($field, duration: Text, write_duration, $($rest)*)
@@ -39,6 +40,8 @@ macro_rules! key {
     };
 }
 
+/// Builds a setting for each parameter that `with_parameters!` lists with a heading and a help text. The others are not
+/// configurable.
 macro_rules! keys {
     ($($field:ident: $parser:ident $(=> $heading:ident, $name:literal, $help:literal)?;)*) => {
         &[$($(key!($field, $parser, $heading, $name, $help),)?)*]

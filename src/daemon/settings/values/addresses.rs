@@ -1,4 +1,7 @@
 //! The address settings, which all use the syntax of [`AddressSpec`].
+//!
+//! In `http` and `dns`, an address that ends in `?` is *optional*: the host may lack it when the agent starts. All
+//! others are *required*.
 
 use std::net::{Ipv4Addr, SocketAddr};
 
@@ -13,7 +16,7 @@ use crate::util::value::normalize_word;
 pub(crate) const DEFAULT_HTTP_PORT: u16 = 7481;
 
 const NAME_SERVER_PORT: u16 = 53;
-/// Maximum addresses of one server.
+/// Maximum addresses of one server. This is a generous bound.
 const LISTENERS_MAX: usize = 16;
 
 /// A server that has any number of addresses.
@@ -80,6 +83,7 @@ impl Listener {
         }
         let expected = match items(text).count() {
             0 => "ADDR[:PORT] or off",
+            // An item that has yielded no address was `off`.
             count @ 2.. if count > required.len() + optional.len() => "either addresses or off",
             1..=LISTENERS_MAX => return Ok([required, distinct(optional)]),
             _ => "at most 16 addresses, or 0.0.0.0 for all",
@@ -98,7 +102,7 @@ impl Listener {
         match (normalize_word(address).as_str(), port.parse()) {
             ("off", _) => Ok(None),
             ("on", _) => Err(invalid("address", text, "ADDR[:PORT] or off")),
-            // Changing only the port must not expose the server to the network.
+            // A bare port means loopback, because changing only the port must not expose the server to the network.
             (_, Ok(port)) => Ok(Some(SocketAddr::from(([127, 0, 0, 1], port)).into())),
             _ => address
                 .parse()
@@ -239,6 +243,7 @@ fn join_address(text: &str) -> Result<String, String> {
             "no port, because the SRV records supply it",
         )),
         _ if text.contains('/') => Err(invalid("address", text, "one host, not a network")),
+        // A wildcard such as `:7480` cannot be dialled, so it is replaced by an address of this host.
         _ if is_wildcard(&spec) => spec
             .authority(DEFAULT_GOSSIP_PORT)
             .map_err(|error| describe(text, &error)),

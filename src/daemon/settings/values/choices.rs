@@ -32,7 +32,8 @@ choice! {
 }
 
 choice! {
-    /// The reaction to a fault of the member's own link.
+    /// What a member does when its own network link loses packets or keeps dropping out. It can gossip a *mark*, which
+    /// affects the lookups of its instances on other members.
     LinkMarking {
         /// Mark the member, so that its instances come last.
         On = "on",

@@ -35,7 +35,7 @@ impl Clients {
 
         let expected = "one such as 172.17.0.0/16, an IP address, or self for this host";
         match text.parse::<IpNet>() {
-            // As an address, it ranks as narrower than `self`.
+            // A network of one host counts as an address, so that it ranks as narrower than `self`.
             Ok(network) if network.prefix_len() == network.max_prefix_len() => {
                 Ok(Clients::Address(network.addr()))
             }

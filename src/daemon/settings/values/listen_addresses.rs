@@ -12,7 +12,8 @@ pub(crate) const OPTIONAL: char = '?';
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct ListenAddresses {
     pub(crate) required: Vec<SocketAddr>,
-    /// Each has a port. They stay unresolved, so an address that appears is no change of the settings.
+    /// The addresses that end in [`OPTIONAL`], each with a port. They stay unresolved, so that a reload does not take
+    /// the appearance of one for a change of the settings.
     pub(crate) optional: Vec<AddressSpec>,
 }
 
@@ -28,7 +29,8 @@ impl ListenAddresses {
         self.required.is_empty() && self.optional.is_empty()
     }
 
-    /// All addresses, for access rules. An optional interface or network counts as the wildcard.
+    /// All addresses, for access rules. An optional interface or network counts as the wildcard. It could get any
+    /// address, so the rules must assume that it is exposed.
     pub(crate) fn possible(&self) -> impl Iterator<Item = SocketAddr> {
         self.with(|address| {
             let ip = address.ip().unwrap_or(Ipv4Addr::UNSPECIFIED.into());

@@ -1,6 +1,7 @@
 //! The networks whose clients may write without credentials.
 //!
-//! The scopes of `self` take precedence over those of a network, but not over those of a single address.
+//! *Scopes* limit what a client may write, such as only `services`. The narrowest entry that contains a client decides.
+//! The entry `self`, for this host's addresses, is narrower than any network, but wider than a single address.
 
 use std::net::IpAddr;
 

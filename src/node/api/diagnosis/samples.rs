@@ -1,4 +1,5 @@
-//! Sampling on demand.
+//! Refreshes *samples* on demand. These are the values in a snapshot that drift while the member table stays the same,
+//! such as phi and round-trip times.
 
 use std::time::Duration;
 
@@ -27,6 +28,7 @@ impl Node {
         let mut guard = self.sampling.guard();
         if !guard.is_current() {
             let refreshed = async {
+                // The empty request wakes the node's event loop, which then sees the new guard and takes samples.
                 if self.turn().await.is_ok() {
                     guard.until_current().await;
                 }

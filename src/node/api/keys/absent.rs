@@ -1,7 +1,8 @@
 //! Keeps the removal of a key from locking out a member that is not running.
 //!
-//! Such a member catches up at its return, but only while the cluster accepts its primary key. This node knows that key
-//! only for the members that have answered one of its polls.
+//! Such a member receives the current keyring when it returns, but only if the cluster still accepts the primary key
+//! with which it encrypts. This node knows that key only for the members that have answered when it last asked for
+//! their keys.
 
 use std::collections::BTreeSet;
 
@@ -18,6 +19,7 @@ pub(crate) struct PrimaryUsers {
 }
 
 impl PrimaryUsers {
+    /// Records the answers in `report`. Earlier answers are void once the primary key has changed.
     pub(super) fn note(&mut self, report: &KeyringReport) {
         let primary = report.ring.primary();
         if self.primary.replace(primary) != Some(primary) {
@@ -47,6 +49,7 @@ impl PrimaryUsers {
             return Vec::new();
         }
 
+        // An ephemeral member is not expected to return.
         let absent = members
             .iter()
             .filter(|member| !member.status.is_active() && !member.is_ephemeral());

@@ -45,6 +45,7 @@ pub struct Endpoint {
 pub struct Endpoints<M> {
     /// Returns the current endpoints.
     current: Box<dyn FnMut() -> BTreeMap<NodeName, Endpoint> + Send + Sync>,
+    /// Builds the balancer's client for an endpoint.
     make: M,
     changes: watch::Receiver<u64>,
     /// The endpoints that the balancer has once it has taken `due`.
@@ -102,7 +103,8 @@ impl FollowedService {
 }
 
 impl Endpoint {
-    /// The endpoints of the `instances` that have a socket address.
+    /// The endpoints of the `instances` that have a socket address, by the balancer's key. A balancer ignores order, so
+    /// those behind a faulty link are left out if enough others are healthy.
     pub(crate) fn keyed<'a>(
         instances: impl IntoIterator<Item = &'a DiscoveredInstance>,
     ) -> BTreeMap<NodeName, Endpoint> {
@@ -127,6 +129,8 @@ impl Endpoint {
     }
 }
 
+/// The balancer's key for an instance: the member's name, with a hash of the ID unless that is just the service's name.
+/// The hash makes any ID fit into a `NodeName`.
 fn key(
     DiscoveredInstance {
         member, instance, ..
@@ -196,6 +200,7 @@ impl<S, M: FnMut(&Endpoint) -> S + Unpin> Stream for Endpoints<M> {
 
             let changes = &this.changes;
             let changed = this.changed.get_or_insert_with(|| {
+                // The future must own its receiver. This one's progress is copied back by `borrow_and_update` below.
                 let mut changes = changes.clone();
                 Box::pin(async move { changes.changed().await })
             });

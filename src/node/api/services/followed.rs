@@ -13,7 +13,8 @@ use crate::node::snapshot::instances::{DiscoveredInstance, preferred};
 use crate::node::snapshot::selection::Selection;
 use crate::node::snapshot::tracker::{Coverage, Observation, Tracker};
 
-/// 2^64 divided by the golden ratio. Its multiples spread evenly, even over a few picks.
+/// The step from one pick to the next: 2^64 divided by the golden ratio. Its multiples spread evenly over the range of
+/// a `u64`, so even a few picks follow the weights.
 const STRIDE: u64 = 0x9e37_79b9_7f4a_7c15;
 
 const INCOMPLETE: &str = "the node is joining, isolated or waiting for other members";
@@ -55,14 +56,15 @@ struct Shared {
     list: ArcSwap<List>,
     /// The position of the next pick within the total weight, as a fraction of 2^64.
     position: AtomicU64,
-    /// The same for retries. In one sequence, the failed pick would decide which instance gets the retry.
+    /// The same for retries. If they shared `position`, a retry would always land one step after the failed pick, so
+    /// the same instance would get all the retries of a broken one.
     retry_position: AtomicU64,
 }
 
 #[derive(Clone, Default, PartialEq, Debug)]
 struct List {
     instances: Arc<[Arc<DiscoveredInstance>]>,
-    /// The sum of the weights up to and including each of the [`preferred`] instances.
+    /// The running total of the weights of the [`preferred`] instances, which are the first in the list.
     cumulative_weights: Vec<u64>,
     stale_reason: Option<String>,
 }

@@ -13,7 +13,7 @@ use tokio::sync::watch;
 use crate::node::events::log::{EventLog, LogEntry};
 use crate::node::snapshot::{MemberView, Snapshot};
 
-/// Log entries read at a time.
+/// Log entries read at a time. Reading in pages saves locking the log for every entry.
 const PAGE_MAX: usize = 256;
 
 /// One item of a [`Subscription`].
@@ -126,6 +126,7 @@ impl Subscription {
         if self.table_is_due {
             self.table_is_due = false;
             let mut table = self.snapshot.load_full();
+            // A member is left out until its tags and services have arrived, as its `member-up` event is.
             if table.members.iter().any(MemberView::lacks_metadata) {
                 Arc::make_mut(&mut table)
                     .members
@@ -137,6 +138,7 @@ impl Subscription {
             let page = self.events.read(self.cursor, PAGE_MAX);
             let first = page.entries.first().map(|entry| entry.id);
             self.page = page.entries.into();
+            // The cursor moves to just before the page, and advances as each entry is handed out.
             let next = first.map_or(page.next, |first| first - 1);
             if page.reset.is_some() {
                 let after = std::mem::replace(&mut self.cursor, next);

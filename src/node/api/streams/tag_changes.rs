@@ -76,7 +76,8 @@ impl Node {
         let _ = self.call(Driver::log_changed_keys).await;
     }
 
-    /// From now on, sends the changes that the log omits to `queue`, unless that is full.
+    /// From now on, sends the changes of instances and maintenance that log entries do not describe to `queue`. They
+    /// are dropped while it is full.
     pub(crate) async fn report_unlogged(
         &self,
         queue: tokio::sync::mpsc::Sender<crate::node::Unlogged>,
@@ -96,6 +97,8 @@ impl TagChanges {
     pub fn try_next(&mut self) -> Option<TagChange> {
         let snapshot = self.snapshot.load();
         let members = &snapshot.members;
+        // The cursor gives the positions of the changed members. If it cannot, as after a member was added or removed,
+        // all are compared.
         let replaced = self.cursor.advance(&snapshot).unwrap_or_else(|| {
             self.tracker.retain(|name| position(members, name).is_ok());
             (0..members.len()).collect()

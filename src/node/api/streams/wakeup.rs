@@ -20,7 +20,8 @@ impl Wakeup {
         }
     }
 
-    /// Calls `read` after each change until it finds an item or the node has stopped.
+    /// Calls `read` after each change until it finds an item or the node has stopped. The `Wakeup` is a field of
+    /// `stream`, which `read` borrows as a whole, so it is passed as an accessor.
     pub(crate) fn poll<S, T>(
         stream: &mut S,
         wakeup: fn(&mut S) -> &mut Wakeup,

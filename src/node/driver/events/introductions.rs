@@ -1,8 +1,7 @@
 //! Keeps a member's new process out of the event log until its metadata has arrived.
 //!
-//! The core lists a member as soon as it is announced, because probes must not wait for a fetch.
-//!
-//! A member's join is logged only once its tags and services have arrived.
+//! The core lists a member as soon as it hears of it, because probing must not wait until the metadata has been
+//! fetched. Readers of the log, however, expect a member that is up to have its tags and services.
 
 use std::collections::BTreeMap;
 
@@ -37,7 +36,8 @@ impl Introductions {
 
         Some(
             match withheld.map(|first| MemberEvent { address, ..first }) {
-                // A restart is one event, whatever the size of the metadata.
+                // Large metadata arrives after the restart, as an update. The update is dropped, so that a restart is
+                // one event whatever the size of the metadata.
                 Some(first)
                     if first.kind == EventKind::MemberRestarted
                         && event.kind == EventKind::MemberUpdated

@@ -1,6 +1,7 @@
-//! Decides which snapshots wake the catalog. A read always catches up by itself.
+//! Decides which snapshots wake the *catalog*, the agent's view of all services, on which blocking queries wait. Not
+//! waking it saves work and is safe for other readers, because each read first brings the catalog up to date.
 //!
-//! A change can wait only if it is known to edit nothing but tags and services that nobody awaits.
+//! The wake-up is put off only if a change is known to touch nothing but instances of services that no query awaits.
 
 use std::sync::Arc;
 
@@ -37,7 +38,7 @@ impl CatalogWaker {
         }
     }
 
-    /// Notes the `replaced` rows, before their services are indexed again.
+    /// Notes the services that the `replaced` rows had. Call it before the cache indexes their new ones.
     pub(super) fn compare(&mut self, old: &Snapshot, new: &Snapshot, replaced: Option<&[usize]>) {
         let edit = |&at: &usize| {
             let (old, new) = (&old.members[at], &new.members[at]);
@@ -58,8 +59,9 @@ impl CatalogWaker {
         };
     }
 
-    /// Call this once `snapshot` is published and its services are indexed. Unless the table
-    /// `has_changed`, it can only show the end of a window early, which the table then reports for all rows.
+    /// Wakes the catalog if necessary. Call it once `snapshot` is published and its services are indexed. A snapshot
+    /// whose table has not changed only adds to the lag. It can differ in no more than an expired maintenance window,
+    /// and the table reports that as a change of its own soon after.
     pub(super) fn announce(&mut self, snapshot: &Snapshot, has_changed: bool) {
         let is_awaited = self.edited.take().is_none_or(|rows| {
             !self.interests.is_empty()
@@ -68,6 +70,7 @@ impl CatalogWaker {
                     .any(|(at, old)| self.is_awaited(old, &snapshot.members[*at]))
         });
 
+        // The count starts with the first change that is put off.
         self.lag += usize::from(has_changed || self.lag > 0);
         if (has_changed && is_awaited) || self.lag >= LAG_MAX {
             self.lag = 0;
@@ -75,6 +78,8 @@ impl CatalogWaker {
         }
     }
 
+    /// Whether the change of `member` since `old` may concern a waiting query. Tags and node checks concern all
+    /// services.
     fn is_awaited(&self, old: &ServiceIndex, member: &MemberView) -> bool {
         let Some(new) = self.services_of(member) else {
             return true;
@@ -91,7 +96,7 @@ impl CatalogWaker {
     }
 }
 
-/// A row without its samples, tags and services.
+/// The parts of a row that affect all of the member's instances. A change of any of them wakes the catalog.
 fn host(row: &MemberView) -> impl PartialEq {
     let metadata = row
         .metadata

@@ -1,4 +1,6 @@
-//! Follows the members that this node misses, and decides which are in [doubt](crate::node::snapshot::doubts).
+//! Follows the members that this node misses, and decides which are in [doubt](crate::node::snapshot::doubts). If most
+//! members vanish at once, gossip may be blocked while their services still run. The node then connects to their
+//! instances, and lookups offer those that accept as a last resort. One such period is an *episode*.
 //!
 //! 1. A member is *missing* while it is silent or suspect, and for a minute after its death.
 //! 2. While the missing members outnumber the others, the node checks their instances' addresses.
@@ -55,7 +57,7 @@ pub(super) struct Missing {
     has_new_evidence: bool,
 }
 
-/// The course of the current doubt.
+/// The course of the current doubt, from the death that began it (rule 3) to its end (rule 6).
 struct Episode {
     /// The time of the latest death that it covers.
     latest_death: Instant,
@@ -259,7 +261,9 @@ impl Missing {
             self.drop_replaced(new, &BTreeSet::from_iter(responding));
         }
 
-        // An announced restart explains a silence, so it cannot begin a doubt. It may hide behind a cut, though.
+        // A member that has announced a restart is expected to be silent, so it does not count towards a doubt. It
+        // stays in the list, because a doubt that others begin must cover it too: the same network failure may hide its
+        // return.
         let is_restarting = |row: &MemberView| {
             row.status.is_active() && core.has_announced_restart(row.name.hash())
         };

@@ -34,6 +34,7 @@ impl Rows {
 
     /// Replaces only the rows that have changed. Returns `None` if the core no longer knows which.
     pub(super) fn update(mut self, core: &Node, now: Instant, clock: &Clock) -> Option<Self> {
+        // Of the changed members, those that keep their row are taken out of this set below.
         let mut moved: BTreeSet<NameHash> = core.changed_since(self.cursor)?.collect();
         let listed: Vec<_> = moved
             .iter()
@@ -84,6 +85,7 @@ pub(super) fn changed_addresses(old: &[MemberView], new: &[MemberView]) -> BTree
 }
 
 fn view(member: MemberState, core: &Node, clock: &Clock) -> MemberView {
+    // The last heartbeat may be from an earlier run of the member, whose version says nothing about this one.
     let is_heartbeat_current = member.heartbeat.generation == member.generation;
     let address = member.metadata.as_ref().map(|metadata| metadata.address);
     MemberView {

@@ -1,7 +1,8 @@
 //! Tracks whether anybody reads the sampled parts of the snapshot.
 //!
-//! Phi, round trips, heartbeats, laggards and explanations take time proportional to the cluster
-//! size. The publisher refreshes them only while a [`SampleGuard`] exists.
+//! *Samples* are the values that drift while the member table stays the same: phi, round-trip times, heartbeats, the
+//! members that lag behind, and the evidence for verdicts. Reading them takes time proportional to the size of the
+//! cluster, so the publisher does so only while a [`SampleGuard`] exists.
 
 use tokio::sync::watch;
 

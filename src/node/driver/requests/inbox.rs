@@ -1,10 +1,12 @@
 //! The queue of requests from the handles.
 //!
-//! Requests run in their order of arrival, except that those that run in turn can be overtaken by the
-//! others, with which they alternate. They are the writers of tags, and a departure, which must follow them.
+//! There are two kinds of requests. *Prompt* ones run in their order of arrival. Those *in turn* keep their order among
+//! themselves, but may have to wait, and prompt ones then overtake them. The requests in turn are the changes of tags,
+//! and a departure, which must follow those.
 //!
-//! A writer that edits the tags on its own task holds up its successors for its [`Turn`]. It may never be
-//! polled again, so the turn is not a lock: after its time, it passes to the next request that waits.
+//! `Node::update_tags` reads the tags, edits them on the caller's task and writes them back. For that it gets a
+//! [`Turn`], during which the other requests in turn wait. The caller's future may never be polled again, so a turn is
+//! not a lock: once its time is up, it passes to the next request that waits.
 
 use std::collections::VecDeque;
 use std::future::pending;
@@ -28,6 +30,7 @@ pub(in crate::node) type Request = Box<dyn FnOnce(&mut Driver) + Send + Sync>;
 pub(in crate::node) struct Turn {
     /// The time for which other writers wait.
     pub(in crate::node) length: Duration,
+    /// Delivers the holder's change, which ends the turn.
     pub(in crate::node) write: oneshot::Receiver<Request>,
 }
 
@@ -40,6 +43,7 @@ struct Waiting {
     request: Request,
     /// The turn that the request begins.
     turn: Option<Turn>,
+    /// Bounds the waiting requests, which have left the channel and no longer count against its capacity.
     _place: OwnedSemaphorePermit,
 }
 

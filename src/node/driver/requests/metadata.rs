@@ -3,7 +3,7 @@
 use super::results::{DescribeError, Expected, MetadataVersion};
 use crate::protocol::Node;
 
-/// Checks a precondition for a change of the instance `id`.
+/// Checks the precondition of a change. `id` names the instance that is changed, and is `None` for other metadata.
 pub(crate) fn check(
     core: &Node,
     id: Option<&str>,

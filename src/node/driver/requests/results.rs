@@ -1,4 +1,7 @@
 //! The preconditions and results of requests to the driver.
+//!
+//! A node *describes* itself to its cluster by its metadata: its tags, services and maintenance window. [`Described`]
+//! and [`DescribeError`] are therefore the results of changing that metadata, and not of reading it.
 
 use thiserror::Error;
 
@@ -41,7 +44,8 @@ pub struct Described {
 /// The reason a metadata change was rejected.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum DescribeError {
-    /// The node has stopped. Changes of tags get this once it has begun to leave.
+    /// The node has stopped, or has begun to leave. During an announced restart only changes of tags fail like this,
+    /// because the next run takes over services and maintenance, but not tags.
     #[error(transparent)]
     Stopped(#[from] Stopped),
     /// The current version is not the expected one.
@@ -53,7 +57,7 @@ pub enum DescribeError {
     /// The service is already registered.
     #[error("the service is already registered on this node")]
     Exists,
-    /// The resulting metadata would be invalid.
+    /// The precondition holds, but the resulting metadata would be invalid, as with a malformed or oversized tag.
     #[error(transparent)]
     Refused(#[from] MetadataError),
 }
@@ -62,10 +66,10 @@ pub enum DescribeError {
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum RegisterError {
-    /// The node has stopped, or a precondition does not hold.
+    /// The change was not tried, because the node has stopped or a precondition does not hold.
     #[error(transparent)]
     Rejected(#[from] DescribeError),
-    /// The change is invalid or exceeds a limit.
+    /// The change was tried, but an instance is invalid or unknown, or the result would exceed a limit.
     #[error(transparent)]
     Invalid(#[from] ServiceError),
 }

@@ -12,8 +12,10 @@ pub(crate) struct Waiters {
     keyrings: Vec<Sender<KeyringReport>>,
     paths: Vec<Sender<PathsReport>>,
     coordinates: Vec<Sender<()>>,
-    /// Each with the mark that it waits for.
+    /// The callers that wait until all members have caught up with a snapshot, each with that snapshot's index as its
+    /// *mark*.
     checkpoints: Vec<(u64, Sender<()>)>,
+    /// The replies that wait for the next flush.
     flush: Vec<Box<dyn FnOnce() + Send>>,
 }
 
@@ -48,7 +50,7 @@ impl Waiters {
         }
     }
 
-    /// Holds back a `result` that is already known until the next flush.
+    /// Holds back a `result` until the driver's next flush, so that the caller finds its change in the snapshot.
     pub(super) fn await_flush<T: Send + 'static>(&mut self, reply: Sender<T>, result: T) {
         self.flush.push(Box::new(move || drop(reply.send(result))));
     }

@@ -1,4 +1,7 @@
 //! The tasks of all TCP connections, and the channels to them.
+//!
+//! An *exchange* is an outbound connection, and a *stream* an inbound one. Most carry one request and its reply. A
+//! *watch* stays open and idle, so that its end reveals the exit of the peer's process.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -12,9 +15,10 @@ use crate::node::net::tcp::{Dialer, Listener};
 use crate::protocol::{ExchangeId, StreamId};
 use crate::util::task::{SpawnBoxed, spawn_boxed};
 
-/// Capacity of the channel from the connection tasks.
+/// Capacity of the channel from the connection tasks. When it is full, they stop reading, which slows their peers.
 const INPUTS_MAX: usize = 256;
-/// Maximum concurrent outbound requests. Further ones fail at once and are retried.
+/// Maximum concurrent outbound requests, which bounds the file descriptors that they take. Further ones fail at once
+/// and are retried.
 const OUTBOUND_MAX: usize = 64;
 
 /// Moves frames to and from connections without looking at them.
@@ -31,7 +35,7 @@ pub(super) struct Streams {
 }
 
 struct OutgoingWatch {
-    /// The core sends at most two frames.
+    /// It needs no bound, because the core sends at most two frames on a watch.
     frames: mpsc::UnboundedSender<Vec<u8>>,
     task: AbortHandle,
 }
@@ -134,6 +138,7 @@ impl Streams {
     }
 
     fn spawn(&mut self, task: impl Future<Output = ()> + Send + 'static) -> AbortHandle {
+        // The set keeps finished tasks until they are joined.
         while self.outbound_tasks.try_join_next().is_some() {}
         self.outbound_tasks.spawn_boxed(task)
     }

@@ -7,15 +7,16 @@ use std::sync::Arc;
 use super::{EVENT_BYTES_MAX, EVENTS_MAX, LogEntry, Logged};
 use crate::protocol::Renumbering;
 
-/// Two queues sorted by id. [Routine](Logged::is_routine) entries have their own, so that
-/// they never evict the others.
+/// Two queues sorted by id. [Routine](Logged::is_routine) entries, the frequent changes of metadata and health, have
+/// their own, so that they never evict the others.
 #[derive(Debug, Default)]
 pub(super) struct Entries {
     main: VecDeque<Arc<LogEntry>>,
     routine: VecDeque<Arc<LogEntry>>,
     /// Total payload size of `main`.
     bytes: usize,
-    /// The runs of consecutive ids that were trimmed from `routine`, in order.
+    /// The runs of consecutive ids that were trimmed from `routine`, in order. They tell a hole that the store can fill
+    /// from one whose entries are lost.
     trimmed: VecDeque<Range<u64>>,
 }
 
@@ -109,7 +110,8 @@ impl super::EventLog {
     fn trimmed_below(&self) -> u64 {
         let entries = &self.ring().entries;
         match entries.routine.front() {
-            // A store restores only as many as fit.
+            // A store restores only as many routine entries as fit, so older ones may be missing from a full queue
+            // although none was trimmed here.
             Some(oldest) if entries.routine.len() == EVENTS_MAX => oldest.id,
             _ => entries.trimmed.back().map_or(0, |run| run.end),
         }

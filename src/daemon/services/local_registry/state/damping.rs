@@ -9,7 +9,8 @@ use crate::member::Health;
 /// A check is flapping once it has got worse this often within [`FLAP_WINDOW`].
 const FLAP_THRESHOLD: usize = 4;
 const FLAP_WINDOW: Duration = Duration::from_secs(60);
-/// The time for which a flapping check must keep succeeding. It doubles with each further failure.
+/// The time for which a flapping check must keep succeeding before it recovers. It doubles with each further failure,
+/// up to 32 s, so that an instance that has become stable is back in traffic soon.
 const HOLD_MIN: Duration = Duration::from_secs(2);
 const HOLD_DOUBLINGS_MAX: usize = 4;
 
@@ -41,8 +42,8 @@ impl Damper {
         }
     }
 
-    /// Returns the state after `result`. Damping delays only recoveries, so a flapping instance
-    /// stays out of traffic.
+    /// Returns the state after `result`. The state worsens after `fall` consecutive worse results, and improves after
+    /// `rise` better ones. Damping delays only recoveries, so a flapping instance stays out of traffic.
     pub(crate) fn next(
         &mut self,
         current: Health,
@@ -52,6 +53,7 @@ impl Damper {
     ) -> Health {
         let is_first = !std::mem::replace(&mut self.is_established, true);
         let worse = result > current;
+        // The streak ends here, unless the result continues it and it is put back below.
         let streak = self.streak.take().filter(|streak| streak.worse == worse);
         if is_first || result == current {
             return result;
@@ -74,6 +76,7 @@ impl Damper {
         }
     }
 
+    /// How long the results must have been better before the state improves. Zero unless the check is flapping.
     fn hold(&self) -> Duration {
         let excess = self.failures.len().checked_sub(FLAP_THRESHOLD);
         excess.map_or(Duration::ZERO, |excess| {

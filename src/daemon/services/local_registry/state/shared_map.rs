@@ -8,7 +8,8 @@ use std::sync::Arc;
 
 use crate::util::sorted::outer_join;
 
-/// The bounds of a chunk's length. An only chunk may be shorter, but is never empty.
+/// The bounds of a chunk's length. Longer chunks make each change copy more entry pointers, and shorter ones lengthen
+/// the list of chunks. A map's only chunk may be shorter than the minimum, but is never empty.
 const CHUNK_MIN: usize = 16;
 const CHUNK_MAX: usize = 64;
 
@@ -96,6 +97,7 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
         Arc::make_mut(&mut Arc::make_mut(&mut self.chunks)[index])
     }
 
+    /// Restores the bounds of the chunk at `index`: merges a short one with a neighbour, and splits a long one.
     fn rebalance(&mut self, mut index: usize) {
         let chunks = Arc::make_mut(&mut self.chunks);
         if chunks[index].len() < CHUNK_MIN && chunks.len() > 1 {
@@ -134,6 +136,8 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
         &'a self,
         old: &'a Self,
     ) -> impl Iterator<Item = (&'a K, Option<&'a V>, Option<&'a V>)> {
+        // Shared chunks are skipped. The entries of the others are pooled before they are compared, because a split or
+        // a merge may have moved them between chunks.
         let mut old_entries = Vec::new();
         let mut new_entries = Vec::new();
         let chunks = outer_join(old.chunks.iter(), self.chunks.iter(), |old, new| {

@@ -1,8 +1,11 @@
 //! Recognizes the configured instances after an edit of the settings.
 //!
-//! The first instance of a service has its name as the *default ID*, and the others have `NAME-PORT`. Such an ID can
-//! therefore pass to another instance when a table is added, deleted or moved. Drains, the states of checks, and the
-//! checks that clients have added must follow the instance instead of the ID.
+//! An instance whose settings give no ID gets a *default ID*: the service's name for the first instance, and
+//! `NAME-PORT` for the others. Such an ID can pass to another instance when a service is added, deleted or moved in the
+//! file. Drains, the states of checks, and the checks that clients have added must follow the instance instead of the
+//! ID.
+//!
+//! The *key* of an instance is its ID in lower case.
 
 use std::collections::BTreeMap;
 
@@ -30,15 +33,16 @@ type Entry<'a> = (&'a String, &'a Identity);
 
 /// The signs that an old and a new instance are the same, the strongest first.
 const RULES: [fn(Entry<'_>, Entry<'_>) -> bool; 3] = [
-    // The operator has chosen the ID.
+    // The ID is the same, and the operator has chosen it before or after the edit.
     |(old_key, old), (new_key, new)| {
         old_key == new_key && !(old.has_default_id && new.has_default_id)
     },
-    // Two chosen IDs that differ stand for different instances, even on the same port.
+    // The service and the port are the same. That does not count if the operator has chosen both IDs, because different
+    // chosen IDs stand for different instances.
     |(_, old), (_, new)| {
         old.name == new.name && old.port == new.port && (old.has_default_id || new.has_default_id)
     },
-    // The port has been edited.
+    // Only the service is the same, and both IDs are defaults, so the port has been edited.
     |(_, old), (_, new)| old.name == new.name && old.has_default_id && new.has_default_id,
 ];
 
@@ -61,6 +65,7 @@ impl Configured {
         self.0.is_empty()
     }
 
+    /// Pairs the instances that an edit has touched with those in `new`, by one rule after the other.
     pub(crate) fn moves_to(&self, new: &Configured) -> Moves {
         let mut unmatched = self.without(new);
         let mut successors = new.without(self);
@@ -90,8 +95,8 @@ impl Configured {
     }
 }
 
-/// The default check ID that an instance with `new_id` has in place of `check_id`, if that is a default check ID of the
-/// instance with `old_key`.
+/// Renames a check along with its instance, from `service:OLD_KEY[:N]` to `service:NEW_ID[:N]`. Returns `None` if
+/// `check_id` does not have that default form.
 pub(crate) fn moved_check_id(check_id: &str, old_key: &str, new_id: &str) -> Option<String> {
     let suffix = default_id_suffix(check_id, old_key)?;
     Some(format!("service:{new_id}{suffix}"))

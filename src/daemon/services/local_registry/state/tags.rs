@@ -1,4 +1,7 @@
 //! The node's tags in three layers: the settings, persistent changes, and transient changes.
+//!
+//! Each layer overrides those before it. Persistent changes last until they are undone, and transient ones end with the
+//! rest of the registry's transient state, as after a reboot.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -24,7 +27,7 @@ impl TagLayers {
         }
     }
 
-    /// Whether neither has been written since one was copied from the other.
+    /// Whether this is an unchanged clone of `other`. Only pointers are compared.
     pub(crate) fn is_copy_of(&self, other: &TagLayers) -> bool {
         Arc::ptr_eq(&self.configured, &other.configured)
             && Arc::ptr_eq(&self.persistent, &other.persistent)
@@ -46,21 +49,23 @@ impl TagLayers {
         self.transient = Arc::new(differences(&self.lasting(), tags));
     }
 
-    /// Makes `tags` the lasting ones. The current ones stay, because they may be newer.
+    /// Makes `tags` the lasting ones, through persistent changes. The current tags stay as they are, because another
+    /// writer may have changed them since the caller read `tags`.
     pub(crate) fn persist(&mut self, tags: &Tags) {
         let current = self.current();
         self.persistent = Arc::new(differences(&self.configured, tags));
         self.set(&current);
     }
 
-    /// Replaces the settings. A change ends if the configured value of its tag differs.
+    /// Replaces the configured tags. If the operator has edited a tag in the settings, that edit wins, and the
+    /// persistent and transient changes of the tag are dropped.
     pub(crate) fn configure(&mut self, tags: Tags) {
         let before = self.overridden();
         self.configured = Arc::new(tags);
         self.end_outdated(&before);
     }
 
-    /// The configured values of the tags that have been changed.
+    /// The configured value of each tag that a persistent or transient change overrides.
     pub(crate) fn overridden(&self) -> Overrides {
         let keys = self.persistent.keys().chain(self.transient.keys());
         keys.map(|key| (key.clone(), self.configured.get(key).cloned()))
@@ -92,6 +97,7 @@ fn applied(mut tags: Tags, overrides: &Overrides) -> Tags {
     tags
 }
 
+/// The overrides that turn `old` into `new`. The reserved tags that rumord maintains itself are left out.
 fn differences(old: &Tags, new: &Tags) -> Overrides {
     differing(old, new)
         .filter(|(key, _)| !Attribute::is_reserved(key))
