@@ -5,11 +5,11 @@
 //! as stale. It is therefore committed before the first packet is sent. A lock on the directory
 //! keeps two processes from sharing one identity.
 //!
-//! A dedicated thread writes members and events with group commit. The protocol waits for the disk
-//! only when it raises its generation. While writes fail, membership continues in memory and is
-//! saved once the disk recovers. A write that takes ten seconds has failed. A crash loses the last
-//! few milliseconds of member events, and up to ten seconds of routine entries that no handler takes.
-//! Log ids are never reused: after a crash they continue in the new generation's range.
+//! A dedicated thread writes members and events with group commit. The protocol waits for the disk only when it raises
+//! its generation. While writes fail, membership continues in memory and is saved once the disk recovers. A write that
+//! takes ten seconds has failed. A crash loses the last few milliseconds of member events, and up to ten seconds of
+//! *routine* entries (`member-updated` and `service-health`) that no handler takes. Log ids are never reused: after a
+//! crash they continue in the new generation's range.
 //!
 //! A user event, its log entry and the response stored under its idempotency key are committed in
 //! one transaction before the client gets that response.
@@ -74,8 +74,8 @@ use writer::{Medium, Writer};
 
 /// Capacity of the writer's queue. When it is full, requests are refused and wake-ups are dropped.
 const REQUESTS_MAX: usize = 4096;
-/// Timeout for a read, for saving a raised generation and for the final write at shutdown. Only a hang reaches that of
-/// the unit tests.
+/// Timeout for a read, for saving a raised generation and for the final write at shutdown. Unit tests use a much longer
+/// one, which only a hang reaches.
 const TIMEOUT: Duration = Duration::from_secs(if cfg!(test) { 60 } else { 5 });
 /// The pause before the request to close is offered to a full queue again.
 const QUEUE_PAUSE: Duration = Duration::from_millis(10);
@@ -90,10 +90,13 @@ pub struct SqliteStore {
     pub(super) has_crashed: bool,
     node_id: NodeId,
     generation: Generation,
+    /// Delays user events during the first second of an in-memory store, whose generation may repeat a crashed run's.
     first_second: FirstSecond,
+    /// The state of the previous run, until the node loads it.
     restored: Mutex<Restored>,
     /// The time at which each restored user event was stored.
     stored_at: Vec<clock::Reading>,
+    /// The times from which the node learns the ages of stored events and members.
     stamps: Mutex<Stamps>,
     /// The id of the newest delivery that an earlier run has queued.
     last_earlier_call: u64,
@@ -127,7 +130,8 @@ impl SqliteStore {
         Self::open_as(None, dir, cluster, now_unix_seconds, random)
     }
 
-    /// Like [`open`](Self::open). With the node's name, the generation can go back although it numbers events.
+    /// Like [`open`](Self::open). If the previous run had a fast clock, the events of the node `local` are moved to a
+    /// lower generation, so that this run can take one that members accept.
     pub(super) fn open_as(
         local: Option<&NodeName>,
         dir: &Path,
@@ -240,7 +244,7 @@ impl SqliteStore {
         })
     }
 
-    /// The node's place in its cluster, as it was last recorded.
+    /// The node's record of its cluster and its join list, as it was last saved.
     pub fn last_run(&self) -> LastRun {
         locked(&self.shared.last_run).clone()
     }
@@ -320,6 +324,7 @@ impl SqliteStore {
     fn submit(&self, task: Task, waiting: Waiting) -> Result<(), Waiting> {
         let watchdog = &self.shared.watchdog;
         let ticket = watchdog.admit(waiting);
+        // While the disk hangs, the watchdog refuses the caller at once, and its task is no longer wanted.
         if task.needs_caller() && !watchdog.is_waiting(ticket) {
             return Ok(());
         }
@@ -393,7 +398,8 @@ impl SqliteStore {
             done,
         };
         let ended = || io::Error::other("the store's writer thread has stopped");
-        // The protocol does not queue behind clients. The next start raises the generation again.
+        // The protocol must not block on a queue that clients have filled. If the generation stays unsaved, the next
+        // run raises it again.
         let queued = self.requests.as_ref().ok_or_else(ended)?.try_send(request);
         if let Err(TrySendError::Full(_)) = queued {
             return Err(io::Error::other("the store is overloaded"));
@@ -455,7 +461,8 @@ impl Store for SqliteStore {
     }
 
     fn record_acceptance(&self) -> bool {
-        // The writer takes this like a raise, which it also records on a failing disk. Nobody waits.
+        // Saving a generation also marks it as accepted, even on a failing disk, so this saves the current one. Nobody
+        // waits for the result.
         let request = Request::Generation {
             generation: self.generation.0,
             renumbering: None,
@@ -542,7 +549,8 @@ impl Store for SqliteStore {
             return;
         }
 
-        // A hanging or overloaded store must not hold up a rotation. It saves the keyring later.
+        // A hanging or overloaded store must not hold up a rotation. The request is then dropped, and the writer saves
+        // the keyring later.
         if let Some(requests) = &self.requests
             && !self.shared.watchdog.is_overdue()
         {

@@ -13,11 +13,11 @@
 //! cannot read each other (hashicorp/memberlist#241, grafana/mimir#6187). Over a stream each frame
 //! is preceded by its length in four big-endian bytes.
 //!
-//! Bodies use bincode 2's standard encoding (little endian, variable-length integers) through its
-//! native derive. What it does not do by itself is done here: every list has a limit checked before
-//! memory is taken, memory is limited per body, trailing bytes are refused, no type is recursive,
-//! no list element is empty. Most pings and acks are written and read by hand, to the same bytes.
-//! This module is the only user of bincode; golden bytes in its tests pin the format.
+//! Bodies use bincode 2's standard encoding (little endian, variable-length integers) through its native derive. This
+//! module adds what untrusted input needs: each list has a limit that is checked before allocating, each body has a
+//! memory limit, trailing bytes are refused, no type is recursive, and no list element is empty. Most pings and acks
+//! are written and read by hand, to the same bytes. This module is the only user of bincode; golden bytes in its tests
+//! pin the format.
 
 mod checkpoint;
 mod codec;
@@ -89,9 +89,10 @@ pub const HEADER_BYTES: usize = 9;
 pub const SEALING_BYTES: usize = 40;
 /// Largest frame on a stream, its length prefix excluded.
 pub const STREAM_FRAME_BYTES_MAX: usize = 256 * 1024;
-/// The message type of channel frames, which the driver handles without the core.
+/// The message type of the lock service's long-lived TCP channels, which the driver handles without the core.
 pub(crate) const CHANNEL_MESSAGE_TYPE: u8 = 64;
 
+// These keep the uses of `keyed_hash` apart.
 const CLUSTER_DOMAIN: u64 = 2;
 const DIGEST_DOMAIN: u64 = 5;
 
@@ -139,6 +140,7 @@ pub enum Carrier {
 /// Encodes `message` as a frame.
 #[must_use]
 pub fn encode(cluster: ClusterTag, message: &Message) -> Vec<u8> {
+    // This is enough for a typical ping or ack.
     let mut bytes = Vec::with_capacity(160);
     put_head(cluster, message.kind() as u8, &mut bytes);
     if !fast_path::write(message, &mut bytes) {
@@ -187,7 +189,8 @@ fn split_frame(cluster: ClusterTag, bytes: &[u8]) -> Result<(u8, &[u8]), DecodeE
     Ok((header[HEADER_BYTES - 1], body))
 }
 
-/// The digest that announces `metadata`, as a record carries it. It costs as much as encoding that.
+/// The digest that stands in for large `metadata` in gossip. Pass the metadata in the form that a record carries. This
+/// encodes all of it, so it is not cheap.
 #[must_use]
 pub fn metadata_digest(metadata: &Metadata) -> MetadataDigest {
     let bytes = encodings::metadata_bytes(metadata);

@@ -60,6 +60,7 @@ impl Queries {
             Err(_) => {}
         }
 
+        // If this node is a recipient too, it gets the query without a message.
         if let Ok(id) = opened
             && let Some(request) = self.origin.local_request(cx, id)
             && let Some(status) = self.responder.on_request(cx, request)
@@ -82,7 +83,8 @@ impl Queries {
         }
     }
 
-    /// Records the application's answer, and pushes it if the origin allows that.
+    /// Records the application's answer, and sends it at once if the origin has allowed that. Otherwise the origin
+    /// polls for it.
     pub fn answer(&mut self, cx: &mut Context, token: QueryToken, answer: QueryAnswer) {
         if let Some(status) = self.responder.answer(token, answer) {
             self.send_status(cx, status);
@@ -99,6 +101,7 @@ impl Queries {
             return;
         };
         let mut message = Message::QueryStatus(status);
+        // If the result is too large for UDP, or was sent that way too often, the origin must fetch it over TCP.
         if !cx.fits_datagram(&message) || !self.responder.admit_udp(header) {
             let state = QueryState::Truncated;
             message = Message::QueryStatus(QueryStatus { header, state });

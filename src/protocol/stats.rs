@@ -108,7 +108,7 @@ labels! {
     EventCount {
         /// Events that clients sent through this node.
         Published = "published",
-        /// Copies of events sent to other members in rounds.
+        /// Copies of events gossiped to other members.
         Told = "told",
         /// Events of other members that were delivered in order.
         Delivered = "delivered",
@@ -170,7 +170,7 @@ labels! {
         Metadata = "metadata",
         /// A name whose hash collides with another name's.
         NameCollision = "name-collision",
-        /// A set of holders that contradicts its table.
+        /// A list of the members that hold the sender's table, which does not fit that table.
         Agreement = "agreement",
         /// A user event or ack with an impossible sender or origin.
         Event = "event",
@@ -192,7 +192,7 @@ labels! {
         Remembered = "remembered",
         /// Join addresses.
         Joins = "join",
-        /// Joins waiting for a probe of their name's holder.
+        /// Joins waiting for a probe of the member that already has their name.
         Admissions = "admission",
         /// Pings on behalf of other members.
         Relays = "relays",

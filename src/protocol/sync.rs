@@ -1,11 +1,12 @@
 //! Anti-entropy: repairs the table differences that gossip leaves behind.
 //!
-//! Every ack carries the sender's table fingerprint. If it differs although both tables are quiet,
-//! or keeps differing, the [`initiator`] sends a salted [`digest`]. The [`responder`] answers with
-//! the difference, and a delta completes the sync. Small syncs use UDP and fall back to TCP.
+//! Every ack carries the sender's table fingerprint. If it differs although both tables are *quiet* (unchanged for the
+//! time that an update needs to spread), or keeps differing, the [`initiator`] sends a salted [`digest`]. The
+//! [`responder`] answers with the difference, and the initiator completes the sync with a *delta*: the records that the
+//! responder lacks. Small syncs use UDP and fall back to TCP.
 //!
-//! The digest and its answer also settle the table's retention, because members that expire
-//! tombstones at different ages would never agree.
+//! The digest and its answer also settle the *retention*, the time for which a table lists dead and left members.
+//! Members with different retentions would never have equal fingerprints.
 //!
 //! A node initiates one sync at a time. The responder keeps no state between requests, and sends an
 //! unverified address no more bytes than it received.
@@ -56,7 +57,9 @@ pub struct AntiEntropy {
     serving: SortedMap<StreamId, Instant>,
     /// For each incomplete multi-frame delta, the number of its records that changed the table.
     partial_deltas: SortedMap<StreamId, usize>,
+    /// Limits the records that this node hashes to answer UDP requests.
     hash_budget: TokenBucket,
+    /// The key of the cookies by which an initiator proves that its UDP source address is its own.
     cookie_secret: u64,
 }
 
@@ -80,8 +83,8 @@ impl AntiEntropy {
         self.trigger = SyncTrigger::new(cx.config.mismatch_timeout);
     }
 
-    /// Compares fingerprints after an ack was merged. `quiet` is whether the table was quiet before
-    /// the ack, and `learnt` is the number of changes it brought.
+    /// Compares fingerprints after an ack was merged. `quiet` is whether the table was quiet before the ack, and
+    /// `learnt` is the number of changes it brought. The mode `Infection` models plain SWIM, which has no anti-entropy.
     pub fn on_ack(
         &mut self,
         cx: &mut Context,
@@ -106,7 +109,8 @@ impl AntiEntropy {
             Comparison::Unsettled
         };
 
-        // Another zone usually differs only by changes in flight, and its own probes fetch the recent ones.
+        // A peer in another zone usually differs only by changes that are still on their way, and it gets the recent
+        // ones through its own probes.
         let is_in_flight = || {
             comparison == Comparison::Unsettled
                 && cx.table.zone_rings().is_some()
@@ -118,6 +122,7 @@ impl AntiEntropy {
         if comparison == Comparison::Equal {
             return self.on_equal_tables(cx);
         }
+        // The ack brought nothing new, so the peer is probably the one that is behind.
         if learnt == 0 && !is_in_flight() {
             piggyback.send_recent(cx, member);
         }
@@ -126,9 +131,9 @@ impl AntiEntropy {
         }
     }
 
-    /// Syncs with an unknown process that answered `probe`. Its short reply rarely has room for its
-    /// record and it may know nobody, so the last survivor of a cluster would otherwise never find
-    /// the restarted members.
+    /// Syncs with an unknown process that answered `probe` in place of its target, such as a restarted member. That
+    /// process may know nobody, and its short reply rarely has room for its record. Without this sync, the last
+    /// survivor of a cluster would never find the restarted members.
     pub fn on_wrong_target(
         &mut self,
         cx: &mut Context,
@@ -150,13 +155,13 @@ impl AntiEntropy {
 
     /// Compares with a random member while a difference persists.
     pub fn on_period(&self, cx: &mut Context, piggyback: &mut Piggyback, prober: &mut Prober) {
-        // The slotted schedule compares with only a few fixed members.
+        // The regular probes are not enough, because they compare with only a few fixed members.
         if self.trigger.differs() {
             check_random_member(cx, piggyback, prober);
         }
     }
 
-    /// Schedules a check that a batch of changes has spread.
+    /// Schedules a check that a [batch of changes](batch_check) has spread, for when the table will be quiet.
     pub fn arm_batch_check(&mut self, cx: &mut Context) {
         if cx.config.spreading == Spreading::Infection {
             return;
@@ -192,7 +197,7 @@ impl AntiEntropy {
         }
     }
 
-    /// Ends the batch check and the count of mismatches.
+    /// Handles equal fingerprints, which end the wait for a sync and any checks of a batch.
     pub fn on_equal_tables(&mut self, cx: &mut Context) {
         self.trigger.compared(cx.now, Comparison::Equal);
         if self.batch_check.is_over() {
@@ -217,8 +222,8 @@ fn record_hashes(cx: &Context) -> Vec<RecordHash> {
         .collect()
 }
 
-/// Borrows the peer's retention if it is longer, and returns the local one if that is. A peer that
-/// states none would ignore it.
+/// Adopts the peer's retention if it is longer. Returns the local retention if the peer should adopt that one instead.
+/// A peer that states no retention would ignore it, and gets none.
 fn compare_retention(cx: &mut Context, extensions: &[Extension]) -> Option<RetentionClaim> {
     let theirs = extensions.iter().find_map(Extension::as_retention)?;
     if theirs.retention <= DEAD_RETENTION_MAX {

@@ -9,7 +9,8 @@
 //! | *Gone*, and unlisted | Dead or left | No; the tombstone only rejects older records | As long again |
 //!
 //! The active members, in the order of their name hashes, form the *ring*. The *fingerprint* is a checksum of the
-//! listed records, by which two nodes compare their tables. The *revision* counts changes for local readers.
+//! listed records, by which two nodes compare their tables. The *revision* counts changes for local readers. The
+//! [`retention`] is normally the setting `dead_retention`.
 //!
 //! A member costs 60 bytes in addition to its shareable record: 48 for the entry and 12 in the
 //! index. A cluster with [`zones`] needs about 100 more.
@@ -47,7 +48,8 @@ use crate::wire::{NameHashHigh, RecordUpdate};
 
 /// The maximum number of members in a table, including dead ones. Further members are rejected.
 pub const MEMBERS_MAX: usize = 100_000;
-/// The number of revisions for which the changed member is recorded.
+/// The number of revisions for which the changed member is recorded. A reader that is further behind reads the whole
+/// table again.
 const RECENT_CHANGES_MAX: usize = 64;
 
 /// The records of all members, including the local one. `A` holds the statistics of a member's heartbeats.
@@ -327,7 +329,8 @@ impl<A> Table<A> {
         // A member that restarts while it is active shows its old metadata until the new has arrived.
         entry.keeps_metadata = showed_metadata && entry.record.claim.status.is_active();
 
-        // A newer death is listed again, as on every other node, unless it has expired too.
+        // If an unlisted member has a newer death, it is listed again, because the other nodes list that death too. The
+        // exception is a death that is already older than the retention.
         let is_new_status =
             entry.update_since(record_before.claim, incoming.record.claim, now, decided);
         if is_new_status {
@@ -342,6 +345,7 @@ impl<A> Table<A> {
 
         let change = change?;
         let entry = &mut self.entries[slot];
+        // News of the member replaces the verdict that this node reached while it was cut off.
         entry.isolated_verdict = false;
         let hash_after = entry.listed_hash();
         self.reindex(member, slot, change.after.status);
@@ -464,7 +468,8 @@ impl<A> Table<A> {
         self.list_dead(member, self.entries[slot].listed && status == Status::Dead);
     }
 
-    /// The place of a member among the zones. This node keeps its own while it leaves.
+    /// The zone and address of a member, or `None` if it is gone. This node keeps its place while it leaves, because
+    /// the rings of the zones start from it.
     fn place(&self, record: &Record) -> Option<Place> {
         let takes_part = record.claim.status.is_active() || record.name.hash() == self.local;
         takes_part.then(|| Place::of(record))

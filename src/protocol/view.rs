@@ -1,4 +1,7 @@
 //! Read-only views of a node, for snapshots, simulators and tests.
+//!
+//! A member is *listed* while the table shows it: when it is alive or suspect, and for `dead_retention` after it has
+//! died or left.
 
 mod saving;
 
@@ -69,7 +72,7 @@ pub struct NodeState {
     pub returning: bool,
     /// Whether the node is leaving or has left.
     pub leaving: bool,
-    /// Whether join addresses refuse its generation as ahead of their clocks.
+    /// Whether the members that it tries to join refuse its generation as ahead of their clocks.
     pub clock_ahead: bool,
     /// Whether the node has lost contact with all members.
     pub isolated: bool,
@@ -91,7 +94,7 @@ pub struct NodeState {
     pub held_events: usize,
     /// The number of members being asked directly to acknowledge events.
     pub owed_members: usize,
-    /// The number of deferred verdicts from a healing partition.
+    /// The number of suspect and dead verdicts that this node holds back while a partition heals.
     pub held_verdicts: usize,
     /// The number of open suspicions.
     pub cases: usize,
@@ -285,7 +288,7 @@ impl Node {
         self.subsystems.lifecycle.views.current()
     }
 
-    /// The view by which lookups are answered. It differs from [`view`](Node::view) only while the node
+    /// The view by which service lookups are answered. It differs from [`view`](Node::view) only while the node
     /// announces a leave or a restart, during which it keeps the view that it had.
     #[must_use]
     pub fn lookup_view(&self) -> ClusterView {
@@ -299,12 +302,12 @@ impl Node {
         self.subsystems.lifecycle.rejoin.limits.awaits_restarts()
     }
 
-    /// The longest round trip that is not taken for congestion.
+    /// The longest round trip that does not count as a sign of congestion.
     pub(crate) fn round_trip_max(&self) -> Duration {
         self.cx.backoff.path_max()
     }
 
-    /// The announced address of `member`, if its metadata should have arrived by now.
+    /// The address of `member`, if its large metadata was announced and the fetch is overdue.
     pub(crate) fn address_without_metadata(
         &self,
         member: NameHash,
@@ -325,6 +328,7 @@ impl Node {
     /// A counter that grows with every change visible to a reader of the table.
     #[must_use]
     pub fn revision(&self) -> u64 {
+        // Readers also see the cached former members.
         self.cx.table.revision() + self.subsystems.lifecycle.rejoin.cache.revision()
     }
 
@@ -353,7 +357,7 @@ impl Node {
         self.subsystems.prober.load(&self.cx)
     }
 
-    /// The progress of the members towards holding this node's table.
+    /// The progress of the members towards holding this node's table. The *laggards* are those not known to hold it.
     #[must_use]
     pub fn agreement(&self, now: Instant) -> AgreementState {
         let gossip = &self.subsystems.piggyback.gossip;
@@ -366,6 +370,7 @@ impl Node {
         };
 
         let agree = alive - laggards.len();
+        // A member that nobody waits for, as during maintenance, is not named. It does not count as agreeing either.
         laggards.retain(|laggard| self.cx.is_awaited(laggard.name.hash()));
         AgreementState {
             agree,
@@ -558,7 +563,7 @@ impl Node {
         self.subsystems.piggyback.events.reported_gaps(&self.cx)
     }
 
-    /// The transfers of events that make no progress, sorted.
+    /// The deliveries and fetches of user events that make no progress, sorted.
     #[must_use]
     pub fn event_stalls(&self) -> &[EventStall] {
         self.subsystems.piggyback.events.stalls()
@@ -571,8 +576,8 @@ impl Node {
         events.origin_name(&self.cx, origin)
     }
 
-    /// The members with which small TCP messages passed in the last diagnosis, but full segments did
-    /// not.
+    /// The members with which small TCP messages passed in the last diagnosis of the network paths, but full-sized
+    /// segments did not.
     #[must_use]
     pub fn lost_segments(&self) -> &[NodeName] {
         self.subsystems.prober.lost_segments()

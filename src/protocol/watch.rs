@@ -1,9 +1,9 @@
 //! Detects process exits through idle TCP connections.
 //!
-//! The kernel closes a process's sockets as soon as it exits. Each node therefore holds a *watch*
-//! on its two ring successors ([`outgoing`]) and accepts those of its predecessors ([`incoming`]).
-//! After the handshake a watch carries no data, because unread bytes would turn the kernel's FIN
-//! into a reset. This module only reports what the sockets show; `membership` verifies it.
+//! The kernel closes a process's sockets as soon as it exits. Each node therefore holds a *watch* on the two members
+//! that follow it in the order of name hashes ([`outgoing`]), and accepts those of its predecessors ([`incoming`]).
+//! After the handshake a watch carries no data, because unread bytes would turn the kernel's FIN into a reset. This
+//! module only reports what the sockets show; `membership` verifies it.
 //!
 //! Each agent keeps about four idle TCP connections for this, with a keepalive every 30 s.
 //!
@@ -61,8 +61,8 @@ impl Watches {
         self.is_outdated |= self.enabled && cx.table.is_active(member);
     }
 
-    /// Watches new successors without waiting for the next period. A node that watches nobody could not
-    /// tell the exits of its peers from a firewall.
+    /// Watches new successors without waiting for the next probe period. Without a watch, a node whose peers all fall
+    /// silent cannot tell whether they have exited or a firewall has cut it off.
     pub fn follow_arrivals(&mut self, cx: &mut Context) {
         if self.is_outdated && cx.run_state == RunState::Ready {
             self.follow_table(cx);

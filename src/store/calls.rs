@@ -1,4 +1,6 @@
 //! The store's implementation of the delivery outbox.
+//!
+//! A *call* is one delivery of an event to a *target*, a handler or webhook.
 
 use std::sync::Arc;
 use std::time::SystemTime;
@@ -13,10 +15,12 @@ use super::tables::{call_heads, call_rows};
 use super::writer::task::{Job, Task, Waiting};
 
 impl SqliteStore {
-    /// Sets the handlers and webhooks that receive events. Pending deliveries to others are parked.
+    /// Sets the handlers and webhooks that receive events. Pending deliveries to others are parked, which means that
+    /// only an operator can retry them.
     pub fn tell(&self, targets: Vec<Target>) {
         if let Some(log) = self.events.get() {
-            // Entries that await the next batch predate the new targets.
+            // Unsaved entries that no old target wants are marked as handled, so that the new targets do not get events
+            // from before they were configured.
             let head = log.head();
             if !self.shared.must_save(log) {
                 self.shared.note_told(head);
@@ -74,7 +78,8 @@ impl Calls for SqliteStore {
     fn redrive_call(&self, id: u64) -> oneshot::Receiver<Redriven> {
         let shared = Arc::clone(&self.shared);
         self.job(move |transaction, targets| {
-            // Waking early is safe: the writer answers a woken task only after this transaction.
+            // Waking the delivery tasks before the commit is safe. They read through the writer, which answers them
+            // only after this transaction.
             shared.wake_callers();
             call_rows::redrive(transaction, id, targets, SystemTime::now())
         })

@@ -109,7 +109,7 @@ const TABLES_SINCE_2: &str = "
     create index idempotency_expiry on idempotency (expires_ms);
     create index idempotency_event on idempotency (event_key) where event_key is not null;
 ";
-/// Capacity of the prepared statement cache.
+/// Capacity of the prepared statement cache, a generous bound on the statements in regular use.
 const STATEMENTS_MAX: usize = 64;
 /// Pages cached between transactions. The kernel caches the rest.
 const CACHE_PAGES: u32 = 48;
@@ -142,7 +142,8 @@ pub(super) fn find(path: &Path) -> Result<Option<Found>, StoreError> {
     };
 
     if prepare_recovery(path) {
-        // The watermark would record the same loss again. It may be absent.
+        // The loss is recorded. The watermark file, which reveals lost commits, would report it again. It may be
+        // absent.
         let _ = fs::remove_file(watermark_of(path));
     }
     match header(path).map_err(|error| failed(error.to_string()))? {
@@ -151,13 +152,15 @@ pub(super) fn find(path: &Path) -> Result<Option<Found>, StoreError> {
         Header::Ours { schema, wal } => {
             check_schema(path, schema)?;
             if !wal {
-                // A restored backup. SQLite would apply the previous database's WAL to it.
+                // Only a restored backup is not in WAL mode. SQLite would apply the previous database's WAL to it.
                 files::move_stale_wal(path).map_err(|error| failed(error.to_string()))?;
-                // It lacks the later entries on purpose. The watermark is absent on a new disk.
+                // A backup lacks the later entries, which the watermark would report as a loss. A new disk has no
+                // watermark.
                 let _ = fs::remove_file(watermark_of(path));
             }
 
-            // The check of a database that is not in the cache would read it page by page. It reports any error.
+            // Fill the kernel's cache, or the integrity check would read the disk page by page. That check also reports
+            // any read error.
             let _ = page_cache::read_through(path);
 
             let opened = match committed_schema(path) {
@@ -192,7 +195,8 @@ pub(super) fn find_without_writing(path: &Path) -> Option<Found> {
         return None;
     };
 
-    // A backup may be connected, and then the log has an index. Otherwise, an exclusive connection needs none.
+    // Normal locking needs the WAL's index file, which cannot be created on a full disk. That file exists if a backup
+    // is connected. Otherwise exclusive locking is possible, and needs no such file.
     ["normal", "exclusive"].into_iter().find_map(|mode| {
         let connection = connect_as_is(path, OpenFlags::SQLITE_OPEN_READ_WRITE).ok()?;
         connection
@@ -208,7 +212,7 @@ pub(super) fn find_without_writing(path: &Path) -> Option<Found> {
     })
 }
 
-/// The file with the id of the newest log entry in the database at `path`.
+/// The watermark file of the database at `path`. It repeats the id of the newest log entry, to reveal lost commits.
 pub(super) fn watermark_of(path: &Path) -> PathBuf {
     path.with_extension("commits")
 }
@@ -410,7 +414,8 @@ pub(super) fn rewrite_wal(connection: &mut Connection, path: &Path) -> rusqlite:
         return Ok(());
     };
 
-    // An evicted frame may now be missing. The next connection checks for that, but a checkpoint does not.
+    // The failed rewrite may have dropped a frame from the cache that never reached the disk. The next connection
+    // checks for that, but the checkpoint on closing would not.
     write_lock.set_db_config(DbConfig::SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, true)?;
     Err(failure(rusqlite::ffi::SQLITE_IOERR, error.to_string()))
 }

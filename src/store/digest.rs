@@ -40,7 +40,7 @@ pub(crate) fn fingerprint(method: &str, target: &str, body: &[u8]) -> Sum {
     sum(&[method.as_bytes(), target.as_bytes(), body])
 }
 
-/// Derives the cluster-wide event key from a principal's idempotency key.
+/// Derives the cluster-wide event key from the idempotency key of a `principal`, the authenticated client.
 pub(crate) fn event_key(cluster: &str, principal: &str, key: &str) -> EventKey {
     let sum = sum(&[cluster.as_bytes(), principal.as_bytes(), key.as_bytes()]);
     let mut bytes = [0; 16];

@@ -8,7 +8,7 @@ use thiserror::Error;
 
 /// Exit code for a failure that may be temporary. The service manager restarts the agent.
 const FAILED: u8 = 1;
-/// Exit code of a bad configuration.
+/// Exit code of a bad configuration: `EX_CONFIG` in `sysexits.h`.
 const BAD_CONFIGURATION: u8 = 78;
 
 /// An error from opening the store. No stored data was changed, but the directory and its lock file
@@ -145,7 +145,7 @@ pub(super) enum WriteError {
 }
 
 impl WriteError {
-    /// The error of a start with the database at `path`.
+    /// Converts this to the error with which opening the database at `path` fails.
     pub(super) fn at(&self, path: &Path) -> StoreError {
         let path = path.into();
         if let WriteError::Sqlite(rusqlite::Error::SqliteFailure(error, _)) = self

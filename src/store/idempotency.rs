@@ -1,4 +1,7 @@
 //! Request and response types for idempotency keys.
+//!
+//! The first request with a key *claims* it for a limited time, its lease, and then stores its response. A retry with
+//! the same key gets that response. The limits below are generous bounds on disk space and memory.
 
 use tokio::sync::oneshot;
 

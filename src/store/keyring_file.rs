@@ -16,7 +16,7 @@ use crate::system::secret_file::{Access, CredentialError, read_text};
 
 /// File name in the data directory.
 const FILE: &str = "keyring.json";
-/// Largest file that is read.
+/// Largest file that is read, far above the size of a full keyring.
 const BYTES_MAX: usize = 64 * 1024;
 
 /// The location of a saved keyring.
@@ -29,6 +29,7 @@ pub struct RingFile {
 #[serde(deny_unknown_fields)]
 struct RingJson {
     primary: String,
+    /// The change that made it the primary key.
     primary_at: StampJson,
     /// Records of removals up to this counter value may have been discarded.
     forgotten: u64,
@@ -46,6 +47,7 @@ struct KeyJson {
     at: StampJson,
 }
 
+/// The logical time of a change: a counter, and the name hash of the member that made it.
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct StampJson {
@@ -110,6 +112,7 @@ impl RingFile {
 fn json(ring: &Keyring) -> RingJson {
     let stamp = |at: Stamp| StampJson {
         count: at.count,
+        // A name hash has eight bytes too, so it borrows the hex format of key ids.
         author: KeyId(at.author.to_wire()).to_string(),
     };
     let (primary, primary_at) = ring.primary();

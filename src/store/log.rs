@@ -1,4 +1,4 @@
-//! Reads the event log and the history's notes, outside the writer thread.
+//! The methods by which other threads read the stored event log and the notes of the agent's history.
 
 mod catch_up;
 pub(super) mod pages;

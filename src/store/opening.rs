@@ -1,7 +1,7 @@
 //! Opens the database of a data directory, and records the generation of a new run.
 //!
-//! On a full disk, the run begins with a [mark](generation) instead of a commit. The writer makes that
-//! commit once there is room.
+//! On a full disk, the run records its generation in a [mark](generation), a file name that needs no free block,
+//! instead of a commit. The writer makes that commit once there is room.
 //!
 //! The agent exits with status 1 if the mark fails too.
 //!
@@ -51,7 +51,8 @@ pub(super) struct Opened {
     pub(super) previous_generation: Option<Generation>,
     /// Whether the last run that could write ended without a shutdown.
     pub(super) has_crashed: bool,
-    /// The mark of a clean shutdown, to be put back if no node runs on the store.
+    /// The next event id, which the last run stored as the sign of a clean shutdown. Opening clears it, and it is put
+    /// back if no node runs on the store, so that a failed start does not look like a crash.
     pub(super) shutdown_mark: Option<u64>,
     /// The error of a full disk. The connection can then only read.
     pub(super) disk_full: Option<io::Error>,
@@ -83,6 +84,7 @@ pub(super) fn open(
         outcome => return outcome,
     };
 
+    // If a full disk is the cause, the run starts from the database as it is, and records its generation in a mark.
     let Some(disk_full) = lack_of_room(dir).or(disk_full) else {
         return Err(error);
     };
@@ -122,6 +124,7 @@ fn open_for_writing(
                 node_id: random(),
                 generation: now,
                 bounds: Bounds {
+                    // No member has accepted a generation of this node yet.
                     accepted: Some(0),
                     ..Bounds::default()
                 },
@@ -177,7 +180,8 @@ fn resume(
         );
     }
 
-    // Each marked run has taken at least one generation, and at most one range of log ids.
+    // Log ids come from a range per generation, and must never go back, even if the generation does. Skip a range for
+    // each run that may have left only a mark: each of those has raised the generation by at least one.
     let last_log = stored.bounds.log.unwrap_or(stored.generation);
     let log = last_log.saturating_add(previous - stored.generation + 1);
     let bounds = Bounds {
@@ -193,7 +197,7 @@ fn resume(
         restored = Restored::default();
     }
 
-    // A marked run has issued higher ids than the stored one.
+    // The stored next id is obsolete if a later run has left a mark, because that run has issued ids too.
     let is_latest = marked <= stored.generation;
     let next_event_id = shutdown_mark.map(|id| if is_latest { id } else { NO_EVENT_ID });
     restored.next_event_id = next_event_id.filter(|&id| id != NO_EVENT_ID);

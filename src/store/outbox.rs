@@ -1,4 +1,7 @@
 //! Deliveries and the outbox that stores them.
+//!
+//! A *call* is the delivery of one event to one *target*, a handler or webhook. A call that has used up its attempts is
+//! *parked* until an operator *redrives* (retries) or discards it.
 
 mod ordered;
 mod payload;

@@ -12,10 +12,11 @@ use super::writer::inbox::Shared;
 use crate::protocol::LastRun;
 use crate::util::mutex::locked;
 
-/// Routine entries that stay in memory for readers that are nearly up to date.
+/// The number of routine entries (`member-updated` and `service-health`) that stay in memory, for readers that are
+/// nearly up to date. Other readers get them from the database.
 const RECENT_ROUTINE_ENTRIES: usize = 512;
 
-/// Makes the failed writes of the services' files part of the store's condition.
+/// Reports a failure to save the files of registered services as a failure of the store.
 #[derive(Default)]
 pub(crate) struct FailureReport(Arc<Shared>);
 

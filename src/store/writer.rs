@@ -1,8 +1,8 @@
 //! The writer thread, which owns the database connection.
 //!
-//! The writer puts all queued work, up to a limit, into one transaction and replies after the
-//! commit. The next group accumulates meanwhile. A user event is logged and broadcast only after
-//! its commit. Routine entries do not wake the writer: they join the next transaction, or are saved
+//! The writer puts all queued work, up to a limit, into one transaction and replies after the commit. The next group
+//! accumulates meanwhile. A user event is logged and broadcast only after its commit. *Routine* entries
+//! (`member-updated` and `service-health`) do not wake the writer: they join the next transaction, or are saved
 //! periodically.
 
 mod batch;
@@ -54,7 +54,8 @@ use members::WrittenMembers;
 const LINGER: Duration = Duration::from_millis(5);
 /// How often the member table is checked for changes.
 const TICK: Duration = Duration::from_secs(1);
-/// How often routine entries are saved. A tick may pass before the writer notices.
+/// How often routine entries are saved. A tick may pass before the writer notices, so an entry waits for at most ten
+/// seconds.
 const FLUSH_PERIOD: Duration = Duration::from_secs(9);
 /// How often expired keys and deliveries are deleted.
 const SWEEP_PERIOD: Duration = Duration::from_secs(10);
@@ -77,7 +78,7 @@ pub(super) enum Medium {
 struct Written {
     /// The id of the last entry written.
     event: u64,
-    /// Whether the marks are stored. False after the database was recreated.
+    /// Whether the high-water marks of user events are stored. False after the database was recreated.
     marks: bool,
     members: WrittenMembers,
 }
@@ -91,13 +92,17 @@ pub(super) struct Writer {
     /// Whether the database has yet to record the start of this run.
     is_run_unrecorded: bool,
     open_files: OpenFiles,
+    /// The file that reveals lost commits at the next start.
     log_mark: Option<LogMark>,
     /// The directory lock, if the original lock file was deleted.
     replacement_lock: Option<File>,
     identity: Identity,
+    /// The log and member table to persist. `None` until a node runs on the store.
     kept: Option<Kept>,
     written: Written,
+    /// For each origin and generation, the sequence number up to which user events are stored or given up.
     marks: Marks,
+    /// The stored idempotency keys.
     count: KeyCount,
     /// Whether a write has failed since the keys were counted. It may have been committed after all.
     is_count_in_doubt: bool,
@@ -105,8 +110,11 @@ pub(super) struct Writer {
     has_new_marks: bool,
     /// Whether the log's index has a further batch to catch up on.
     is_index_behind: bool,
+    /// The last token issued to a request that claimed an idempotency key.
     last_token: u64,
+    /// The rows of a failed commit that may have reached the disk. The next transaction deletes them.
     doubt: Option<Doubt>,
+    /// Retries that wait for the original request with their idempotency key.
     parking: Parking,
     pruner: Pruner,
     shared: Arc<Shared>,
@@ -117,7 +125,7 @@ pub(super) struct Writer {
     sweep_at: Instant,
     /// The lag of the store's clock behind the wall clock at the last sweep.
     lag_ms: i64,
-    /// A note is saved at once, but further ones wait until this time.
+    /// The earliest time for saving more notes of the agent's history. After a quiet spell, a note is saved at once.
     notes_at: Instant,
 }
 
@@ -188,7 +196,8 @@ impl Writer {
         }
         let dismissal = Dismissal(Arc::clone(&self.shared));
         thread::Builder::new().name("store".into()).spawn(move || {
-            // The queue closes first, so that no caller is admitted after the dismissal.
+            // Dropping these stops the watchdog and releases the waiting callers. `run` has closed the queue by then,
+            // so no caller can start to wait afterwards.
             let _ending = (running, dismissal);
             self.run(requests);
         })
@@ -264,6 +273,7 @@ impl Writer {
                 done,
             }) => {
                 self.identity.generation = self.identity.generation.max(generation);
+                // `None` means that the run's own generation counts as accepted.
                 self.identity.bounds.accepted = None;
                 let saved =
                     self.attempt(|writer| Ok(writer.save_identity(renumbering.as_deref())?));
@@ -351,7 +361,7 @@ impl Writer {
         let (Some(kept), Some(connection)) = (self.kept.clone(), &mut self.connection) else {
             return Err(WriteError::Detached);
         };
-        // Only this thread makes reservations.
+        // Reserve the next log ids. That fails only if they are reserved already, and no other thread reserves any.
         let Some(reservation) = kept.events.reserve() else {
             return Err(WriteError::Detached);
         };
@@ -382,6 +392,7 @@ impl Writer {
         let work = batch.finish()?;
 
         let committing = Instant::now();
+        // The rows are in doubt until the commit has succeeded and its callers are known to be still waiting.
         self.doubt = Some(Doubt::of(&work, reservation.first(), self.doubt.take()));
         transaction.commit()?;
         self.shared
@@ -393,7 +404,7 @@ impl Writer {
             .zip(undoable)
             .filter(|&(_, can_be_undone)| can_be_undone);
         if needed.any(|(caller, _)| caller.is_none()) {
-            // A caller was refused, so the next write undoes this commit.
+            // The commit took so long that the watchdog has told a caller that it failed. The next write undoes it.
             return Err(WriteError::Overdue);
         }
 
@@ -476,7 +487,8 @@ impl Writer {
         let transaction = connection.transaction()?;
         rows::write_node(&transaction, &self.identity)?;
         if renumbering.is_some() {
-            // The uptime was reverted too.
+            // Events are renumbered after the host was reverted to a snapshot. That has reverted its uptime too, so the
+            // stamp of the first start no longer gives an age.
             stamps::write_first_start(&transaction, stamps::UNKNOWN, None)?;
         }
         if let Some(((renumbering, last), kept)) = renumbered.zip(self.kept.as_ref()) {
@@ -580,8 +592,8 @@ impl Writer {
         Ok(())
     }
 
-    /// Deletes expired and excess rows, and measures the outbox. Publishers wait for this, so it reads
-    /// only the rows that it changes.
+    /// Deletes expired and excess rows, and measures the outbox. Clients that publish events wait meanwhile, so it
+    /// avoids reading whole tables.
     fn sweep(&mut self) -> rusqlite::Result<()> {
         if Instant::now() < self.sweep_at {
             return Ok(());
@@ -593,6 +605,7 @@ impl Writer {
         let lag_ms = now.lag_behind(SystemTime::now());
         let set_back_ms = self.lag_ms.saturating_sub(lag_ms);
         let transaction = connection.transaction_with_behavior(TransactionBehavior::Immediate)?;
+        // Retries are due at wall-clock times, so setting the clock back would postpone them.
         if set_back_ms >= STEP_MIN_MS {
             call_rows::bring_forward(&transaction, set_back_ms)?;
             self.shared.wake_callers();
@@ -600,7 +613,7 @@ impl Writer {
 
         winner_rows::expire(&transaction, now)?;
         if self.has_new_marks {
-            // These count the pages of their tables.
+            // These count all rows of their tables, so they run only if rows may have been added.
             event_rows::limit_marks(&transaction)?;
             winner_rows::limit(&transaction)?;
         }

@@ -33,8 +33,8 @@ pub(crate) fn write_atomically(path: &Path, bytes: &[u8], mode: u32) -> io::Resu
     rename_durably(staged.as_ref(), path)
 }
 
-/// Keeps the `bytes` of a damaged file as `PATH.damaged-SECONDS`, and returns that path. On a full disk, the file is
-/// linked instead.
+/// Keeps the `bytes` of a damaged file as `PATH.damaged-SECONDS`, and returns that path. If the copy fails, as on a
+/// full disk, a hard link is made instead.
 pub(crate) fn keep_damaged(path: &Path, bytes: &[u8]) -> io::Result<PathBuf> {
     let copy = unused_name(path, "damaged", Path::exists);
     write_atomically(&copy, bytes, PRIVATE).or_else(|_| fs::hard_link(path, &copy))?;

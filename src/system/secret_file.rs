@@ -14,7 +14,7 @@ use crate::util::text;
 
 /// The permission bits of group and others, except group read.
 const OTHERS_BUT_GROUP_READS: u32 = 0o037;
-/// The length from which a name without an extension is taken for a secret.
+/// The length from which a name that looks like base64 or hex is taken for a secret instead of a path.
 const SECRET_BYTES_MIN: usize = 32;
 /// The problem with a file that cannot be read a second time.
 pub(crate) const NOT_REGULAR: &str = "not a regular file; pipes and devices cannot be reloaded";
@@ -64,9 +64,9 @@ impl std::error::Error for CredentialError {}
 /// The permissions and file type required of a file.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Access {
-    /// A regular file that only its owner can access.
+    /// A regular file that only its owner can access. A pipe is refused, because a reload could not read it again.
     Owner,
-    /// A file or pipe that only its owner can access.
+    /// A file or pipe that only its owner can access, for a secret that is read only once.
     OwnerOnce,
     /// Any readable file or pipe.
     Any,
@@ -84,7 +84,8 @@ pub(crate) fn read_lossy(
 ) -> Result<Zeroizing<String>, CredentialError> {
     let unread = |error: io::Error| {
         let remedy = match path.metadata() {
-            // Only the agent reads the files that need a certain access. A client must not take a file away from it.
+            // Advise a new owner only for private files, which the agent reads. A client that followed this advice
+            // would take the file away from the agent.
             Ok(metadata)
                 if access != Access::Any
                     && metadata.is_file()
@@ -149,14 +150,17 @@ pub(crate) fn read_text(
     Ok(contents)
 }
 
-/// The error to report instead of an unreadable `path` that looks like a key or token.
+/// The error to report instead of an unreadable `path` that looks like a key or token. The usual error would quote the
+/// path, and so print the secret.
 pub(crate) fn misplaced_secret(path: &Path) -> Option<CredentialError> {
     let text = path.to_string_lossy();
+    // A token can follow a prefix with a colon. A slash suggests a path, unless the text ends in base64 padding.
     let token = text.rsplit(':').next().unwrap_or_default();
     let is_encoded = |c: char| c.is_ascii_alphanumeric() || "+/=_-".contains(c);
     let is_random = token.len() >= SECRET_BYTES_MIN
         && token.chars().all(is_encoded)
         && (token.ends_with('=') || !token.contains('/'));
+    // These mark a webhook's signing secret and a PEM block.
     let is_secret = is_random || text.starts_with("whsec_") || text.contains("-----BEGIN");
     let problem = "a setting has what looks like a secret instead of a path; put the secret in a \
                    file and give the file's path";
@@ -171,7 +175,7 @@ enum Reader {
         user: u32,
         group: u32,
     },
-    /// An agent whose user is not known, and which is allowed what a user other than root is.
+    /// An agent whose user is not known. It is treated like a user other than root.
     Unknown,
 }
 

@@ -82,12 +82,18 @@ counters! {
         "outcome",
         "Requests with an idempotency key, by outcome."
     ): KeyOutcome {
+        /// The key was new, and the request was processed.
         Executed = "executed",
+        /// A retry got the stored response.
         Replayed = "replayed",
+        /// The key belongs to a different request.
         OtherRequest = "other-request",
+        /// The first request with the key is still in progress.
         Running = "running",
         Malformed = "malformed",
+        /// The response was temporary and was not stored, so a retry is processed anew.
         Abandoned = "abandoned",
+        /// The key table or the store's queue is full.
         Full = "full",
     }
 

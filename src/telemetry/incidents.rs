@@ -1,4 +1,4 @@
-//! Recent incidents that leave no trace in the member table.
+//! Recent incidents that leave no trace in the member table. The agent reports a problem if they recur.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::{Duration, Instant};
@@ -7,15 +7,15 @@ use crate::member::{NodeName, Status};
 use crate::node::SendFailures;
 use crate::protocol::{Event, EventKind, MemberEvent};
 
-/// The time for which an incident counts.
+/// The time for which an incident counts towards such a problem.
 pub(crate) const WINDOW: Duration = Duration::from_mins(30);
 /// The time for which failed sends count.
 const SENDS_WINDOW: Duration = Duration::from_secs(30);
-/// The time after a leave or an announcement for which a member counts as restarting.
+/// The time for which a member counts as restarting after it has left or announced a restart.
 pub(crate) const RESTART_TIME: Duration = Duration::from_secs(60);
 /// The time over which the agent's own stalls are added up.
 pub(crate) const STALLS_WINDOW: Duration = Duration::from_mins(2);
-/// A running member refutes a suspicion sooner than this.
+/// A running member refutes a suspicion sooner than this, so a longer one shows that it was paused.
 const PAUSE_MIN: Duration = Duration::from_millis(250);
 /// The lateness of timers from which the agent counts as stalled.
 const STALL_MIN: Duration = Duration::from_secs(1);
@@ -56,7 +56,7 @@ pub(crate) struct Incidents {
     departures: BTreeMap<NodeName, Departure>,
     /// The members that have been alive during this run and are now suspect or dead, with the time.
     failures: BTreeMap<NodeName, Instant>,
-    /// The member whose next event is a refutation.
+    /// The member that has just refuted a verdict. Its next event is that return, and must not count as a crash.
     refuting: Option<NodeName>,
     sends: VecDeque<(Instant, SendFailures)>,
     stalls: VecDeque<(Instant, Duration)>,
@@ -100,9 +100,10 @@ impl Incidents {
         let member = &event.member;
         let is_refutation = self.refuting.take().as_ref() == Some(member);
         match (event.kind, event.from) {
-            // A member that has not returned from a restart counts as having left in the end.
+            // A member that never returns from an announced restart is finally shown as left. That is no new departure.
             (EventKind::MemberLeft, Some(Status::Dead)) if self.awaited_for(member).is_some() => {}
             (EventKind::MemberLeft, _) => self.on_departure(member),
+            // A known member has a new process. That was a crash, unless it had left or announced the restart.
             (EventKind::MemberRestarted | EventKind::MemberUp, Some(from)) if !is_refutation => {
                 match self
                     .departures
@@ -125,7 +126,7 @@ impl Incidents {
             self.failures.insert(event.member.clone(), Instant::now());
         }
 
-        // The end of a dead member's retention has no event.
+        // No event tells when a dead member drops out of the table, so the map needs a bound.
         if self.failures.len() > INCIDENTS_MAX {
             let oldest = self.failures.values().min().copied();
             self.failures.retain(|_, at| Some(*at) != oldest);

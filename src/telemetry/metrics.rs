@@ -124,6 +124,7 @@ impl Metrics {
             gauge!(RELOAD_FAILING).set(0.0);
             counter!(SEND_FAILURES).absolute(0);
             set_calls((0, 0));
+            // Register these now, so that they are exported before the first commit.
             let _ = [histogram!(STORE_WORK), histogram!(STORE_COMMIT)];
 
             let kinds = EventKind::ALL.iter().map(|kind| kind.as_str());
@@ -180,6 +181,7 @@ impl Metrics {
             Event::Member(change) => {
                 self.incidents().on_member(change);
                 self.logged(change.kind.as_str());
+                // The detection time is measured only for deaths that this node declared itself.
                 let verdict = change
                     .evidence
                     .as_ref()
@@ -247,6 +249,7 @@ impl Metrics {
     }
 }
 
+/// Sets the gauges of pending deliveries to handlers and webhooks, and of parked ones, which await an operator.
 fn set_calls((waiting, parked): (u64, u64)) {
     gauge!(QUEUE_LENGTH, "queue" => "calls").set(waiting as f64);
     gauge!(QUEUE_LENGTH, "queue" => "parked-calls").set(parked as f64);

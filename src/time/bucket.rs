@@ -89,7 +89,8 @@ impl TokenBucket {
         if self.spent.empty_at < now {
             return Duration::ZERO;
         }
-        // A half rounds down, so that the wait is zero once it has passed.
+        // The level is in units of `1 / rate` ns, and `(rate - 1) / 2` rounds the division below. Half a nanosecond
+        // rounds down, so that a caller that has waited for the result gets zero next time.
         let level = nanos(self.spent.level(now))
             .saturating_mul(self.rate)
             .saturating_add(self.remainder + (self.rate - 1) / 2);

@@ -22,7 +22,7 @@ pub(crate) fn time_of_day(text: &str, latest: SystemTime) -> Option<SystemTime> 
     const DAY: u64 = 24 * 3600;
     let text = text.trim();
     let padding = "0".repeat(2_usize.checked_sub(text.find(':')?)?);
-    // On the second day, no offset leads before the epoch.
+    // Parse it as a time on 2 January 1970, then add whole days. On 1 January, an offset could lead before the epoch.
     let first = timestamp(&format!("1970-01-02T{padding}{text}"))?;
     let days = latest.duration_since(first).ok()?.as_secs() / DAY;
     first.checked_add(Duration::from_secs(days * DAY))

@@ -8,6 +8,7 @@ use tokio::sync::Mutex;
 pub(crate) struct SingleFlight<T> {
     started: AtomicU64,
     finished: AtomicU64,
+    /// The result of the latest run. The lock is held during a run, which makes the other callers wait.
     latest: Mutex<Option<T>>,
 }
 
@@ -32,6 +33,7 @@ impl<T: Clone> SingleFlight<T> {
         self.after(self.started.load(Ordering::SeqCst), work).await
     }
 
+    /// Returns the result of a run whose number exceeds `outdated`, and runs `work` if there is none.
     async fn after(&self, outdated: u64, work: impl Future<Output = T>) -> T {
         let mut latest = self.latest.lock().await;
         if let Some(result) = &*latest

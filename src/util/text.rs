@@ -7,7 +7,7 @@ pub(crate) const INVALID_ENCODING: &str = "invalid encoding; save the file as UT
 
 /// Stands for the part of a message that [`shorten`] has left out.
 pub(crate) const ELLIPSIS: char = '…';
-/// A longer message is shortened to its first and last bytes.
+/// A longer message is shortened to its first and last bytes, enough for a cause and a remedy.
 const MESSAGE_BYTES_MAX: usize = 4096;
 const HEAD_BYTES: usize = 160;
 const TAIL_BYTES: usize = 400;

@@ -11,6 +11,7 @@ use bincode::error::EncodeError;
 
 use super::{Carrier, DecodeError};
 
+/// Memory limit for decoding a datagram. Both limits are generous, because decoded values are larger than their bytes.
 const DATAGRAM_MEMORY_MAX: usize = 256 * 1024;
 /// Memory limit for decoding a stream frame.
 const STREAM_MEMORY_MAX: usize = 16 * 1024 * 1024;

@@ -241,7 +241,8 @@ impl<C> Decode<C> for TagsOnWire {
     }
 }
 
-/// The status in the low seven bits, and the forgotten mark in the highest. Only a member that has left has the mark.
+/// The status in the low seven bits, and in the highest whether the member is forgotten (removed for good). That bit is
+/// valid only with the status `left`.
 struct StatusByte {
     status: Status,
     forgotten: bool,
@@ -293,7 +294,7 @@ type MetadataOnWire = (
     Option<WindowOnWire>,
 );
 
-/// A maintenance window and its remaining time, in milliseconds.
+/// A maintenance window: its length, its reason and its remaining time. The times are in milliseconds.
 type WindowOnWire = (u32, List<u8, MAINTENANCE_REASON_BYTES_MAX>, u32);
 
 fn millis(length: Duration) -> u32 {

@@ -1,5 +1,8 @@
 //! User event messages: gossip, acknowledgements, high-water marks (heads) and fetches over TCP.
 //!
+//! The *origin* is the member that published an event. Its events of one generation and delivery guarantee form a
+//! *sequence*, or *series*.
+//!
 //! ```text
 //!  gossip     A --Events------> some   in rounds; receivers forward events that are new to them
 //!  ack        C --EventAcks---> B,A    aggregated acks, back along the first two incoming links
@@ -181,14 +184,15 @@ pub struct EventValues {
     /// In the last frame, the retained range of each requested sequence that the sender knows. An
     /// empty range has `first > last`.
     ///
-    /// In an earlier frame, each span ends at the last event that an origin sent before a requested
-    /// generation.
+    /// In an earlier frame, each span ends at the last event that an origin sent before a requested generation. The
+    /// receiver needs that to deliver the generations in order.
     pub kept: List<EventSpan, EVENT_SPANS_MAX>,
     /// Whether this is the last frame.
     pub last: bool,
 }
 
-/// Lower bounds on ages, in milliseconds, for the events that follow.
+/// Lower bounds on ages, in milliseconds, for the events that follow. They tell a member which events were sent before
+/// it joined.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
 pub struct EventAges {
     /// The intended recipient, and the time for which the sender has known it.
@@ -196,12 +200,13 @@ pub struct EventAges {
     pub series: List<SeriesAges, EVENT_SPANS_MAX>,
     /// Samples of the sender's own events that no member has acknowledged.
     pub samples: EventSamples,
-    /// In the reply to a fetch, a requested generation whose last events the sender has renumbered.
+    /// In the reply to a fetch, a requested generation whose last events the sender has renumbered after its host was
+    /// reverted to a snapshot.
     pub renumbered: Option<Generation>,
 }
 
-/// Events with a hash of their content, which reveals a reused sequence number. A message has at
-/// most three, and one more per event that it carries.
+/// Events with a hash of their content, which reveals a sequence number that an origin has reused after a revert to a
+/// snapshot. A message has at most three samples, plus one per event that it carries.
 pub type EventSamples = List<(EventRef, u64), { EVENTS_PER_MESSAGE_MAX + 3 }>;
 
 /// The ages within one at-least-once sequence.
@@ -213,7 +218,8 @@ pub struct SeriesAges {
     pub ages: List<(u64, u64), EVENT_AGES_MAX>,
 }
 
-/// The sender's knowledge of the recipient, where that seems newer than the recipient's own.
+/// The sender's knowledge of the recipient, where that seems newer than the recipient's own. It tells a recipient that
+/// its host was reverted to a snapshot.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
 pub(crate) struct Ahead {
     pub generation: Generation,

@@ -20,9 +20,9 @@ use super::values::peer::Sender;
 use super::values::update::RecordUpdate;
 use super::values::{Ask, BucketSum, Cookie, Salt, ShortId};
 
-/// Maximum number of records that a digest lists individually.
+/// Maximum number of records that a digest lists individually. At four bytes each, they fit one datagram.
 pub const DIGEST_IDS_MAX: usize = 200;
-/// The number of buckets in the digest of a larger table.
+/// The number of buckets in the digest of a larger table. At two bytes each, their sums fit one datagram.
 pub const DIGEST_BUCKETS: usize = 512;
 /// Maximum record ids per message, chosen to fit a stream frame.
 pub const IDS_MAX: usize = 49_152;

@@ -1,4 +1,7 @@
 //! Optional tagged fields at the end of a message.
+//!
+//! A *push* is a [`News`](super::News) message. An *origin* is a member that publishes user events, and a *head* is the
+//! high-water mark of its events. A *seed* is the member that receives a join request.
 
 pub(super) mod coordinate;
 pub(super) mod patch;
@@ -83,14 +86,16 @@ impl Extension {
     /// On a join request: the joiner already lists other active members.
     pub const HAS_PEERS: u16 = 22;
 
-    /// On a join request: the joiner starts after the seed's events, and wants all their heads.
+    /// On a join request: the joiner is new, so it skips the events that the seed already has, and wants all their
+    /// heads.
     pub const NEW_MEMBER: u16 = 30;
 
-    /// On a join request: the joiner wants to be told before its name is checked. On a busy answer: the
-    /// check will follow when the request is repeated, without this mark, at the given address.
+    /// On a join request: the joiner wants notice before the seed probes another process that has the same name. A busy
+    /// answer with this mark is that notice. The joiner then repeats its request at the given address, without the
+    /// mark.
     pub const NAME_CHECK: u16 = 31;
 
-    /// On a push that accuses its recipient: the sender waits for the refutation.
+    /// On a push that declares its recipient suspect or dead: the sender waits for the refutation.
     pub const REFUTATION_WANTED: u16 = 32;
 
     /// On a push that precedes the table in a join reply: the sender is still looking for members
@@ -101,8 +106,8 @@ impl Extension {
     /// restarting, and the rest of their grace period.
     pub const AWAITED: u16 = 33;
 
-    /// On a push: the sender knows a later state of the recipient than the one that it has just
-    /// heard of.
+    /// On a push: the sender knows a later state of the recipient than the recipient has just shown, so the recipient's
+    /// host may have been reverted to a snapshot.
     pub const AHEAD: u16 = 26;
 
     /// The longest recent stall of an ack's sender, or of a nack's target. Omitted for a steady member.
@@ -239,6 +244,7 @@ impl Extension {
     #[must_use]
     pub fn reach(reports: &[ReachReport], room: usize) -> Option<(Self, usize)> {
         let room = room.saturating_sub(HEAD_BYTES).min(EXTENSION_BYTES_MAX);
+        // The list's length prefix takes one byte.
         let mut length = 1;
         let fitting = reports.iter().take(REPORTS_MAX).take_while(|report| {
             length += codec::encoded_bytes(*report);
@@ -267,7 +273,7 @@ impl Extension {
         Some(decoded.map(List::into_vec))
     }
 
-    /// Padding that fills `room` bytes, leaving at most two.
+    /// Padding that fills `room` bytes, except for a few that are too little for another extension.
     #[must_use]
     pub fn padding(room: usize) -> Vec<Self> {
         Self::zeros(Self::PADDING, room)

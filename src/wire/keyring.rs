@@ -1,9 +1,9 @@
 //! Keyring replication messages, sent only in encrypted clusters.
 //!
 //! ```text
-//!             A --KeyringTold-----> B   the whole keyring; B merges it
-//!             A <--KeyringHeld----- B   B's keys, if requested
-//!             A <--KeyringTold----- B   if B's keyring has newer entries
+//!             A --KeyringPush-----> B   the whole keyring; B merges it
+//!             A <--KeyringSummary-- B   B's keys, if requested
+//!             A <--KeyringPush----- B   if B's keyring has newer entries
 //! ```
 //!
 //! Some pings and their acks carry a keyring checksum. On a mismatch, the prober sends its keyring.

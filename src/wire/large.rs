@@ -15,7 +15,7 @@ use crate::member::{Generation, NameHash, NodeId, NodeName, StatusClaim, Version
 pub struct Announcement {
     /// The member's name.
     pub name: NodeName,
-    /// The winning claim.
+    /// The member's status, with the generation and incarnation that rank it.
     pub claim: StatusClaim,
     /// The latest heartbeat version in this generation; 0 if unknown.
     pub version: Version,
@@ -25,7 +25,7 @@ pub struct Announcement {
     pub address: SocketAddr,
     /// The digest of the metadata.
     pub digest: MetadataDigest,
-    /// A member that has the metadata: the sender or the sender's source.
+    /// A member from which the metadata can be fetched: the sender, or else the sender's own source for it.
     pub holder: NameHash,
 }
 

@@ -235,12 +235,13 @@ pub enum Update {
     Record(RecordUpdate),
     /// Only the status, for members it knows.
     Status(StatusUpdate),
-    /// All but tags and services, which are too large for a datagram.
+    /// The record without its tags and services, if those are too large for a datagram.
     Announced(Announcement),
 }
 
 impl MessageKind {
-    /// The kind under which metrics count this one. Ages and samples only add to a message of another kind.
+    /// The kind under which metrics count this one. Two kinds merely wrap another one in further data, and count as
+    /// that one.
     #[must_use]
     pub const fn counted_as(self) -> Self {
         match self {
@@ -331,7 +332,7 @@ messages! {
     Delta(Delta) = 10, "delta";
     /// See [`Checkpoint`].
     Checkpoint(Checkpoint) = 54, "checkpoint";
-    /// The reply of this process, which has reached the checkpoint. Others do not reply.
+    /// Names the sender, whose table has reached the checkpoint. A member that has not reached it sends no reply.
     CheckpointReached(Target) = 55, "checkpoint-reached";
 
     // Joining.
@@ -351,7 +352,7 @@ messages! {
     // Large metadata.
     /// See [`Pull`].
     Pull(Pull) = 32, "pull";
-    /// A part of the whole content, before [`Values`] that hold an excerpt.
+    /// A part of metadata that exceeds the limits of a record. The parts precede [`Values`] with an excerpt of it.
     MetadataPart(List<u8, PART_BYTES_MAX>) = 62, "metadata-part";
     /// See [`Values`].
     Values(Values) = 33, "values";
@@ -359,11 +360,11 @@ messages! {
     // User events.
     /// See [`Events`].
     Events(Events) = 40, "events";
-    /// An origin's broadcast or retry.
+    /// [`Events`] sent by the member that published them, with their ages.
     AgedEvents((EventAges, Events)) = 60, "aged-events";
     /// See [`EventAcks`].
     EventAcks(EventAcks) = 41, "event-acks";
-    /// Acks for their origin, with a sample of the last event that they cover.
+    /// [`EventAcks`] sent to the events' publisher, with a hash of the last event that they cover.
     SampledAcks((EventSamples, EventAcks)) = 61, "sampled-acks";
     /// See [`EventHeads`].
     EventHeads(EventHeads) = 42, "event-heads";

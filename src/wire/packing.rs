@@ -1,7 +1,7 @@
 //! Converts metadata to and from the form that whole records carry.
 //!
-//! The service definitions are compressed. If the result exceeds the limits of a record, the record
-//! holds an excerpt, and the whole content is fetched in parts.
+//! The service definitions are compressed. If the result exceeds the limits of a record, the record holds an *excerpt*,
+//! as much as fits. The whole *content*, all tags and services, is then fetched in parts.
 
 use std::sync::Arc;
 
@@ -14,13 +14,15 @@ use crate::member::{
 
 /// The tag that marks an excerpt. Its value is a hash of the whole content.
 const EXCERPT_KEY: &str = "_rumord.excerpt";
+/// Keeps these hashes apart from other uses of `keyed_hash`.
 const CONTENT_DOMAIN: u64 = 34;
 /// The maximum size of the whole content. It exceeds that of all valid metadata.
 pub const CONTENT_BYTES_MAX: usize = 3 << 20;
-/// The maximum size of one part of it.
+/// The maximum size of one part of it, chosen to fit a stream frame.
 pub const PART_BYTES_MAX: usize = 192 * 1024;
 
-/// The tags, including attributes, and the services.
+/// The tags and the services. The limit on the tags is doubled to leave room for *attributes*, the tags that rumord
+/// itself maintains.
 type Content = (
     List<(Text<TAG_KEY_BYTES_MAX>, Text<CONTENT_BYTES_MAX>), { 2 * TAGS_MAX }>,
     List<Service, METADATA_ENTRIES_MAX>,
@@ -54,6 +56,7 @@ fn with_definitions(
 pub fn pack(metadata: &Arc<Metadata>, compression: &mut Compression) -> (Arc<Metadata>, Vec<u8>) {
     let whole = compress(metadata, compression);
     let mut content = Vec::new();
+    // Metadata that happens to have the excerpt's tag must be sent as a real excerpt, or receivers would misread it.
     if whole.check_record_limits().is_ok() && !is_excerpt(&whole) {
         return (whole, content);
     }
@@ -89,7 +92,8 @@ fn hash(content: &[u8]) -> String {
     format!("{:016x}", keyed_hash(CONTENT_DOMAIN, content))
 }
 
-/// As much of `whole` as fits into a record. Discovery comes before the tags.
+/// As much of `whole` as fits into a record. Discovery needs the services and the attributes, so they come before the
+/// user's tags. The tag that marks the excerpt takes one entry.
 fn excerpt(whole: &Metadata, content: &[u8]) -> Metadata {
     let mut excerpt = Metadata {
         tags: SharedTags::from_iter([(EXCERPT_KEY.into(), hash(content))]),

@@ -1,4 +1,4 @@
-//! Query messages. Each may travel over UDP or TCP.
+//! Query messages. Each may travel over UDP or TCP. A is the query's *origin*, and B one of its recipients.
 //!
 //! ```text
 //!             A --QueryRequest--> B   repeated until A has the result

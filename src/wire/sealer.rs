@@ -1,4 +1,7 @@
 //! Encryption policy and key selection for frames.
+//!
+//! To *seal* a frame is to encrypt and authenticate it, and to *open* it is the reverse. During a key rotation, a peer
+//! may not have this node's primary key yet.
 
 pub(super) mod checksum;
 pub(super) mod sealing;
@@ -149,7 +152,7 @@ impl Sealer {
         }
     }
 
-    /// The key for frames to `to`: the one that peer uses, or else the primary key.
+    /// The key for frames to `to`: the one that the peer uses, or `None` for the primary key.
     #[must_use]
     pub fn key_for(&self, to: SocketAddr) -> Option<KeyId> {
         self.peers.get(&to).copied()
@@ -177,8 +180,8 @@ impl Sealer {
         }
     }
 
-    /// The reply to a request that cannot be decrypted: a bare header that shows how this node
-    /// encrypts. It is shorter than any request.
+    /// The reply to a request that cannot be decrypted: a bare header that shows how this node encrypts. It is shorter
+    /// than any request, so it cannot amplify traffic.
     #[must_use]
     pub fn mark(&self) -> Vec<u8> {
         match &self.ring {

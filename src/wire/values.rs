@@ -21,7 +21,7 @@ const CENTISECOND: u64 = 10_000_000;
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Hash)]
 pub struct ProbeSeq(pub u32);
 
-/// An elapsed time. Messages carry ages rather than timestamps because clocks differ.
+/// An elapsed time in seconds. Messages carry ages rather than timestamps because clocks differ.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Encode, Decode)]
 pub struct Age(pub u32);
 
@@ -139,8 +139,8 @@ pub struct PeriodPhase {
     pub phase: u16,
 }
 
-/// The high half of a name hash, used where space is tight. Members whose halves collide are
-/// covered by other messages.
+/// The high half of a name hash, used where space is tight. If two members have the same half, receivers ignore it, and
+/// learn about those members from messages with the whole hash.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct NameHashHigh(pub u32);
 
@@ -170,7 +170,8 @@ impl VersionLow {
         VersionLow((version.0 & 0xffff) as u16)
     }
 
-    /// The version with these bits that is nearest to `held`; at equal distance the earlier one.
+    /// The version with these bits that is nearest to `held`, the one that the receiver knows; at equal distance the
+    /// earlier one.
     #[must_use]
     pub fn nearest(self, held: Version) -> Version {
         let ahead = self.0.wrapping_sub(VersionLow::of(held).0);
@@ -222,7 +223,7 @@ impl RefusalCode {
     pub const FUTURE_GENERATION: RefusalCode = RefusalCode(3);
     /// The record is invalid.
     pub const RECORD: RefusalCode = RefusalCode(4);
-    /// The member was removed. Its tombstone is sent as the holder.
+    /// The member was removed. Its tombstone is sent in [`Refused::holder`](super::Refused::holder).
     pub const FORGOTTEN: RefusalCode = RefusalCode(6);
     /// The responder cannot decrypt the request.
     pub const KEY: RefusalCode = RefusalCode(7);

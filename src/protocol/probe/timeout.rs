@@ -1,7 +1,9 @@
 //! Handles a probe whose timeout has fired.
 //!
 //! The probe is *missed* if the timer fired on time. If this node was late itself, the ack may be waiting in its
-//! socket, so the probe is *void*. [`deadlines`](super::deadlines) computes the timeouts.
+//! socket, so the probe is *void*: it proves nothing, and is marked as `excused`. A *relay* probes a member for another
+//! node, the requester, and sends it a *nack* if the member stays silent. [`deadlines`](super::deadlines) computes the
+//! timeouts.
 
 use super::Prober;
 use super::deadlines::ack_timeout;
@@ -25,7 +27,7 @@ impl Prober {
     ) -> Option<(Probe, ProbeOutcome)> {
         let probe = *self.pending.get(seq)?;
         if let Purpose::TcpRelay { .. } = probe.purpose {
-            // The stream takes only one reply, so a late ack is of no use.
+            // The requester's TCP stream takes only one reply, so the probe need not be kept for a late ack.
             self.close_probe(cx, seq);
             self.answer_tcp_ping_req(cx, &probe, punctuality);
             return None;
@@ -62,7 +64,8 @@ impl Prober {
                 cx.timers.set(Timer::Probe(seq), cx.now, timeout);
                 return false;
             }
-            // These detect failures, so `repeat_probe` replaces them once their timer fires on time.
+            // Failure detection depends on these probes. Their timer starts again, and `repeat_probe` sends a new ping
+            // once it fires on time.
             Purpose::Scheduled | Purpose::Suspicion => {
                 cx.timers.set(Timer::Probe(seq), cx.now, timeout);
             }
@@ -71,7 +74,7 @@ impl Prober {
         !std::mem::replace(&mut pending.excused, true)
     }
 
-    /// Repeats a void probe, unless the member has answered since.
+    /// Repeats a void probe, unless the member has answered or restarted since.
     fn repeat_probe(
         &mut self,
         cx: &mut Context,
@@ -90,6 +93,7 @@ impl Prober {
         }
     }
 
+    /// Records a miss. The probe stays pending, so that a late ack still counts.
     fn fail_probe(
         &mut self,
         cx: &mut Context,
@@ -102,7 +106,7 @@ impl Prober {
         }
         self.record_path_miss(cx, piggyback, probe);
 
-        // A relay that was itself late sends no nack.
+        // A nack is evidence against the member, so a relay that was itself late sends none.
         if let Purpose::Relay {
             requester,
             asker,
@@ -115,8 +119,8 @@ impl Prober {
         }
     }
 
-    /// Redirects a late ack to the requester's advertised address. Nack and ack together are larger
-    /// than the request, whose source may be forged.
+    /// Makes a late ack go to the advertised address of `asker`, the requesting member, instead of the source of its
+    /// request. That source may be forged, and must not get both replies, which together exceed the request.
     fn redirect_late_ack(&mut self, cx: &Context, seq: ProbeSeq, asker: NameHash) {
         let advertised = cx.address_of(asker);
         let pending = self

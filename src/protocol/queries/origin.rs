@@ -1,9 +1,9 @@
 //! Sends queries, retries them and collects the results.
 //!
-//! The origin controls how much can arrive at once, whatever the size of the cluster. At most
-//! [`WINDOW`] UDP requests await a reply, and at most [`PUSH_CREDITS`] members may send their result
-//! unprompted. The other members are polled. Messages that exceed a datagram use at most
-//! [`STREAMS_MAX`] TCP connections. All open queries share these limits and take turns.
+//! The *origin*, the node that sends a query, controls how much can arrive at once, so that a large cluster cannot
+//! flood it with replies. At most [`WINDOW`] UDP requests await a reply, and at most [`PUSH_CREDITS`] members hold a
+//! *push credit*, which lets them send their result unprompted. The other members are polled. Messages that exceed a
+//! datagram use at most [`STREAMS_MAX`] TCP connections. All open queries share these limits and take turns.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -17,17 +17,18 @@ use crate::wire::{Message, QueryBody, QueryHeader, QueryRequest, QueryState, Que
 
 /// The maximum number of open queries.
 pub const OPEN_MAX: usize = 32;
-/// The number of queries that may start without a pause.
+/// The rate limit of new queries: this many may start without a pause, and then [`QUERIES_PER_SECOND`].
 pub const BURST: u32 = 100;
 const QUERIES_PER_SECOND: u32 = 20;
 /// The maximum number of UDP requests that await a reply.
 pub const WINDOW: usize = 128;
 /// The maximum number of recipients that may send their result without being polled.
 pub const PUSH_CREDITS: usize = 128;
-/// Half of the connections that the tokio driver opens at once.
+/// Queries may use half of the connections that the tokio driver opens at once. The rest are left for membership.
 const STREAMS_MAX: usize = 32;
 const STREAM_TIMEOUT: Duration = Duration::from_secs(5);
-/// The bounds of the retry interval, which is a quarter of the query's age.
+/// The bounds of the retry interval, which is a quarter of the query's age, so that a slow handler is polled less and
+/// less often.
 const RETRY_MIN: Duration = Duration::from_millis(100);
 const RETRY_MAX: Duration = Duration::from_millis(500);
 /// After this many unanswered requests, the next is also sent over TCP in case UDP is blocked.
@@ -85,7 +86,7 @@ impl Origin {
     pub(super) fn new() -> Self {
         Origin {
             last_id: 0,
-            // The bucket allows one overdraft.
+            // The bucket lets one query more than its size pass.
             rate: TokenBucket::new(QUERIES_PER_SECOND, BURST - 1),
             open: SortedMap::new(),
             udp_turn: 0,
@@ -177,7 +178,8 @@ impl Origin {
         self.advance(cx);
     }
 
-    /// Frees the window slot. The scheduled retry remains and becomes a poll.
+    /// Handles a recipient's confirmation that it has the query. That frees its slot in the window, and its scheduled
+    /// retry becomes a poll for the result.
     fn on_ack(&mut self, cx: &Context, key: Key, is_truncated: bool) {
         self.window.remove(&key);
         let Some(recipient) = self.recipient(key) else {
@@ -297,12 +299,13 @@ impl Origin {
         };
 
         let bytes = REQUEST_OVERHEAD + query.body.name.as_str().len() + query.body.payload.len();
+        // A request omits the payload once the recipient has acknowledged it, and then fits into a datagram.
         if recipient.is_truncated || (!recipient.has_acked && bytes > cx.datagram_budget()) {
             return query.tcp_queue.push_back(member);
         }
 
         recipient.unanswered += 1;
-        // Crashed members must not occupy all connections.
+        // This fallback stops at half of the connections, so that crashed members cannot occupy them all.
         if recipient.unanswered > UDP_ATTEMPTS && self.streams.len() < STREAMS_MAX / 2 {
             recipient.unanswered = 0;
             self.send_tcp(cx, key);

@@ -8,7 +8,8 @@ use crate::time::Instant;
 use crate::util::sorted::SortedMap;
 use crate::wire::QueryHeader;
 
-/// The number of ids remembered per origin. All lower ids count as received.
+/// The number of ids remembered per origin, the member that sends a query. All lower ids count as received, so this
+/// must well exceed the number of queries that an origin has open at once.
 const WINDOW: usize = 256;
 
 #[derive(Clone, Default, Debug)]
@@ -25,7 +26,8 @@ impl ReplayFilter {
     /// Records a query and returns whether it is certainly new.
     pub fn insert(&mut self, cx: &Context, header: &QueryHeader) -> bool {
         if !self.0.contains_key(&header.origin.member) {
-            // After a reset, an origin can be missing from the table while it is still retrying.
+            // Before adding an origin, drop those that are no longer members. One that may still be retrying is kept,
+            // because this node clears its member table after a long suspension.
             self.0.retain(|&origin, window| {
                 cx.table.get(origin).is_some() || cx.now.since(window.used_at) <= QUERY_TIMEOUT_MAX
             });
@@ -35,6 +37,7 @@ impl ReplayFilter {
             .get_or_insert_with(header.origin.member, Window::default);
         window.used_at = cx.now;
         let id = (header.origin.generation, header.id);
+        // A full window drops its lowest id. If that is the new one, the query is too old to tell from a duplicate.
         window.ids.insert(id) && (window.ids.len() <= WINDOW || window.ids.pop_first() != Some(id))
     }
 }

@@ -1,4 +1,7 @@
 //! Passes incoming queries to the application and caches its answers.
+//!
+//! The *origin*, the member that sent a query, repeats its request until it has the result, and the cache answers those
+//! repeats.
 
 use std::time::Duration;
 
@@ -23,6 +26,7 @@ const UDP_SENDS_MAX: u8 = 3;
 struct Entry {
     status: QueryStatus,
     deadline: Instant,
+    /// Whether the origin allows the result to be sent without a further request.
     may_push: bool,
     udp_sends: u8,
 }
@@ -48,8 +52,8 @@ impl Responder {
         self.is_enabled = true;
     }
 
-    /// Returns the reply to `request`. There is none if the request is for another generation, or
-    /// if the origin is unknown; an origin that has just joined succeeds with a retry.
+    /// Returns the reply to `request`. There is none if the request is for another generation, if this node has yielded
+    /// its name, or if the origin is unknown; an origin that has just joined succeeds with a retry.
     pub(super) fn on_request(
         &mut self,
         cx: &mut Context,
@@ -77,6 +81,8 @@ impl Responder {
             entry.may_push |= may_push;
             return Some(entry.status.clone());
         }
+        // A request without a body is a poll. If a polled or repeated query is not in the cache, it was evicted, and
+        // its handler must not run again.
         let body = match request.body {
             Some(body) if self.received.insert(cx, &header) => body,
             _ => {

@@ -1,8 +1,11 @@
 //! Decides when to verify that a batch of changes has spread.
+//!
+//! After many changes, gossip is more likely to have missed a member. The node then *checks*: it pings a random member
+//! to compare the fingerprints of their tables, and repeats that until one is equal.
 
-/// The number of changes that form a batch.
+/// The number of changes that form a batch. Fewer are left to the comparisons of the regular probes.
 const BATCH: u64 = 8;
-/// The maximum number of checks per batch.
+/// The maximum number of checks per batch, so that a lasting difference does not cause endless pings.
 const CHECKS_MAX: u8 = 5;
 
 /// Counts changes and the checks that follow them.
@@ -14,7 +17,7 @@ pub struct BatchCheck {
 }
 
 impl BatchCheck {
-    /// Records the table's `revision`. Returns whether a batch is unconfirmed.
+    /// Records the table's `revision`, which counts its changes. Returns whether a batch awaits its checks.
     pub fn count(&mut self, revision: u64) -> bool {
         let new_changes = revision.saturating_sub(self.revision);
         self.changes = self.changes.saturating_add(new_changes);

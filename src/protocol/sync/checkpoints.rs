@@ -20,7 +20,8 @@ use crate::wire::{
     CHECKPOINT_MEMBERS_MAX, Checkpoint, Fingerprint, Message, Progress, Sender, Target,
 };
 
-/// A table that stops changing within this time is left to the cheaper tracking of equal tables.
+/// A round asks nobody unless the table still changes this long after its start. A quiet table needs no questions,
+/// because members gossip which of them hold it.
 const BUSY_AFTER: Duration = Duration::from_secs(1);
 /// The time for which a round outlasts its wait, so that a polling caller can continue it.
 const LINGER: Duration = Duration::from_secs(2);
@@ -33,7 +34,7 @@ const TIMEOUT: Duration = Duration::from_secs(3);
 pub struct Checkpoints {
     /// The highest mark that is awaited, and the end of the last wait.
     wanted: Option<(u64, Instant)>,
-    /// The highest mark that has been reached.
+    /// The highest mark that all members have confirmed.
     reached: Option<u64>,
     round: Option<Round>,
 }
@@ -42,6 +43,7 @@ pub struct Checkpoints {
 struct Round {
     mark: u64,
     began: Instant,
+    /// The checkpoint: how far each record had come when the round began.
     records: BTreeMap<NameHash, Progress>,
     confirmed: BTreeSet<(NameHash, Generation)>,
     /// The members to ask in this pass, and the question.
@@ -50,7 +52,8 @@ struct Round {
 }
 
 impl Checkpoints {
-    /// Starts or continues a wait. `is_connected` says whether the table stands for the cluster.
+    /// Starts or continues a wait. No mark is reached unless this node `is_connected` to its cluster, because a node
+    /// that is cut off would have nobody to ask.
     pub fn request(&mut self, cx: &mut Context, mark: u64, length: Duration, is_connected: bool) {
         if is_connected && Some(mark) <= self.reached {
             return cx.emit(Event::CheckpointReached(mark));
@@ -125,7 +128,7 @@ impl Checkpoints {
         }
     }
 
-    /// Handles the fingerprint in an ack.
+    /// Handles the fingerprint in an ack. A member with this node's current table has all its earlier states too.
     pub fn on_fingerprint(&mut self, cx: &Context, sender: &Sender, fingerprint: Fingerprint) {
         if let Some(round) = &self.round
             && fingerprint.0 == cx.table.fingerprint()
@@ -161,7 +164,8 @@ impl Round {
             .filter(|[old, new]| old != new)
             .filter_map(|[old, new]| {
                 let (&member, _) = old.or(new)?;
-                // A record that was added or unlisted meanwhile is only left out of the fingerprint.
+                // No progress is demanded for a record that was added or has expired meanwhile. It is named only so
+                // that both sides leave it out of the fingerprint.
                 let least = new.and(old).map(|(_, &least)| least);
                 Some((member, least))
             })
@@ -201,6 +205,7 @@ pub fn answer_checkpoint(cx: &mut Context, stream: StreamId, checkpoint: &Checkp
     cx.answer(stream, own.map(Message::CheckpointReached).as_slice());
 }
 
+/// The progress of each record that the fingerprint covers.
 fn listed(cx: &Context) -> BTreeMap<NameHash, Progress> {
     let listed = cx.table.iter().filter(|(_, entry)| entry.listed);
     listed

@@ -1,8 +1,9 @@
 //! Finds the differing records of two tables from salted hashes.
 //!
-//! Records are compared by what the fingerprint covers. Two record ids collide with probability
-//! 2^-32 and two bucket sums with 2^-16. The fingerprints then still differ, and the next sync uses
-//! another salt.
+//! A *record id* is a salted 32-bit hash of the part of a record that the table's fingerprint covers. A small table is
+//! summarised by its ids. A large one is split into *buckets* with a 16-bit sum each, and ids are then exchanged only
+//! for the buckets that differ. Two record ids collide with probability 2^-32 and two bucket sums with 2^-16. The
+//! fingerprints then still differ, and the next sync uses another salt.
 
 use crate::member::NameHash;
 use crate::wire::{
@@ -108,6 +109,7 @@ fn lacking(salt: Salt, table: impl Iterator<Item = RecordHash>, mut ids: Vec<Sho
         .zip(held)
         .filter_map(|(id, held)| (!held).then_some(id))
         .collect();
+    // One message holds no more. A later sync finds the rest.
     here.truncate(IDS_MAX);
     Lacking { there, here }
 }

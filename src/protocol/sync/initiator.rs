@@ -19,9 +19,9 @@ use crate::protocol::probe::Prober;
 use crate::util::situation;
 use crate::wire::{Advice, Ask, Delta, Difference, Digest, List, Message, Salt, ShortId};
 
-/// A sync that transfers this many records is repeated, since more may have arrived meanwhile.
+/// A sync that transfers this many records is repeated as a *follow-up*, since more may have arrived meanwhile.
 const BULK: usize = 16;
-/// The maximum number of follow-ups, and their delay.
+/// The maximum number of follow-ups, so that a busy cluster does not sync without end, and their delay.
 const FOLLOW_UPS_MAX: u8 = 6;
 const FOLLOW_UP: Duration = Duration::from_millis(100);
 /// The maximum number of records requested over UDP, so that the reply fits into a few datagrams.
@@ -35,7 +35,7 @@ pub enum ReplySource {
 }
 
 impl AntiEntropy {
-    /// Starts a sync with `member` that the trigger has allowed.
+    /// Starts a sync with `member` that the `SyncTrigger` has allowed.
     pub(super) fn start(
         &mut self,
         cx: &mut Context,
@@ -130,6 +130,7 @@ impl AntiEntropy {
 
         // An ack that a paused peer sent late must not block all syncs for minutes.
         let round_trip = round_trip.map(|mean| mean.min(cx.config.probe_period));
+        // Under congestion, the estimated queueing delay is added with a margin.
         let patience = session.patience(round_trip) + 2 * cx.backoff.delay();
         cx.timers.set(Timer::Exchange, cx.now, patience);
     }
@@ -150,7 +151,8 @@ impl AntiEntropy {
         }
     }
 
-    /// Abandons the sync with an overloaded peer. The difference will show again with another.
+    /// Abandons the sync with an overloaded peer. A later comparison with another member will show the difference
+    /// again.
     pub fn on_busy(&mut self, cx: &mut Context, prober: &mut Prober, stream: ExchangeId) {
         if self.awaits(stream) {
             self.abandon(cx, prober);
@@ -247,7 +249,8 @@ impl AntiEntropy {
 
         match answer.advice {
             Advice::GoOn => self.reconcile(cx, prober, answer),
-            // The answer has brought the first cookie, with which the peer will send its whole reply.
+            // The peer withholds a large UDP reply until this node echoes a cookie, which proves its address. This
+            // answer has brought the first one. If the peer asks again, TCP proves the address instead.
             Advice::ProveAddress if !had_cookie && session.path() == Path::Datagrams => {
                 session.start_over();
                 self.send_digest(cx, prober);

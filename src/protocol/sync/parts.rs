@@ -3,7 +3,8 @@
 use crate::protocol::context::Context;
 use crate::wire::{self, Bucket, List, RecordUpdate, ShortId, Table};
 
-/// The maximum number of datagrams per reply or delta.
+/// The maximum number of datagrams per reply or request. Anything larger uses TCP, since one lost datagram repeats the
+/// whole attempt.
 pub(super) const DATAGRAMS_MAX: usize = 4;
 /// The maximum size of a message without buckets, ids and records.
 const FIXED_BYTES_MAX: usize = 96;
@@ -11,9 +12,10 @@ const FIXED_BYTES_MAX: usize = 96;
 const BUCKET_BYTES_MAX: usize = 6;
 /// Bytes of one id.
 const ID_BYTES: usize = 4;
-/// Bytes of records in one frame.
+/// Bytes of records in one frame. This leaves a quarter of the frame limit for the rest of the message.
 const FRAME_RECORD_BYTES: usize = 192 * 1024;
-/// A larger table begins with an empty frame, so that a joiner on a slow link knows that it is coming.
+/// If the first frame of a table would be larger than this, an empty one precedes it. A joining node on a slow link
+/// then knows early that the table is coming.
 const PROMPT_BYTES_MAX: usize = 16 * 1024;
 
 /// The content of one message.
@@ -54,6 +56,7 @@ impl Parts {
     fn part_for(&mut self, bytes: usize) -> &mut Part {
         let is_full = |part: &Part| {
             let filled = part.bytes > 0 && part.bytes + bytes > self.room;
+            // The wire format also limits the number of records in a message.
             filled || part.records.len() >= List::<(), 4096>::MAX
         };
         if self.parts.last().is_none_or(is_full) {
@@ -97,7 +100,7 @@ impl Parts {
     }
 }
 
-/// All listed records, split into frames for a joiner.
+/// All records except expired tombstones, split into frames for a joining node.
 pub fn table_frames(cx: &Context) -> Vec<Table> {
     let mut parts = Parts::for_frames();
     for (_, entry) in cx.table.iter().filter(|(_, entry)| entry.listed) {

@@ -1,7 +1,8 @@
 //! The responding side of a sync, and its rate limits.
 //!
-//! The initiator sends a *digest* of its table, and then *deltas* with the records that this node lacks and the ids
-//! of those that it wants. Both are answered with a *difference*, over the transport on which they came.
+//! The initiator sends a *digest* of its table, and then *deltas* with the records that this node lacks and the ids of
+//! those that it wants. Both are answered with a *difference*, over the transport on which they came. A UDP reply
+//! carries a *cookie*, which the initiator echoes to prove that its source address is not forged.
 
 use std::net::SocketAddr;
 
@@ -18,7 +19,7 @@ use crate::wire::{
     ShortId, Summary,
 };
 
-/// The maximum number of concurrently served table streams.
+/// The maximum number of concurrently served table streams. Each can hold a copy of the whole table.
 pub const TABLES_SERVED_MAX: usize = 8;
 /// The maximum number of tracked multi-frame deltas.
 pub const PARTIAL_DELTAS_MAX: usize = 256;
@@ -33,7 +34,7 @@ struct Answer {
     buckets: Vec<Bucket>,
     wanted: Vec<ShortId>,
     records: Vec<NameHash>,
-    /// This node's retention, if the initiator's is shorter.
+    /// The time for which this node lists dead and left members, if the initiator's is shorter.
     retention: Option<RetentionClaim>,
 }
 
@@ -129,8 +130,8 @@ impl AntiEntropy {
         self.send_difference(cx, asked, asker, delta.ask, delta.cookie, answer);
     }
 
-    /// Applies the stream limit, and the hashing budget to UDP requests for which the table
-    /// `is_hashed`.
+    /// Whether a request is within the limits. A stream needs a free slot. A UDP request is charged to the hashing
+    /// budget if the table `is_hashed` to answer it.
     fn may_answer(&mut self, cx: &mut Context, asked: RequestSource, is_hashed: bool) -> bool {
         match asked {
             RequestSource::Stream(stream) => {
@@ -230,6 +231,7 @@ impl AntiEntropy {
             is_proven || messages.iter().map(encoded).sum::<usize>() <= request.bytes
         };
 
+        // A retry with the cookie helps only if the answer fits UDP, and the cookie is all that is missing.
         let can_prove = parts.is_some() && is_advertised && !has_cookie;
         let whole = parts.map(|parts| difference_messages(cx, parts, heading, Advice::GoOn));
         if let Some(whole) = whole.filter(|whole| may_send(whole)) {
@@ -245,8 +247,8 @@ impl AntiEntropy {
         if may_send(&reply) { reply } else { Vec::new() }
     }
 
-    /// The cookie for `address` in the current time window or an earlier one. Echoing it
-    /// proves the address for one to two windows.
+    /// The cookie for `address` in the current time window or an earlier one. Echoing it proves the address for one to
+    /// two windows. A window is half of the pause tolerance, so a cookie counts no longer than a recent ack does.
     fn cookie(&self, cx: &Context, address: SocketAddr, windows_ago: u64) -> Cookie {
         let length = nanos(cx.config.pause_tolerance).max(2) / 2;
         let window = (cx.now.as_nanos() / length).wrapping_sub(windows_ago);

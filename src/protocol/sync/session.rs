@@ -12,7 +12,7 @@ const TRIES_MAX: u8 = 4;
 /// The maximum number of requests per sync. A reply can cause another request, which a hostile peer
 /// must not keep up.
 const REQUESTS_MAX: u8 = 32;
-/// The maximum number of datagrams in one reply.
+/// The maximum number of datagrams accepted as one reply. It is twice what a responder sends.
 pub const PARTS_MAX: usize = 8;
 
 /// The transport of an attempt.
@@ -28,7 +28,7 @@ pub enum Path {
 struct Open {
     ask: Ask,
     stream: Option<ExchangeId>,
-    /// The parts of a UDP reply received so far.
+    /// A bit for each part of a UDP reply that has arrived.
     heard: u32,
 }
 
@@ -38,14 +38,15 @@ pub struct Session {
     pub member: NameHash,
     /// The salt for record ids.
     pub salt: Salt,
-    /// The address cookie that the member issued.
+    /// The cookie that the member issued. Echoing it proves that this node's source address is not forged.
     pub cookie: Option<Cookie>,
     /// Records that changed one of the two tables.
     pub moved: usize,
     /// The number of records sent, which bounds how many the member can claim to have merged.
     pub sent: usize,
-    /// The number of follow-up syncs left.
+    /// How many more times the sync may be repeated for having moved many records.
     pub follow_ups: u8,
+    /// The number of the current attempt, from 0. A sync that starts over TCP skips the UDP attempts.
     tries: u8,
     requests: u8,
     open: Vec<Open>,
@@ -120,6 +121,7 @@ impl Session {
             return false;
         };
         let open = &mut self.open[at];
+        // A stream delivers the parts in order. Datagrams can be reordered or duplicated, so they are counted.
         if open.stream.is_some() {
             if place.is_last() {
                 self.open.remove(at);
@@ -155,7 +157,8 @@ impl Session {
     /// The reply timeout on the current transport.
     #[must_use]
     pub fn patience(&self, round_trip: Option<Duration>) -> Duration {
-        /// The minimum UDP timeout, and its length in round trips.
+        /// The minimum UDP timeout, and its length in round trips. The wait includes the time in which the peer hashes
+        /// its table.
         const DATAGRAMS: Duration = Duration::from_millis(60);
         const ROUND_TRIPS: u32 = 8;
         /// The idle timeout of a stream.

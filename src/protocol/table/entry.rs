@@ -1,4 +1,4 @@
-//! A table entry and its contribution to the fingerprint.
+//! A table entry and its contribution to the fingerprint, the checksum by which two nodes compare their tables.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -7,6 +7,7 @@ use crate::member::{HeartbeatState, Metadata, Record, Status, StatusClaim, Versi
 use crate::time::Instant;
 use crate::wire::{Age, RecordUpdate};
 
+/// Keeps these hashes apart from other uses of `keyed_hash`.
 const FINGERPRINT_DOMAIN: u64 = 3;
 
 /// One member, with the heartbeat statistics `A`.
@@ -24,10 +25,12 @@ pub struct Entry<A> {
     /// Whether the entry is shown, gossiped and part of the fingerprint. An expired tombstone only
     /// rejects older records.
     pub listed: bool,
-    /// Whether this node declared the member dead during isolation, without gossiping it.
+    /// Whether this node declared the member dead while it could reach no peer. Such a verdict is not gossiped.
     pub isolated_verdict: bool,
-    /// Whether the member has been active ever since it had the record's metadata.
+    /// Whether the record's metadata is still shown if it belongs to the member's previous process. That holds if the
+    /// member has been alive or suspect throughout its restart.
     pub keeps_metadata: bool,
+    /// The statistics of the member's heartbeats, for the failure detector.
     pub arrivals: A,
 }
 
@@ -120,6 +123,7 @@ impl<A> Entry<A> {
     ) -> bool {
         let after = self.record.claim;
         let gone = !after.status.is_active();
+        // A restart begins a new status, and so does a different claim about a member that is gone.
         let is_new_status = after.status != before.status
             || after.process() != before.process()
             || (gone && after != before);
@@ -151,7 +155,8 @@ pub struct Change {
     pub after: StatusClaim,
     /// Whether the name's spelling, address, tags, services or wire versions changed.
     pub metadata: bool,
-    /// Whether only the tags or services changed, and they are small enough to be pushed whole.
+    /// Whether only the tags or services changed, and they fit into a datagram. Gossip treats such a change as less
+    /// urgent.
     pub is_routine: bool,
     /// The start of the previous status.
     pub since: Instant,
@@ -178,6 +183,7 @@ pub(super) fn change(before: &Record, after: &Record, since: Instant) -> Option<
     })
 }
 
+/// See [`Change::is_routine`].
 fn is_routine(before: &Record, after: &Record) -> bool {
     let (Some(old), Some(new)) = (before.current_metadata(), after.current_metadata()) else {
         return false;
@@ -192,6 +198,7 @@ fn is_routine(before: &Record, after: &Record) -> bool {
 /// A record's contribution to the fingerprint.
 pub(super) fn record_hash(record: &Record) -> u64 {
     let claim = &record.claim;
+    // A suspicion is brief, and must not make the tables differ.
     let status = match claim.status {
         Status::Suspect => Status::Alive,
         status => status,
@@ -208,7 +215,7 @@ pub(super) fn record_hash(record: &Record) -> u64 {
     bytes[30] = status as u8;
     bytes[31] = u8::from(claim.forgotten);
     bytes[32..40].copy_from_slice(&metadata.to_be_bytes());
-    // Copies of one identity can share a version but always differ in their address.
+    // Two processes started from copies of one data directory can agree in all of the above, but not in their address.
     if let Some(address) = record.current_metadata().map(|metadata| metadata.address) {
         let ip = match address.ip() {
             IpAddr::V4(ip) => ip.to_ipv6_mapped(),

@@ -18,14 +18,17 @@ const NODES: usize = 5;
 const UNIT: Duration = Duration::from_secs(60);
 /// The tombstone lifetime, in units.
 const LIFE: u64 = 100;
-/// The length of a history.
+/// The length of a history, which is one random run.
 const END: u64 = 8 * LIFE;
 /// The failure detection time.
 const DETECTION: u64 = 3;
+/// The interval at which a node expires its tombstones.
 const SWEEP: u64 = 20;
+/// The longest delay of a message.
 const DELAY_MAX: u64 = 2;
 /// The socket buffer size. A full buffer drops new messages.
 const BACKLOG_MAX: usize = 4;
+/// The largest relative error of a clock's speed.
 const DRIFT_MAX: f64 = 0.01;
 
 /// The fault that one node suffers.
@@ -75,6 +78,7 @@ struct Node {
     /// The speed of the node's clock.
     rate: f64,
     offset: u64,
+    /// The node's phase within [`SWEEP`].
     sweeps_at: u64,
     had_purged: bool,
     backlog: Vec<RecordUpdate>,
@@ -98,6 +102,7 @@ struct History {
     victim: usize,
     since: u64,
     until: u64,
+    /// The time at which the sixth member dies.
     ends_at: u64,
     /// The messages in flight with their receivers, by arrival time.
     flying: BTreeMap<u64, Vec<(usize, RecordUpdate)>>,
@@ -105,6 +110,7 @@ struct History {
 }
 
 impl History {
+    /// The fault lasts for at most `longest` tombstone lifetimes.
     fn new(seed: u64, trouble: Trouble, longest: f64, ages: Ages) -> Self {
         let mut rng = Xoshiro256PlusPlus::seed_from_u64(seed);
         let name: NodeName = "x".parse().expect("valid");
@@ -225,6 +231,7 @@ impl History {
             return;
         };
         let backlog = std::mem::take(&mut self.nodes[self.victim].backlog);
+        // A real node resets after a suspension of a quarter of the tombstone lifetime.
         let long = self.until - self.since > LIFE / 4;
         if long && waking != Waking::GoesOn {
             let node = &mut self.nodes[self.victim];
@@ -308,6 +315,7 @@ fn histories(count: u64, trouble: Trouble, longest: f64, ages: Ages) -> Seen {
     all
 }
 
+/// The faults as the protocol really handles them, each with its longest duration in tombstone lifetimes.
 const RIGHT: [(Trouble, f64); 4] = [
     (Trouble::Cut, 0.45),
     (Trouble::Cut, 3.0),

@@ -8,7 +8,7 @@ const SMALL: usize = 64;
 /// The first step of the exponential search: one cache line.
 const STEP: usize = 8;
 
-/// The hash ring as a sorted list, at 12 bytes per member. Lookups touch little memory and
+/// The *ring* of members, sorted by name hash, as a list of 12 bytes per member. Lookups touch little memory and
 /// appending is cheap.
 #[derive(Clone, Debug, Default)]
 pub struct Index {
@@ -51,7 +51,8 @@ impl Index {
         }
     }
 
-    /// The position of the only member whose hash has the high half `high`. `near` is tried first.
+    /// The position of the only member whose hash has the high half `high`. The position `near` is the caller's guess,
+    /// and is tried first.
     #[must_use]
     pub fn single_with(&self, high: NameHashHigh, near: usize) -> Option<usize> {
         let at = |position: usize| {

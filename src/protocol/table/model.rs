@@ -18,6 +18,7 @@ enum Step {
     Tell(usize, StatusClaim, u32),
     /// A sweep after this many hours.
     Sweep(u32),
+    /// Sets or lifts the local verdict of an isolated node against a member.
     Verdict(usize, bool),
     DropActive,
 }
@@ -201,7 +202,7 @@ impl Pair {
     }
 }
 
-/// Names whose hashes begin with these `bits` bits.
+/// `count` names whose hashes have the value `begin` in their first `bits` bits.
 fn names(count: usize, bits: u32, begin: u64) -> Vec<NodeName> {
     let lies = |name: &NodeName| {
         let hash = u64::from_be_bytes(name.hash().to_wire());

@@ -1,10 +1,10 @@
 //! The retention in force: the longest `dead_retention` of any running member.
 //!
-//! Members that unlist a tombstone at different ages have different fingerprints in between. The
-//! sync that follows carries each side's retention and the process that has it. A table borrows a
-//! longer one for as long as that process is active, and lists its expired tombstones again. No
-//! message can shorten a retention, so a member with a tiny one does not weaken the others'
-//! tombstones.
+//! A table lists a dead or left member, its *tombstone*, for the retention. If two members had different retentions,
+//! their fingerprints would differ while only one of them lists it. The sync that follows therefore carries each side's
+//! retention and the process that has it. A table *borrows* a longer one for as long as that process is active, and
+//! lists its expired tombstones again. No message can shorten a retention, so a member with a tiny one does not weaken
+//! the others' tombstones.
 
 use std::time::Duration;
 
@@ -71,8 +71,8 @@ impl<A> Table<A> {
         }
     }
 
-    /// Returns to the own retention once the lender has stopped. Purging pauses, because the next
-    /// sync may find another member with a long one.
+    /// Returns to the own retention once the member with the longer one has stopped. Purging then pauses, because the
+    /// next sync may find another member with a long retention, and need the tombstones again.
     pub(super) fn review_retention(&mut self, now: Instant) {
         if self
             .retention

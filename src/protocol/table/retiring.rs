@@ -1,5 +1,5 @@
-//! Tombstone expiry. A departed member is first gossiped, then only rejects older records, and is
-//! finally purged.
+//! Tombstone expiry. A departed member is *listed* for the retention: it is gossiped, and counts in the fingerprint. It
+//! is then *unlisted*, and only rejects older records. Finally it is purged.
 
 use std::time::Duration;
 
@@ -8,9 +8,9 @@ use crate::member::{NameHash, Record, Status};
 use crate::time::Instant;
 use crate::wire::RecordUpdate;
 
-/// The tolerated difference in expiry time between nodes. It covers the sweep interval, ages
-/// rounded to seconds and this share of clock drift.
+/// The tolerated difference in expiry time between nodes. It covers the sweep interval, and ages rounded to seconds.
 const AGE_MARGIN: Duration = Duration::from_secs(5);
+/// The retention divided by this is added to the margin, which allows for 200 ppm of clock drift.
 const AGE_MARGIN_SHARE: u32 = 5000;
 
 impl<A> Table<A> {
@@ -88,7 +88,8 @@ impl<A> Table<A> {
         other == without || other == without.wrapping_add(entry::record_hash(&dead))
     }
 
-    /// Whether the update dates a known death or leave much later than this table does.
+    /// Whether the update dates a known death or leave much later than this table does. Its sender would then list the
+    /// member for longer than the others.
     #[must_use]
     pub fn is_younger(&self, now: Instant, incoming: &RecordUpdate) -> bool {
         let Some(entry) = self.get(incoming.record.name.hash()) else {

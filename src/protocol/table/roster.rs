@@ -8,6 +8,7 @@ use crate::member::Record;
 /// The alive members with which simulated nodes start, sorted and hashed once for all of them.
 #[derive(Debug)]
 pub struct Roster {
+    /// Each record with its contribution to the table's fingerprint.
     members: Vec<(Arc<Record>, u64)>,
 }
 

@@ -9,6 +9,7 @@ use std::net::SocketAddr;
 
 use crate::member::{NameHash, Record, Site, keyed_hash};
 
+/// Keeps these hashes apart from other uses of `keyed_hash`.
 const ZONE_DOMAIN: u64 = 41;
 
 /// The hashes of a region and a zone, in which 0 stands for a missing tag.
@@ -27,6 +28,7 @@ pub(super) struct Place {
 impl Place {
     /// A restarted member keeps the place of its previous run until its metadata arrives.
     pub(super) fn of(record: &Record) -> Self {
+        // The low bit is set, because 0 stands for a missing tag.
         let hash = |tag: &str| keyed_hash(ZONE_DOMAIN, tag.as_bytes()) as u32 | 1;
         record
             .metadata
@@ -53,6 +55,7 @@ pub struct Zones {
     own: ZoneKey,
     /// Sorted, as are the members of each zone. No zone is empty.
     zones: Vec<(ZoneKey, Vec<NameHash>)>,
+    /// The zone of each address. The key includes the member, because two members can claim one address.
     addresses: BTreeMap<(SocketAddr, NameHash), ZoneKey>,
 }
 
@@ -94,8 +97,8 @@ impl Zones {
         }
     }
 
-    /// The rings that gossip follows, if tags name several zones. All members must follow them, because each
-    /// relies on its predecessors.
+    /// The rings that gossip follows, if tags name several zones. Members without tags follow them too, because each
+    /// member relies on its predecessors to pass updates on.
     pub fn rings(&self) -> Option<ZoneRings<'_>> {
         let tagged = self.zones.len() - usize::from(self.position(UNTAGGED).is_ok());
         if tagged < 2 {
@@ -149,7 +152,8 @@ impl<'a> ZoneRings<'a> {
         self.zones.len() - 1
     }
 
-    /// The argument for [`other_zone`](Self::other_zone) that gives the zone of `record`, if there is one.
+    /// The argument for [`other_zone`](Self::other_zone) that gives the zone of `record`, unless that is unknown or
+    /// this node's own.
     pub fn position_of(self, record: &Record) -> Option<usize> {
         let index = self
             .zones

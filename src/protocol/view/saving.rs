@@ -32,7 +32,7 @@ impl Node {
 
 #[doc(hidden)]
 impl Node {
-    /// The listed members that have not left, and the cached peers.
+    /// The members that have not left, and the cached former members that the table no longer has.
     fn members_to_save(&self, now: Instant) -> Vec<Remembered> {
         let others = self
             .members(now)
@@ -44,6 +44,8 @@ impl Node {
                 node_id: member.node_id,
                 generation: member.generation,
                 silence: match member.status {
+                    // A member counts as silent only if it is known to be down. A node that reaches nobody cannot tell,
+                    // and a member in maintenance stays suspect instead of being declared dead.
                     Status::Dead if !member.isolated_verdict => now.since(member.since),
                     Status::Suspect if member.maintenance_ends.is_some() => now.since(member.since),
                     _ => Duration::ZERO,
@@ -58,15 +60,15 @@ impl Node {
         listed.chain(cached).collect()
     }
 
-    /// The node's place in its cluster, with the join list that it started with. Add the entries that
-    /// were configured since. While it has no view, keep the previous run and its members, so that a
-    /// start with a wrong join list does not erase the way back.
+    /// The node's record of its cluster, with the join list that it started with. The caller adds the entries that were
+    /// configured since. While the result has no `view`, the caller should keep the previous run's record and members.
+    /// A start with a wrong join list then does not erase the addresses that lead back to the cluster.
     #[must_use]
     pub fn last_run(&self) -> LastRun {
         self.subsystems.lifecycle.rejoin.last_run(&self.cx)
     }
 
-    /// The view to be restored in the next run. `None` if this node has never been a member.
+    /// What this node knows of its peers, to be restored in the next run. `None` if this node has never been a member.
     #[must_use]
     pub fn last_view(&self) -> Option<LastView> {
         self.subsystems.lifecycle.rejoin.last_view(&self.cx)
@@ -95,8 +97,8 @@ impl Node {
         self.subsystems.piggyback.events.peer_age(name.hash(), now)
     }
 
-    /// The local event up to which other members have stored all that is owed to them, to be
-    /// restored in a later run.
+    /// The last local event that has been *handed over*: other members have stored it and the earlier ones that they
+    /// need. It is to be restored in a later run.
     #[must_use]
     pub fn last_handed_over(&self) -> Option<EventRef> {
         let awaited = self.subsystems.lifecycle.rejoin.awaited(&self.cx);

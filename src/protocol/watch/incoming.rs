@@ -1,4 +1,6 @@
-//! The watches that other members hold on this node.
+//! The [watches](super) that other members hold on this node: idle TCP connections that close when it exits.
+//!
+//! An empty answer, `cx.answer(stream, &[])`, closes a stream.
 
 use rand::Rng;
 
@@ -42,7 +44,8 @@ impl IncomingWatches {
         true
     }
 
-    /// Answers a handshake. A refusal closes the stream, because a plain ack would stop retries.
+    /// Answers a handshake. A refusal closes the stream without an ack. The watcher would conclude from a plain ack
+    /// that this node has no support for watches, and never retry.
     fn accept(&mut self, cx: &mut Context, stream: StreamId, ping: &Ping, hello: WatchHandshake) {
         let member = ping.sender.member;
         let is_for_us =
@@ -115,10 +118,10 @@ impl IncomingWatches {
         });
     }
 
-    /// Ends each watch with the status left, which thus arrives before the FIN.
+    /// Sends the status `left` over each watch before closing it, so that the watcher does not report a crash.
     pub(super) fn announce_leave(&mut self, cx: &mut Context) {
         let claim = cx.own_claim();
-        // A node that restarts or has lost its name keeps its status.
+        // A node that stops in order to restart, or has lost its name to another process, has not left.
         if claim.status != Status::Left {
             return;
         }

@@ -1,4 +1,4 @@
-//! The watches that this node holds on its ring successors.
+//! The [watches](super) that this node holds: idle TCP connections to its successors on the ring of name hashes.
 //!
 //! A watch without a connection reconnects after an exponential backoff. Two situations cannot wait for that, and
 //! first get a few [`QuickRetries`]: a new watch, and one that its member has just closed.
@@ -15,7 +15,7 @@ use crate::protocol::interface::effects::{ExchangeId, WatchAction, WatchEnd};
 use crate::time::{Instant, doubled};
 use crate::wire::{Ack, Message, News, Ping, ProbeSeq, Target, WatchHandshake};
 
-/// The number of watched successors.
+/// The number of watched successors. With two, an exit is still noticed if one watcher stops at the same time.
 const WATCHED: usize = 2;
 /// The delays of [`QuickRetries::Opening`].
 const OPENING_DELAYS: &[Duration] = &[Duration::from_millis(10), Duration::from_millis(50)];
@@ -42,7 +42,8 @@ pub enum WatchSignal {
 #[derive(Clone, Debug, Default)]
 pub struct OutgoingWatches {
     watches: Vec<Watch>,
-    /// The member and the time of the last loss of an established watch, if the member closed it.
+    /// The member whose established watch ended last, and when. It is set only if the member closed the connection, as
+    /// an exit does.
     closed: Option<(NameHash, Instant)>,
 }
 
@@ -61,7 +62,8 @@ struct Watch {
     quick_retries: QuickRetries,
     /// The number of times that the backoff has doubled.
     backoffs: u32,
-    /// A FIN before this time starts no check for an exit, so that a proxy cannot cause a reconnect loop.
+    /// A FIN before this time starts no check for an exit, so that a proxy that keeps closing the connection cannot
+    /// cause a reconnect loop.
     next_exit_check: Instant,
 }
 
@@ -146,7 +148,7 @@ impl OutgoingWatches {
         self.established().next().is_none().then_some(at)
     }
 
-    /// Handles proof that `member` was alive after `asked_at`, and so had not exited before.
+    /// Handles proof that `member` was alive after `asked_at`, so that an earlier close of its watch was no exit.
     pub fn on_alive(&mut self, member: NameHash, asked_at: Instant) {
         self.closed
             .take_if(|(peer, closed_at)| *peer == member && *closed_at <= asked_at);

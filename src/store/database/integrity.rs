@@ -46,7 +46,8 @@ pub(super) fn repair(connection: &mut Connection, path: &Path) -> rusqlite::Resu
         // The record precedes the commit, so that a crash cannot hide the loss.
         files::record_damage(path, "-row")
             .map_err(|error| failure(SQLITE_IOERR, error.to_string()))?;
-        // The watermark would take a deleted last entry for a further loss. It may be absent.
+        // The watermark file repeats the id of the newest entry. If that entry was just deleted, the file would report
+        // a second loss. It may be absent.
         let _ = fs::remove_file(watermark_of(path));
     }
     transaction.commit()?;
@@ -59,6 +60,7 @@ pub(super) fn repair(connection: &mut Connection, path: &Path) -> rusqlite::Resu
 }
 
 fn run_pragma(connection: &Connection, check: &str) -> rusqlite::Result<()> {
+    // The argument stops the check at the first error.
     let query = format!("pragma {check}(1)");
     let verdict: String = connection.query_row(&query, [], |row| row.get(0))?;
     if verdict != "ok" {

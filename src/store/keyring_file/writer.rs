@@ -75,8 +75,8 @@ impl KeyringWriter {
         drop(locked(&self.file));
     }
 
-    /// Ensures that the keyring is saved. Returns `None` if that needs a retry which is neither due nor
-    /// urgent.
+    /// Writes any unsaved keyring. Unless the write `is_urgent`, it waits for the retry time, and the result is `None`
+    /// until then.
     pub(crate) fn settle(&self, is_urgent: bool) -> Option<io::Result<()>> {
         let file = locked(&self.file);
         if locked(&self.unsaved).is_none() {
@@ -87,6 +87,7 @@ impl KeyringWriter {
         let ring = locked(&self.unsaved).take_if(due)?.ring;
         let outcome = file.write(&ring);
         if outcome.is_err() {
+            // A newer keyring that arrived during the write takes precedence.
             locked(&self.unsaved).get_or_insert(Unsaved::new(ring));
         }
         Some(outcome)

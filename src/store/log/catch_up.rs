@@ -34,6 +34,7 @@ impl SqliteStore {
         retention.bytes = bytes.or(retention.bytes);
     }
 
+    /// Replies with the unexpired events of `ranges`, until [`FETCH_BUDGET`] is spent.
     pub(crate) fn read_ranges(
         &self,
         ranges: Vec<EventRange>,
@@ -64,6 +65,7 @@ impl SqliteStore {
             .retain(|_| stored_at.next().is_none_or(|&at| at >= cutoff));
     }
 
+    /// The time on the store's clock before which user events have expired.
     pub(crate) fn retention_cutoff(&self) -> Reading {
         self.shared.clock.now().before(self.shared.retention().age)
     }

@@ -14,7 +14,7 @@ use crate::store::tables::span_rows::{self, NextRead, Search};
 use crate::store::{SqliteStore, TIMEOUT};
 use crate::util::mutex::locked;
 
-/// Payload bytes in one read of the database.
+/// Payload bytes in one read of the database. Reads run on the writer thread, so a long one would delay commits.
 const PAGE_BYTES_MAX: usize = 256 << 10;
 
 /// The database failed or did not answer in time.
@@ -43,6 +43,7 @@ impl SqliteStore {
     ) -> Result<NextRead, Unreadable> {
         let read = NextRead { after, limit };
         let is_far_behind = log.head().saturating_sub(after) > limit as u64;
+        // The index of the stored log helps only a reader that has a filter, and more than a page to read from disk.
         if search.matches_everything() || !is_far_behind || !self.needs_database(log, after) {
             return Ok(read);
         }
@@ -64,7 +65,8 @@ impl SqliteStore {
             .until_gap(after))
     }
 
-    /// Like [`Self::read_log`], for a reader that skips routine entries. Their loss is no gap to it.
+    /// Like [`Self::read_log`], for a reader that skips the routine entries `member-updated` and `service-health`.
+    /// Those are *trimmed* (deleted) before the others, which is not reported to this reader as a gap.
     pub(crate) async fn read_log_ignoring_trimmed(
         &self,
         log: &EventLog,
@@ -104,6 +106,7 @@ impl SqliteStore {
             let (stored, read_upto) = self
                 .read_entries(evicted.start, head.min(evicted.end - 1), wanted)
                 .await?;
+            // If the database's page was full, later entries from memory would skip the stored ones in between.
             entries.retain(|entry| read_upto.is_none_or(|last| entry.id <= last));
             entries.extend(stored);
             entries.sort_by_key(|entry| entry.id);
@@ -118,7 +121,8 @@ impl SqliteStore {
         oldest.unwrap_or(u64::MAX)..log.complete_from()
     }
 
-    /// The part of [`Self::evicted_ids`] that follows the cursor `after`.
+    /// The part of [`Self::evicted_ids`] that follows the cursor `after`. A cursor beyond `head` is invalid, and its
+    /// reader starts again from the oldest entry.
     fn evicted_after(&self, log: &EventLog, after: u64, head: u64) -> Range<u64> {
         let evicted = self.evicted_ids(log);
         evicted.start.max(if after > head { 0 } else { after + 1 })..evicted.end
@@ -181,6 +185,7 @@ impl SqliteStore {
 }
 
 impl SqliteStore {
+    /// Adds a note to the agent's history. The writer saves it later.
     pub(crate) fn add_note(&self, note: Note) {
         let mut notes = locked(&self.shared.notes);
         notes.last += 1;

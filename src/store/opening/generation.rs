@@ -1,12 +1,13 @@
 //! Chooses the generation for a new run: the Unix time in seconds, or the previous one plus one.
 //!
 //! One start with a clock that is days ahead would then keep the host out of its cluster. A run therefore *goes back*
-//! below the previous generation if members would refuse that, and none has accepted it. It stays above every
-//! accepted generation, and above every one that numbers a stored event, so it first [renumbers](super::renumbering)
-//! its own events. A run on a full disk never goes back, and its mark counts as accepted.
+//! below the previous generation if members would refuse that one as too far ahead, and none has *accepted* it by
+//! admitting or probing the node. The run stays above every accepted generation, and above every one that numbers a
+//! stored event, so it first [renumbers](super::renumbering) its own events. A run on a full disk never goes back, and
+//! its mark counts as accepted.
 //!
-//! A crash can come between an acceptance and its record. If the next run then goes back, the members make it raise
-//! its generation, as they do for a host that has lost its data.
+//! The agent can crash after a member has accepted its generation, but before it has recorded that. If the next run
+//! then goes back, the members make it raise its generation, as they do for a host that has lost its data.
 //!
 //! A generation that the database cannot take is recorded in a *mark*, the name `generation-NUMBER` in the data
 //! directory. A mark is a hard link to the lock file, so it needs no free block, and on most filesystems no inode.
@@ -37,6 +38,7 @@ pub(super) fn is_refused(last: u64, now: u64) -> bool {
 }
 
 /// Returns the generation that a run at Unix time `now` must exceed: `previous`, or else `floor` if the run goes back.
+/// `floor` is the highest generation that was accepted or numbers a stored event.
 pub(super) fn to_exceed(previous: u64, floor: u64, now: u64) -> u64 {
     // If even the floor is ahead, the clock is behind.
     let is_clock_plausible = now >= RELEASE_UNIX_SECONDS && !is_refused(floor, now);
@@ -93,7 +95,7 @@ pub(crate) fn remove_marks(dir: &Path, last: u64) {
         }
     }
 
-    // This also allocates the block of a new lock file.
+    // Clear a mark in the lock file too. Writing to a new lock file allocates the block that a later mark may need.
     if read_lock_file(dir).is_none_or(|marked| (1..=last).contains(&marked)) {
         let _ = write_lock_file(dir, 0);
     }

@@ -14,7 +14,8 @@ use crate::store::tables::{event_rows, rows};
 use crate::store::{SqliteStore, StoreError, check_cluster, database};
 
 impl SqliteStore {
-    /// Fails if this process could not write to `dir`. Its lock must be free, unless `is_own`.
+    /// Fails if this process could not write to `dir`. Its lock must be free, unless `is_own` says that this agent may
+    /// already hold it.
     pub(crate) fn check_access(dir: &Path, is_own: bool) -> Result<(), StoreError> {
         let dir = dir.to_owned();
         let lock = dir.join(LOCK_FILE);
@@ -78,7 +79,7 @@ impl SqliteStore {
             rows::read_members(&connection, seen).is_ok_and(|members| !members.is_empty())
                 || event_rows::has_recent(&connection, seen)
         })?;
-        // A start goes back below a generation that no member has accepted.
+        // Only an accepted generation can prevent a start. One that no member has accepted is replaced by a lower one.
         let accepted = identity.bounds.accepted.unwrap_or(identity.generation);
         next_generation(accepted, now_unix_seconds, &path).map(drop)
     }

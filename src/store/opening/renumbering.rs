@@ -1,11 +1,12 @@
 //! Moves the events that a node has published under a fast clock to lower generations, so that its next run
 //! can take a [generation](super::generation) that members accept.
 //!
-//! No member has accepted the old generations, so none has their events. Each event keeps its sequence number, its
-//! log id and its place in the order. Its uid changes unless it has an idempotency key. A local client may have seen
-//! the old uid, so the old generation is *retired*: no later start takes it.
+//! No member has accepted the old generations, so none has their events. Each event keeps its sequence number, its log
+//! id and its place in the order. Its uid, the cluster-wide id that clients see, changes unless it has an idempotency
+//! key. A local client may have seen the old uid, so the old generation is *retired*: no later start takes it.
 //!
-//! If a crash has come between an acceptance and its record, a member may get such an event under both uids.
+//! If the agent crashed before it could record that a member had accepted an old generation, that member may get an
+//! event under both uids.
 
 use rusqlite::{Connection, Transaction, params};
 
@@ -27,6 +28,7 @@ pub(super) fn lower_own_events(
     let previous = found.identity.generation;
     let mut floor = found.identity.highest_accepted(marked);
     let mut ahead = Vec::new();
+    // There is a high-water mark for each origin and generation that has stored events.
     for mark in &found.restored.marks {
         let generation = mark.upto.generation.0;
         let is_own = mark.upto.origin == local.hash() && generation <= previous;

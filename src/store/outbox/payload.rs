@@ -24,7 +24,8 @@ pub(crate) struct Payload<'a> {
     tags: Option<BTreeMap<&'a str, &'a str>>,
 }
 
-/// The key is stored in the body, so it survives restarts and a change of the node's name.
+/// A payload with the key by which its receiver recognises a retry. The key is stored as part of the body, so it
+/// survives restarts and a change of the node's name.
 #[derive(Serialize)]
 struct KeyedPayload<'a> {
     #[serde(flatten)]

@@ -15,7 +15,7 @@ pub(crate) const QUERY_KIND: &str = "query";
 /// The kind with which a target subscribes to problems.
 pub(crate) const PROBLEM_KIND: &str = "problem";
 
-/// Default number of attempts per delivery.
+/// Default number of attempts per delivery. With the pauses below, they span about two minutes.
 pub const ATTEMPTS_DEFAULT: u32 = 8;
 /// Maximum number of attempts per delivery.
 pub const ATTEMPTS_MAX: u32 = 100;
@@ -40,7 +40,7 @@ pub struct Target {
     pub filter: Filter,
     /// Timeout of one attempt.
     pub timeout: Duration,
-    /// Number of failed attempts after which a delivery is parked.
+    /// Number of failed attempts after which a delivery is parked, so that only an operator can retry it.
     pub attempts: u32,
 }
 
@@ -95,7 +95,8 @@ impl<'a> Subject<'a> {
                 Logged::User(event) => event.name.as_str(),
                 Logged::Conflict(conflict) => conflict.event.name.as_str(),
                 Logged::Health(event) => &event.service,
-                // Handlers of a name expect a payload, or a conflict over a member's name.
+                // A rejected event matches no name. A handler that selects an event's name expects a payload, which
+                // this entry lacks.
                 Logged::Rejected(_) => "",
                 _ => what.member().as_str(),
             },

@@ -7,7 +7,8 @@
 //! Overwriting those pages is not enough. Recent versions of ext4 leave their blocks marked as unwritten, and
 //! clear that mark only for pages that are new in the cache. The pages must therefore be evicted first.
 //!
-//! A checkpoint would close the hole too, but it needs free space and has to wait for a running backup.
+//! [`rewrite`] does both for the log's *frames*, its records of one page each. A checkpoint would close the hole too,
+//! but it needs free space and has to wait for a running backup.
 
 mod frames;
 
@@ -31,8 +32,8 @@ const CHUNK_BYTES: usize = 64 * 1024;
 const CHECKPOINT_FRAMES: u64 = 1000;
 const INDEX_HEADER_BYTES: usize = 48;
 
-/// Leaves the checkpoints to [`checkpoint_if_due`]. SQLite ignores the failure of an automatic checkpoint, and
-/// repeats it without an eviction.
+/// Leaves the checkpoints to [`checkpoint_if_due`]. SQLite ignores the failure of an automatic checkpoint, and repeats
+/// it without first evicting the unwritten pages from the cache.
 pub(crate) fn disable_automatic_checkpoints(connection: &Connection) -> rusqlite::Result<()> {
     connection.pragma_update(None, "wal_autocheckpoint", 0)
 }
@@ -57,8 +58,9 @@ pub(crate) fn checkpoint_if_due(connection: &Connection, database: &Path) -> rus
     outcome
 }
 
-/// Keeps [`prepare_recovery`] waiting. A connection other than a store's own needs this, because closing any
-/// descriptor of a file releases all of the process's locks on it.
+/// Keeps [`prepare_recovery`] waiting while the guard lives. Hold it while using a connection other than a store's own.
+/// The recovery opens and closes the database's files, and closing any descriptor of a file releases all of the
+/// process's locks on it.
 pub(crate) fn delay_recovery() -> MutexGuard<'static, ()> {
     static RECOVERY: Mutex<()> = Mutex::new(());
     locked(&RECOVERY)
@@ -68,14 +70,15 @@ pub(crate) fn delay_recovery() -> MutexGuard<'static, ()> {
 /// once it has left the cache, and SQLite would take the whole database for damaged.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Unreadable {
-    /// The last frames in use. They hold a failed append, or else commits.
+    /// The last frames in use. They may hold only a failed append, but they may also hold commits.
     LastFrames,
     /// The file's last block, beyond the frames in use.
     UnusedEnd,
 }
 
-/// Prepares for a connection after writes that may not have reached the disk. That connection repeats the
-/// checkpoints, whose pages the log still has. The store must not be connected, because it would lose its locks.
+/// Prepares for a connection after writes that may not have reached the disk. It evicts the database from the cache and
+/// resets the log's index, so that the next connection repeats any failed checkpoint from the log. The store must not
+/// be connected, because it would lose its locks.
 ///
 /// A log with unreadable blocks is truncated, but loses frames in use only if it `may_lose_frames`.
 /// Unreadable blocks in its unused part lose nothing, and are only logged unless the file's last block is among them.
@@ -83,12 +86,13 @@ pub(crate) fn prepare_recovery(database: &Path, may_lose_frames: bool) -> Option
     let log = log_of(database).ok().filter(|log| log.exists())?;
     let _turn = delay_recovery();
 
-    // New frames will overwrite the unused ones, which `rewrite` leaves out.
+    // `rewrite` evicts only the frames in use. The unused ones need that too, because new frames will overwrite them.
     if let (Ok(file), Ok(last)) = (File::open(&log), last_frames(&log)) {
         evict(&file, last.end, None);
     }
 
-    // A disk that fails every read may come back with the whole log.
+    // Blame the log's blocks only if the database is readable. A disk that fails every read may recover with the log
+    // intact.
     let has_bad_blocks = read_through(&log).is_err() && read_from_disk(database, 0, 1).is_ok();
     let outcome = reset_index(database).and_then(|_locks| {
         if has_bad_blocks {
@@ -120,8 +124,9 @@ fn reset_index(database: &Path) -> io::Result<Vec<File>> {
         opened => opened?,
     };
 
-    // The index records a partial checkpoint without a sync, and lasts while another program is connected.
-    // SQLite rebuilds an index with an invalid header. See <https://sqlite.org/walformat.html#recovery>.
+    // The index may count pages as checkpointed that were never synced, and it outlives this store's connection while
+    // another program is connected. SQLite rebuilds an index with an invalid header. See
+    // <https://sqlite.org/walformat.html#recovery>.
     index.write_all_at(&[0; INDEX_HEADER_BYTES], 0)?;
     Ok(vec![database_lock, index])
 }
@@ -158,8 +163,9 @@ pub(crate) fn rewrite(database: &Path) -> io::Result<()> {
     let length = file.metadata()?.len();
     let used = last_frames(&path)?.end;
 
-    // A copy-on-write filesystem needs free space even to overwrite. Comparing with the disk is only a
-    // fallback, because some filesystems silently serve direct reads from the cache.
+    // A copy-on-write filesystem needs free space even to overwrite. When space is short, chunks that are already on
+    // the disk are therefore skipped. They are not skipped otherwise, because some filesystems silently serve direct
+    // reads from the cache.
     let is_space_short = rustix::fs::fstatvfs(&file)
         .is_ok_and(|stats| stats.f_bavail.saturating_mul(stats.f_frsize) < 2 * used);
 

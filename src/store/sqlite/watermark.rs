@@ -3,8 +3,8 @@
 //! A small file repeats the id of the database's owner and a count of its progress. It is written after a commit
 //! and never synced, so it can lag behind an intact database, but it is never ahead of one.
 //!
-//! A voter commits nothing after an error, so it then *seals* the count by writing it twice. A sealed count
-//! does not lag.
+//! A voter of the lock service commits nothing after an error, so it then *seals* the count by writing a second copy of
+//! it. A sealed count is exact, which lets the next start tell a failed append from a lost commit.
 
 #![cfg_attr(not(feature = "locks"), allow(dead_code))]
 
@@ -13,6 +13,7 @@ use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
+/// The file has three big-endian words: the owner's id, the count, and the seal (the count again, or 0).
 pub(crate) struct Watermark(File);
 
 impl Watermark {

@@ -1,4 +1,4 @@
-//! The record of the problems that targets were told about, as one JSON document.
+//! The record of the problems that handlers and webhooks were alerted to, as one JSON document.
 //!
 //! The table is created on first use.
 

@@ -1,8 +1,9 @@
 //! Keeps the deliveries of one *topic* in order: those of one event name, or about one member.
 //!
-//! The table `call_head` holds the oldest pending delivery of each target and topic. Only those are
-//! attempted, so a search never visits the backlog behind a retry. Triggers maintain the table, whichever
-//! statement adds, parks, redrives or deletes a delivery.
+//! The table `call_head` holds the *head*, the oldest pending delivery, of each topic and target (a handler or
+//! webhook). Only those are attempted, so a search never visits the backlog behind a retry. Triggers maintain the
+//! table, whichever statement adds, changes or deletes a delivery. A *parked* delivery awaits an operator, and holds up
+//! no others.
 
 use std::time::SystemTime;
 

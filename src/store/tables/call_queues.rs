@@ -1,7 +1,9 @@
 //! The sizes of the outbox's queues, so that nobody has to read a backlog to measure it.
 //!
-//! The table `call_queue` has a row for each target, state and kind of delivery. Triggers maintain it,
-//! whichever statement changes a delivery.
+//! The table `call_queue` has a row for each target (a handler or webhook), state and kind of delivery. The state is
+//! pending, or *parked* if only an operator can retry it. The kind is [routine](crate::node::Logged::is_routine) or
+//! not. The column `attempted` counts the deliveries that have failed at least once. Triggers maintain it, whichever
+//! statement changes a delivery.
 
 use rusqlite::{Connection, OptionalExtension, Row, Transaction, params};
 
@@ -96,7 +98,8 @@ fn pair(row: &Row<'_>) -> rusqlite::Result<(u64, u64)> {
 pub(crate) struct FailingCalls {
     pub(crate) are_parked: bool,
     pub(crate) count: u32,
-    /// The target of one of them. Its error is left out, because any reader sees the problems.
+    /// The target of one of them. Its error is left out, because this appears in the list of problems, which every
+    /// client may read.
     pub(crate) target: String,
 }
 

@@ -1,4 +1,6 @@
 //! Queries on the `call` table, the outbox of handler and webhook deliveries.
+//!
+//! A delivery is pending, or *parked* until an operator *redrives* (retries) it.
 
 use std::time::SystemTime;
 
@@ -103,6 +105,7 @@ pub(super) const CALL_COLUMNS: &str = "id, event_id, body, attempts";
 pub(crate) fn call(row: &Row<'_>) -> rusqlite::Result<Call> {
     Ok(Call {
         id: row.get::<_, i64>(0)?.cast_unsigned(),
+        // A delivery without a log entry is stored with a negative event id.
         event: row.get::<_, i64>(1)?.max(0).cast_unsigned(),
         body: row.get(2)?,
         attempts: row.get(3)?,
@@ -236,7 +239,8 @@ pub(crate) fn park_others(
 /// Enforces the queue limits by parking the oldest pending deliveries and dropping the oldest
 /// parked ones. Returns the number dropped.
 ///
-/// Routine entries and others are limited separately, so that the former displace no user events.
+/// [Routine](crate::node::Logged::is_routine) entries and others are limited separately, so that the former displace no
+/// user events.
 pub(crate) fn bound(transaction: &Transaction<'_>, targets: &[Target]) -> rusqlite::Result<usize> {
     transaction.execute(ORDER_INDEX, [])?;
     let in_memory = transaction.path() == Some("");
@@ -264,7 +268,8 @@ pub(crate) fn bound(transaction: &Transaction<'_>, targets: &[Target]) -> rusqli
     Ok(dropped)
 }
 
-/// Returns the newest delivery of a queue that is beyond both [`QUEUE_LENGTH`] and `budget` bytes.
+/// Returns the id up to which the oldest deliveries must leave a queue, so that it is within [`QUEUE_LENGTH`] or within
+/// `budget` bytes.
 fn overflow(
     connection: &Connection,
     target: &str,

@@ -11,7 +11,7 @@ use rusqlite::{Connection, Transaction};
 
 use super::columns::has_column;
 
-/// The other tables hold summaries of these, or hints and remarks about earlier runs.
+/// The tables with checksums. The others hold only summaries of these, or hints and remarks about earlier runs.
 const TABLES: [&str; 8] = [
     "node",
     "member",
@@ -53,6 +53,8 @@ pub(crate) fn maintain(connection: &Connection) -> rusqlite::Result<()> {
         let columns = covered_columns(connection, table)?;
         let is_new_row = new_row_condition(connection, table)?;
         let set = format!("update {table} set checksum = crc({columns}) where {is_new_row}");
+        // The triggers set the checksum of a new row, renew it after a change has cleared it, and keep a damaged row
+        // from getting a valid one through an update.
         let old_values = columns.replace(", ", ", old.");
         connection.execute_batch(&format!(
             "create temp trigger {table}_checksum_added after insert on {table} begin {set}; end;

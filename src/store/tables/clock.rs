@@ -1,9 +1,9 @@
 //! The clock by which stored events and keys expire.
 //!
-//! It advances with the host's uptime while the store is open, and the next run continues from its saved
-//! reading. Rows keep their wall-clock times, which readers need. Their `lag_ms` says how far this clock
-//! was behind that time. In a database that has no saved reading it is 0, so the clock starts at the time
-//! of the last write.
+//! It advances with the host's uptime while the store is open, and the next run continues from its saved reading.
+//! Neither downtime nor a change of the wall clock therefore expires anything. Rows keep their wall-clock times, which
+//! readers need, and subtracting a row's `lag_ms` gives its time on this clock. A database without a saved reading has
+//! a lag of 0 in all rows, so the clock then starts at the wall-clock time of the last write.
 
 use std::time::{Duration, SystemTime};
 
@@ -45,11 +45,12 @@ pub(crate) struct Clock {
 impl Clock {
     /// Continues from the reading in the database.
     pub(crate) fn resume(connection: &Connection) -> rusqlite::Result<Self> {
-        // Before the first write, the generation gives the time of the start.
+        // Before the first write, the generation stands in for its time, because it is the Unix time of the start.
         let query = "select clock_ms, iif(seen_ms > 0, seen_ms, (generation & 0xffffffff) * 1000) from node";
         let (saved, seen): (Option<i64>, i64) =
             connection.query_row(query, [], |row| row.try_into())?;
-        // An earlier time comes from a wall clock that was not set.
+        // Without a saved reading, take the earlier of the last write and now. A time before this release comes from a
+        // wall clock that was not set, and is ignored.
         let earliest = RELEASE_UNIX_SECONDS.cast_signed() * 1000;
         let wall = [seen, millis(SystemTime::now())]
             .into_iter()
@@ -57,6 +58,7 @@ impl Clock {
             .min();
         let reading = saved.or(wall).unwrap_or(seen);
         Ok(Clock {
+            // The default clock reads the host's uptime.
             boot_ms: reading.saturating_sub(Clock::default().now().0),
         })
     }
@@ -92,8 +94,8 @@ pub(crate) fn add_columns(transaction: &Transaction) -> rusqlite::Result<()> {
     )
 }
 
-/// Returns to the rows' wall-clock times if the saved clock is not that of the last run. Such a run
-/// was one of a release that did not have this clock.
+/// Returns to the rows' wall-clock times if the saved clock is not that of the last run. That happens after a run of an
+/// older release, which does not maintain this clock.
 pub(crate) fn reset_if_stale(transaction: &Transaction) -> rusqlite::Result<()> {
     let reset = "update node set clock_ms = null where clock_generation != generation";
     if transaction.execute(reset, [])? > 0 {

@@ -36,11 +36,13 @@ pub(super) fn has_column(
         .exists([table, name])
 }
 
+/// Reads a member's name.
 pub(super) fn parsed(row: &Row, column: usize) -> rusqlite::Result<NodeName> {
     let text: String = row.get(column)?;
     text.parse().map_err(|error| unreadable(column, error))
 }
 
+/// Reads a `u64`. SQLite has only signed integers, so it is stored as the `i64` with the same bits.
 pub(super) fn unsigned(row: &Row, column: usize) -> rusqlite::Result<u64> {
     row.get::<_, i64>(column).map(i64::cast_unsigned)
 }

@@ -1,9 +1,10 @@
 //! The event tables.
 //!
-//! The log is the union of `user_event` rows that have a `log_id` and of `event`, which holds all
-//! other entries as JSON. A `user_event` row without a `log_id` is a copy: its idempotency key was
-//! already logged, but peers still need it to complete the origin's sequence. `event_mark` holds the
-//! high-water marks.
+//! The log is the union of `user_event` rows that have a `log_id` and of `event`, which holds all other entries as
+//! JSON. A `user_event` row without a `log_id` is a copy: its idempotency key was already logged, but peers still need
+//! it to complete the origin's sequence. `event_mark` holds the high-water marks: for each origin and generation, the
+//! sequence number up to which no more events are expected. In the SQL, `delivery = 1` selects at-least-once events,
+//! and `kept_ms - lag_ms` is the time of storage on the [store's clock](super::clock).
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -24,7 +25,7 @@ use crate::protocol::{EventMark, Renumbering};
 
 /// The age up to which events are loaded into the core's cache.
 const RECENT: Duration = Duration::from_hours(24);
-/// Maximum gaps loaded at start.
+/// A generous bound on the gaps (ranges of lost events) loaded at start.
 const RESTORED_GAPS_MAX: i64 = 4096;
 
 /// Appends an entry to the log.
@@ -117,7 +118,7 @@ pub(crate) fn scan_log(
     scan(connection, ids, 0, order, visit)
 }
 
-/// Like [`scan_log`], but skips the routine entries before the id `routine_from`.
+/// Like [`scan_log`], but skips the [routine](Logged::is_routine) entries before the id `routine_from`.
 fn scan(
     connection: &Connection,
     ids: RangeInclusive<u64>,
@@ -129,7 +130,7 @@ fn scan(
         Order::OldestFirst => "asc",
         Order::NewestFirst => "desc",
     };
-    // SQLite merges the two index scans lazily, without sorting.
+    // SQLite merges the two index scans lazily, without sorting. Column 10, counted from 1, is the log id.
     let mut statement = connection.prepare_cached(&format!(
         "select {COLUMNS}, null from user_event where log_id between ?1 and ?2
          union all
@@ -231,6 +232,7 @@ pub(crate) fn read_log(
             {
                 events.push((Arc::clone(event), at));
             }
+            // Routine entries have their own limit, which `routine_from` applies.
             let more = entry.what.is_routine() || budget.spend(entry.what.payload_bytes());
             entries.push(entry);
             more
@@ -376,7 +378,8 @@ pub(crate) fn write_mark(transaction: &Transaction, upto: &EventRef) -> rusqlite
     Ok(())
 }
 
-/// Gives the events of `local` their new identities, and moves the marks of both generations.
+/// Moves the latest events of `local` to a new generation, as after its host was reverted to a snapshot, and updates
+/// the marks of both generations. `last` is the new identity of the last event.
 pub(crate) fn renumber(
     transaction: &Transaction,
     local: &NodeName,

@@ -4,12 +4,15 @@ use rusqlite::{Connection, OptionalExtension, Transaction};
 
 use super::columns::has_table;
 
-/// The generations of earlier runs that still matter to a later one. The table is created on first use.
+/// The limits for a run that takes a lower generation than its predecessor, as after a start with a fast clock. The
+/// table is created on first use.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Bounds {
-    /// The highest generation that a member may have accepted, unless that is the run's own.
+    /// The highest generation that another member may have accepted from this node, which later runs must exceed.
+    /// `None` if that is the run's own.
     pub(crate) accepted: Option<u64>,
-    /// The generation in whose range the run's log ids lie, if the run's own is lower. Ids never go back.
+    /// Each generation has a range of log ids, and ids must never go back. If the run's own generation is too low for
+    /// that, this is the one whose range it uses.
     pub(crate) log: Option<u64>,
 }
 

@@ -1,4 +1,6 @@
 //! Queries on the `idempotency` table of leases and stored responses.
+//!
+//! Subtracting `lag_ms` converts a stored wall-clock time to the [store's clock](super::clock).
 
 use std::time::{Duration, SystemTime};
 
@@ -16,7 +18,7 @@ pub(crate) const LIFETIME: Duration = Duration::from_hours(24);
 pub(crate) const LEASE: Duration = Duration::from_secs(60);
 /// Estimated fixed overhead of a row, in bytes.
 const ROW_BYTES: usize = 128;
-/// Maximum expired rows deleted at once.
+/// Maximum expired rows deleted at once, which bounds the delay for other writes.
 const EXPIRE_MAX: i64 = 10_000;
 
 /// The row stored for a key.
@@ -140,8 +142,8 @@ pub(crate) fn abandon(
     Ok(changed > 0)
 }
 
-/// Deletes the responses for an event that lost a key conflict, so that a retry learns of the
-/// winner. Returns the space freed.
+/// Deletes the responses for an event whose key has passed to another event, as when two nodes accepted the key at
+/// once. A retry then learns of that other event. Returns the space freed.
 pub(crate) fn release(
     transaction: &Transaction,
     EventKey(event): EventKey,

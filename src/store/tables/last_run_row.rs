@@ -1,4 +1,5 @@
-//! The node's place in its cluster at the end of the last run.
+//! What the node knew about its cluster at the end of the last run: its join list, whether it had left, and the peers
+//! that have a special [role](PeerRole).
 //!
 //! Each saved peer is a line in a column of `last_run` if it has left or was forgotten, a row of `last_run_limit` if it
 //! has a time limit, and otherwise a row of `last_run_peer`.
@@ -14,6 +15,7 @@ use super::columns::has_table;
 use crate::member::{Generation, NodeId};
 use crate::protocol::{LastRun, LastSeen, LastView, PeerRole, Peers, SavedPeer};
 
+/// The stored label of each summary of the other members' state.
 const PEERS: [(Peers, &str); 3] = [
     (Peers::Running, "running"),
     (Peers::Departed, "departed"),
@@ -95,7 +97,8 @@ fn write_peer(transaction: &Transaction, peer: &SavedPeer) -> rusqlite::Result<(
     Ok(())
 }
 
-/// The member rows take precedence. They are saved sooner, and are all that a database from before 0.5.0 has.
+/// Reads the last run. On the question whether peers were running, the `member` table takes precedence. Its rows are
+/// saved sooner, and are all that a database from before 0.5.0 has.
 pub(crate) fn read(connection: &Connection) -> rusqlite::Result<LastRun> {
     let mut run = if has_table(connection, "last_run")? {
         read_row(connection).optional()?.unwrap_or_default()

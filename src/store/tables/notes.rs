@@ -1,4 +1,6 @@
-//! The notes of the history. All are held in memory, so they outlast a full disk.
+//! The *notes*: entries of the agent's history that are not in the event log.
+//!
+//! All are held in memory, so they outlast a full disk.
 //!
 //! The table is created on first use.
 
@@ -11,7 +13,8 @@ use super::columns::has_table;
 use crate::api::Note;
 use crate::util::mutex::locked;
 
-/// Maximum notes of one kind; the oldest are dropped.
+/// Maximum notes of one kind; the oldest are dropped. The limit is per kind, so that frequent notes cannot displace
+/// rare ones.
 const NOTES_MAX: usize = 2000;
 
 type Numbered = (i64, Arc<Note>);
@@ -19,6 +22,7 @@ type Numbered = (i64, Arc<Note>);
 #[derive(Default)]
 pub(crate) struct Notes {
     by_kind: BTreeMap<String, VecDeque<Numbered>>,
+    /// The number of the newest note. Set it before calling [`Self::push`].
     pub(crate) last: i64,
     /// The last number that the database has.
     pub(crate) saved: i64,
@@ -84,6 +88,7 @@ pub(crate) fn save(connection: &mut Connection, notes: &Mutex<Notes>) -> rusqlit
             .execute(row)?;
     }
 
+    // Delete the notes that memory has dropped.
     let oldest = Vec::from_iter(
         locked(notes)
             .by_kind

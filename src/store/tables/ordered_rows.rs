@@ -1,4 +1,7 @@
-//! Queries for ordered deliveries and Serf's member events.
+//! Queries for deliveries that run in one order across several handlers, and for the member events of handlers written
+//! for Serf.
+//!
+//! A parked delivery awaits an operator, and is skipped.
 
 use std::time::SystemTime;
 

@@ -9,8 +9,8 @@ use rusqlite::{Connection, OptionalExtension, Transaction};
 
 use super::columns::{has_table, unsigned};
 
-/// An SQL condition for a routine row of `event` or `call`. It examines only the start of the body,
-/// which holds the id, time and kind, because a tag may also be named `kind`.
+/// An SQL condition for a routine row of `event` or `call`. It examines only the start of the body, which holds the id,
+/// time and kind, because a tag may also be named `kind`. 88 bytes leave room for the longest id.
 pub(crate) const IS_ROUTINE: &str = r#"(instr(substr(body, 1, 88), '"kind":"member-updated"')
     or instr(substr(body, 1, 88), '"kind":"service-health"'))"#;
 

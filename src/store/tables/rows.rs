@@ -21,11 +21,13 @@ pub(crate) struct Identity {
     pub(crate) node_id: u64,
     /// The generation of the latest run.
     pub(crate) generation: u64,
+    /// The limits on the generation and log ids of the next run.
     pub(crate) bounds: Bounds,
 }
 
 impl Identity {
-    /// The highest generation that a member may have accepted, if `marked` is the highest mark.
+    /// The highest generation that another member may have accepted from this node. `marked` is the highest one that a
+    /// run has recorded outside the database, as on a full disk.
     pub(crate) fn highest_accepted(&self, marked: u64) -> u64 {
         self.bounds.accepted.unwrap_or(self.generation).max(marked)
     }
@@ -74,8 +76,8 @@ pub(crate) fn read_node(
     })
 }
 
-/// Commits a new run's generation and clears the clean-shutdown marker. If the cluster name
-/// changed, deletes the previous cluster's data.
+/// Commits a new run's generation and clears `next_event_id`, whose presence marks a clean shutdown. If the cluster
+/// name changed, deletes the previous cluster's data.
 pub(crate) fn begin_run(connection: &mut Connection, run: &Identity) -> rusqlite::Result<()> {
     let transaction = connection.transaction()?;
     let stored: String = transaction.query_row("select cluster from node", [], |row| row.get(0))?;

@@ -71,7 +71,8 @@ impl Term {
 pub(crate) struct Search {
     pub(crate) since: Option<SystemTime>,
     pub(crate) until: Option<SystemTime>,
-    /// Whether the reader has to notice trimmed routine entries. No other gap is ever skipped.
+    /// Whether the reader must be told of [routine entries](routine_rows) that were deleted early. Other gaps in the
+    /// log always stop a search.
     pub(crate) stops_at_trimmed: bool,
     /// A match has a term of each set.
     pub(crate) terms: Vec<BTreeSet<Term>>,
@@ -99,11 +100,12 @@ impl Search {
         let terms: Vec<u8> = span.get(4)?;
         let (terms, _) = terms.as_chunks::<4>();
 
-        // Stored times are rounded down, and readers allow for that at the end of a period.
+        // Stored times are rounded down to milliseconds, so readers accept one millisecond beyond `until`.
         let overlaps = self.since.is_none_or(|since| latest >= millis(since))
             && self.until.is_none_or(|until| earliest - 1 <= millis(until));
         let has_any = |set: &BTreeSet<Term>| terms.iter().any(|&term| set.contains(&Term(term)));
-        // A missing entry may still be in memory, or else the reader may have to report it.
+        // A span that lacks some of its ids is never skipped. Those entries may still be in memory, or else the reader
+        // may have to report the gap.
         Ok(!is_whole || has_any(&self.context) || (overlaps && self.terms.iter().all(has_any)))
     }
 }
@@ -197,7 +199,8 @@ pub(crate) fn extend(
     };
     event_rows::scan_log(connection, first..=written, Order::OldestFirst, visit)?;
     if has_room {
-        // The ids that a crash has skipped must not count as new again.
+        // The scan has reached the end. Extend the span over any ids that a crash has left unused, so that they do not
+        // make another batch due.
         span.last_id = written;
     }
     spans.push(span);

@@ -1,9 +1,9 @@
 //! Measures ages across restarts.
 //!
-//! A stamp is the host's uptime plus an offset derived from its boot id. It therefore yields an age
-//! only within the same boot. Rows written before 0.4.0 have no stamp,
-//! and thus only the local wall-clock time. The core gets the wall-clock ages of an earlier boot's events separately,
-//! because it trusts them less.
+//! A stamp is the host's uptime plus an offset derived from its boot id. It therefore yields an age only within the
+//! same boot, but one that no change of the wall clock affects. The protocol uses these ages to tell which events were
+//! sent before a member joined. Rows written before 0.4.0 have no stamp, and thus only the local wall-clock time. The
+//! core gets the wall-clock ages of an earlier boot's events separately, because it trusts them less.
 
 use std::sync::LazyLock;
 use std::time::{Duration, SystemTime};
@@ -17,6 +17,7 @@ use crate::protocol::StoredAges;
 use crate::system::clock::uptime;
 use crate::system::host::boot_id;
 
+/// Keeps this hash apart from other uses of `keyed_hash`. It is "boot" in ASCII.
 const BOOT_DOMAIN: u64 = 0x626f_6f74;
 /// A stamp that belongs to no boot.
 pub(crate) const UNKNOWN: i64 = 0;
@@ -37,6 +38,7 @@ pub(crate) fn now() -> i64 {
 
 /// The time since `stamp`, if it is from this boot.
 fn age(stamp: i64) -> Option<Duration> {
+    // Another boot has another random offset, so its stamps almost surely exceed the uptime.
     let at = stamp.cast_unsigned().wrapping_sub((*OFFSET)?);
     uptime().checked_sub(Duration::from_millis(at))
 }
@@ -107,7 +109,8 @@ impl Recorded {
     }
 }
 
-/// The time of the first entry, unless `log` has lost it or shows that the clock was set back.
+/// The time of the first entry, unless `log` has lost it or shows that the clock was set back. A node's first entry has
+/// the first id of its generation's range.
 fn start_of(log: &[LogEntry]) -> Option<SystemTime> {
     let first = log
         .first()

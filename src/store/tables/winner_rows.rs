@@ -1,11 +1,11 @@
 //! The winning event for each idempotency key, and the received events that lost to one.
 //!
-//! Two nodes accept different events under one key if they do so concurrently, or if one of them
-//! joined after the first event. A key that is reused after it has expired creates a new event,
-//! even on nodes that still remember it because they were down.
+//! Two nodes accept different events under one key if they do so concurrently, or if one of them joined after the first
+//! event. The one that was accepted first then wins on every node. A key that is reused after it has expired creates a
+//! new event, even on nodes that still remember it because they were down.
 //!
-//! If a node has logged the winner first, its `conflict` entry has the loser's origin and sequence number, and a filter
-//! by name never matches it. The loser's origin lists that node as `missed`.
+//! A node that has logged the winner first *rejects* the loser. It logs a `conflict` entry with the loser's origin and
+//! sequence number, which a filter by name never matches. The loser's origin lists that node as `missed`.
 
 use std::time::{Duration, SystemTime};
 
@@ -31,7 +31,8 @@ pub(crate) struct Winner {
     pub(crate) sequence: u64,
     pub(crate) logged_at: SystemTime,
     pub(crate) content: Sum,
-    /// The precedence of the event or of an earlier duplicate.
+    /// The event's rank in a conflict. If several nodes accepted the same content under the key, it is that of the
+    /// earliest.
     pub(crate) earliest: Precedence,
 }
 
@@ -84,6 +85,7 @@ pub(crate) fn write(
     Ok(())
 }
 
+/// Updates [`Winner::earliest`] after a duplicate has arrived.
 pub(crate) fn write_earliest(
     transaction: &Transaction,
     EventKey(key): EventKey,

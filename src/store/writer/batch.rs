@@ -1,4 +1,7 @@
-//! The contents of one group commit: keyed requests, local events and received events.
+//! The contents of one group commit: requests with idempotency keys, local events and received events.
+//!
+//! An event's key is unique in the cluster: of two different events under one key, the one that was accepted first
+//! wins.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -56,16 +59,20 @@ pub(super) struct Batch<'a> {
 #[derive(Default)]
 pub(super) struct Work {
     pub(crate) entries: Vec<(SystemTime, Logged)>,
+    /// Local events, each with its slot in the send queue.
     pub(crate) own: Vec<(Arc<UserEvent>, Place)>,
     pub(crate) received: Vec<EventRef>,
     /// Events stored for peers but not logged, because their key was already logged.
     pub(super) copies: Vec<Arc<UserEvent>>,
-    /// Those of them that lost their key to a different event.
+    /// The copies that lost their key to a different event.
     pub(crate) rejected: Vec<EventRef>,
+    /// The idempotency keys that this transaction has claimed.
     pub(crate) taken: Vec<Keyed>,
     pub(crate) count: KeyCount,
     pub(super) last_token: u64,
+    /// The advanced high-water marks: the sequence number up to which no more events are expected.
     upto: BTreeMap<(NameHash, Generation, Delivery), u64>,
+    /// Whether this transaction has already deleted expired keys to make room.
     expired: bool,
 }
 
@@ -162,6 +169,7 @@ impl<'a> Batch<'a> {
         Ok(self.work)
     }
 
+    /// Stores a received event that is not yet known. If another event has its key, they contend for it.
     fn take_new(&mut self, event: Arc<UserEvent>) -> rusqlite::Result<()> {
         let held = event
             .key
@@ -176,6 +184,7 @@ impl<'a> Batch<'a> {
             return self.append(Logged::User(event)).map(drop);
         }
 
+        // Whichever event wins, peers need this one to complete its origin's sequence.
         event_rows::write_user_event(self.transaction, &event, self.now, self.journal.now, None)?;
         self.work.copies.push(Arc::clone(&event));
 
@@ -283,12 +292,13 @@ impl<'a> Batch<'a> {
 
         let offer = match (draft, place) {
             (Ok(draft), Ok(place)) => match self.existing(&draft)? {
-                // Not stored: the key belongs to another request, which may still be retried.
+                // This response is not stored, because the key belongs to another request, which may still be retried.
                 Some(Existing::Other) => return Ok(Outcome::Done(render(&Verdict::KeyReused))),
                 existing => Ok((draft, place, existing)),
             },
-            // Not stored either: a retry may succeed.
+            // A temporary refusal is not stored either, because a retry may succeed.
             (Ok(_), Err(refusal)) => return Ok(Outcome::Done(refusal)),
+            // A validation error is final, so it is stored like any other response.
             (Err(wrong), _) => Err(wrong),
         };
 
@@ -417,6 +427,7 @@ fn same_content(draft: &Draft, existing: &Winner) -> bool {
     existing.content == content(draft.delivery, &draft.name, &draft.payload)
 }
 
+/// The size that `answer` adds to the row of its key.
 fn answer_bytes(keyed: &Keyed, answer: &Answer) -> u64 {
     (key_rows::bytes(keyed, Some(answer)) - key_rows::bytes(keyed, None)) as u64
 }

@@ -29,14 +29,15 @@ const RETRY_MIN: Duration = Duration::from_millis(250);
 const RETRY_MAX: Duration = Duration::from_secs(2);
 
 impl Writer {
-    /// Begins as after a failed write, because the connection can only read.
+    /// Starts the writer on a full disk. The connection can only read, so the writer behaves as after a failed write.
     pub(in crate::store) fn await_room(&mut self, disk_full: io::Error) {
         let reason = disk_full.to_string();
         self.is_run_unrecorded = true;
         self.failed(&disk_full.into(), &reason);
     }
 
-    /// Keeps the next start from reusing a generation that the database has not taken.
+    /// Records the generation in a file name after the database has failed to store it, so that the next start does not
+    /// reuse it.
     pub(super) fn mark_generation(&self) {
         if let Some(dir) = self.medium.dir() {
             // The caller reports the database's failure.
@@ -79,6 +80,7 @@ impl Writer {
         }
     }
 
+    /// Opens the database, and completes whatever must precede a write.
     fn ensure_writable(&mut self) -> Result<(), WriteError> {
         self.ensure_open()?;
         let (Medium::File(path), Some(connection)) = (&self.medium, &mut self.connection) else {
@@ -110,7 +112,8 @@ impl Writer {
             (Some(_), FileState::Deleted) => self.restore_deleted(&path.clone())?,
             (Some(_), FileState::Replaced) => return Err(WriteError::Replaced),
             (None, _) if path.exists() => {
-                // A backup may have closed meanwhile, with a checkpoint that failed.
+                // `disconnect` has done this already, but a backup's connection may since have closed with a failed
+                // checkpoint.
                 database::prepare_recovery(path);
                 self.set_connection(database::reconnect(path)?);
             }
@@ -151,7 +154,7 @@ impl Writer {
     /// deliveries are lost.
     fn start_afresh(&mut self, path: &Path) -> Result<(), WriteError> {
         let connection = database::create(path, &self.identity)?;
-        // The file exists now, so it must be refilled even if this fails.
+        // The error is returned last, because the new file must be refilled even if the clock cannot be saved.
         let saved = self.shared.clock.save(&connection);
         self.set_connection(connection);
         self.written = Written::default();
@@ -196,7 +199,8 @@ impl Writer {
         }
     }
 
-    /// Closing checkpoints the WAL. If that fails, the next connection recovers it, which may be a backup's.
+    /// Closing a connection checkpoints the WAL, which can fail unnoticed. The recovery is prepared at once, because
+    /// the next connection may be that of a backup instead of this writer's.
     fn disconnect(&mut self) {
         self.connection = None;
         if let Medium::File(path) = &self.medium {

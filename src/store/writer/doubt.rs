@@ -14,7 +14,9 @@ use crate::store::tables::{call_rows, event_rows, key_rows};
 pub(super) struct Doubt {
     /// The id of the first affected log entry.
     first: u64,
+    /// Events that were stored without a log entry, so that `first` does not cover them.
     copies: Vec<Arc<UserEvent>>,
+    /// The idempotency keys that were claimed.
     taken: Vec<Keyed>,
 }
 

@@ -21,14 +21,14 @@ use crate::store::tables::call_queues::FailingCalls;
 use crate::store::tables::clock::Clock;
 use crate::telemetry::Metrics;
 
-/// Maximum tasks per transaction.
+/// Maximum tasks per transaction. Larger groups share one disk sync, but keep their first caller waiting longer.
 const TASKS_MAX: usize = 512;
-/// Maximum received items per transaction.
+/// Maximum *arrivals* per transaction: events and gaps received from other members.
 const ARRIVALS_BATCH_MAX: usize = 1024;
 /// Queue length at which at-most-once events are dropped. Nothing else is ever dropped: the core
 /// stops delivering at-least-once events while too many are unconfirmed.
 const ARRIVALS_MAX: usize = 16_384;
-/// The number of unsaved routine entries that is worth a commit.
+/// The number of unsaved routine entries (`member-updated` and `service-health`) that is worth a commit.
 const ROUTINE_BATCH: u64 = 512;
 
 /// A query that sends its own result.
@@ -48,7 +48,7 @@ pub(crate) enum Request {
     Task(Box<Task>, Ticket),
     /// Run a query between transactions.
     Read(Read),
-    /// Make a generation durable as an accepted one, with the renumbering that precedes it.
+    /// Save a generation, which later runs must then exceed. Any `renumbering` of local events is saved with it.
     Generation {
         generation: u64,
         renumbering: Option<Box<Renumbering>>,
@@ -105,7 +105,7 @@ pub(crate) struct Progress {
     pub(crate) failure: Option<String>,
     /// The current keyring file error.
     pub(super) ring_failure: Option<String>,
-    /// The current error of the files with the services.
+    /// The current error in saving the files of registered services.
     pub(crate) services_failure: Option<String>,
     /// The next event id that the last run's clean shutdown stored, until a node runs on the store.
     pub(crate) shutdown_mark: Option<u64>,
@@ -115,7 +115,7 @@ pub(crate) struct Progress {
     pub(crate) failures: u64,
     /// The last event written.
     pub(crate) written: u64,
-    /// The id up to which the unsaved entries are known to need no prompt commit.
+    /// The id up to which [`Shared::must_save`] has examined the unsaved entries, and found that they can wait.
     deferred: u64,
     /// The id up to which no deliveries remain to be queued. A rebuilt database receives the log
     /// again, and must not repeat them.
@@ -124,7 +124,7 @@ pub(crate) struct Progress {
     pub(crate) oldest: Option<u64>,
     /// Idempotency keys that are remembered.
     pub(crate) keys: u64,
-    /// The received events that lost their key, until the node takes them.
+    /// The received events that lost their idempotency key to a different event, until the node takes them.
     pub(crate) rejected: Vec<EventRef>,
     pub(crate) failing_calls: Vec<FailingCalls>,
 }
@@ -176,7 +176,8 @@ impl Shared {
         let head = log.head();
         let targets = self.targets.load();
         let is_urgent = |what: &Logged| {
-            // Tags are ignored, because they could change while the entry waits.
+            // A routine entry is urgent if a target may want it. The filter's tags are ignored, because the member's
+            // tags could change while the entry waits.
             let takes = |target: &Target| target.filter.takes_kind_and_name(&Subject::of(what));
             !what.is_routine() || targets.iter().any(takes)
         };
@@ -210,7 +211,7 @@ impl Shared {
             return true;
         };
 
-        // Each write has its own deadline.
+        // The running write and the retry are watched separately, so that each gets the watchdog's full timeout.
         let watched = self.watchdog.watch();
         kept.wait_for_running_write();
         drop(watched);

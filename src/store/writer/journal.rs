@@ -27,7 +27,8 @@ pub(super) struct Journal<'a> {
     shared: &'a Shared,
     /// The last entry whose deliveries were queued.
     told: u64,
-    /// Whether readers can get older entries from the database. Otherwise it needs no routine ones.
+    /// Whether readers can get older entries from the database. If not, the frequent `member-updated` and
+    /// `service-health` entries are not stored.
     has_history: bool,
 }
 
@@ -76,6 +77,7 @@ impl<'a> Journal<'a> {
         self.call(entry)
     }
 
+    /// Queues a delivery of `entry` to each target whose filter matches.
     fn call(&self, entry: &LogEntry) -> rusqlite::Result<()> {
         let subject = self.subject(&entry.what);
         let matching = self.targets.iter();
@@ -93,7 +95,8 @@ impl<'a> Journal<'a> {
                 .map_err(|error| rusqlite::Error::ToSqlConversionFailure(error.into()))?;
             call_rows::write(self.transaction, target, (entry.id, &body), entry.time)?;
         }
-        // The writer answers the woken tasks only after this transaction.
+        // Waking the delivery tasks before the commit is safe. They read through the writer, which answers them only
+        // after this transaction.
         self.shared.wake_callers();
         Ok(())
     }

@@ -20,7 +20,8 @@ pub(super) struct LogMark {
 }
 
 impl LogMark {
-    /// Records a loss for the operator. Returns `None` if the file cannot be created, as on a full disk.
+    /// Opens the file, and records a loss for the operator if it is ahead of the database. Returns `None` if the file
+    /// cannot be created, as on a full disk.
     pub(super) fn open(database: &Path, connection: &Connection, node_id: u64) -> Option<Self> {
         let watermark = Watermark::open(&watermark_of(database)).ok()?;
         if watermark.is_ahead_of(node_id, event_rows::newest_id(connection).ok()?) {

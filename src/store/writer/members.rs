@@ -38,8 +38,8 @@ impl Writer {
             return Ok(());
         }
 
-        // A node that ignores its saved members keeps them until it has joined another cluster, unless it was told to
-        // forget them.
+        // A node that has not joined and knows no peer leaves the last run's rows alone, because they may be its only
+        // way back to the cluster. The exception is a node that was told to forget them.
         let written = &self.written.members;
         let is_first_save = written.index.is_none();
         if is_first_save

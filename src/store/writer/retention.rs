@@ -1,7 +1,7 @@
 //! Limits the stored event log by age and size.
 //!
-//! The writer calls [`Pruner::prune`] between transactions. The pruner measures only the rows added
-//! since its last run, and deletes from the oldest end in bounded batches. Routine entries do not
+//! The writer calls [`Pruner::prune`] between transactions. The pruner measures only the rows added since its last run,
+//! and deletes from the oldest end in bounded batches. *Routine* entries (`member-updated` and `service-health`) do not
 //! count against the others: they get the space that those leave, or a small reserve.
 
 use std::time::{Duration, Instant};
@@ -155,7 +155,8 @@ impl Pruner {
         Ok(())
     }
 
-    /// Deletes the entries before `id`, the copies stored among them, and expired copies.
+    /// Deletes the entries before `id`, the copies stored among them, and expired copies. A *copy* is a user event
+    /// without a log entry, which is kept only for peers.
     fn delete_before(
         &mut self,
         connection: &mut Connection,
@@ -191,8 +192,8 @@ impl Pruner {
         transaction.commit()
     }
 
-    /// The id before which to delete, or `None` if the log is within its limits. Expired entries
-    /// also leave `log`, which does not know the ages of earlier runs.
+    /// The id before which to delete, or `None` if the log is within its limits. Expired entries are also evicted from
+    /// the in-memory `log`, which cannot tell the age of an earlier run's entries itself.
     fn first_to_keep(
         &self,
         connection: &Connection,
@@ -241,6 +242,8 @@ fn charge(row: &Row) -> rusqlite::Result<(u64, bool)> {
     ))
 }
 
+/// The excess of `size` over `limit`, raised to a batch that is worth a commit. That batch is at most a sixteenth of
+/// the limit, so that it does not empty a small log.
 fn bytes_to_delete(size: u64, limit: u64) -> u64 {
     match size.saturating_sub(limit) {
         0 => 0,

@@ -11,31 +11,38 @@ use crate::store::outbox::Target;
 
 /// A unit of work in a transaction.
 pub(crate) enum Task {
+    /// Logs a local event that the node offers.
     Accept {
         draft: Draft,
         place: Place,
     },
+    /// Logs a client's event, and stores the response under its idempotency key, if it has one.
     Post(Post),
+    /// Claims an idempotency key for the time `lease`.
     Begin {
         keyed: Keyed,
         lease: Duration,
     },
+    /// Stores the response under a claimed key.
     Complete {
         keyed: Keyed,
         token: Token,
         answer: Answer,
     },
+    /// Releases a claimed key without a response.
     Abandon {
         keyed: Keyed,
         token: Token,
     },
+    /// Runs other SQL, such as that of the outbox.
     Job(Job),
     /// A job without a caller.
     Record(Job),
 }
 
 impl Task {
-    /// Whether the task is skipped once its caller has been refused. The others record what has happened.
+    /// Whether the task is skipped once its caller has been told of a failure. The other tasks record something that
+    /// has already happened, so they run anyway.
     pub(crate) fn needs_caller(&self) -> bool {
         self.can_be_undone() || matches!(self, Task::Job(_))
     }
@@ -88,7 +95,8 @@ pub(crate) type Job = Box<dyn FnOnce(&Transaction<'_>, &[Target]) -> rusqlite::R
 pub(super) enum TaskResult {
     Accept(Result<Accepted, AcceptError>),
     Outcome(Outcome),
-    /// The key was released or completed, so parked requests may retry.
+    /// The key was released or completed, so the retries that wait for it can proceed. The flag is false if the task's
+    /// token no longer held the key.
     Settled(Keyed, bool),
     Job,
 }

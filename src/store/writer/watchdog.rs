@@ -3,8 +3,8 @@
 //! A write cannot be cancelled, so another thread answers for the writer. It refuses every waiting
 //! caller, and all later ones until the write returns. The writer then skips or undoes their tasks.
 //!
-//! An outbox request that was being written is not undone. A refused event survives if the agent stops before the
-//! disk answers.
+//! There are two limits. A change to the outbox that was being written is not undone. And a refused event can stay in
+//! the database if the agent stops before the disk answers.
 
 use std::collections::BTreeMap;
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
@@ -28,6 +28,7 @@ struct State {
     callers: BTreeMap<Ticket, Waiting>,
     last_ticket: u64,
     writing_since: Option<Instant>,
+    /// Whether the current write has passed its deadline.
     is_overdue: bool,
     /// Whether no commit has been in time since a write was overdue.
     is_failing: bool,
@@ -69,6 +70,7 @@ impl Watchdog {
         locked(&self.0).callers.clear();
     }
 
+    /// Starts the deadline of a use of the disk.
     pub(crate) fn watch(&self) -> Watched {
         locked(&self.0).writing_since = Some(Instant::now());
         Watched(Arc::clone(&self.0))
@@ -82,7 +84,7 @@ impl Watchdog {
         locked(&self.0).is_failing
     }
 
-    /// Records that the current write has reached the disk.
+    /// Records that the current write has reached the disk. That ends the failure only if the write was in time.
     pub(super) fn on_commit(&self) {
         let mut state = locked(&self.0);
         state.is_failing = state.is_overdue;

@@ -1,4 +1,7 @@
 //! The encoding of network coordinates.
+//!
+//! The distance between two coordinates predicts the round trip between their members. As in Vivaldi, each has a
+//! vector, a *height* for the member's access link, and an error estimate.
 
 use bincode::{Decode, Encode};
 

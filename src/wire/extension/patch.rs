@@ -1,8 +1,8 @@
 //! Patches that turn one version of a member's metadata into a later one.
 //!
-//! A patch names the entries that have changed: tags, instances and their health. It accompanies an
-//! [`Announcement`](crate::wire::Announcement). A receiver that ignores it or cannot use it fetches the
-//! metadata.
+//! A patch names the entries that have changed: tags, service instances and their health. It accompanies an
+//! [`Announcement`](crate::wire::Announcement), which carries only a digest of metadata that is too large for a
+//! datagram. A receiver that ignores it or cannot use it fetches the metadata.
 
 mod edit;
 #[cfg(test)]
@@ -19,7 +19,8 @@ use edit::Edits;
 
 /// The maximum size of a patch. It fits into the smallest datagram beside any announcement.
 const PATCH_BYTES_MAX: usize = 900;
-/// The maximum number of versions from which a patch can start.
+/// The maximum number of versions from which a patch can start. The older steps serve receivers that have missed a
+/// patch.
 const STEPS_MAX: usize = 4;
 
 /// The edits from the version `base` to that of the next step, or else to the announced version.
@@ -33,7 +34,8 @@ struct Step {
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
 pub(crate) struct Patch {
     steps: List<Step, STEPS_MAX>,
-    /// Covers the result and its digest. Verifying the digest itself would need compression.
+    /// A CRC of the patched metadata and of the announced digest. The digest is that of the compressed metadata, so
+    /// checking the result against it would mean compressing after every patch.
     checksum: [u8; 4],
 }
 
@@ -103,7 +105,7 @@ fn checksum(metadata: &Metadata, digest: MetadataDigest) -> [u8; 4] {
     hasher.finalize().to_be_bytes()
 }
 
-/// The members that the receiver of an announcement must inform.
+/// The members to which the receiver must forward an announcement: its subtree of the broadcast tree.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Encode, Decode)]
 pub(crate) enum Span {
     /// The announcement travels outside the broadcast tree.
@@ -130,7 +132,7 @@ pub(crate) type Attachments = List<(u8, Attachment), 128>;
 impl Attachment {
     /// The maximum size of the extension without its entries.
     pub const LIST_BYTES: usize = 5;
-    /// The maximum total size of the entries.
+    /// The maximum total size of the entries. One byte is left for their count.
     pub const ENTRIES_BYTES_MAX: usize = EXTENSION_BYTES_MAX - 1;
 
     /// The size of this attachment in the extension, including its index.

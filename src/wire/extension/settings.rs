@@ -7,13 +7,13 @@ use crate::member::{Generation, NameHash};
 use crate::wire::values::list::List;
 use crate::wire::{Carrier, codec};
 
-/// The maximum number of settings in one extension.
+/// The maximum number of settings in one extension, with room for those of later releases.
 const SETTINGS_MAX: usize = 64;
 
 /// Pairs of a setting's number and its value.
 pub(crate) type SettingValues = List<(u8, u64), SETTINGS_MAX>;
 
-/// The `dead_retention` of one process.
+/// The `dead_retention` of one process: the time for which it lists dead and left members.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct RetentionClaim {
     pub member: NameHash,
@@ -23,8 +23,8 @@ pub(crate) struct RetentionClaim {
 }
 
 impl Extension {
-    /// On a digest and its answer: the longest `dead_retention` that the sender knows of, and the
-    /// member that has it.
+    /// On an anti-entropy digest and its answer: the longest `dead_retention` that the sender knows of, and the member
+    /// that has it.
     pub const RETENTION: u16 = 24;
 
     /// On a TCP ping, requests the receiver's cluster-wide settings. On the ack, lists them.

@@ -11,13 +11,17 @@ pub(crate) struct VerdictOrigin {
     pub decider: NameHash,
     /// Unknown bits are forwarded and otherwise ignored.
     flags: u8,
+    /// The suspicion level, in tenths.
     phi_tenths: u16,
+    /// The number of witnesses: relays that confirmed the member's silence.
     pub witness_count: u8,
     /// The high halves of the name hashes of the witnesses that contributed most.
     witnesses: List<[u8; 4], WITNESSES_MAX>,
 }
 
+/// Only a few witnesses are named, to save room in the datagram.
 const WITNESSES_MAX: usize = 3;
+/// The bit of `flags` for [`VerdictOrigin::exited`].
 const EXITED: u8 = 1;
 
 /// Origins, each with the index of its update in the same message.

@@ -43,6 +43,7 @@ pub(crate) fn write(message: &Message, bytes: &mut Vec<u8>) -> bool {
     true
 }
 
+/// Whether `gossip` has only the parts that this module encodes. An extension's tag must fit one byte.
 fn is_simple(gossip: &Gossip) -> bool {
     let known = |extension: &Extension| extension.tag < SINGLE_BYTE_END.into();
     gossip.updates.is_empty()
@@ -176,6 +177,7 @@ impl<'a> Unread<'a> {
     #[inline]
     fn last_gossip(&mut self) -> Option<Gossip> {
         let fingerprint = Fingerprint(u64::from_be_bytes(self.take()?));
+        // The 0 is the number of updates.
         let [flags, 0] = self.take()? else {
             return None;
         };

@@ -7,10 +7,10 @@ use crate::wire::{Carrier, Extension, Gossip, List, RecordUpdate, codec};
 
 /// The content of one fragment. It fits into the smallest datagram.
 const FRAGMENT_BYTES: usize = 900;
-/// The maximum number of fragments of one record.
+/// The maximum number of fragments of one record, which bounds the burst that one request causes.
 const FRAGMENTS_MAX: usize = 32;
 
-/// A record, and the whole content of its metadata if that is an excerpt.
+/// A record, and its complete tags and services if the record holds only an [excerpt](crate::wire::packing) of them.
 type Whole = (RecordUpdate, List<u8, { FRAGMENT_BYTES * FRAGMENTS_MAX }>);
 
 /// One part of the sender's own record.

@@ -1,4 +1,7 @@
-//! The handshake that turns a TCP connection into a watch.
+//! The handshake that turns a TCP connection into a *watch*: an idle connection whose closing tells the watcher that
+//! the member's process has exited.
+//!
+//! Each side echoes the other's nonce, so a replay cannot complete it.
 //!
 //! ```text
 //!  watcher --Ping  nonce a----------> member

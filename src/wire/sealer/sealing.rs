@@ -12,8 +12,8 @@
 //! Pseudorandom 192-bit nonces make it safe for all nodes to share a key. The associated data is
 //! the header, the transport and the cluster name. The key byte, never 0, only speeds up key lookup.
 //!
-//! The nonce is derived from a random secret, a counter and the message, so a reverted or cloned virtual machine does
-//! not reuse it for another message.
+//! The caller derives the nonce from a random secret, a counter and the message, so a reverted or cloned virtual
+//! machine does not reuse it for another message.
 
 use std::ops::Range;
 
@@ -30,11 +30,12 @@ pub const NONCE_BYTES: usize = 24;
 const TAG_BYTES: usize = 16;
 /// Bytes before the nonce.
 const HEAD_BYTES: usize = 8;
+/// The offset of the key byte.
 const KEY_PLACE: usize = 3;
 const _: () = assert!(NONCE_BYTES + TAG_BYTES == SEALING_BYTES);
 const _: () = assert!(HEAD_BYTES + 1 == HEADER_BYTES);
 
-/// The header byte that hints at a key. Several keys may share one.
+/// The header byte that hints at a key. Several keys may share one. It is never 0, which marks an unencrypted frame.
 pub(crate) fn key_byte(id: KeyId) -> u8 {
     id.0[0].max(1)
 }
@@ -123,7 +124,8 @@ pub(super) fn open<'k>(
     Ok((begin - HEAD_BYTES..length - TAG_BYTES, key.id()))
 }
 
-/// A bare header with a key byte. It never decrypts and is shorter than any request.
+/// A bare header with a key byte, as the reply to a request that cannot be decrypted. It never decrypts itself, and is
+/// shorter than any request.
 pub(crate) fn mark(cluster: crate::wire::ClusterTag, id: KeyId) -> Vec<u8> {
     let mut bytes = crate::wire::head(cluster);
     bytes[KEY_PLACE] = key_byte(id);

@@ -75,6 +75,7 @@ impl Heartbeats {
         }
         if self.many.is_empty() {
             self.many.extend_from_slice(&self.few);
+            // Equal lists must have equal fields, and `from_bytes` leaves this one zeroed for a long list.
             self.few = [0; FEW * BYTES];
         }
         self.many.extend_from_slice(&entry.to_wire());

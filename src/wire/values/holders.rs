@@ -12,7 +12,7 @@ pub const HOLDER_BYTES_MAX: usize = 1300;
 /// same fingerprint.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Encode, Decode)]
 pub enum Holders {
-    /// Omitted: there was no room, or the sender is not participating.
+    /// The message says nothing about the holders, for example because it had no room.
     #[default]
     Omitted,
     /// All alive members.

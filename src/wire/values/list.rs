@@ -104,6 +104,7 @@ impl<C, T: Decode<C>, const MAX: usize> Decode<C> for List<T, MAX> {
         // Grow as elements are decoded, so that short input cannot cause a large allocation.
         let mut elements = Vec::with_capacity(len.min(FIRST_ELEMENTS));
         for _ in 0..len {
+            // The whole list is charged to the memory limit above, and decoding an element charges it again.
             decoder.unclaim_bytes_read(size_of::<T>());
             elements.push(T::decode(decoder)?);
         }

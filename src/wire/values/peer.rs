@@ -4,7 +4,7 @@ use bincode::{Decode, Encode};
 
 use crate::member::{Generation, HeartbeatState, NameHash, Version};
 
-/// The sending instance and its latest heartbeat.
+/// The sending process and its latest heartbeat.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
 pub struct Sender {
     /// Name hash.
@@ -34,7 +34,7 @@ impl Sender {
     }
 }
 
-/// The target of a probe. No other instance may acknowledge it.
+/// The target of a probe. No other member or generation may acknowledge it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
 pub struct Target {
     /// Name hash.

@@ -9,7 +9,7 @@ use crate::member::{Generation, Incarnation, NameHash, Record, Status, StatusCla
 /// A whole record.
 #[derive(Clone, PartialEq, Debug)]
 pub struct RecordUpdate {
-    /// The record. Only metadata of the current instance is sent.
+    /// The record. Metadata left from the member's previous process is not sent.
     pub record: Arc<Record>,
     /// The latest heartbeat version in this generation; 0 if unknown.
     pub version: Version,
@@ -42,7 +42,7 @@ pub struct StatusUpdate {
 }
 
 impl StatusUpdate {
-    /// The claim of `claim` about `member`.
+    /// The update that states `claim` about `member`.
     #[must_use]
     pub fn of(member: NameHash, claim: &StatusClaim, age: Age) -> Self {
         StatusUpdate {
@@ -57,7 +57,8 @@ impl StatusUpdate {
         }
     }
 
-    /// The full status claim; `None` when it is not about the instance that `held` names.
+    /// The full status claim. The update has only part of the node id, so the rest comes from `held`, the receiver's
+    /// claim about the member. `None` if the two are about different processes.
     #[must_use]
     pub fn claim(&self, held: &StatusClaim) -> Option<StatusClaim> {
         let instance = (self.generation, self.node_id);

@@ -1,5 +1,5 @@
-//! Finds the frames that a log has in use. SQLite reuses the file after a checkpoint, so only those with the
-//! header's salt count. See <https://sqlite.org/fileformat2.html#walformat>.
+//! Finds the frames (records of one page each) that a write-ahead log has in use. SQLite reuses the file after a
+//! checkpoint, so only those with the header's salt count. See <https://sqlite.org/fileformat2.html#walformat>.
 
 use std::fs::File;
 use std::io;
@@ -23,6 +23,7 @@ impl Header {
         HEADER_BYTES as u64 + frame * (FRAME_HEADER_BYTES as u64 + u64::from(page_bytes))
     }
 
+    /// Whether a frame has this header's salt.
     fn owns(&self, frame_header: &[u8; FRAME_HEADER_BYTES]) -> bool {
         frame_header[8..16] == self.0[16..24]
     }
@@ -35,12 +36,13 @@ pub(super) fn has_frames(log: &Path, count: u64) -> io::Result<bool> {
     Ok(header.owns(&read(&file, log, header.offset(count - 1))?))
 }
 
-/// The last frame that is known to be in use, up to the first that is known to be unused. Any frames between
-/// those have unreadable headers.
+/// The byte range from the last frame that is known to be in use to the first that is known to be unused. That is one
+/// frame, unless later ones have unreadable headers.
 pub(super) fn last_frames(log: &Path) -> io::Result<Range<u64>> {
     let file = File::open(log)?;
     let length = file.metadata()?.len();
     let Ok(header) = read(&file, log, 0).map(Header) else {
+        // Without the header, the whole file counts as in use.
         return Ok(length.saturating_sub(1)..length);
     };
 
@@ -69,7 +71,8 @@ pub(super) fn first_unreadable(log: &Path, range: Range<u64>) -> Option<u64> {
     Some(first.unwrap_or(found) * block_bytes)
 }
 
-/// Reads from the cache, which has any failed writes. One bad block can make the cache refuse its neighbours too.
+/// Reads from the cache, which still has the data of any failed write. If that fails, it reads from the disk, because
+/// one bad block can make the cache refuse its neighbours too.
 fn read<const N: usize>(file: &File, path: &Path, offset: u64) -> io::Result<[u8; N]> {
     let mut bytes = [0; N];
     match file.read_exact_at(&mut bytes, offset) {

@@ -9,7 +9,7 @@ use crate::member::{Entries, Entry, Metadata, NodeName, Service};
 use crate::util::sorted::outer_join;
 use crate::wire::List;
 
-/// The maximum number of edits of one kind.
+/// The maximum number of edits of one kind. It is a generous bound: the size limit of a patch usually applies first.
 const EDITS_MAX: usize = 128;
 
 /// The edits from one version to the next.
