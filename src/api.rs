@@ -1,5 +1,5 @@
-//! The JSON responses of the HTTP API, as the agent writes them and the command line and followers
-//! read them.
+//! The JSON responses of the HTTP API, as the agent writes them and the command line and followers read them. A
+//! follower is a program that reads the member table from an agent, instead of joining the cluster.
 //!
 //! Doc comments of the types and fields become descriptions in the OpenAPI document.
 //!

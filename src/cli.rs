@@ -210,7 +210,7 @@ pub fn run(commit: &'static str) -> ExitCode {
     let matches = command().try_get_matches();
     let outcome = match matches.and_then(|matches| Cli::from_arg_matches(&matches)) {
         Ok(cli) => dispatch(cli.command),
-        // Advice takes precedence over help, because clap reads `-http-addr` as `-h`.
+        // Advice on the flags of Serf and Consul takes precedence over help, because clap reads `-http-addr` as `-h`.
         Err(error) => match switching::advice(&command(), &words()) {
             Some(advice) => Err(Failure::new(EXIT_USAGE, advice)),
             None if is_help(&error) => error.exit(),
@@ -293,7 +293,7 @@ fn is_help(error: &clap::Error) -> bool {
 /// Formats a usage error as one line, like all other errors.
 fn one_line(error: &clap::Error) -> String {
     let text = match (error.get(ContextKind::InvalidArg), error.source()) {
-        // Our own parsers already quote the value.
+        // Our own parsers quote the rejected value in their error, so clap's text would show it twice.
         (Some(arg), Some(cause)) if cause.to_string().contains('"') => format!("{arg}: {cause}"),
         _ => error.to_string(),
     };
@@ -312,6 +312,7 @@ fn printable(text: &str) -> String {
     let mut shown = String::new();
     for character in text.chars() {
         match character {
+            // `escape_debug` would escape these too, although they are harmless.
             '"' | '\'' | '\\' => shown.push(character),
             _ => shown.extend(character.escape_debug()),
         }

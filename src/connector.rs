@@ -1,4 +1,4 @@
-//! Outgoing connections for webhooks, health checks, the follower and the commands.
+//! Outgoing connections for webhooks, health checks, the commands, and programs that follow an agent's member table.
 //!
 //! Connections are direct: proxy variables are ignored. Nothing is pooled, and dropping a future or
 //! a [`Connection`] closes its socket.
@@ -26,7 +26,7 @@ pub(crate) use self::error::Error;
 pub(crate) use self::http1::Connection;
 use crate::node::{Resolver, Stale};
 
-/// Time to wait for one address of a host before also trying the next.
+/// Time to wait for one address of a host before also trying the next. Happy Eyeballs (RFC 8305) recommends this value.
 const ATTEMPT_DELAY: Duration = Duration::from_millis(250);
 
 /// A connection with or without TLS.
@@ -67,8 +67,8 @@ impl Endpoint {
         self.host.trim_matches(['[', ']'])
     }
 
-    /// All of the connector's name lookups happen here. A silent name server does not make a known
-    /// host unreachable.
+    /// All of the connector's name lookups happen here. If the name server does not answer, the host's last known
+    /// addresses are used.
     async fn resolve(&self) -> Result<Vec<SocketAddr>, Error> {
         static RESOLVER: Resolver = Resolver::new();
         let addresses = RESOLVER.resolve(self.bare_host(), self.port, Stale::Accept);
@@ -121,7 +121,8 @@ async fn connect_to_any(addresses: Vec<SocketAddr>) -> io::Result<TcpStream> {
     let mut last_error = io::Error::other("the host has no address");
     loop {
         if let Some(address) = addresses.next() {
-            // The oldest attempt continues, so a host takes two sockets at most.
+            // If two attempts are running, the newer one makes way. The oldest continues, so a host takes two sockets
+            // at most.
             if let Some(newest) = newest
                 && attempts.len() > 1
             {
@@ -131,7 +132,7 @@ async fn connect_to_any(addresses: Vec<SocketAddr>) -> io::Result<TcpStream> {
         }
         let next = async {
             loop {
-                // An error stands for an aborted attempt.
+                // A `JoinError` comes from an attempt that was aborted above, and is skipped.
                 if let Ok(attempt) = attempts.join_next().await? {
                     return Some(attempt);
                 }

@@ -1,4 +1,5 @@
-//! `GET /v1/locks`. The lock service defines the rows, which it also replicates.
+//! The response of `GET /v1/locks`. It is generic over the type of a lock, because the lock service defines that type
+//! and also replicates it.
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;

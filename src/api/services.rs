@@ -1,4 +1,8 @@
 //! `GET /v1/services`: service instances and their checks.
+//!
+//! A lookup is a request for the instances that should receive traffic. When an agent loses most of its cluster, it
+//! holds those members in *doubt*, because only their gossip may be blocked. A lookup that finds nothing better then
+//! offers their instances as a *last resort*. `docs/reference/isolation.md` has the rules.
 
 use std::borrow::Cow;
 use std::net::IpAddr;

@@ -1,4 +1,6 @@
 //! `GET /v1/members`: the member table.
+//!
+//! A member is *in doubt* if this node has lost it together with most of the cluster, so that it may still be running.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};

@@ -38,7 +38,7 @@ const READ_TIMEOUT: Duration = Duration::from_secs(10);
 /// Retries of a read that a busy agent has refused, and the pause before each.
 const BUSY_RETRIES: usize = 3;
 const BUSY_PAUSE: Duration = Duration::from_secs(1);
-/// Added to the wait time of a blocking query to get its timeout.
+/// Added to the wait time of a blocking query (a long poll) to get its timeout, so that the agent has time to answer.
 const BLOCKING_MARGIN: Duration = Duration::from_secs(5);
 
 /// A client for one agent. Cheap to clone.
@@ -50,10 +50,10 @@ pub(super) struct Client {
     patience: Patience,
 }
 
-/// The retry policy for reads that a busy agent refuses, beyond [`BUSY_RETRIES`].
+/// How long a client keeps retrying a read that a busy agent refuses, after the first [`BUSY_RETRIES`].
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Patience {
-    /// No longer, for commands that print one answer.
+    /// No further retries, for commands that print one answer.
     None,
     /// Until the command's own deadline.
     Until(Instant),
@@ -95,7 +95,8 @@ impl Target {
         self.client_with(Affinity::SameAgent)
     }
 
-    /// Like [`Target::rereading_client`], with a choice of the agents that changed settings may lead to.
+    /// Like [`Target::rereading_client`], but `affinity` says whether changed settings may lead the client to another
+    /// agent.
     pub(super) fn client_with(&self, affinity: Affinity) -> Result<Client, Failure> {
         let source = || Arc::new(Source::new(self.clone(), affinity));
         Ok(Client {
@@ -111,7 +112,7 @@ impl Client {
         Self::of(Endpoint::new(base, None, None))
     }
 
-    /// Like [`Client::new`], with the admin token of the agent there.
+    /// Like [`Client::new`], with the admin token that the agent there gives to root and to its own user.
     pub(super) fn of_admin(base: String) -> Self {
         let token = admin::find(&base).map(|(_, token)| token);
         Self::of(Endpoint::new(base, None, token))
@@ -130,7 +131,7 @@ impl Client {
         Client { patience, ..self }
     }
 
-    /// Whether the running agent itself has named this address.
+    /// Whether the address came from the running agent, and not from flags or files that may name another agent.
     pub(super) fn is_confirmed(&self) -> bool {
         self.endpoint.load().is_confirmed
     }
@@ -206,8 +207,9 @@ impl Client {
 
     fn blocking_timeout(&self, wait: Duration) -> Duration {
         let margin = match self.patience {
-            // A busy agent can queue a read at several budgets in turn.
+            // A busy agent can queue one read several times, once for each of its resource limits.
             Patience::Unlimited => RESPONSE_TIMEOUT,
+            // A query that does not wait is a plain read.
             Patience::None if wait.is_zero() => READ_TIMEOUT,
             Patience::None | Patience::Until(_) => BLOCKING_MARGIN,
         };
@@ -235,6 +237,7 @@ impl Client {
             if !response.as_ref().is_ok_and(is_busy) {
                 break;
             }
+            // Only a patient client gets this far. It tells the user once why nothing is happening.
             if retry == BUSY_RETRIES {
                 print_stderr(&format!("{}; retrying", self.read(response)?.problem()));
             }
@@ -253,7 +256,7 @@ impl Client {
         Err(Failure::new(EXIT_FAILED, problem))
     }
 
-    /// Builds no `Value` on the way, which would take ten times the memory of the body.
+    /// Deserialises the body directly, because a `Value` in between would take ten times its memory.
     fn parse<T: DeserializeOwned>(&self, response: Response) -> Result<T, Failure> {
         let body = block_on(self.accept(response)?.bytes())?;
         serde_json::from_slice(&body).map_err(|error| self.unexpected(&error.to_string()))
@@ -301,7 +304,7 @@ impl Client {
 
         let endpoint = self.endpoint.load();
         let hint = match status {
-            // Only a problem document shows that the refusal is from an agent. Sudo helps only if no token was sent.
+            // Sudo helps only if the refusal comes from an agent, whose errors have a `detail`, and no token was sent.
             401 | 403 if body["detail"].is_string() => endpoint
                 .sudo_hint
                 .clone()
@@ -338,6 +341,7 @@ pub(super) fn member_path(name: &str) -> Result<String, Failure> {
 /// Percent-encodes `name` so that it is always exactly one path segment.
 pub(super) fn path_segment(name: &str) -> String {
     const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'.').remove(b'_').remove(b'-');
+    // A segment of `.` or `..` would be taken for a relative path.
     let only_dots = name.bytes().all(|byte| byte == b'.');
     let reserved = if only_dots {
         NON_ALPHANUMERIC

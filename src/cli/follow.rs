@@ -1,4 +1,5 @@
-//! The watches of a state: they print each new value, or pass it to a command.
+//! The shared part of `rumord service watch` and `rumord locks --watch`. Each follows a value, and prints every new
+//! version or passes it to the user's command.
 
 mod feed;
 mod runner;
@@ -16,7 +17,7 @@ pub(super) use self::feed::Updates;
 use self::runner::Runner;
 use crate::cli::{EXIT_FAILED, Failure, input, print};
 
-// The command of a watch.
+// What a watch does with each new value. A doc comment here would appear in `--help`.
 #[derive(Args, Debug)]
 pub(super) struct Reaction {
     /// Time limit of one run of the command; 0s means no limit
@@ -65,7 +66,8 @@ async fn print_changes(mut feed: Feed) -> Result<(), Failure> {
 /// Returns when stdout is a pipe without a reader. The next write would show that too, but a
 /// value may not change for days.
 async fn stdout_closed() {
-    // The copy is only polled. The checked constructor would make stdout non-blocking.
+    // The duplicate of stdout is only polled, never written. Tokio's checked constructor would make stdout
+    // non-blocking.
     let copy = io::stdout().as_fd().try_clone_to_owned();
     match copy.and_then(pipe::Sender::from_owned_fd_unchecked) {
         Ok(stdout) if stdout.ready(Interest::ERROR).await.is_ok() => {}

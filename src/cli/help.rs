@@ -32,7 +32,8 @@ pub(super) fn group_commands(root: Command) -> Command {
     let names = || GROUPS.iter().flat_map(|(_, names)| names.split(' '));
     let width = names().map(str::len).max().unwrap_or_default();
     let mut list = format!("{header}Commands:{header:#}\n");
-    // Writing to a string cannot fail. The list has no empty line, at which scripts would end it.
+    // Writing to a string cannot fail. A line with one space separates the groups, because scripts that parse the help
+    // take an empty line for the end of the list.
     for (heading, names) in GROUPS {
         let _ = writeln!(list, " \n {header}{heading}{header:#}");
         for name in names.split(' ') {

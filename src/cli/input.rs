@@ -28,7 +28,7 @@ pub(super) fn idempotency_key(text: &str) -> Result<String, String> {
 pub(super) fn tags(arguments: &[String]) -> Result<Tags, Failure> {
     let mut tags = Tags::new();
     for argument in arguments {
-        // A key that the agent would reject has the exit code of a rejected request.
+        // An empty or repeated key is a usage error. Any other invalid tag exits as if the agent had rejected it.
         let key = argument.split('=').next().unwrap_or_default();
         let code = if key.is_empty() || tags.contains_key(key) {
             EXIT_USAGE

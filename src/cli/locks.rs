@@ -28,7 +28,8 @@ pub(super) fn run(command: &Command) -> Result<(), Failure> {
     }
 }
 
-/// Only Linux lets the wrapper find all descendants of its command, to end them before the lease does.
+/// `rumord lock` must find all descendants of its command, to end them before the lease runs out. Only Linux allows
+/// that.
 #[cfg(not(target_os = "linux"))]
 mod wrapper {
     use super::arguments::Arguments;

@@ -164,7 +164,7 @@ fn report(arguments: &ReportArguments) -> Result<(), Failure> {
     let answer = put(&check)?;
     if answer.status == NOT_FOUND {
         let given = arguments.check.as_str();
-        // The default check ID is tried first, because that needs no read access.
+        // The instance's default check ID is tried before a search for its check, because the search needs read access.
         check = format!("{CHECK_PREFIX}{given}");
         let second = put(&check)?;
         if second.status == NOT_FOUND {

@@ -34,7 +34,7 @@ use super::{EXIT_FAILED, Failure, interrupts};
 
 /// Redraw interval while idle, which keeps the displayed ages current.
 const REDRAW_PERIOD: Duration = Duration::from_secs(1);
-/// Maximum number of messages handled between two frames.
+/// Maximum number of messages handled between two frames, so that a flood of them cannot freeze the screen.
 const BATCH_MAX: usize = 256;
 
 /// Arguments of `rumord top`.

@@ -18,7 +18,7 @@ use super::{Encryption, Endpoint, Error, Stream, connect_to_any, within};
 
 /// The ALPN name of HTTP/1.1.
 const PROTOCOL: &str = "http/1.1";
-/// Maximum number of headers in a response.
+/// Maximum number of headers in a response. This is a generous bound, well above hyper's default of 100.
 const HEADERS_MAX: usize = 1024;
 /// Maximum size of the read buffer, and so of a response's head.
 const BUFFER_BYTES_MAX: usize = 64 * 1024;
@@ -60,7 +60,8 @@ impl Connection {
             request: Progress::Unsent,
         });
         let handshake = Builder::new()
-            // Consul's checks accept folded lines, and spaces in the names of headers.
+            // Consul's checks accept folded lines and spaces in the names of headers, so a service that passes there
+            // must pass here too.
             .allow_obsolete_multiline_headers_in_responses(true)
             .ignore_invalid_headers_in_responses(true)
             .max_headers(HEADERS_MAX)

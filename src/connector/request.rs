@@ -51,7 +51,7 @@ impl Request {
             request = request.header(CONTENT_LENGTH, self.body.len());
         }
         let mut request = request.body(Full::new(self.body.clone()))?;
-        // A full map would panic, here or when hyper adds its own headers.
+        // `HeaderMap` panics if it outgrows its limit, so room for these headers and hyper's own is reserved first.
         let headers = request.headers_mut();
         let reserved = headers.try_reserve(self.headers.keys_len() + HYPER_HEADERS);
         reserved.map_err(|_| Error::Protocol("the request has too many headers".into()))?;

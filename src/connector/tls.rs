@@ -43,7 +43,7 @@ pub(crate) fn client(
         .with_custom_certificate_verifier(verifier))
 }
 
-/// Negotiates no protocol, which means HTTP/1.1.
+/// A plain configuration offers no ALPN protocol, so the server assumes HTTP/1.1.
 impl Encryption for Arc<ClientConfig> {
     fn handshake<'a>(&'a self, stream: TcpStream, host: &'a str, _: &'a str) -> Handshake<'a> {
         Box::pin(async move { connect(Arc::clone(self), server_name(host)?, stream).await })
@@ -66,6 +66,7 @@ async fn connect(
 /// Says what is unsupported, where TLS reports only that the handshake failed.
 fn explain(error: io::Error) -> io::Error {
     let problem = match error.get_ref().and_then(|cause| cause.downcast_ref()) {
+        // Our own verifier reports its findings in this variant.
         Some(Error::General(problem)) => problem.as_str(),
         Some(Error::AlertReceived(AlertDescription::HandshakeFailure)) => {
             "the server needs a client certificate or an unsupported algorithm, such as P-521, \

@@ -18,7 +18,7 @@ use super::Endpoint;
 
 /// Bytes that are percent-encoded for the request, besides those above ASCII.
 const UNSENDABLE: &AsciiSet = &CONTROLS.add(b' ').add(b'"').add(b'<').add(b'>').add(b'`');
-/// Characters that have no part in resolving a reference.
+/// The characters that `join` escapes to hide them from the resolver, which needs only `/`, `.` and `?`.
 const OPAQUE: &AsciiSet = &NON_ALPHANUMERIC.remove(b'/').remove(b'.').remove(b'?');
 
 /// An absolute URL. It displays without its credentials and query.
@@ -26,7 +26,8 @@ const OPAQUE: &AsciiSet = &NON_ALPHANUMERIC.remove(b'/').remove(b'.').remove(b'?
 pub(crate) struct Url {
     uri: Uri,
     endpoint: Endpoint,
-    /// `USER[:PASSWORD]`. [`Uri`] ignores its case in comparisons.
+    /// `USER[:PASSWORD]`. It is kept separately because [`Uri`] ignores its case in comparisons, and would treat two
+    /// different passwords as equal.
     userinfo: Option<String>,
 }
 
@@ -49,8 +50,8 @@ impl Url {
 
     /// Resolves the value of a `Location` header against this URL.
     pub(crate) fn join(&self, location: &[u8]) -> Option<Self> {
-        // The resolver is strict, so it gets escaped text without a fragment, and its result is
-        // unescaped. Only the colon that ends a scheme keeps its meaning.
+        // `fluent_uri` rejects characters that servers accept, so it gets escaped text without a fragment, and its
+        // result is unescaped. A colon is restored only if it ends a scheme.
         let escape = |text: &str| {
             let text = text.split_once('#').map_or(text, |(rest, _)| rest);
             let is_scheme = |prefix: &str| prefix.bytes().all(|byte| byte.is_ascii_alphabetic());
@@ -77,7 +78,8 @@ impl Url {
         self.uri.path()
     }
 
-    /// The values of the query, and the credentials both as written and as sent.
+    /// The parts that may be secret, and so must be masked in output: the values of the query, and the credentials both
+    /// as written and as sent.
     pub(crate) fn secrets(&self) -> impl Iterator<Item = String> {
         let pairs = self.uri.query().unwrap_or_default().split('&');
         let values = pairs.map(|pair| pair.split_once('=').map_or(pair, |(_, value)| value));

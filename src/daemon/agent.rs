@@ -52,6 +52,7 @@ pub(crate) async fn run(
     (hangups, restarts): (Hangups, Restarts),
     reread: Loader,
 ) -> Result<Ending, RunError> {
+    // First come the steps that can fail on bad settings, so that the cluster never hears of an agent that cannot run.
     startup::require_key(&settings)?;
     let mut requests = Requests::listen(stdin, hangups, restarts).map_err(RunError::System)?;
     let log = super::logging::init(settings.log_format, &settings.log_level)?;
@@ -69,6 +70,7 @@ pub(crate) async fn run(
     let listeners = Listeners::bind(&settings)?;
     let bound = listeners.addresses;
 
+    // The node starts to gossip here, and the services that depend on it follow.
     let (telemetry, metrics) = start_telemetry(&store)?;
     let node = start_node(&settings, &store, metadata, &restored, keyring, telemetry).await?;
     node.log_changed_keys().await;
@@ -87,6 +89,7 @@ pub(crate) async fn run(
 
     let (history, _background) = start_background(&node, &views, &store, &metrics, &credentials);
     let (names, unresolved) = serve_dns(listeners.dns, &bound, &node, &views, &metrics, &settings);
+    // The HTTP API needs all of the above. `next` reports whether the agent could start again with its present files.
     let next = NextStart::new(&running, &settings, &node);
     let subsystems = router::Subsystems {
         node: node.clone(),
@@ -107,6 +110,7 @@ pub(crate) async fn run(
     };
     let api = router::Api::new(listeners.http, subsystems);
 
+    // The listeners are already bound, so a client that reacts to the ready line waits until the server starts below.
     let _supervised = announce(&node, &bound, &settings, &supervisor);
     let reloader = Reloader {
         running,
@@ -139,19 +143,21 @@ pub(crate) async fn run(
     outcome
 }
 
-/// Tells the node that only this agent reads it, and that the process ends with it.
+/// Tells the node that it belongs to this process alone. It then refreshes phi and round-trip times only while a client
+/// wants them, and keeps its last table usable for lookups after it has left.
 async fn dedicate(node: &Node) {
     node.sample_on_demand().await;
     node.last_until_exit().await;
 }
 
-/// Starts at once, so that the first queries find their handlers.
+/// Starts the event handlers and webhooks. The caller does this right after the node starts, so that the first queries
+/// find their handlers.
 fn start_handlers(
     node: &Node,
     settings: &AgentConfig,
     store: &Arc<SqliteStore>,
 ) -> (Callers, Arc<Records>) {
-    // The handlers take every query that no earlier responder accepts.
+    // The built-in responder for `rumord service retire` comes first, because the handlers take every remaining query.
     spawn_boxed(retirement::serve(node));
     let records = Arc::new(Records::default());
     let callers = Callers::start_on(node, &settings.recipients, store.clone(), records.clone());
@@ -320,6 +326,7 @@ async fn start_node(
     keyring: Option<Keyring>,
     observer: Arc<Telemetry>,
 ) -> Result<Node, StartError> {
+    // These settings reach the other members as reserved tags.
     if let Some(retention) = settings.ephemeral {
         let key = Attribute::Ephemeral.key().into();
         metadata.tags.insert(key, retention.as_secs().to_string());
@@ -355,6 +362,8 @@ async fn start_node(
         host: None,
     };
 
+    // The store queues a delivery of each event to these handlers and webhooks, so it needs them before the first
+    // event.
     store.tell(settings.targets());
     config.start().await
 }

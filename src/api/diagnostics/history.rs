@@ -1,4 +1,6 @@
 //! `GET /v1/history`: the event log with the agent's notes.
+//!
+//! A note records something that is no event, such as a stall of the agent or a change through the API.
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -6,6 +8,7 @@ use utoipa::ToSchema;
 use crate::api::Event;
 use crate::api::schema::{one_of, schemas};
 
+// The values of `Note::kind`.
 pub(crate) const API_CHANGE: &str = "api-change";
 pub(crate) const PATH_BROKEN: &str = "path-broken";
 pub(crate) const PATH_REPAIRED: &str = "path-repaired";

@@ -1,4 +1,6 @@
 //! `GET /v1/paths`: the results of a connectivity test.
+//!
+//! A path is the network route between this node and one other member.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

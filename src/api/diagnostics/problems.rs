@@ -29,6 +29,7 @@ pub(crate) struct Problem {
     pub(crate) service: Option<String>,
 }
 
+/// Declares `ProblemKind` from a table that gives each variant its severity and its name in the API.
 macro_rules! kinds {
     ($($severity:literal {$($name:ident = $text:literal,)*})*) => {
         /// The kinds of problem, the most urgent first.
@@ -104,7 +105,8 @@ impl ProblemKind {
         Self::ALL.iter().copied().find(|kind| kind.as_str() == name)
     }
 
-    /// Whether any agent can list such a problem. The others concern the agent that lists them.
+    /// Whether such a problem concerns the cluster, so that any agent can list it. The other kinds concern only the
+    /// agent that lists them.
     pub(crate) fn is_of_cluster(self) -> bool {
         use ProblemKind::{LoopbackAddress, Partition, PathBroken, RestartOverdue};
         matches!(
@@ -119,7 +121,7 @@ impl ProblemKind {
         self.as_str().starts_with("service-")
     }
 
-    /// Whether the voters must be asked to find such a problem.
+    /// Whether such a problem is found by asking the voters, which are the agents that grant locks.
     pub(crate) fn is_about_locks(self) -> bool {
         ["lock", "voter"]
             .iter()
@@ -147,7 +149,7 @@ impl Problem {
 
     /// Like [`new`](Self::new), for the `message` of an error, which by convention ends in `; remedy`.
     ///
-    /// Errors have no field for the remedy. Any other text should keep the two parts separate.
+    /// This is only for errors, which have no field for the remedy. Other callers pass the two parts separately.
     pub(crate) fn from_message(kind: ProblemKind, title: impl Into<String>, message: &str) -> Self {
         let (detail, remedy) = message.rsplit_once("; ").unwrap_or((message, ""));
         Problem::new(kind, title, detail, remedy)

@@ -1,4 +1,7 @@
 //! `GET /v1/reachability`: connectivity problems between members.
+//!
+//! Each pair has an observer, which sends the probes, and a subject, which should answer them. The state `short-only`
+//! means that small UDP packets pass, but large ones do not.
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;

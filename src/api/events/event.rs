@@ -1,4 +1,6 @@
 //! Entries of the event log. The store and handlers use the same format.
+//!
+//! The origin of a user event is the member that sent it, and its generation identifies one run of that member.
 
 use std::borrow::Cow;
 use std::net::SocketAddr;

@@ -1,4 +1,7 @@
 //! `/v1/outbox`: deliveries to handlers and webhooks.
+//!
+//! The types name one delivery a `Call`. It is `waiting` for its next attempt, or `parked` until an operator retries or
+//! discards it.
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;

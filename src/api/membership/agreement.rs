@@ -1,4 +1,8 @@
 //! `GET /v1/agreement`: convergence of the members' tables.
+//!
+//! A member agrees if it is known to have held a table with the same fingerprint (hash) as this node's. The others are
+//! laggards. A busy cluster may never agree on one table, so a client can instead wait for a checkpoint: a past index
+//! of this node's table that all members must have caught up with.
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;

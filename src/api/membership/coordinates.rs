@@ -1,4 +1,7 @@
 //! `GET /v1/coordinates`: network coordinates and predicted round-trip times.
+//!
+//! These are Vivaldi coordinates. The vector places a member in a space whose distances model latency, and the height
+//! models the delay of its own access link.
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;

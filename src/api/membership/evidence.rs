@@ -1,4 +1,8 @@
 //! The failure detector's evidence for a status change.
+//!
+//! Phi is the suspicion level: `-log10` of the probability that a running member would be this silent. Its unit is
+//! therefore a decade. A witness is a peer whose probes of the member failed too. The pause tolerance is how long a
+//! member may be silent before it can be declared dead.
 
 use std::borrow::Cow;
 

@@ -1,4 +1,7 @@
 //! `GET /v1/members/{name}/explain`: why a member has its status.
+//!
+//! Phi is the suspicion level, on a logarithmic scale. A verdict is the decision that a member is suspect or dead, and
+//! a witness is a peer whose probes of that member failed too. `docs/reference/verdicts.md` has the rules.
 
 use std::net::SocketAddr;
 

@@ -1,4 +1,6 @@
 //! `GET /v1/ring/{key}`: the owners of a key.
+//!
+//! The ring is the consistent hash that assigns an application's keys to members.
 
 use std::net::SocketAddr;
 

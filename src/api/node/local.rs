@@ -1,4 +1,7 @@
 //! `GET /v1/self`: a node's identity, state and counters.
+//!
+//! Among the names of the fields, `sealing` means gossip encryption, a `stream` is a TCP connection, and an `exchange`
+//! is the comparison and repair of two member tables.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;

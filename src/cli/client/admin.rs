@@ -1,4 +1,4 @@
-//! Finds the admin token for a URL.
+//! Finds the admin token for a URL. An agent gives this token to root and to its own user over a Unix socket.
 
 use std::net::{SocketAddr, ToSocketAddrs};
 
@@ -11,8 +11,9 @@ use crate::node::is_of_this_host;
 
 /// Returns the token of the local agent at `base`, and the URL to which it may be sent.
 ///
-/// A name may have the addresses of other servers too. Without TLS, the returned URL therefore has the agent's IP address.
-/// TLS needs the name, so all its addresses must then belong to this host.
+/// A host name may also resolve to other servers, which must not get the token. Without TLS, the returned URL therefore
+/// has the agent's IP address in place of the name. TLS needs the name, so all its addresses must then belong to this
+/// host.
 pub(super) fn find(base: &str) -> Option<(String, Secret)> {
     let url: Uri = base.parse().ok()?;
     let has_tls = base.starts_with(HTTPS);

@@ -37,14 +37,15 @@ pub(super) struct Auth {
 }
 
 impl Auth {
-    /// Reads the token from the given file, or else takes that of the `server`.
+    /// Reads the token from the user's file, or else takes it from `server`, which has the local agent's credentials.
     ///
     /// # Errors
     /// The file is unreadable or contains no token.
     pub(crate) fn token(&self, server: Option<&Login>) -> Result<Option<Secret>, Failure> {
         let path = flag_or_variable(&self.token_file, TOKEN_VARIABLE);
         let token = path.map(|path| tokens::of_client(&path)).transpose();
-        // A token would take precedence over the certificate that the user has chosen.
+        // The agent prefers a token to a certificate, so its own token is not sent if the user has chosen a
+        // certificate.
         let server = if self.is_chosen() { None } else { server };
         let of_server = || server?.token();
         Ok(token
@@ -72,7 +73,7 @@ impl Auth {
             .all(|file| file.is_file())
     }
 
-    /// Builds the TLS configuration.
+    /// Builds the TLS configuration. The certificate in `server`, which is the local agent's own, is trusted too.
     ///
     /// # Errors
     /// A file is unusable, or only one of the certificate and its key is set.

@@ -21,7 +21,7 @@ use crate::daemon::credentials::secret::Secret;
 use crate::util::mutex::locked;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-/// The least time that a response's body may take.
+/// The time allowed for a response's body. A request with a longer wait allows that instead.
 pub(super) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 /// An older connection is not reused, because a firewall may have forgotten it.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(15);
@@ -34,7 +34,7 @@ pub(super) struct Endpoint {
     pub(super) base: String,
     pub(super) tls: Option<Arc<ClientConfig>>,
     pub(super) token: Option<Secret>,
-    /// Whether the running agent has named this address.
+    /// Whether the address came from the running agent, and not from flags or files.
     pub(super) is_confirmed: bool,
     /// The remedy for missing credentials, if this user may not read the local agent's.
     pub(super) sudo_hint: Option<String>,
@@ -62,8 +62,8 @@ pub(super) struct Response {
 
 /// Runs `requests` to their end. The caller must not be asynchronous itself.
 ///
-/// A thread drives the connections of all clients, also between requests. An abandoned request therefore ends at
-/// once, and a connection that the agent has closed is not reused.
+/// A background thread drives the connections of all clients, even between requests. It therefore closes the connection
+/// of an abandoned request at once, and notices when the agent closes an idle one.
 pub(in crate::cli) fn block_on<T>(
     requests: impl Future<Output = Result<T, Failure>>,
 ) -> Result<T, Failure> {

@@ -1,9 +1,10 @@
 //! Finds the connection to the local agent. The running agent is asked first, because its settings
 //! may have been edited since it read them.
 //!
-//! The agent replies with its address, its certificate and its first token with full rights. This also lets
-//! `rumord restart` follow it to a new address. If it does not answer, the command reads all three from the files.
-//! The reply also has the admin token, for which [`crate::daemon::admin_socket`] is the other source.
+//! The agent replies with its address, its certificate and its first token with full rights. This also lets `rumord
+//! restart` follow it to a new address. If it does not answer, the command reads all three from the files. The reply
+//! also has the admin token, which allows reads and changes of keys and voters. A command can get that token from
+//! [`crate::daemon::admin_socket`] too.
 //!
 //! The agent answers only root and its own user, on one of two Unix sockets:
 //!
@@ -32,14 +33,15 @@ use crate::daemon::socket::{self, Location};
 
 /// The configuration file of the packages.
 const PACKAGED: &str = "/etc/rumord/rumord.toml";
-/// Maximum wait for an agent's location. After that, its settings are used.
+/// Maximum wait for the agent's reply. It is short, because the command can fall back on the agent's settings.
 const LOCATE_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(super) struct LocalAgent {
     address: SocketAddr,
+    /// The agent's certificate and its first token with full rights.
     pub(super) login: Login,
     pub(super) admin_token: Option<Secret>,
-    /// Whether the agent itself has supplied the rest, instead of its settings.
+    /// Whether the other fields came from the running agent, and not from its settings.
     pub(crate) is_running: bool,
     /// The certificate or token file in the settings, if this user may not read it.
     pub(super) denied_file: Option<PathBuf>,
@@ -79,7 +81,8 @@ impl LocalAgent {
         };
         let message = "these settings turn the HTTP API off, or its address does not exist yet; set \
                        http in them, bring up its interface, or omit --config";
-        // Writes without a token usually need loopback.
+        // Loopback is preferred, and then a wildcard that covers it, because writes without a token usually need
+        // loopback.
         let rank =
             |address: &SocketAddr| (!address.ip().is_loopback(), !address.ip().is_unspecified());
         Ok(LocalAgent {
@@ -151,6 +154,7 @@ fn running(paths: &[PathBuf], port: Option<u16>, unit: &Unit) -> Option<Location
             .map(PathBuf::from),
         env::var_os(socket::VARIABLE).map(PathBuf::from),
     ];
+    // The name of an agent's socket includes the port only if a flag or variable sets its `http`, so both are tried.
     let own = [port, None].map(|port| socket::default_paths(paths, port));
     let locate = |path: PathBuf| ask::<Location>(&path, socket::LOCATE, LOCATE_TIMEOUT).ok();
     let mut found = sockets
@@ -161,13 +165,13 @@ fn running(paths: &[PathBuf], port: Option<u16>, unit: &Unit) -> Option<Location
     found.find(|location| are_same_files(&location.config, paths))
 }
 
-/// Reads `paths`, with the flags and variables of the service if they are its files.
+/// Loads the settings in `paths`. If the systemd unit reads the same files, its flags and variables apply too.
 fn described(paths: &[PathBuf], unit: &Unit) -> Result<AgentConfig, Failure> {
     let loaded = if unit.reads(paths) {
         let variable = |name: &str| unit.variable(name).map(OsString::from);
         AgentConfig::load_for_client(&unit.flags(), variable)
     } else {
-        // In a command's environment, this variable is the address of some agent.
+        // For a command, `RUMORD_HTTP` names the agent to contact. It says nothing about where this agent listens.
         let variable = |name: &str| {
             if name == "RUMORD_HTTP" {
                 None

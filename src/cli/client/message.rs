@@ -80,11 +80,12 @@ impl Answer {
         matches!(self.status, 408 | 429 | 500..)
     }
 
-    /// The message of a problem document, on one line.
+    /// The message of the agent's error response (an RFC 9457 problem document), on one line.
     pub(in crate::cli) fn problem(&self) -> String {
         let text = |field: &str| self.body.get(field).and_then(Value::as_str);
         let message = match (text("title"), text("detail")) {
             (_, Some(detail)) => match (self.status, &self.hint) {
+                // The hint says how to get the credentials, so it comes first.
                 (401 | 403, Some(hint)) => format!("{hint} ({detail})"),
                 _ => detail.to_owned(),
             },

@@ -7,7 +7,7 @@ use super::{Client, Request};
 use crate::api::{Problem, ProblemList};
 use crate::cli::Failure;
 
-/// The agent waits for its lock voters.
+/// Longer than for other reads, because the agent first asks the voters (the agents that grant locks) for their state.
 const TIMEOUT: Duration = Duration::from_secs(15);
 
 pub(crate) fn fetch(client: &Client) -> Result<Vec<Problem>, Failure> {

@@ -113,7 +113,7 @@ impl Client {
     /// # Errors
     /// The agent is unreachable or returned an error.
     pub(crate) fn counts(&self, after: u64, wait: Duration) -> Result<(u64, Counts), Failure> {
-        // Both ignore the filter, and a name selects at most one member.
+        // The index and the counts ignore the filter, so a filter for an arbitrary name keeps the response small.
         let mut query = blocking(after, wait);
         query.push(("name", "-".into()));
         let table: Table = self.get_blocking("/v1/members", &query, wait)?;
@@ -134,6 +134,7 @@ impl Client {
         match names.len() {
             0 => return Ok(Vec::new()),
             1..=FILTER_NAMES_MAX => query.extend(names.iter().map(|&name| ("name", name.into()))),
+            // With more names, all members are read and the names are matched below.
             _ => {}
         }
 
@@ -154,7 +155,7 @@ impl Client {
             self.each_member(filter, |member| is_found |= member.tags.contains_key(key))?;
             Ok(is_found)
         };
-        // The filter refuses some keys.
+        // The agent rejects some keys as a filter. The whole table is searched for those.
         let filtered = search(&[("tag", key.to_owned())]);
         filtered.or_else(|_| search(&[])).unwrap_or(true)
     }
@@ -168,7 +169,8 @@ impl Client {
         read::<Table>(&rest).map(drop)
     }
 
-    /// Waits up to `wait` for the cluster to converge, and returns its state.
+    /// Waits up to `wait` for the cluster to converge, and returns its state. With a `checkpoint`, it is enough that
+    /// all members have caught up with that index of the agent's table.
     ///
     /// # Errors
     /// The agent is unreachable or returned an error.
@@ -200,7 +202,7 @@ impl Agreement {
             .map_or(&self.laggards, |checkpoint| &checkpoint.laggards)
     }
 
-    /// The number of members that have confirmed.
+    /// The number of members that the wait no longer needs.
     pub(crate) fn confirmed(&self) -> usize {
         (self.agree + self.laggards.len()).saturating_sub(self.awaited().len())
     }

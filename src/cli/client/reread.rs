@@ -15,7 +15,9 @@ use crate::daemon::credentials::secret::Secret;
 /// The agents that a client may use after its settings have changed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(in crate::cli) enum Affinity {
+    /// A new address is followed only if the running agent confirms it.
     SameAgent,
+    /// Any new address is followed.
     AnyAgent,
 }
 
@@ -54,7 +56,9 @@ impl Source {
             {
                 client.endpoint.store(endpoint.into())
             }
+            // The new address may belong to another agent, so the client keeps the old one.
             Ok(_) => {}
+            // A file may be half-written. `EXIT_UNREACHABLE` makes long-running commands try again.
             Err(unusable) => {
                 let cause = client
                     .read(response)
@@ -66,6 +70,7 @@ impl Source {
             }
         }
 
+        // Only a rejected request is sent again. A failed connection returns its error here.
         let response = response.and_then(|_| self.attempt(client, request))?;
         if is_rejection(&response) && self.is_token_new(&client.endpoint.load()) {
             return Err(Failure::new(
@@ -85,14 +90,15 @@ impl Source {
         Ok(response)
     }
 
-    /// Settings that are incomplete yield the default address, where another agent may listen. Only the
-    /// agent itself can therefore move a client that has reached it.
+    /// Whether `endpoint` leads to the agent that this client has been using. A half-written file can yield the default
+    /// address, where another agent may listen, so a new address counts only if the running agent confirms it.
     fn is_same_agent(&self, endpoint: &Endpoint) -> bool {
         let accepted = self.accepted.load_full();
         endpoint.is_confirmed || accepted.is_none_or(|accepted| accepted.base == endpoint.base)
     }
 
-    /// Whether the token has replaced one that worked. It may be incomplete, or ahead of the agent's reload.
+    /// Whether the token has replaced one that worked. Its rejection may then be temporary, because the file may be
+    /// half-written, or the agent may not have reloaded its tokens yet.
     fn is_token_new(&self, endpoint: &Endpoint) -> bool {
         let token = endpoint.token.as_ref().map(Secret::reveal);
         self.accepted

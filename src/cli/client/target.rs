@@ -33,7 +33,8 @@ pub(in crate::cli) struct Target {
 }
 
 impl Target {
-    /// The same target, for a client that prefers the admin token. That is valid for reads, keys and voters.
+    /// The same target, for a client that prefers the admin token. A local agent gives that token to root and to its
+    /// own user, and it allows reads and changes of keys and voters.
     pub(in crate::cli) fn as_admin(&self) -> Target {
         Target {
             wants_admin: true,
@@ -49,7 +50,7 @@ impl Target {
             _ => self.url()?,
         };
         let login = local.as_ref().map(|local| &local.login);
-        // The token of an agent with TLS is never sent without it.
+        // If the local agent uses TLS, its token is never sent to a plain HTTP URL.
         let login = login.filter(|login| !login.has_tls() || base.starts_with(HTTPS));
 
         let (base, token) = match self.admin_token(&base, local.as_ref()) {
@@ -83,7 +84,8 @@ impl Target {
         }
     }
 
-    /// Explains a later failure to authenticate, if this user may not read a file of the local agent.
+    /// The advice to use sudo, if this user may not read a file of the local agent. It is shown only if authentication
+    /// then fails.
     fn sudo_hint(&self, local: Option<&LocalAgent>) -> Option<String> {
         let denied_file = match local {
             Some(local) => local.denied_file.clone(),
@@ -105,7 +107,8 @@ impl Target {
                 .all(|path| path.is_file() || path.is_dir())
     }
 
-    /// The local agent whose settings apply. Its token goes to another address only if `--config` asks for it.
+    /// The local agent whose settings supply the address and the credentials. There is none if the user gives an
+    /// address without `--config`, so that the local token is not sent to another agent by accident.
     fn local_agent(&self) -> Result<Option<LocalAgent>, Failure> {
         if !self.config.is_empty() {
             let url = self

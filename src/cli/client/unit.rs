@@ -44,6 +44,7 @@ impl Unit {
         for (name, value) in text.lines().filter_map(assignment) {
             let values = unit.directives.entry(name.to_owned()).or_default();
             match value {
+                // In systemd, an empty assignment resets the directive.
                 "" => values.clear(),
                 _ => values.push(expand(value)),
             }
@@ -54,6 +55,7 @@ impl Unit {
         }
         // Environment files override `Environment=`, wherever they are named.
         for path in unit.all("EnvironmentFile") {
+            // A leading `-` only marks the file as optional.
             let text = fs::read_to_string(path.trim_start_matches('-')).unwrap_or_default();
             let lines = uncommented(&text).filter_map(assignment);
             variables.extend(lines.map(|(name, value)| (name.into(), words(value).join(" "))));
@@ -103,7 +105,7 @@ impl Unit {
     pub(crate) fn credentials(&self) -> impl Iterator<Item = (String, &Path)> {
         let plain = self.all("LoadCredential");
         let plain = plain.map(|value| value.split_once(':').unwrap_or((value, "")));
-        // These have no file with the plain text.
+        // These directives name no file with the plain text, so their source is an empty path.
         let others = [
             "LoadCredentialEncrypted",
             "SetCredential",
@@ -121,7 +123,7 @@ impl Unit {
         found.map(|(_, source)| source)
     }
 
-    /// Replaces each credential that this process cannot see by its source.
+    /// Replaces the path of each credential that this process cannot see by the file that systemd copies it from.
     pub(crate) fn with_sources(&self, mut files: HttpSecurity) -> HttpSecurity {
         for file in [
             &mut files.tokens,
@@ -143,6 +145,7 @@ impl Unit {
     /// The service's user, if `file` exists and that user cannot read it. Only root can find out.
     pub(crate) fn user_who_cannot_read(&self, file: &Path) -> Option<&str> {
         let user = self.all("User").last()?;
+        // The test below uses the user's own groups, so it would be wrong for a unit that sets others.
         if !file.exists()
             || self
                 .all("Group")
@@ -166,7 +169,7 @@ impl Unit {
             .stdin(Stdio::null())
             .output()
             .ok()?;
-        // `setpriv` explains its own failures, whereas `test` is silent.
+        // Both programs exit with 1, but only `setpriv` prints a message. Silence therefore means that `test` failed.
         (output.status.code() == Some(1) && output.stderr.is_empty()).then_some(user)
     }
 }

@@ -48,7 +48,7 @@ fn remedy(error: &Error, base: &str, sudo_hint: Option<&str>) -> String {
         return "it accepted the connection, so it may be overloaded or paused".into();
     }
 
-    // Nothing is known about the agent of a host that has not answered.
+    // If the host itself did not answer, its agent may well be running, so starting one is the wrong advice.
     let remedy = match error.io_cause().map(|cause| cause.kind()) {
         Some(ErrorKind::TimedOut | ErrorKind::HostUnreachable | ErrorKind::NetworkUnreachable) => {
             "check --http, and that the host is up and its firewall admits this port"
@@ -80,9 +80,9 @@ fn tls_reason(error: &Error) -> Option<String> {
         (_, Some(rustls::Error::InvalidCertificate(CertificateError::ExpiredContext { .. }))) => {
             Some("the certificate has expired; renew it and send the agent SIGHUP".into())
         }
-        // TLS 1.3 rejects a client's certificate after the handshake.
+        // This covers errors in any phase, because TLS 1.3 rejects a client's certificate only after the handshake.
         (_, Some(cause)) => Some(cause.to_string()),
-        // The connector has put the cause into its own words.
+        // The connector replaces some rustls errors by a clearer message, which has this kind.
         (Error::Tls(cause), None) if cause.kind() == ErrorKind::Other => Some(cause.to_string()),
         _ => None,
     }

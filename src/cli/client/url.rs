@@ -16,7 +16,7 @@ pub(crate) fn parse(text: &str) -> Result<String, String> {
     const EXPECTED: &str = "expected HOST[:PORT], http://HOST:PORT or https://HOST:PORT";
 
     let text = text.trim();
-    // An agent takes `off` in the shared variable, where it would otherwise pass for a host name.
+    // `RUMORD_HTTP=off` turns an agent's API off. A client would otherwise take the word for a host name.
     if text.eq_ignore_ascii_case("off") {
         return Err(
             "the HTTP API is turned off; use --http to select an agent that serves it".into(),

@@ -1,7 +1,7 @@
 //! `rumord doctor`: shows the agent's problems, and tests its paths to every peer.
 //!
-//! [`facts`] queries the agent. The checks in the other modules are pure functions of the result, and
-//! [`causes`] finds those that merely follow from others.
+//! [`facts`] queries the agent. The checks in the other modules are pure functions of the result, and [`causes`] finds
+//! the failures that are only consequences of others.
 //!
 //! A run takes four seconds if a member is silent, plus a second for every 64 members beyond the first 64. These do not
 //! count as failures: degraded services, failing handlers, an outdated import, changes of the voters, overdue restarts,
@@ -88,7 +88,8 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     }
 }
 
-/// The tests of this run, then the agent's problems.
+/// Judges what this run has measured, and then adds the problems that the agent lists. Those come last, so that the
+/// ones that are already reported can be left out.
 fn checks(facts: &Facts) -> Vec<Check> {
     let mut all = node::checks(facts);
     all.extend(address::checks(facts));

@@ -63,6 +63,7 @@ fn text(body: &Value, member: Option<&Member>) -> Result<String, Failure> {
         facts(&explanation, member)
     );
     let decided = explanation.verdict.as_ref();
+    // The witnesses come from the current suspicion, or else from the one behind this node's last verdict.
     let report = explanation.case.as_ref();
     let report = report.or(decided.and_then(|verdict| verdict.evidence.report.as_ref()));
     if let Some(report) = report {
@@ -175,13 +176,14 @@ fn seconds(ms: u64) -> f64 {
 
 fn current_phi(explanation: &Explanation) -> String {
     let Explanation { phi, parts, .. } = explanation;
+    // Without failing probes of its own, the agent reports the phi of a verdict in the field `witnesses`.
     if explanation.case.is_none() && parts.witnesses > 0.0 {
         let verdict = parts.witnesses;
         let heartbeats = parts.heartbeats;
         return format!("{phi:.1} = verdict {verdict:.1} + heartbeats {heartbeats:.1}");
     }
 
-    // The reporter's evidence, on which the status rests, may be stronger.
+    // If another member reported the status, that member's evidence may be stronger than the phi shown here.
     let is_local = explanation.case.is_some() && explanation.told_by.is_some();
     let scope = if is_local {
         " (this node's evidence only)"
@@ -228,6 +230,7 @@ fn decided(verdict: &Verdict) -> String {
     if let Some(report) = &evidence.report {
         let more = format!("; {}; {}", sum(&report.parts), lateness(report));
         text.push_str(&more);
+        // The phase `final` begins when the pause tolerance ends.
         if report.phase == "final" {
             text.push_str(&format!(
                 "; phi after the pause tolerance {:.1}",

@@ -70,7 +70,7 @@ fn own_services(client: &Client, name: String) -> Result<Vec<Group>, Failure> {
     Ok(Group::all(list.instances))
 }
 
-/// `degraded, 1 of 2 healthy (disk full)`
+/// Describes one service, as in `degraded, 1 of 2 healthy (disk full)`.
 fn describe_health(group: &Group) -> String {
     let text = format!(
         "{}, {} of {} healthy",
@@ -92,6 +92,7 @@ fn unlisted_services(own: &AgentInfo, groups: &[Group]) -> impl Iterator<Item = 
             .any(|service| service.name.eq_ignore_ascii_case(&group.name))
     };
     groups.iter().filter(move |group| !is_listed(group)).filter_map(|group| {
+        // A group lists its worst instance first.
         let best = group.instances.last()?;
         Some(json!({"name": group.name, "port": best.port, "tags": *best.meta, "health": best.health}))
     })

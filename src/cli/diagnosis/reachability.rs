@@ -1,4 +1,6 @@
 //! `rumord reachability`: pairs of members that cannot reach each other.
+//!
+//! In a pair, the observer sends the probes and the subject should answer them.
 
 use std::thread;
 use std::time::Duration;
@@ -44,6 +46,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         .with_patience(Patience::of_watch(arguments.watch));
     let fetch = || client.get::<Value>("/v1/reachability");
 
+    // The report has the shortened form of long member names.
     let mut names = FullNames::default();
     let mut read_with_full_names = |body: &Value| -> Result<Reachability, Failure> {
         let mut report: Reachability = read(body)?;

@@ -1,4 +1,6 @@
 //! `rumord rtt`, and the coordinates that `rumord members` shows.
+//!
+//! Each member keeps a network coordinate, and the distance between two coordinates estimates their round-trip time.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,7 +14,8 @@ use crate::cli::client::{Client, Target, member_path};
 use crate::cli::output::{Format, escape, print_stderr, show};
 use crate::cli::{EXIT_FAILED, Failure};
 
-/// A coordinate with a larger relative error has not settled.
+/// A coordinate whose predictions are off by more than half deserves a warning. The relative error starts at 1.5, and
+/// falls as the member measures round trips.
 const SETTLED_ERROR_MAX: f64 = 0.5;
 
 /// Arguments of `rumord rtt`.
@@ -32,6 +35,7 @@ pub(crate) struct Arguments {
 
 /// The response of `/v1/coordinates`.
 pub(crate) struct Locations {
+    /// The member from which all round trips are estimated.
     near: String,
     /// The nearest member comes first.
     members: Vec<WithJson<MemberCoordinate>>,
@@ -46,8 +50,10 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         locations.get(&member.name)?,
         locations.get(&locations.near)?,
     ];
+    // Both ends have a coordinate, so the estimate is always present.
     let rtt = ends[0].estimated_rtt_ms.unwrap_or_default();
     let mut coordinates = ends.iter().flat_map(|end| &end.coordinate);
+    // Only the round trip from a member to itself is zero, and that is exact.
     if rtt > 0.0 && coordinates.any(|coordinate| coordinate.error > SETTLED_ERROR_MAX) {
         print_stderr("this estimate is rough, because the coordinates have not settled");
     }
@@ -72,6 +78,7 @@ impl Locations {
         }
 
         let mut members = Vec::new();
+        // The agent may have to ask the members for their coordinates first.
         let wait = Duration::from_secs(5);
         let rest = client.get_items("/v1/coordinates", &query, wait, "members", |member| {
             members.push(member)
@@ -91,8 +98,9 @@ impl Locations {
         })
     }
 
-    /// Replaces the measured round trips of `members` with the estimates. The JSON keeps them, and gains
-    /// `coordinate` and `estimated_rtt_ms` for each member that has a coordinate.
+    /// Adds the estimates to both forms of each member. In the value, which the text table shows, the estimate replaces
+    /// the measured `rtt_ms`. The JSON keeps `rtt_ms`, and gains `coordinate` and `estimated_rtt_ms` if the member has
+    /// a coordinate.
     pub(crate) fn annotate(&self, members: &mut [WithJson<Member>]) {
         let ranks = self.ranks();
         for member in members {

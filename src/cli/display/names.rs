@@ -10,7 +10,8 @@ use crate::cli::output::escape;
 /// Bounds the memory of a long-running command in a cluster with high turnover.
 const CACHED_NAMES_MAX: usize = 4096;
 
-/// Looks up the full names of members in responses that carry only their shortened names.
+/// Looks up the full names of members. A name of over 63 bytes is shortened for gossip, and many responses carry only
+/// the short form.
 #[derive(Default)]
 pub(crate) struct FullNames(BTreeMap<String, String>);
 

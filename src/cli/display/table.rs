@@ -75,7 +75,8 @@ pub(crate) fn maintenance(member: &Member) -> String {
     })
 }
 
-/// Completes the last column if any row is in maintenance. Otherwise it stays invisible.
+/// Gives the last column its heading and dashes if any row is in maintenance. Otherwise all its cells stay empty, so
+/// the column does not show.
 pub(crate) fn maintenance_column<const N: usize>(rows: &mut [[String; N]]) {
     if rows.iter().any(|row| !row[N - 1].is_empty()) {
         rows[0][N - 1] = "MAINTENANCE".into();
@@ -85,7 +86,7 @@ pub(crate) fn maintenance_column<const N: usize>(rows: &mut [[String; N]]) {
     }
 }
 
-/// Formats all tags except reserved ones. A value that could be mistaken for several is quoted.
+/// Formats all tags except those that rumord uses internally. A value that could be mistaken for several is quoted.
 pub(crate) fn tag_labels(tags: &SharedTags) -> impl Iterator<Item = String> {
     let tags = tags.iter().filter(|(key, _)| !Attribute::is_reserved(key));
     tags.map(|(key, value)| {
@@ -99,6 +100,7 @@ pub(crate) fn tag_labels(tags: &SharedTags) -> impl Iterator<Item = String> {
 
 /// Colours the STATUS column of an aligned table.
 fn with_coloured_statuses(text: &str) -> String {
+    // The columns before this one are ASCII, so the heading's byte offset applies to every row.
     let offset = text.find("STATUS").unwrap_or(0);
     let painted = |line: &str| {
         let (before, rest) = line.split_at_checked(offset)?;

@@ -114,7 +114,7 @@ fn evidence(evidence: &Evidence) -> String {
         text += &format!(" told-by={reporter}");
     }
 
-    // The two numbers mean something only if a failure detector, here or at a known member, made the decision.
+    // The witnesses and the silence are known only if a failure detector made the decision, here or at a named member.
     if evidence.report.is_some() || evidence.decided_by.is_some() {
         text += &format!(
             " witnesses={} silence={}ms",
@@ -171,6 +171,7 @@ fn user_event(event: &UserEvent) -> String {
             }
         }
         (None, Some(base64)) => {
+            // Four base64 characters encode three bytes.
             let bytes = base64.trim_end_matches('=').len() * 3 / 4;
             text += &format!(": {bytes} bytes");
         }
@@ -178,7 +179,8 @@ fn user_event(event: &UserEvent) -> String {
     text
 }
 
-/// ` lost #3 to #9 from n1 (generation 7)`, or ` deploy from n2 #4 lost its key to event 17`.
+/// Describes events that were not delivered. They were either lost, as in ` lost #3 to #9 from n1 (generation 7)`, or
+/// another event had the same idempotency key, as in ` deploy from n2 #4 lost its key to event 17`.
 fn lost_events(kind: &str, gap: &Gap) -> String {
     let origin = &gap.origin;
     let first = gap.first_sequence;

@@ -20,7 +20,7 @@ use crate::time::doubled;
 const PATH: &str = "/v1/events";
 /// Request timeout.
 const WAIT: Duration = Duration::from_secs(15);
-/// Retries are safe because they share an idempotency key.
+/// The attempts to send one event. Retries are safe, because all attempts share an idempotency key.
 const TRIES_MAX: u32 = 4;
 /// Delay before the first retry. It doubles each time.
 const PAUSE: Duration = Duration::from_millis(250);
@@ -71,6 +71,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     };
     print(&format!("{text}\n"))?;
     let name = arguments.name.as_str();
+    // The user probably took such a name for a subcommand that reads events.
     if arguments.payload.is_none()
         && matches!(name, "history" | "list" | "ls" | "show" | "tail" | "watch")
     {
@@ -118,7 +119,7 @@ fn from_stdin() -> Result<Vec<u8>, Failure> {
     }
 }
 
-/// The key as a quoted string, which may hold commas.
+/// Quotes the key for the `Idempotency-Key` header, so that it may contain commas.
 fn quoted(key: &str) -> String {
     format!("\"{}\"", key.replace('\\', "\\\\").replace('"', "\\\""))
 }
@@ -133,7 +134,7 @@ fn random_key() -> Result<String, Failure> {
     Ok(format!("{high:016x}{low:016x}"))
 }
 
-/// Retries after connection failures and retryable statuses.
+/// Retries if the agent is unreachable, is overloaded (429), or is still working on an earlier attempt (409).
 fn send(client: &Client, body: &Value, key: &str) -> Result<Answer, Failure> {
     for retries in 0..TRIES_MAX - 1 {
         match client.send(Request::post(PATH, body, WAIT).header("Idempotency-Key", Some(key))) {
@@ -155,6 +156,7 @@ fn line(name: &str, answer: &Answer) -> Result<String, Failure> {
         sequence,
         ..
     } = read(&answer.body)?;
+    // A new event gets 201, and a repeated key gets 200.
     let repeat = match answer.status {
         200 => "already ",
         _ => "",

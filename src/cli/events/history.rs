@@ -49,7 +49,8 @@ pub(crate) struct Arguments {
     format: Format,
 }
 
-/// Keeps the text, because the agent's clock dates the entries.
+/// Validates a time but keeps it as text. The agent resolves a duration such as `2h`, because its clock dates the
+/// entries.
 fn moment(text: &str) -> Result<String, String> {
     if moment::time_of_day(text, SystemTime::now()).is_none() {
         moment::parse(text).map_err(|error| format!("{error}, or a time of day such as 17:30"))?;
@@ -58,8 +59,8 @@ fn moment(text: &str) -> Result<String, String> {
 }
 
 impl Arguments {
-    /// `--since` and `--until`, with dates for times of day. Each means its last occurrence, except
-    /// that `--until` means the first one after a `--since` that is not a duration.
+    /// `--since` and `--until`, with a date added to a bare time of day such as `17:30`. That normally means its latest
+    /// occurrence. If `--since` is a point in time, `--until` means the first occurrence after it.
     fn period(&self) -> [Option<String>; 2] {
         let dated = |text: &Option<String>, latest| {
             let time = moment::time_of_day(text.as_ref()?, latest);
@@ -69,6 +70,7 @@ impl Arguments {
 
         let since = dated(&self.since, SystemTime::now());
         let start = since.as_deref().and_then(moment::timestamp);
+        // The latest occurrence within a day of the start is the first one after it.
         let latest = start.and_then(|start| start.checked_add(Duration::from_secs(24 * 3600 - 1)));
         [
             since,

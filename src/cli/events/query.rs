@@ -105,7 +105,8 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
 }
 
 impl Arguments {
-    /// The request. It has one pattern for each tag key, so an ambiguous key is resolved here.
+    /// The request body. It can carry only one pattern for each tag key, so a filter that can be read in two ways, such
+    /// as `aws:zone=a`, is resolved here.
     fn body(&self, client: &Client, filters: &[TagFilter<'_>]) -> Result<Value, Failure> {
         let mut tags = BTreeMap::new();
         for filter in filters {
@@ -155,6 +156,7 @@ fn summarize(mut by_status: BTreeMap<String, Vec<String>>) -> Result<String, Fai
         summary += &format!("; {status}: {}", names::list(members, NAMES_MAX));
     }
 
+    // A member without a handler is no failure, as long as another member has responded.
     if by_status.keys().any(|status| status != "no-handler") {
         failed(summary)
     } else if responded == 0 {

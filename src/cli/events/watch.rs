@@ -76,6 +76,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         .with_patience(Patience::Unlimited);
     let mut after = match arguments.after {
         Some(after) => after,
+        // A read with a limit of 0 returns only the ID of the newest event.
         None => read(&client, &[], 0, 0, Duration::ZERO)?.head,
     };
 

@@ -1,8 +1,6 @@
-//! Follows a state on a thread of its own, and keeps only its latest value.
+//! Runs the blocking loop of a watch on a thread of its own, and hands its values to the asynchronous side.
 //!
-//! After an isolation of the agent, the list is delivered again, so that a proxy forgets the servers that failed
-//! meanwhile. If instances are missing from an incomplete list, or from the first list after an error, the watch waits
-//! 5 s in case they reappear.
+//! Only the latest value is kept, so a slow command skips the values in between.
 
 use std::{io, thread};
 
@@ -13,7 +11,7 @@ use crate::cli::{EXIT_FAILED, Failure};
 /// The text to print or to pass on, or the failure that has ended the feed.
 type Update = Result<String, Failure>;
 
-/// The sending end of the thread.
+/// The end through which the thread sends new values.
 pub(in crate::cli) struct Updates(watch::Sender<Update>);
 
 impl Updates {
@@ -22,13 +20,14 @@ impl Updates {
     }
 }
 
-/// The receiving end of the thread.
+/// The end that receives the thread's values.
 pub(super) struct Feed(watch::Receiver<Update>);
 
 impl Feed {
     pub(super) fn start(
         follow: impl FnOnce(&Updates) -> Result<!, Failure> + Send + 'static,
     ) -> io::Result<Self> {
+        // The initial value is read only if the thread panics before it has sent anything.
         let (sender, receiver) = watch::channel(Err(stopped()));
         thread::Builder::new().name("feed".into()).spawn(move || {
             let updates = Updates(sender);

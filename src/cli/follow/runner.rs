@@ -17,7 +17,7 @@ use crate::cli::output::print_stderr;
 use crate::cli::{EXIT_FAILED, Failure, interrupts};
 use crate::daemon::os::subprocess::{Child, SpawnError};
 
-/// The time for which further changes are collected before a run.
+/// The time for which further changes are collected before a run, so that a burst of them causes only one.
 const BURST: Duration = Duration::from_millis(200);
 /// The pause after a failed run, which doubles with each further failure.
 const BACKOFF_MIN: Duration = Duration::from_secs(1);
@@ -63,12 +63,14 @@ impl<'a> Runner<'a> {
 
     async fn repeat(&mut self, mut feed: Feed) -> Result<!, Failure> {
         feed.changed().await;
-        // A program that is missing now is a mistake. Later, it is probably being replaced.
+        // If the program cannot start the first time, the command line is wrong. If that happens later, the program is
+        // probably being replaced, so the loop below retries.
         let mut outcome = self.run(&feed.latest()?).await.map_err(|error| {
             Failure::new(EXIT_FAILED, format!("{error}; check the program after --"))
         })?;
         let mut backoff = BACKOFF_MIN;
         loop {
+            // After a success, only a new value starts the next run.
             let mut pause = Duration::MAX;
             match outcome {
                 Outcome::Succeeded => backoff = BACKOFF_MIN,
@@ -102,7 +104,7 @@ impl<'a> Runner<'a> {
         };
         let reason = match ended {
             Ok(Ok(status)) if status.success() => {
-                // The command may have started a server.
+                // The command may have started a server, which must not be killed with its process group.
                 if let Some(mut child) = self.child.take() {
                     child.detach();
                 }

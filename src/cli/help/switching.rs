@@ -142,7 +142,8 @@ pub(crate) fn advice(root: &Command, mut words: &[String]) -> Option<String> {
         return Some(format!("unknown command {first}: {advice}"));
     }
 
-    // Flags after a name and a program belong to that program, even if the `--` is missing.
+    // In `rumord lock NAME PROGRAM -x`, the flag belongs to the program even though the `--` is missing. The search
+    // therefore ends at the first two words in a row that are not flags.
     let runs_program = command
         .get_arguments()
         .any(|argument| argument.is_last_set());
@@ -174,7 +175,7 @@ fn for_flag(command: &Command, path: &str, flag: &str) -> Option<String> {
     let of_clients = if is_client { CLIENT_FLAGS } else { &[] };
     match find(section(FLAGS, path), name).or_else(|| find(of_clients, name)) {
         Some(advice) => Some(advice.into()),
-        // The flag `-n` of `ring` also has the long form `--n`.
+        // A known long flag only lacks a dash. A single letter is exempt, because `ring` accepts both `-n` and `--n`.
         None => (is_known && name.len() > 1).then(|| format!("use --{name}")),
     }
 }

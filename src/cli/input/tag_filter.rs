@@ -10,7 +10,8 @@ use crate::cli::{EXIT_USAGE, Failure, input};
 /// have it.
 const PATTERN_SIGNS: [char; 9] = ['|', '*', '+', '?', '[', '(', '\\', '^', '$'];
 
-/// The meaning of `KEY=VALUE`, which differs between commands and must stay as released.
+/// The meaning of `KEY=VALUE`. The value is a regular expression in `query` and exact elsewhere, and scripts rely on
+/// both.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Equals {
     Exact,
@@ -65,8 +66,8 @@ impl<'a> TagFilter<'a> {
         })
     }
 
-    /// The filter as the API's `tag` parameter, unless it needs a regular expression. Every agent
-    /// version accepts the colon.
+    /// The filter as the API's `tag` parameter, unless it needs a regular expression. It is written as `KEY:VALUE`,
+    /// which agents of every version accept.
     pub(crate) fn parameter(&self) -> Option<String> {
         let is_pattern =
             |condition: Condition<'_>| matches!(condition.accepts, Accepts::Pattern(_));

@@ -68,7 +68,7 @@ pub(in crate::cli) struct Arguments {
 }
 
 impl Arguments {
-    /// The definition of the instance to offer.
+    /// The definition of the service instance that is registered while the lock is held, if `--service` asks for one.
     #[cfg_attr(not(target_os = "linux"), allow(dead_code))]
     pub(super) fn service(&self) -> Result<Option<Value>, Failure> {
         match &self.service {

@@ -18,7 +18,7 @@ use crate::daemon::locks::{Lock, lease};
 
 /// The wait time of each blocking query.
 const READ_WAIT: Duration = Duration::from_secs(30);
-/// The list of all locks has no blocking query.
+/// The list of all locks is polled at this interval, because only a single lock has a blocking query.
 const LIST_INTERVAL: Duration = Duration::from_secs(1);
 
 const AFTER_HELP: &str = "\
@@ -85,7 +85,8 @@ fn locks_in(body: &Value, name: Option<&str>) -> Result<Vec<Lock>, Failure> {
     }
 }
 
-/// Sends the locks whenever their tokens change. While the agent or the voters are away, it sends nothing.
+/// Sends the locks whenever their fencing tokens change, which they do with each new holder. While the agent or the
+/// voters that grant the locks are unreachable, it sends nothing.
 fn follow(
     client: &Client,
     name: Option<&str>,
@@ -98,6 +99,7 @@ fn follow(
     loop {
         let mut query = Vec::new();
         match (&sent, name) {
+            // The agent blocks until the lock's token differs from this one. Token 0 stands for a free lock.
             (Some(tokens), Some(_)) => {
                 query.push(("token", tokens.first().unwrap_or(&0).to_string()));
                 query.push(("wait", format!("{}s", READ_WAIT.as_secs())));

@@ -1,4 +1,6 @@
 //! `rumord voters`: shows the lock group, and forms or changes it.
+//!
+//! The lock group consists of the three or five agents, called voters, that grant locks by majority.
 
 use std::time::Duration;
 
@@ -146,7 +148,7 @@ fn describe(overview: &Overview) -> String {
     if let Some(group) = &overview.group {
         text += &format!("group {}: ", escape(group));
     }
-    // The agent's message may refer to this very command.
+    // The agent's message may advise running this very command, so that advice is cut off.
     let state = overview.problem.as_deref().unwrap_or("ready");
     text += &escape(state.trim_end_matches("; see `rumord voters`"));
     if overview.changing {

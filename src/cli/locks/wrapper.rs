@@ -1,4 +1,8 @@
-//! `rumord lock`: holds a lock while a [`guard`] runs the command.
+//! `rumord lock`: holds a lock while a command runs.
+//!
+//! This process, the wrapper, acquires the lock and renews its lease. It starts two more. The [`guard`] runs the
+//! command, and stops it before the lease ends even if the wrapper has died. The [`witness`] tells whether a signal
+//! went to the whole process group, or to the wrapper alone.
 //!
 //! If the agent hangs, the last request can exceed `--wait` by 8 s, and the release can take
 //! another 8 s.
@@ -46,7 +50,8 @@ enum Event {
 pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     // The guard and the witness are this program again, with a hidden flag.
     if arguments.guard {
-        // A suspended job serves nobody, so its name must move to the next holder.
+        // Given a target, the guard renews the lease while the job is suspended, as by Ctrl-Z. With `--service` it gets
+        // none, because a suspended job serves nobody and the service must move to the next holder.
         let target = arguments.service()?.is_none().then_some(&arguments.target);
         return guard::run(target, &arguments.command).map_err(not_started);
     }
@@ -176,7 +181,8 @@ impl Wrapper<'_> {
             match self.events.recv() {
                 Ok(Event::Acquired(holder, Ok(grant))) => return Ok((*holder, grant)),
                 Ok(Event::Acquired(_, Err(refusal))) => break refusal,
-                // Any other event is a signal. After the first, the waiter gets time to release a grant.
+                // Any other event is a signal. The first lets the waiting thread finish, so that a grant can still be
+                // released. The second ends the command at once.
                 _ if was_signalled => self.check_signal()?,
                 _ => was_signalled = true,
             }
@@ -200,6 +206,7 @@ impl Wrapper<'_> {
         self.start_renewing(holder.clone(), grant)
             .map_err(not_started)?;
 
+        // If the guard dies, this process inherits the command's processes and kills them.
         let descendants = Descendants::adopt().map_err(not_started)?;
         let (link, guard_end) = Link::create().map_err(not_started)?;
         let sender = self.sender.clone();
@@ -259,7 +266,7 @@ impl Wrapper<'_> {
                 }
                 Event::Signals(Burst { numbers, sent }) => {
                     let seen = witness.as_mut().and_then(|witness| witness.ask().ok());
-                    // A witness that has failed must not be asked again.
+                    // A witness that has failed is dropped, because its late answer would be taken for the next one.
                     if seen.is_none() {
                         witness = None;
                     }

@@ -89,7 +89,8 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     result.and(printed)
 }
 
-/// Warns if any of `members` has failed together with others. A client that may not read gets no warning.
+/// Warns if any of `members` has failed together with others, because it may be running behind a partition. A client
+/// without read access gets no warning.
 fn warn_of_partition<'a>(client: &Client, members: impl IntoIterator<Item = &'a str>) {
     let Ok(reachability) = client.get::<Reachability>("/v1/reachability") else {
         return;
@@ -130,9 +131,11 @@ fn remove_one(client: &Client, name: &str, arguments: &Arguments) -> Result<(), 
     let started = Instant::now();
     let progress = Progress::start("contacting members");
     loop {
-        // A second forced request would remove a member that has come back.
+        // The same request starts the removal and reports its progress. Only the first is forced, because a second
+        // forced one would remove a member that has come back.
         let answer = request_removal(client, name, mem::take(&mut force))?.done()?;
         let removal: Forgetting = read(&answer.body)?;
+        // A forced removal is not reported as complete until a running member has had time to come back.
         let may_answer =
             arguments.force && started.elapsed() < ANSWER_TIME.min(arguments.timeout / 2);
         if !arguments.wait || (removal.complete == Some(true) && !may_answer) {

@@ -155,7 +155,7 @@ impl Arguments {
             locations.sort(members)?;
             locations.annotate(members);
         } else if self.format == ListFormat::Json && !self.watch {
-            // The status server of an embedded node has no coordinates.
+            // A failure is ignored, because a program that embeds rumord serves no coordinates.
             if let Ok(locations) = Locations::fetch(client, None) {
                 locations.annotate(members);
             }
@@ -201,7 +201,8 @@ impl Arguments {
                 .map(|service| ("service", service.clone())),
         );
 
-        // The agent can apply a pattern that is a plain name. Of the characters in names, only the dot is special.
+        // The agent filters only by exact names. A pattern that is a valid name matches just that name, unless it has a
+        // dot.
         let is_literal = |name: &&String| !name.contains('.') && NodeName::shorten(name).is_ok();
         let name = self.name.as_ref().filter(is_literal);
         filter.extend(name.map(|name| ("name", name.clone())));
@@ -229,7 +230,8 @@ pub(super) fn parameters(
 
 /// Warns if the agent's `table` does not describe the cluster.
 fn warn_if_unreliable(client: &Client, table: &Table) {
-    // An isolated agent lists its peers as dead. The counts include the rows that a filter hides.
+    // An isolated agent lists its peers as dead, so a complete table without dead members needs no second request. The
+    // counts include the rows that a filter hides.
     if !table.incomplete && table.counts.dead == 0 {
         return;
     }

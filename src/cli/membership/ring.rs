@@ -1,4 +1,6 @@
 //! `rumord ring`: looks up the owners of a key.
+//!
+//! The ring is the consistent hash that assigns an application's keys to members.
 
 use std::time::Duration;
 
@@ -56,6 +58,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         let message = format!("no eligible members; {hint}");
         return Err(Failure::new(EXIT_FAILED, message));
     }
+    // The table shows the owners' unshortened names, which the ring's response lacks.
     let members = match arguments.format {
         ListFormat::Table => {
             client.members_named(ring.owners.iter().map(|owner| &*owner.name), &[])?
@@ -80,7 +83,7 @@ impl Arguments {
                 let condition = tag.resolve(&is_key);
                 let key = condition.key;
                 match condition.accepts {
-                    // Agents of any version can apply this.
+                    // An exact value is sent as `tag`, because older agents lack `tag_pattern`.
                     Accepts::Exact(value) => ("tag", format!("{key}:{value}")),
                     _ => ("tag_pattern", format!("{key}={}", condition.pattern())),
                 }

@@ -14,7 +14,7 @@ use crate::cli::{EXIT_FAILED, EXIT_USAGE, Failure, input};
 const PATH: &str = "/v1/self/tags";
 /// Request timeout.
 const WAIT: Duration = Duration::from_secs(30);
-/// Maximum attempts when concurrent writers conflict.
+/// Maximum attempts when concurrent writers conflict. The bound is generous, because one writer wins every round.
 const TRIES_MAX: usize = 64;
 
 type Tags = BTreeMap<String, String>;
@@ -134,6 +134,7 @@ fn change(
         let mut tags: Tags = crate::cli::client::requests::read(&answer.body)?;
         let before = tags.clone();
         edit(&mut tags)?;
+        // With `--persist`, even unchanged tags must be sent, so that the agent saves them.
         if tags == before && !persist {
             return Ok(tags);
         }

@@ -1,5 +1,7 @@
 //! `rumord wait`: blocks until enough members are alive, a service is healthy, or the cluster has
 //! converged. The conditions can be combined.
+//!
+//! The cluster has converged when all alive members have caught up with this agent's member table.
 
 mod service;
 
@@ -20,11 +22,12 @@ const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
 /// Wait time of each blocking query.
 const READ_WAIT: Duration = Duration::from_secs(60);
-/// Longest timeout; longer ones are cut to this.
+/// Longer timeouts are cut to this, so that computing the deadline cannot overflow.
 const TIMEOUT_MAX: Duration = Duration::from_hours(365 * 24);
 /// Maximum number of lagging members listed in a message.
 const LAGGARDS_NAMED: usize = 20;
-/// Healthy members may not have confirmed a table that is younger than this.
+/// If the table changed less than this many milliseconds ago, even healthy members may not have confirmed it yet. The
+/// message then says so, instead of only blaming them.
 const SETTLED_MS: u64 = 500;
 
 /// A shorter wait time, which keeps the progress line current.
@@ -68,7 +71,7 @@ struct State {
     counts: Option<Counts>,
     service: service::Tally,
     agreement: Option<Agreement>,
-    /// The index at which the wait for convergence began.
+    /// The index of the agent's table when the other conditions were met. All members must catch up with it.
     checkpoint: Option<u64>,
 }
 
@@ -100,6 +103,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
             Ok(()) => progress.set_message(state.missing(arguments)),
             Err(failure) if failure.code == EXIT_UNREACHABLE => {
                 progress.set_message(failure.message.as_str());
+                // The agent may be restarting, so nothing that it has said is still valid.
                 state = State::default();
                 thread::sleep(RETRY_PAUSE.min(left));
             }
@@ -116,9 +120,10 @@ impl State {
     /// Blocks for up to `wait` on the first unmet condition.
     fn poll(&mut self, client: &Client, wanted: &Arguments, wait: Duration) -> Result<(), Failure> {
         if !self.has_counts(wanted) {
-            // An earlier checkpoint would not cover the change that reaches the counts.
+            // Convergence must include the change that meets the other conditions, so an earlier wait for it is void.
             self.agreement = None;
 
+            // The call blocks on the unmet condition, and then refreshes the other without waiting.
             if self.has_members(wanted) {
                 wanted.service.poll(client, &mut self.service, wait)?;
                 if wanted.alive.is_some() || (wanted.converged && self.has_counts(wanted)) {
@@ -168,7 +173,7 @@ impl State {
         wanted.alive.is_none() || self.counts.is_some_and(|counts| enough(wanted, counts))
     }
 
-    /// Whether the conditions that precede convergence hold.
+    /// Whether there are enough alive members and healthy instances. The wait for convergence begins only then.
     fn has_counts(&self, wanted: &Arguments) -> bool {
         self.has_members(wanted) && wanted.service.is_met(&self.service)
     }

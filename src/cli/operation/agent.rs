@@ -47,8 +47,8 @@ Common settings:
 
 `rumord agent --help` lists all settings.";
 
-/// The long form of [`RunError::NoKey`], because it is the first message that a new user sees. A refused
-/// `rumord restart` quotes only the last line.
+/// The long form of [`RunError::NoKey`], because it is the first message that a new user sees. The last line must make
+/// sense alone, because a refused `rumord restart` quotes only that.
 const NO_KEY: &str = "\
 gossip beyond loopback needs a key, because any host could join without one
 
@@ -103,6 +103,7 @@ fn serve(arguments: &Arguments) -> Result<(), Failure> {
     };
     let config = load(Phase::Startup).map_err(|error| failure(error.is_unavailable(), error))?;
     let reload = Arc::new(move || load(Phase::Reload));
+    // As the first process of a container, the agent inherits the orphans of its checks and handlers.
     runtime.spawn(daemon::reap_orphans());
     let outcome = runtime.block_on(daemon::run(config, stdin, signals, reload));
     runtime.shutdown_timeout(SHUTDOWN_TIMEOUT);
@@ -114,8 +115,8 @@ fn serve(arguments: &Arguments) -> Result<(), Failure> {
     }
 }
 
-/// In a shell, a missing file is a mistake. At boot it may only be late, and a service manager does
-/// not retry after the exit code of a bad configuration.
+/// Chooses the exit code of a failed start. `is_unavailable` means that something the agent needs, such as a file, is
+/// missing. At boot it may only be late, so under a service manager the agent exits with a code that causes a retry.
 fn failure(is_unavailable: bool, error: impl Into<Failure>) -> Failure {
     let mut failure = error.into();
     if is_unavailable && daemon::is_supervised() {

@@ -89,6 +89,7 @@ fn check_files(paths: &[PathBuf]) -> Result<(), Failure> {
     if paths.is_empty() {
         print(&format!("{}: ok\n", check::source_name(None)))?;
     }
+    // The linked paths are Consul's files, from which the settings take services and checks.
     for path in paths.iter().chain(&config.link.paths) {
         // A check for an instance that no file defines does not run until a client registers that instance.
         let external = config.definitions.external.values();

@@ -142,7 +142,7 @@ fn update(shown: &mut String, new: String) -> bool {
     std::mem::replace(shown, new) != *shown
 }
 
-/// The printed state of the members, without measurements. A change of a service leaves it alone.
+/// The fields whose change makes the table worth printing again. They exclude services, and measurements such as phi.
 fn outline(table: &Table) -> String {
     let rows = table.members.iter().map(|member| {
         let maintenance = member.maintenance.as_ref().map(|lease| &lease.until);

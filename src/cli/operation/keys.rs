@@ -17,9 +17,9 @@ use crate::cli::{EXIT_FAILED, EXIT_USAGE, Failure};
 use crate::daemon::credentials::keyring::{KeyTextError, key_name, key_text, new_key, read_key};
 
 const PATH: &str = "/v1/keys";
-/// The agent polls every member before and after a change.
+/// The request timeout. It is long, because the agent polls every member before and after a change.
 const WAIT: Duration = Duration::from_secs(30);
-/// Longest key that is read from stdin.
+/// A generous bound on the input from stdin. A key has 44 characters.
 const STDIN_BYTES_MAX: u64 = 4096;
 
 /// Subcommands of `rumord keys`.
@@ -97,6 +97,7 @@ pub(crate) fn run(command: &Command) -> Result<(), Failure> {
         }
         Command::Install(arguments) => {
             let key = read_argument(&arguments.key)?;
+            // An invalid key is a usage error, so it is rejected before the agent is contacted.
             read_key(&key).map_err(usage)?;
             let client = arguments.target.as_admin().client()?;
             (change(&client, "install", &key, false)?, arguments.format)

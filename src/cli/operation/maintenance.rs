@@ -14,7 +14,7 @@ use crate::cli::output::{Format, escape, show};
 
 /// Request timeout.
 const WAIT: Duration = Duration::from_secs(30);
-/// Convergence normally takes milliseconds, unless a member is stalled.
+/// The wait for all members to learn of the maintenance. That normally takes milliseconds, unless a member is stalled.
 const CONVERGENCE_WAIT: Duration = Duration::from_secs(5);
 
 /// Subcommands of `rumord maintenance`.
@@ -67,6 +67,7 @@ pub(crate) fn run(command: &Command) -> Result<(), Failure> {
             let answer = client.send(Request::post(PATH, &body, WAIT))?.done()?;
             // The operator may power off as soon as this returns, so wait for the update to spread.
             let progress = Progress::start("waiting for members to confirm");
+            // The first request gets the table's present index, and the second waits until all members have reached it.
             let known = client
                 .agreement(Duration::ZERO, None)
                 .and_then(|now| client.agreement(CONVERGENCE_WAIT, Some(now.index)))

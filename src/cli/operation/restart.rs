@@ -14,7 +14,7 @@ use crate::cli::membership::leave::handover_warning;
 use crate::cli::output::{Format, escape, show};
 use crate::cli::{EXIT_FAILED, Failure};
 
-/// Longer than the longest announcement.
+/// The request timeout. It exceeds the longest time that the agent spends announcing its restart to the members.
 const ANNOUNCEMENT_WAIT: Duration = Duration::from_secs(60);
 /// The interval between checks whether the agent is back.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -65,8 +65,8 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     })
 }
 
-/// Waits until the agent is ready with a generation after `previous`. It may return with another
-/// address, token or certificate.
+/// Waits until the agent is ready with a generation above `previous`, which shows that it is a new run. It may return
+/// with another address, token or certificate.
 fn await_return(
     target: &Target,
     mut client: Client,
@@ -96,8 +96,8 @@ fn await_return(
 
 /// Points `client` to the address and credentials that `target` has now.
 ///
-/// While the agent is down, only its files can be read. They may be invalid, or name another agent because they lack
-/// its flags. They therefore never overrule an address that the running agent has confirmed.
+/// While the agent is down, the address can come only from its files. Those may be invalid, or lead to another agent
+/// because a flag overrides them. The files therefore never overrule an address that the running agent has confirmed.
 fn relocate(target: &Target, client: &mut Client) -> Result<(), Failure> {
     if !target.can_reread() {
         return Ok(());

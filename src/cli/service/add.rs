@@ -136,7 +136,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
 /// Names the flag in an error about a field of the check, such as `checks[0].ttl: expected ...`.
 pub(in crate::cli) fn with_flag_name(failure: Failure) -> Failure {
     let message = match failure.message.strip_prefix("checks[0].") {
-        // This is the only flag of a check without the prefix.
+        // This is the only flag of a check that does not start with `--check-`.
         Some(rest) if rest.starts_with("deregister_after") => {
             format!("--{}", rest.replacen('_', "-", 1))
         }
@@ -150,8 +150,8 @@ impl InstanceOptions {
     /// The body of a registration. It omits unused fields, so that the agent keeps the instance's checks and
     /// derives its meta from the tags.
     pub(in crate::cli) fn body(&self, name: &str, port: u16) -> Result<Value, Failure> {
-        // Tags with ordinary keys are sent as a map, and an empty or repeated key is a usage error. Any other tag
-        // turns them into a list, which the agent keeps as written.
+        // Tags are sent as a map if every key is one that gossip allows. `input::tags` then rejects an empty or
+        // repeated key. Otherwise they are sent as a list of free text, which the agent keeps as written.
         let mut keys = self.tag.iter().map(|tag| split_tag(tag).0);
         let tags = if keys.all(|key| key.is_empty() || is_wire_key(key)) {
             json!(input::tags(&self.tag)?)

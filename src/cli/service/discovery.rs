@@ -12,7 +12,7 @@ use crate::cli::client::Client;
 use crate::cli::client::requests::{blocking, read};
 use crate::member::NodeName;
 
-/// The pause after a refusal, which the agent sends without blocking.
+/// The pause after a refusal. The agent refuses at once, so the caller's loop would otherwise spin.
 const REFUSAL_PAUSE: Duration = Duration::from_millis(300);
 
 /// Query parameters that select instances.
@@ -53,6 +53,7 @@ impl Cursor {
     ) -> Result<Lookup, Failure> {
         let mut query = vec![("passing", true.to_string())];
         query.extend_from_slice(selection);
+        // The index is stored again only after a success, so the call that follows a failure does not block.
         if let index @ 1.. = std::mem::take(&mut self.index) {
             query.extend(blocking(index, wait));
         }
@@ -62,6 +63,7 @@ impl Cursor {
         } else {
             let body = answer.done()?.body;
             let list: ServiceInstances<'_> = read(&body)?;
+            // An empty list from an agent that does not know the whole cluster proves nothing.
             if list.complete || !list.instances.is_empty() {
                 self.index = list.index;
                 return Ok(Lookup::Found(body, list));

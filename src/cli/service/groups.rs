@@ -1,4 +1,7 @@
 //! Instances grouped by service, with the number that receive traffic.
+//!
+//! A *last resort* is an instance on a member that the agent has lost together with most of its cluster. It counts as
+//! failed, but may still be running, so discovery returns it if the service has nothing better.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -44,7 +47,7 @@ pub(in crate::cli) struct Group {
     pub(in crate::cli) total: usize,
     /// The member and reason of the worst instance. Empty if all are passing.
     pub(in crate::cli) reason: String,
-    /// The worst first, unless there is a last resort. A [`Summary`] keeps only the first.
+    /// The instances in order of [`urgency`], the most urgent first. A [`Summary`] keeps only that one.
     #[serde(skip)]
     pub(in crate::cli) instances: Vec<Instance>,
 }
@@ -122,7 +125,7 @@ impl Summary {
         }
     }
 
-    /// Returns the kept instances of the service.
+    /// Counts `instance` in its group, and returns the group's list so that the caller can decide whether to keep it.
     fn count(&mut self, instance: &Instance) -> &mut Vec<Instance> {
         let group = self.by_name.entry(instance.service.to_ascii_lowercase());
         let group = group.or_insert_with(|| Group::new(&instance.service));
@@ -140,6 +143,8 @@ impl Summary {
     }
 }
 
+/// Ranks an instance by how well it explains its service's state. A last resort comes first, because it gets the
+/// traffic, and then the least healthy one.
 fn urgency(instance: &Instance) -> (bool, u8) {
     (instance.last_resort, instance.rank)
 }

@@ -75,7 +75,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     })?;
     print(&align(&rows))?;
 
-    // A filter may hide the healthy instances of a service.
+    // These two filters may hide the healthy instances of a service, which would then seem to be down.
     if arguments.member.is_none() && !arguments.failing {
         warn_of_down_services(arguments, &summary.into_groups());
     }
@@ -125,6 +125,7 @@ fn warn_of_down_services(arguments: &Arguments, groups: &[Group]) {
         ));
     }
 
+    // An agent that has lost most of its cluster still offers the instances there that accept connections.
     let served = groups.iter().filter(|group| group.last_resort > 0);
     let served = Vec::from_iter(served.map(|group| group.name.clone()));
     if !served.is_empty() {

@@ -51,7 +51,8 @@ impl Namesakes {
         let own: AgentInfo = client.get("/v1/self")?;
         let local = matching(&[("name", own.name)])?;
 
-        // The agent has no filter for an ID, so only an error is worth reading the whole catalog.
+        // The agent has no filter for an ID, so the search of other members reads every instance. It is done only if
+        // the command is about to fail, in order to say where the instance runs.
         let mut remote = BTreeSet::new();
         if local.is_empty() {
             remote.extend(

@@ -1,4 +1,6 @@
 //! `rumord service retire`: ends the outage of a service that is gone for good.
+//!
+//! A service that has lost its last instance is reported as down. Retiring it tells every member to stop that.
 
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;

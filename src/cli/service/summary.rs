@@ -1,4 +1,7 @@
 //! `rumord service summary`: each service with its number of healthy instances.
+//!
+//! The "last resort" in the help is an instance on a member that the agent has lost together with most of its cluster.
+//! It may still be running, so discovery returns it if the service has nothing better.
 
 use clap::Args;
 use serde_json::json;
@@ -31,6 +34,8 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let query = Vec::from_iter(arguments.name.clone().map(|name| ("service", name)));
     let mut summary = Summary::default();
     let client = arguments.target.client()?;
+    // The instances are counted as they arrive. `rest` has the response's other fields, of which `complete` tells
+    // whether the agent knows the whole cluster.
     let rest = list::fetch(&client, &query, |instance| summary.add(instance))?;
     let groups = summary.into_groups();
 

@@ -19,9 +19,10 @@ use crate::member::NodeName;
 
 /// Wait time of each blocking query.
 const READ_WAIT: Duration = Duration::from_secs(30);
-/// The wait time while the agent's view is incomplete, because a query does not return when that ends.
+/// The wait time while the agent may not know the whole cluster. It is short, because a blocking query does not return
+/// when the agent's view becomes complete.
 const INCOMPLETE_WAIT: Duration = Duration::from_secs(1);
-/// The time for which a list that may lack running instances is held back.
+/// The time for which a list that may lack running instances is held back, in case they reappear.
 const HOLD: Duration = Duration::from_secs(5);
 
 const AFTER_HELP: &str = "\
@@ -79,8 +80,9 @@ fn follow(client: &Client, selection: &Selection, updates: &Updates) -> Result<!
         match &lookup {
             None => has_lost_agent = true,
             Some(Lookup::Found(..)) => has_lost_agent = false,
-            // An agent that refuses without having restarted has lost its network. The next list counts as a
-            // change, because a proxy such as nginx avoids the servers that failed until it is reloaded.
+            // An agent that refuses without having restarted has lost its network. Marking the last list as incomplete
+            // makes the next one count as a change even if it is the same. A proxy such as nginx needs that, because it
+            // avoids the servers that failed meanwhile until it is reloaded.
             Some(Lookup::Refused(_)) => {
                 if !has_lost_agent && let Some(sent) = &mut sent {
                     sent.complete = false;
@@ -110,8 +112,8 @@ fn follow(client: &Client, selection: &Selection, updates: &Updates) -> Result<!
     }
 }
 
-/// Holds back removals by an agent that may only have lost sight of the instances. A restarted seed may
-/// not know its peers yet, and an isolated agent that holds nobody in doubt drops them one by one.
+/// Holds back a list that removes instances, if the agent may only have lost sight of them. A restarted agent may not
+/// know its peers yet, and one that is being cut off may drop them one by one.
 #[derive(Default)]
 struct Hold {
     /// Whether no list has been accepted since a lookup failed.

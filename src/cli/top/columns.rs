@@ -19,7 +19,7 @@ pub(super) const GAP: u16 = 2;
 const NAME_WIDTH: u16 = 32;
 /// The length of the longest IPv6 address with brackets and a port.
 const ADDRESS_MAX: usize = 47;
-/// Minimum width of the tags column.
+/// Minimum width of the tags column, which is that of its title.
 const TAGS_MIN: u16 = 17;
 
 /// A column of the member table.

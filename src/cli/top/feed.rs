@@ -22,13 +22,14 @@ use crate::cli::{EXIT_FAILED, EXIT_UNREACHABLE, Failure};
 
 /// The agent refreshes phi and RTT at this interval. Table changes arrive immediately.
 const SAMPLE_PERIOD: Duration = Duration::from_secs(1);
-/// Minimum interval between table updates.
+/// Minimum interval between table updates, so that a busy cluster does not cause a request for every change.
 const TABLE_PAUSE: Duration = Duration::from_millis(100);
 /// Delay before retrying an unreachable agent.
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
 /// Wait time of each blocking query for events.
 const EVENTS_WAIT: Duration = Duration::from_secs(20);
-/// Wait time of each blocking query for services. Its result also renews `complete`.
+/// Wait time of each blocking query for services. It also bounds how late a change of `complete` is seen, because that
+/// alone does not end the query.
 const SERVICES_WAIT: Duration = Duration::from_secs(10);
 /// Extends the pause between service updates, so that a large catalog costs a bounded share of the
 /// agent's time: 5,000 instances are read at most every 2 s.
@@ -42,6 +43,7 @@ const PAGE: u64 = 200;
 pub(super) struct Feed {
     /// Tells the thread for explanations which member to poll, if any.
     wanted: Sender<Option<String>>,
+    /// The member that was last sent through `wanted`.
     explained: RefCell<Option<String>>,
 }
 
@@ -180,7 +182,8 @@ fn follow_services(client: &Client, sender: &Sender<Message>) {
 
         let (catalog, pause) = match read {
             Ok(list) => {
-                // An incomplete view is polled, because its end need not change any instance.
+                // While the agent does not know the whole cluster, index 0 makes the next query return at once. A
+                // blocking query would miss the end of that state, which need not change any instance.
                 index = if list.complete { list.index } else { 0 };
                 let base = if list.complete {
                     TABLE_PAUSE
@@ -218,7 +221,8 @@ fn follow_events(client: &Client, sender: &Sender<Message>) {
         let page = match read {
             Ok(page) => page,
             Err(failure) => {
-                // The header reports an agent that cannot be reached.
+                // A refusal of the first read, as for lack of a token, is shown once in the events panel. An agent that
+                // cannot be reached is reported by the header instead.
                 if failure.code != EXIT_UNREACHABLE && after.is_none() && !has_shown_refusal {
                     has_shown_refusal = true;
                     let refusal = vec![Event::Refused(failure.message)];

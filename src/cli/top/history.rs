@@ -1,4 +1,4 @@
-//! Sparklines of recent phi and RTT samples.
+//! Sparklines of each member's recent phi (the failure detector's suspicion level) and round-trip time.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -7,13 +7,14 @@ use crate::cli::client::requests::Member;
 
 /// Samples per member, which is the width of a sparkline.
 pub(super) const SAMPLES_MAX: usize = 16;
-/// Maximum number of members with a history. The first by name are kept.
+/// Maximum number of members with a history, which bounds the memory. The first by name are kept.
 const MEMBERS_MAX: usize = 4096;
-/// Minimum sampling interval. The agent refreshes its values once a second.
+/// Minimum sampling interval. The agent refreshes its values once a second, and this is a little less so that a
+/// response that comes slightly early is not skipped.
 const PERIOD: Duration = Duration::from_millis(900);
 /// Full scale for phi, roughly the threshold for declaring a member dead.
 const PHI_FULL: f64 = 10.0;
-/// Minimum full scale for RTT, in milliseconds.
+/// Minimum full scale for RTT, in milliseconds, so that the jitter of a fast network does not fill the bars.
 const RTT_FULL_MIN: f64 = 1.0;
 
 const BARS: [char; 8] = ['▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'];

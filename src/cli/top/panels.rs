@@ -45,6 +45,7 @@ impl Panels {
             return None;
         }
 
+        // The full header has three fixed lines. Its extra lines take at most a quarter of the screen.
         let header = if area.height < HEIGHT_OF_LONG_HEAD {
             1
         } else {
@@ -54,6 +55,7 @@ impl Panels {
         let middle = area.height - header - keys;
 
         let roomy = area.height >= HEIGHT_OF_EVENTS;
+        // The lower panel shares the middle with the members. On a short screen, an explanation takes all of it.
         let below = match (explaining, roomy) {
             (true, true) => middle / 2,
             (true, false) => middle,

@@ -46,7 +46,7 @@ pub(super) struct Services {
     pub(super) opened: Option<String>,
     /// The name of the selected service. Without one, the selection is on the first row.
     service: Option<String>,
-    /// The member and ID of the selected instance, likewise.
+    /// The member and ID of the selected instance. Without one, the selection is on the first row.
     instance: Option<(String, String)>,
 }
 
@@ -123,6 +123,7 @@ impl Services {
 
     /// Lists the instances of the selected service.
     pub(super) fn open(&mut self, filter: &str) {
+        // A move by zero rows stores the highlighted service, which is unset while the first row is only the default.
         self.select(Move::By(0), filter);
         self.opened.clone_from(&self.service);
         self.instance = None;

@@ -260,6 +260,7 @@ fn draw_help(frame: &mut Frame<'_>, area: Rect, palette: Palette) {
         .map(Line::from),
     );
 
+    // The longest line fits in this width, with the border.
     let width = area.width.min(74);
     let height = area.height.min(lines.len() as u16 + 2);
     let position = Rect {

@@ -11,21 +11,24 @@ use x509_cert::der::{Decode, Reader, SliceReader, Tag, TagNumber, Tagged};
 
 /// The bit `keyCertSign` in the first byte of a key usage.
 const KEY_CERT_SIGN: u8 = 0x04;
+/// The tag of a certificate's `extensions` field (RFC 5280, section 4.1).
 const EXTENSIONS: Tag = Tag::ContextSpecific {
     constructed: true,
     number: TagNumber(3),
 };
 
-/// Whether a trusted certificate also vouches for those that it has signed. The Web PKI's rules
-/// assume that of every trust anchor.
+/// Whether a trusted certificate also vouches for those that it has signed. The `webpki` crate assumes that of every
+/// trust anchor, so a server's own certificate must not be made one.
 pub(crate) fn may_issue(der: &CertificateDer<'_>) -> bool {
     is_marked_as_ca(der).unwrap_or(false)
 }
 
 /// Returns `None` if the relevant fields are malformed.
 fn is_marked_as_ca(der: &[u8]) -> Option<bool> {
+    // These are the fields of `tbsCertificate`, which is the first element of a certificate.
     let fields = children(*children(AnyRef::from_der(der).ok()?)?.first()?)?;
-    // Version 1 starts with the serial number, and its roots have no way to say that they are CAs.
+    // A certificate of version 1 starts with the serial number instead of a version. It has no extensions that could
+    // mark it as a CA, so it counts as one if it is self-issued.
     if let [serial, _, issuer, _, subject, ..] = fields[..]
         && serial.tag() == Tag::Integer
     {
@@ -34,6 +37,7 @@ fn is_marked_as_ca(der: &[u8]) -> Option<bool> {
     let extensions = fields.iter().find(|field| field.tag() == EXTENSIONS)?;
     let extensions = children(AnyRef::from_der(extensions.value()).ok()?)?;
     let constraints = values_of(&extensions, ID_CE_BASIC_CONSTRAINTS)?;
+    // The basic constraints decide, by their first field `cA`. Without them, the key usage does.
     match (
         &constraints[..],
         &values_of(&extensions, ID_CE_KEY_USAGE)?[..],

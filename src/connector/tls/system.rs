@@ -73,6 +73,7 @@ impl Tls {
 fn system_roots() -> io::Result<Arc<TrustStore>> {
     static CACHE: Mutex<Option<(Instant, Arc<TrustStore>)>> = Mutex::new(None);
     let mut cache = CACHE.lock().unwrap_or_else(PoisonError::into_inner);
+    // An empty store is not kept, so that installing certificates takes effect at once.
     cache.take_if(|(loaded, roots)| loaded.elapsed() > ROOTS_LIFETIME || roots.is_empty());
     let (_, roots) = cache.get_or_insert_with(|| {
         let roots = TrustStore::new(rustls_native_certs::load_native_certs().certs);
@@ -121,6 +122,7 @@ impl ServerCertVerifier for AnyServer {
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
         let mut schemes = algorithms().supported_schemes();
+        // The provider cannot verify these, which does not matter here.
         schemes.extend([
             SignatureScheme::ECDSA_NISTP521_SHA512,
             SignatureScheme::ED448,

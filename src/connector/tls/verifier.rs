@@ -7,8 +7,8 @@
 //! Unless such a certificate says `CA:FALSE`, which one of version 1 cannot, the certificates that
 //! it signs are trusted too.
 //!
-//! Beyond the key types in the manual, `tls_skip_verify` allows RSA keys below 2,048 bits and, over TLS 1.3, P-521
-//! and Ed448.
+//! This verifier rejects RSA keys below 2,048 bits, and P-521 and Ed448 keys. `tls_skip_verify` bypasses it, which
+//! allows the short RSA keys and, over TLS 1.3, the other two.
 
 use std::collections::BTreeSet;
 
@@ -27,16 +27,20 @@ use x509_cert::{Certificate, Version};
 
 use super::issuer::may_issue;
 
-/// The encoding of a 2,048-bit modulus alone has this length.
+/// An RSA key with a shorter encoding has under 2,048 bits, because such a modulus alone takes this many bytes.
 const RSA_KEY_BYTES_MIN: usize = 256;
 
 /// Accepts the certificates in a trust store, and those that its CAs have issued.
 #[derive(Debug)]
 pub(crate) struct TrustStore {
+    /// The trusted certificates that may issue others.
     roots: RootCertStore,
+    /// The hashes of all trusted certificates, which a server may present as its own.
     fingerprints: BTreeSet<[u8; 32]>,
     algorithms: WebPkiSupportedAlgorithms,
+    /// A server with the key of this certificate is accepted without further checks.
     pinned: Option<CertificateDer<'static>>,
+    /// A name that is accepted in place of the one that the client connected to.
     other_name: Option<ServerName<'static>>,
 }
 
@@ -116,7 +120,7 @@ impl ServerCertVerifier for TrustStore {
     ) -> Result<HandshakeSignatureValid, Error> {
         let key = public_key(der)?;
         let key = RawPublicKeyEntity::try_from(&key).map_err(|_| CertificateError::BadEncoding)?;
-        // In TLS 1.2, a scheme does not determine the curve.
+        // In TLS 1.2, a scheme does not determine the curve, so each of its algorithms is tried.
         let mapping = self.algorithms.mapping.iter();
         let mut candidates = mapping
             .filter(|(scheme, _)| *scheme == signed.scheme)
@@ -205,7 +209,7 @@ fn verify_trusted(
 
 fn public_key(der: &CertificateDer<'_>) -> Result<SubjectPublicKeyInfoDer<'static>, Error> {
     let parsed = ParsedCertificate::try_from(der).map(|leaf| leaf.subject_public_key_info());
-    // That parser refuses version 1.
+    // The parser of rustls refuses certificates of version 1, so a general X.509 parser is the fallback.
     parsed.or_else(|error| {
         let certificate = Certificate::from_der(der);
         let key =

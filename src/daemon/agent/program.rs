@@ -11,13 +11,15 @@ use tokio::net::unix::pipe;
 
 use crate::daemon::os::subprocess::{self, Child, KEY_VARIABLE};
 
+/// Generous bounds on the dry run, which normally prints one error and exits at once.
 const TIMEOUT: Duration = Duration::from_secs(10);
 const OUTPUT_BYTES_MAX: u64 = 1 << 20;
-/// The agent opens its data directory after it has accepted its settings and credentials, and
-/// before it changes anything. This one cannot exist, so a start with it is a dry run.
+/// A data directory that cannot exist, which turns a start into a dry run. The agent opens its data directory after it
+/// has accepted its settings and credentials, and before it changes anything. An error that names this path therefore
+/// shows that all earlier steps have passed.
 const NO_DIRECTORY: &str = "/dev/null/dry-run";
 
-/// Checks that it runs, and accepts this process's flags, environment and files.
+/// Checks that the program runs, and accepts this process's flags, environment and files.
 pub(super) async fn check() -> Result<(), String> {
     let program = env::args_os().next().unwrap_or_default();
     let is_executable = |path: &Path| path.is_file() && access(path, Access::EXEC_OK).is_ok();
@@ -38,7 +40,7 @@ pub(super) async fn check() -> Result<(), String> {
     ))
 }
 
-/// Returns what the program prints on stderr.
+/// Starts the program with this process's arguments, but with [`NO_DIRECTORY`], and returns what it prints on stderr.
 async fn dry_run(program: &str) -> io::Result<String> {
     let spawned = Child::spawn(&[program.to_owned()], |command| {
         let (writer, reader) = pipe::pipe()?;
@@ -51,6 +53,7 @@ async fn dry_run(program: &str) -> io::Result<String> {
             }
         }
         command.args(["--data-dir", NO_DIRECTORY]);
+        // `Child::spawn` hides the gossip key from children, but this one must validate it.
         command.envs(env::var_os(KEY_VARIABLE).map(|key| (KEY_VARIABLE, key)));
         // The dry run cannot see a saved keyring, and the caller has checked that there is a key.
         command.env("RUMORD_INSECURE", "on");

@@ -1,4 +1,6 @@
 //! Accepts requests for an announced restart.
+//!
+//! The agent tells the other members that it will return, so they keep its services in discovery meanwhile.
 
 use tokio::sync::mpsc;
 
@@ -54,6 +56,7 @@ impl Restarter {
         let next = checked
             .await
             .map_err(|error| format!("the agent would not start again: {error}"))?;
+        // The edited settings may have turned the data directory off.
         next.data_dir.ok_or(NO_DATA_DIR)?;
         self.registry
             .check_disk()

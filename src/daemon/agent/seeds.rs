@@ -1,4 +1,5 @@
-//! Keeps the node's join list equal to `join` plus the output of `join_command`.
+//! Keeps the node's join list equal to `join` plus the output of `join_command`. The members at those addresses are its
+//! seeds.
 //!
 //! The command comes only from the settings. The node receives nothing but addresses, so no join
 //! request can start a program.
@@ -102,7 +103,8 @@ struct Seeds {
     printed: Vec<String>,
     /// The list that the node has.
     list: Vec<String>,
-    /// Whether the node waits for the command's first result, even an empty one.
+    /// Whether the node is still waiting for the command's first result. It must then be sent the list even if that has
+    /// not changed.
     is_awaited: bool,
     /// The latest problem, until a run prints addresses again.
     problem: watch::Sender<Option<Problem>>,
@@ -127,6 +129,7 @@ impl Seeds {
 
     /// Applies the sources, and then runs the command, if any, again and again.
     async fn refresh(&mut self) -> Result<(), Stopped> {
+        // Without a command, the list is already complete.
         self.update_node(self.sources.command.is_none()).await?;
         let mut schedule = Schedule::default();
         while let Some(command) = &self.sources.command {
@@ -145,11 +148,13 @@ impl Seeds {
         let ran = Instant::now();
         let jitter = f64::from(random) / f64::from(u32::MAX);
 
-        // The join needs this time too, so the run counts as one with peers if it has found them.
+        // The node needs a moment to join the new addresses. The run is judged afterwards, so that the peers that it
+        // has found count.
         tokio::time::sleep(SOON).await;
         let contact = self.contact().await?;
         let mut is_lost = schedule.on_contact(contact);
-        // An empty list is usual while a cluster first boots.
+        // An empty output counts as a failure only if the node has peers, because it is usual while a cluster first
+        // boots.
         schedule.on_run(has_run && (contact.peers == 0 || !self.printed.is_empty()));
 
         while !is_lost && let Some(left) = schedule.pause(jitter).checked_sub(ran.elapsed()) {
@@ -160,7 +165,8 @@ impl Seeds {
     }
 
     async fn contact(&self) -> Result<Contact, Stopped> {
-        // The node tries an address again once the member behind it is no longer active.
+        // `Joined` means that the member there is still running, because the node tries the address again once it is
+        // not.
         let has_seed = self.node.join_attempts().await?.iter().any(|attempt| {
             matches!(attempt.outcome, Some(Ok(JoinOutcome::Joined { .. })))
                 && self.printed.contains(&attempt.address)
@@ -205,6 +211,7 @@ impl Seeds {
         }
     }
 
+    /// Gives the node the join list if it has changed. `is_complete` means that no first run of the command is pending.
     async fn update_node(&mut self, is_complete: bool) -> Result<(), Stopped> {
         let list = [&self.sources.addresses[..], &self.printed].concat();
         if list != self.list || (is_complete && self.is_awaited) {

@@ -2,8 +2,8 @@
 //!
 //! The agent first notifies the cluster, then lets its clients read the result, and then closes its servers and files.
 //!
-//! It answers lookups until it exits, although `/readyz` fails. Requests for its own Consul node fail meanwhile. So do
-//! Prometheus lists and `health/checks` if they would lose a service.
+//! It answers lookups until it exits, although `/readyz` fails. Meanwhile the Consul API refuses requests for this
+//! node. It also refuses `health/checks` if the answer would lose a service, as does the target list for Prometheus.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -47,7 +47,7 @@ pub(super) struct Serving {
 pub(super) enum Announcement {
     Leave,
     Restart,
-    /// The agent only hands over its events.
+    /// The agent announces nothing, and only waits until other members have the events that it has published.
     Nothing,
 }
 
@@ -110,7 +110,8 @@ impl Serving {
         // Even after a failed departure the files are flushed, so its error waits until the end.
         let departure = self.depart(node, cause);
         let outcome = unless_forced(departure, node, &store, requests).await?;
-        // The departure is complete, so a second signal ends only this wait.
+        // Clients that the leave has woken get time to read the services again. The departure is complete, so a second
+        // signal ends only this wait.
         tokio::select! {
             biased;
             () = self.views.await_rereads(node) => {}
@@ -119,7 +120,7 @@ impl Serving {
         unless_forced(self.close(node, is_restart), node, &store, requests).await?;
         let ending = outcome?;
 
-        // Whoever sent a signal waits for the process to exit.
+        // A signal turns a restart into an exit, because its sender waits for the process to end.
         Ok(if requests.has_asked() {
             Ending::Exit
         } else {
@@ -139,7 +140,8 @@ impl Serving {
     async fn depart(&self, node: &Node, cause: Cause) -> Result<Ending, RunError> {
         let limit = self.leave_timeout + LEAVE_MARGIN;
 
-        // Members keep a departing agent's instances for a while, which may be longer than a lease.
+        // The instances that are tied to a lock are withdrawn first. Members keep a departing agent's instances for a
+        // while, which may be longer than the lock's lease.
         self.registry.end_leases(node).await;
 
         match cause {
@@ -161,7 +163,8 @@ impl Serving {
     }
 
     async fn depart_on_signal(&self, node: &Node, request: Request, limit: Duration) {
-        // The services may have got the same signal, which the next start takes into account.
+        // The local services may have got the same signal, as at a reboot. The signal is recorded, so that the next
+        // start can take that into account.
         if request != Request::Restart {
             self.registry.note_termination().await;
         }

@@ -1,4 +1,6 @@
 //! `rumord bench charge`: publishes events over many connections and verifies idempotency.
+//!
+//! The event imitates a payment, which must be logged only once however often it is sent with the same idempotency key.
 
 use std::fmt::Write as _;
 use std::sync::Arc;
@@ -222,6 +224,7 @@ fn report(
 /// Checks that every request succeeded and that idempotency held.
 fn verify(keys: &Keys, tally: &Tally, events: f64) -> Result<(), Failure> {
     let failed = |message: String| Err(Failure::new(EXIT_FAILED, message));
+    // The agent answers 201 for a new event, 200 for a repeated key, and 429 if it is overloaded.
     let created = tally.count(201);
     if tally.errors > 0 {
         let reason = tally.reason.as_deref().unwrap_or("unknown");
@@ -238,6 +241,7 @@ fn verify(keys: &Keys, tally: &Tally, events: f64) -> Result<(), Failure> {
 
     match keys {
         Keys::One(_) if created > 1 => failed(format!("one key created {created} events")),
+        // A 429 has a body of its own, so the bodies can be compared only if there was none.
         Keys::One(_) if tally.count(429) == 0 && tally.distinct_bodies() > 1 => {
             let bodies = tally.distinct_bodies();
             failed(format!("one key produced {bodies} different responses"))

@@ -1,4 +1,6 @@
 //! Checks of the advertised addresses.
+//!
+//! The `Role` of a check says which other failures it can explain. See [`causes`](super::causes).
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -18,7 +20,8 @@ pub(super) fn checks(facts: &Facts) -> Vec<Check> {
     shared.into_values().chain(own).collect()
 }
 
-/// Dead members count, because members that share an address declare each other dead.
+/// A failure for each address that several members advertise. Dead members count, because members that share an address
+/// declare each other dead.
 fn shared_addresses(facts: &Facts) -> BTreeMap<SocketAddr, Check> {
     let mut names: BTreeMap<SocketAddr, Vec<&str>> = BTreeMap::new();
     let members = facts.table.members.iter();
@@ -42,7 +45,7 @@ fn shared_addresses(facts: &Facts) -> BTreeMap<SocketAddr, Check> {
     checks.collect()
 }
 
-/// The address is `ok` only if a member has just reached it.
+/// Checks this node's advertised address. It is `ok` only if a member has just reached it.
 fn own_address(facts: &Facts) -> Check {
     let Some(advertised) = &facts.paths.advertised else {
         let detail = "this node advertises no address";
@@ -73,8 +76,8 @@ pub(super) fn is_own_loopback(problem: &Problem, facts: &Facts) -> bool {
         && problem.members.contains(&facts.own.name)
 }
 
-/// The failure of a loopback address, if another host needs it. That host may be a tested member, or a join address
-/// for which the agent lists a problem.
+/// A failure for this node's loopback address, unless the whole cluster is on this host. Another host is involved if a
+/// tested member has a remote address, or if the agent itself reports the loopback address as a problem.
 fn own_loopback(facts: &Facts, advertised: &SocketAddr) -> Option<Check> {
     let is_remote = |address: SocketAddr| !address.ip().is_loopback();
     let remote_path = facts
@@ -92,13 +95,14 @@ fn own_loopback(facts: &Facts, advertised: &SocketAddr) -> Option<Check> {
         None => return None,
     };
 
-    // A node that listens on other addresses too can still send to its peers.
+    // A socket that is bound to loopback cannot even send to other hosts. Otherwise only the advertised address is
+    // wrong.
     let (fault, flag) = if facts.own.bound.ip().is_loopback() {
         (Fault::UnusableAddress, "--bind")
     } else {
         (Fault::WrongAddress, "--advertise")
     };
-    // A death that the cluster has reported to this node has another cause.
+    // The address explains why remote members are silent, but not a death that the cluster has reported to this node.
     let cut_off = facts.others(|member| {
         member.address.is_some_and(is_remote)
             && (member.status != "dead" || is_out_of_sight(member))

@@ -20,11 +20,13 @@ pub(super) struct Check {
     /// The `cause` of a failure that explains this result.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) follows_from: Option<&'static str>,
+    /// Which failures can explain this check, and which checks it can explain.
     #[serde(skip)]
     pub(super) role: Option<Role>,
+    /// The wording of the one line that replaces this check and others like it.
     #[serde(skip)]
     pub(super) group: Option<Group>,
-    /// The address concerned, if it is not known to be a member's. A group names it instead.
+    /// The address concerned, if it is not known to be a member's. The line of a group lists it in place of `peer`.
     #[serde(skip)]
     pub(super) address: Option<String>,
 }
@@ -72,12 +74,13 @@ impl Check {
         }
     }
 
-    /// Lets the text show this check in one line with several others that have the same wording here.
+    /// Lets the text merge this check with others that pass the same `detail` and `remedy`, if there are at least
+    /// [`SIMILAR_MIN`] of them.
     pub(super) fn grouped(self, detail: impl Into<String>, remedy: impl Into<String>) -> Self {
         self.in_group(SIMILAR_MIN, detail.into(), remedy.into())
     }
 
-    /// Like [`grouped`](Self::grouped), for checks that show one fault. They never take two lines.
+    /// Like [`grouped`](Self::grouped), but merges even two checks, because they are symptoms of a single fault.
     pub(super) fn shared(self, detail: impl Into<String>, remedy: impl Into<String>) -> Self {
         self.in_group(2, detail.into(), remedy.into())
     }
@@ -105,15 +108,17 @@ impl Check {
         self.role.as_ref().map(|role| role.fault)
     }
 
-    /// The form in which the text shows this check, if it does.
+    /// The form in which the text shows this check. A check that follows from another failure is hidden, except for two
+    /// kinds that become notes.
     pub(super) fn shown(&self) -> Option<Check> {
         match (self.follows_from, self.fault()) {
             (None, _) => Some(self.clone()),
+            // Clients notice an outage, so the operator should see it whatever its cause.
             (Some(_), Some(Fault::Outage)) => Some(Check {
                 peer: self.peer.clone(),
                 ..Check::note(self.check, format!("as a result: {}", self.detail), "")
             }),
-            // Loss fails these tests at random, but so would a second fault.
+            // Packet loss fails these tests at random, but a firewall or a small MTU could be present as well.
             (Some(cause), Some(Fault::Mtu | Fault::Streams))
                 if cause == ProblemKind::PacketLoss.as_str() =>
             {
@@ -151,7 +156,7 @@ pub(super) enum Outcome {
 /// The wording for several members with the same result.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) struct Group {
-    /// The number of checks from which they take one line.
+    /// The smallest number of checks that are merged into one line.
     pub(super) size_min: usize,
     pub(super) detail: String,
     pub(super) remedy: String,
@@ -159,5 +164,5 @@ pub(super) struct Group {
 
 pub(super) const PERHAPS_LOSS: &str = "perhaps because of packet loss, ";
 
-/// The number of similar checks from which the text shows them as one line.
+/// The smallest number of similar checks that the text merges. Fewer keep their own lines, which have more detail.
 pub(super) const SIMILAR_MIN: usize = 3;

@@ -1,4 +1,7 @@
 //! Checks that the agent's timeouts suit the distance to its peers.
+//!
+//! An agent takes late acks for congestion, and backs off by waiting longer for them. Distant peers would make that
+//! permanent.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +10,7 @@ use super::facts::Facts;
 use crate::daemon::diagnostics::problems::named;
 use crate::protocol::Config;
 
-/// An agent backs off only if the acks of this many members are late.
+/// An agent backs off only if the acks of at least this many members are late, so fewer distant ones do no harm.
 const DISTANT_MIN: usize = 3;
 
 /// Reports round trips that keep the agent backed off. This is a note, because overload can look the same.
@@ -16,7 +19,7 @@ pub(super) fn check(facts: &Facts) -> Option<Check> {
     let members = facts.table.members.iter();
     let usual =
         BTreeMap::from_iter(members.filter_map(|member| Some((&*member.name, member.rtt_ms?))));
-    // The lower of two measurements, so that one slow answer does not count.
+    // This run's measurement counts only as far as the usual round trip confirms it, so one slow answer is ignored.
     let round_trips = facts.paths.paths.iter().filter_map(|path| {
         let name = path.member.as_str();
         Some((name, path.datagram_ms?.min(*usual.get(name)?)))
@@ -44,6 +47,7 @@ fn settings_for(longest: f64) -> String {
     if longest <= Config::wan().relay_timeout.as_secs_f64() * 1000.0 {
         return "set `profile = \"wan\"` without a lower ack_timeout".to_owned();
     }
+    // The built-in profiles have a relay timeout of 1.5 ack timeouts, and a probe period must be at least four.
     let ack = longest.ceil();
     let relay = 1.5 * ack;
     let period = 4.0 * ack;

@@ -1,4 +1,4 @@
-//! Collects the agent's state and the results of its path diagnosis.
+//! Collects the agent's state, and the results of its diagnosis: a test of the network path to each other member.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -13,7 +13,7 @@ use crate::cli::display::progress::Progress;
 
 /// Timeout of one `/v1/paths` request.
 const EXAMINATION_WAIT: Duration = Duration::from_secs(10);
-/// Maximum number of `/v1/paths` requests; enough for a few thousand members.
+/// Maximum number of `/v1/paths` requests. Each tests a batch of members, so this is enough for a few thousand.
 const EXAMINATIONS_MAX: usize = 64;
 
 /// The input to all checks.
@@ -41,6 +41,7 @@ impl Facts {
     /// # Errors
     /// The agent is unreachable or returned an error.
     pub(super) fn gather(client: &Client, progress: &Progress) -> Result<Self, Failure> {
+        // The counters and the table are read before and after the diagnosis, to see what has changed during it.
         let before: AgentInfo = client.get("/v1/self")?;
         let earlier = client.table(0, Duration::ZERO)?;
         let mut paths = examine(client, progress)?;
@@ -101,7 +102,7 @@ impl Facts {
     }
 }
 
-/// Repeats the diagnosis until it has covered every member.
+/// Repeats the diagnosis until it has covered every member, because one request tests only a batch of them.
 fn examine(client: &Client, progress: &Progress) -> Result<Paths, Failure> {
     let mut all: BTreeMap<String, Path> = BTreeMap::new();
     let mut examined = 0;
@@ -122,13 +123,15 @@ fn examine(client: &Client, progress: &Progress) -> Result<Paths, Failure> {
     }
 }
 
-/// False for a member that has left, or is ephemeral and has failed.
+/// Whether the member's silence would be a fault. It is not if the member has left, or has failed and is ephemeral,
+/// which means that it is expected to vanish.
 pub(super) fn should_answer(member: &Member) -> bool {
     member.status == "alive" || (member.status != "left" && member.ephemeral_s.is_none())
 }
 
 /// Whether the member is listed as dead only because this node is out of contact with its cluster.
 pub(super) fn is_out_of_sight(member: &Member) -> bool {
+    // `rule` is present if the member was loaded from the store, and has not been seen since this node started.
     member.isolated_verdict || member.rule.is_some()
 }
 

@@ -1,4 +1,6 @@
 //! The faults that checks can show, and the faults that each can cause.
+//!
+//! [`causes`](super::causes) uses them to hide the failures that are only consequences of others.
 
 use std::net::SocketAddr;
 
@@ -27,33 +29,40 @@ pub(super) enum Fault {
     WrongAddress,
     /// The cluster refuses this node's name or generation, or has forgotten the node.
     Refused,
+    /// A peer uses another gossip key.
     Key,
+    /// The last reload of the configuration has failed.
     Reload,
     /// A join address has not admitted this node.
     Join,
     /// No UDP passes on a path. This also looks like packet loss to the agent.
     Datagrams,
+    /// This host's kernel refuses to send UDP packets.
     FailedSends,
     PacketLoss,
     /// A member responds, but cannot reach this node's advertised address.
     Unreached,
-    /// The agent has inferred the same from missing probes.
+    /// The agent gets no probes, from which it infers that members cannot reach its advertised address.
     Unprobed,
     /// Large datagrams are lost on a path.
     Mtu,
     /// TCP fails on a path.
     Streams,
+    /// The cluster has declared this node dead for heavy packet loss.
     Evicted,
     NotJoined,
+    /// This node cannot reach any peer.
     Isolated,
     Dead,
     /// A member responds neither over UDP nor over TCP.
     NoPath,
     Suspect,
     Flapping,
+    /// The agent would not start again with its present files.
     NextStart,
     /// Reports or events do not pass between this node and a member.
     Silence,
+    /// One of the agents that grant locks does not answer.
     SilentVoter,
     /// A check lacks a member to compare this node with.
     Alone,
@@ -62,6 +71,7 @@ pub(super) enum Fault {
 }
 
 impl Fault {
+    /// The faults that can cause this one.
     pub(super) fn causes(self) -> &'static [Fault] {
         use Fault::*;
         match self {
@@ -113,11 +123,14 @@ impl Fault {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Role {
     pub(super) fault: Fault,
+    /// The check is a mere consequence if other failures affect all of these, and there is at least one.
     pub(super) depends_on: Vec<Subject>,
+    /// If the check fails, it can explain the checks that depend on these.
     pub(super) affects: Vec<Subject>,
 }
 
 impl Role {
+    /// A fault that neither depends on anything nor affects anything yet.
     pub(super) fn new(fault: Fault) -> Self {
         Role {
             fault,
@@ -131,6 +144,7 @@ impl Role {
         Role::new(fault).on([subject.clone()]).affecting([subject])
     }
 
+    /// Adds subjects that the check depends on.
     pub(super) fn on(mut self, subjects: impl IntoIterator<Item = Subject>) -> Self {
         self.depends_on.extend(subjects);
         self

@@ -1,11 +1,12 @@
-//! The parts of the lock group that work. The others are among the problems.
+//! Checks of the voters, which are the agents that grant locks. Only what works is reported here, because the agent
+//! lists every failure among its problems.
 
 use super::check::Check;
 use crate::cli::client::Client;
 use crate::cli::output::count;
 use crate::daemon::locks::{GroupState, Overview, Role};
 
-/// Agents without locks lack the route, which is no failure.
+/// Returns no checks if the request fails, because an agent that was built without locks lacks the route.
 pub(super) fn gather(client: &Client) -> Vec<Check> {
     client
         .get("/v1/voters")

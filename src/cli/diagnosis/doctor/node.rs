@@ -1,4 +1,7 @@
 //! Checks of the agent's state, clock, version and keys.
+//!
+//! The `Role` of a check says which other failures can explain it, and which it can explain. See
+//! [`causes`](super::causes).
 
 use super::check::Check;
 use super::facts::{Facts, is_out_of_sight};
@@ -20,6 +23,7 @@ pub(super) fn checks(facts: &Facts) -> Vec<Check> {
     all.extend(clocks(facts));
     all.extend(versions(facts));
     all.extend(keys(facts));
+    // These are the addresses whose gossip the agent rejects because their encryption does not match.
     let strangers = facts.own.sealing.strangers.iter();
     all.extend(strangers.map(|stranger| rejected_peer(stranger, facts)));
     all
@@ -45,7 +49,7 @@ fn daemon(facts: &Facts) -> Check {
     }
 }
 
-/// Confirms the state, unless one of the agent's problems takes its place.
+/// Reports that the agent's state is fine, unless one of its problems is shown as the check `state` instead.
 fn state(facts: &Facts) -> Option<Check> {
     let health = local_health(facts.own.local_health);
     let detail = format!("{}, {health}, store ok", facts.own.readiness);
@@ -66,7 +70,8 @@ fn joins(facts: &Facts) -> Vec<Check> {
         .seeds(|attempt| attempt.outcome == "joined")
         .is_empty();
 
-    // A seed that started later may have joined through this agent instead.
+    // A failed attempt is harmless if that address is an alive member by now. It may have started later, and joined
+    // through this agent instead.
     let is_member = |attempt: &JoinAttempt| {
         attempt
             .resolved
@@ -93,7 +98,7 @@ fn joins(facts: &Facts) -> Vec<Check> {
             Check::fail("join", "state", detail, remedy)
         };
 
-        // Once any seed has admitted this node, a failed one no longer explains its state.
+        // Once any join address has admitted this node, a failed one no longer explains the node's state.
         let role = Role::new(Fault::Join)
             .on(attempt.resolved.map(Subject::Seed))
             .affecting((!is_admitted).then_some(Subject::ThisNode));
@@ -108,7 +113,7 @@ fn joins(facts: &Facts) -> Vec<Check> {
         .collect()
 }
 
-/// Disagreement is transient, or a symptom of another failure.
+/// Notes that the members' tables differ. This is no failure, because it is either transient or a symptom of another.
 fn agreement(facts: &Facts) -> Option<Check> {
     let agreement = &facts.own.agreement;
     let detail = format!(
@@ -145,7 +150,7 @@ fn clocks(facts: &Facts) -> Vec<Check> {
         return vec![Check::ok("clock", detail)];
     }
 
-    // Two clocks have no majority.
+    // With only one other member, there is no majority that tells which clock is wrong.
     let has_majority = offsets.len() > 1;
     let own_skew = facts.own.clock_skew_s;
     if has_majority && is_off(own_skew) {
@@ -289,8 +294,8 @@ fn missing_keys(ring: &Keys) -> Vec<Check> {
     all
 }
 
-/// Reports a peer with another key. The agent's own problem is not used, because it may lack the address,
-/// which relates it to the other checks.
+/// Reports a peer with another key. This replaces the agent's own problem about it, which may lack the peer's address.
+/// The address is needed to find the failed joins and dead members that the key explains.
 fn rejected_peer(stranger: &RejectedSource, facts: &Facts) -> Check {
     let address = stranger.address;
     let is_seed = !facts

@@ -1,4 +1,8 @@
 //! Checks of the other members, and of the paths to and from each.
+//!
+//! The `Role` of a check says which other failures can explain it, and which it can explain. See
+//! [`causes`](super::causes). `grouped` and `shared` give the wording of one line for several members with the same
+//! result.
 
 use super::check::Check;
 use super::facts::Facts;
@@ -19,7 +23,8 @@ pub(super) fn checks(facts: &Facts) -> Vec<Check> {
         .filter_map(member_state)
         .collect();
     for path in &facts.paths.paths {
-        // A test of a loopback address reaches this host instead of the member.
+        // A member that advertises a loopback address is already reported. Its test has reached this host instead, so
+        // the result means nothing.
         let is_cause = |problem: &Problem| {
             problem.kind() == Some(ProblemKind::LoopbackAddress)
                 && problem.members.contains(&path.member)
@@ -41,7 +46,7 @@ pub(super) fn checks(facts: &Facts) -> Vec<Check> {
     all
 }
 
-/// Notes a suspect or dead member that is no problem.
+/// Notes a suspect or dead member whose silence is expected, and which the agent therefore does not list as a problem.
 fn member_state(member: &Member) -> Option<Check> {
     let name = &member.name;
     let since = &member.since;
@@ -82,6 +87,7 @@ fn check_path(path: &Path, facts: &Facts) -> Vec<Check> {
     if checks.is_empty() {
         return vec![healthy_path(path, facts)];
     }
+    // A lossy link can explain the failures only if some packets pass.
     if datagram {
         checks.extend(faulty_link(path, facts));
     }
@@ -89,7 +95,8 @@ fn check_path(path: &Path, facts: &Facts) -> Vec<Check> {
     checks.into_iter().map(about).collect()
 }
 
-/// Reports the mark of a member whose path has failed a test, because loss fails tests at random.
+/// Reports that the member has found its own link faulty. That can explain its failed tests, because packet loss fails
+/// them at random.
 fn faulty_link(path: &Path, facts: &Facts) -> Option<Check> {
     let attributes = &facts.member(&path.member)?.attributes;
     let fault = LinkMark::parse(attributes.get(Attribute::LinkFault.key())?).fault;
@@ -155,6 +162,7 @@ fn role(fault: Fault, path: &Path) -> Role {
     Role::of(fault, Subject::member(&path.member))
 }
 
+/// Explains a path on which only TCP works, and names the direction in which UDP is lost if that is known.
 fn udp_blocked(path: &Path, facts: &Facts) -> Check {
     let peer = &path.member;
     let address = &path.address;
@@ -167,6 +175,8 @@ fn udp_blocked(path: &Path, facts: &Facts) -> Check {
         format!("UDP from {from} to {to} is lost, but the reverse direction and TCP work")
     };
 
+    // If the peer's packets arrive, ours are the ones that are lost. If they do not, the agent's report of a one-way
+    // path puts the loss on the way back. Without such a report, both directions may be blocked.
     let check = if listed.map_or(path.heard, |pair| pair.heard) {
         let remedy = format!("allow UDP port {port} in the firewalls on the path to");
         Check::fail(
@@ -215,6 +225,7 @@ fn tcp_blocked(path: &Path) -> Check {
 /// The checks that apply once small datagrams get through.
 fn with_datagrams(path: &Path, facts: &Facts) -> Vec<Check> {
     let mut all = Vec::new();
+    // `back` tells whether the member reached this node over UDP, and `back_by_stream` whether it did over TCP.
     if !path.back {
         all.push(not_reached_back(path, facts));
     } else if !path.back_by_stream {

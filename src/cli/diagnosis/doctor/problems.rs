@@ -1,4 +1,7 @@
 //! Shows the agent's problems as checks.
+//!
+//! The agent keeps a list of what it knows to be wrong, and `doctor` also tests some of the same things itself. This
+//! module converts the rest of that list, and says which problems can explain which.
 
 use std::net::SocketAddr;
 
@@ -15,19 +18,21 @@ const DEAD_MEMBERS_REMEDY: &str = "check their hosts and the network, and `rumor
                                    that are gone for good; start hosts that never return with \
                                    --ephemeral";
 
-/// One check for each of the agent's problems, except those that the `tests` of this run report with more detail.
-/// Such a duplicate is left out of the JSON too, unlike a consequence of another failure.
+/// Converts the agent's problems to checks. It skips those that `tests`, the checks that `doctor` has made itself,
+/// already report in more detail.
 pub(super) fn checks(facts: &Facts, tests: &[Check]) -> Vec<Check> {
     let failed = Vec::from_iter(tests.iter().filter(|test| test.outcome == Outcome::Fail));
     let is_reported = |problem: &Problem| match problem.kind() {
-        // The checks of the node report every rejected peer.
+        // `node::checks` reports every peer whose key does not match.
         Some(Kind::KeyMismatch) => true,
         Some(Kind::ClockSkew) => failed.iter().any(|test| test.check == "clock"),
         Some(Kind::AddressUnreachable) => failed.iter().any(|test| test.check == "advertise"),
+        // `doctor` tests only this node's own paths. It has reported one if a test of the other end has failed.
         Some(Kind::PathBroken) if problem.members.contains(&facts.own.name) => failed
             .iter()
             .filter_map(|test| test.peer.as_ref())
             .any(|peer| problem.members.contains(peer)),
+        // `address::checks` reports this node's own loopback address.
         _ => is_own_loopback(problem, facts),
     };
 
@@ -38,7 +43,8 @@ pub(super) fn checks(facts: &Facts, tests: &[Check]) -> Vec<Check> {
         .collect()
 }
 
-/// The name of the check, and its cause if it fails the command. Scripts depend on both.
+/// The `check` and `cause` labels in the output, which scripts depend on. A kind without a cause is only a note, and
+/// does not fail the command.
 pub(super) fn identify(kind: Kind) -> (&'static str, Option<&'static str>) {
     let (check, cause) = match kind {
         Kind::NotJoined
@@ -78,31 +84,41 @@ pub(super) fn identify(kind: Kind) -> (&'static str, Option<&'static str>) {
     (check, Some(cause))
 }
 
-/// The relation of `problem` to the other checks: what it depends on, and what it can explain. See
-/// [`causes`](super::causes) for the rule.
+/// Relates `problem` to the other checks, so that the text can show causes and hide their consequences.
+///
+/// The problem is hidden if other failures affect every subject that it depends `on`. In turn, it can hide the checks
+/// that depend on the subjects that it is `affecting`. `Role::of` gives one subject both parts, and `Role::new` starts
+/// with no subjects. See [`causes`](super::causes) for the whole rule.
 fn role(problem: &Problem, facts: &Facts) -> Option<Role> {
     let members = || problem.members.iter().map(|name| Subject::member(name));
     let this_node = |fault| Role::of(fault, Subject::ThisNode);
     let of_members = |fault| Role::new(fault).on(members()).affecting(members());
+    // Checks of the agent's own state depend on `ThisNode`. Checks that name this node as a member, such as the outage
+    // of one of its services, depend on its row in the member table.
     let own_row = Subject::member(&facts.own.name);
     let everybody = || facts.others(|_| true);
 
     let role = match problem.kind()? {
+        // A refused node is no part of the cluster, which explains any trouble with any member.
         Kind::NotJoined | Kind::NameConflict if is_refusal(problem, facts) => {
             this_node(Fault::Refused)
                 .affecting([own_row])
                 .affecting(everybody())
                 .affecting(facts.seeds(|attempt| attempt.outcome == "refused"))
         }
+        // These two explain the members that this node cannot see, but not a death that the cluster has reported.
         Kind::NotJoined => this_node(Fault::NotJoined).affecting(facts.others(is_out_of_sight)),
         Kind::Isolated => this_node(Fault::Isolated).affecting(
             facts.others(|member| is_out_of_sight(member) || member.status == "suspect"),
         ),
+        // The cluster has declared this node dead for packet loss, so its own row is dead too.
         Kind::Evicted => this_node(Fault::Evicted).affecting([own_row]),
+        // These two are mistakes in the settings. No other failure explains them, so they depend on nothing.
         Kind::JoinCommandFailing => Role::new(Fault::Join).affecting([Subject::ThisNode]),
         Kind::LoopbackAddress => Role::new(Fault::UnusableAddress).affecting(members()),
         Kind::AddressUnreachable => this_node(Fault::Unprobed),
         Kind::UdpSendsFailing => this_node(Fault::FailedSends).affecting(everybody()),
+        // A firewall also looks like loss to the agent, but explains it only if it blocks every tested path.
         Kind::PacketLoss => Role::new(Fault::PacketLoss)
             .on(facts.tested())
             .affecting([Subject::ThisNode])
@@ -114,10 +130,12 @@ fn role(problem: &Problem, facts: &Facts) -> Option<Role> {
         Kind::MemberSuspect => of_members(Fault::Suspect),
         Kind::MemberFlapping => of_members(Fault::Flapping),
         Kind::EventsStalled => of_members(Fault::Silence),
+        // A broken path is only a symptom, so it explains nothing. Path tests are attributed to the peer, so this
+        // node's own end is left out: a failure at the other end is enough to explain it.
         Kind::PathBroken => Role::new(Fault::Silence).on(members().filter(|end| *end != own_row)),
         Kind::VoterUnreachable => of_members(Fault::SilentVoter),
         Kind::ServiceDown => of_members(Fault::Outage),
-        // The locks depend on the voters that are missing.
+        // The locks need a majority of the agents that vote on them, so the outage depends on the missing voters.
         Kind::LocksUnavailable => {
             let problems = facts.problems.iter();
             let voters = problems
@@ -135,14 +153,16 @@ fn role(problem: &Problem, facts: &Facts) -> Option<Role> {
     Some(role)
 }
 
-/// Whether `problem` says why the cluster refuses this node. The agent lists that reason before a missing
-/// member table, which has the same kind. The winner of a name conflict is not refused.
+/// Whether `problem` says why the cluster refuses this node: its name is taken, or its clock is ahead.
 fn is_refusal(problem: &Problem, facts: &Facts) -> bool {
     let kind = match &*facts.own.readiness {
         "conflict" => Kind::NameConflict,
         "clock-ahead" => Kind::NotJoined,
+        // This includes the winner of a name conflict, which lists the problem but stays ready.
         _ => return false,
     };
+    // The agent can list `NotJoined` twice: first for the refusal, and then because it is still waiting for the
+    // cluster's member table. Only the first is the refusal.
     facts
         .problems
         .iter()
@@ -178,9 +198,12 @@ fn convert(problem: &Problem, facts: &Facts) -> Vec<Check> {
         Some(cause) => Check::fail(name, cause, detail, &remedy),
         None => Check::note(name, detail, &remedy),
     };
+    // A check has room for one member. A broken path lists its unreachable end first, and a partition is split below.
     check.peer = members.first().cloned();
     check.role = role(problem, facts);
 
+    // The text can merge similar checks into one line. A partition is a single fault, so `shared` merges even two of
+    // its members. Deaths and broken paths may be unrelated, so `grouped` waits until there are several.
     match problem.kind() {
         Some(Kind::Partition) => {
             let check = check.shared(partition_summary(members, &facts.table.members), remedy);
@@ -210,7 +233,7 @@ fn remedy(problem: &Problem, facts: &Facts) -> String {
     }
 }
 
-/// Whether a seed has admitted this node at an address that no member advertises.
+/// Whether this node has joined through an address that no member advertises, which suggests NAT.
 fn has_translated_seed(facts: &Facts) -> bool {
     let attempts = facts.own.join_attempts.iter();
     attempts

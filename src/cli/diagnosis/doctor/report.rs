@@ -12,7 +12,7 @@ use crate::cli::display::colours::{self, Colour};
 use crate::cli::display::table::align;
 use crate::cli::output::{count, escape};
 
-/// The maximum number of members that such a line names.
+/// The maximum number of members that one line names when it merges similar checks.
 const NAMES_MAX: usize = 10;
 
 /// All checks of one node.
@@ -50,6 +50,7 @@ impl Report {
     /// One check for each line of the text: the faults, the notes on their consequences, and the rest.
     fn lines(&self) -> Vec<Check> {
         let mut checks = Vec::from_iter(&self.checks);
+        // Failures come first, and among them causes before consequences. The other checks keep their order.
         checks.sort_by_key(|check| match check.outcome {
             Outcome::Fail => (false, check.follows_from.is_some(), check.fault()),
             Outcome::Ok | Outcome::Note => (true, false, None),
@@ -93,7 +94,8 @@ impl Report {
     }
 }
 
-/// Replaces each large group by one check, at the position of its first.
+/// Merges the checks with the same `Group` into one, at the position of the first. A group with fewer members than its
+/// `size_min` keeps its separate checks.
 fn merge_groups(checks: &[Check]) -> Vec<Check> {
     let mut groups: BTreeMap<&Group, Vec<&str>> = BTreeMap::new();
     let mut listed = BTreeSet::new();

@@ -29,6 +29,7 @@ pub(super) fn checks(facts: &Facts) -> Vec<Check> {
     if !unknown.is_empty() {
         let members = count(unknown.len(), "member");
         let detail = format!("unknown for {members}: not reached over TCP");
+        // The role hides this note if other failures already explain why each of these members is silent.
         let silent = unknown.iter().map(|path| Subject::member(&path.member));
         all.push(
             Check::note("settings", detail, "").with_role(Role::new(Fault::Silence).on(silent)),

@@ -14,7 +14,7 @@ use rustix::process::{
 
 use crate::system::host::Process;
 
-/// Bounds the search for new processes, because those of another user cannot be paused.
+/// Bounds the search for new processes. Those of another user cannot be paused, so they could keep forking for ever.
 const SEARCHES_MAX: usize = 8;
 const KILL_INTERVAL: Duration = Duration::from_millis(20);
 
@@ -83,7 +83,8 @@ impl Descendants {
         }
     }
 
-    /// The id that `/proc` shows for `child`, which must be the oldest child.
+    /// The id that `/proc` shows for `child`. It is not the child's own pid if `/proc` belongs to an outer PID
+    /// namespace. The child is then found by its age, so it must be the oldest one.
     pub(super) fn id_of(&self, child: Pid) -> Option<i32> {
         if self.root.id == getpid().as_raw_pid() {
             return Some(child.as_raw_pid());
@@ -95,8 +96,9 @@ impl Descendants {
         oldest.map(|process| process.id)
     }
 
-    /// Parents come before their children.
+    /// All descendants, with parents before their children.
     fn list(&self) -> Vec<Process> {
+        // A process without children has no descendants, which saves reading all of `/proc`.
         let peek = WaitIdOptions::EXITED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
         if matches!(waitid(WaitId::All, peek), Err(Errno::CHILD)) {
             return Vec::new();
@@ -116,12 +118,14 @@ impl Descendants {
         found
     }
 
-    /// Ignores errors: the process has exited, or belongs to another user and is awaited.
+    /// Sends a signal and ignores errors. The process has either exited, or belongs to another user and can only be
+    /// waited for.
     fn send(&self, process: Process, signal: Signal) {
         if self.root.id == getpid().as_raw_pid() {
             let _ = Pid::from_raw(process.id).map(|pid| kill_process(pid, signal));
         } else if let Ok(directory) = File::open(format!("/proc/{}", process.id)) {
-            // `/proc` belongs to an outer PID namespace, so its ids are not valid here.
+            // `/proc` belongs to an outer PID namespace, so its ids are not valid here. The directory serves as a
+            // pidfd.
             let _ = pidfd_send_signal(directory, signal);
         }
     }

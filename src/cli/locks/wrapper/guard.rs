@@ -1,8 +1,9 @@
 //! The guard process, which runs the command and stops it before its lease ends.
 //!
-//! The command stays in the wrapper's process group, so terminals and shells treat the two as one
-//! job. The guard moves to a session of its own. It needs neither the network nor the wrapper to
-//! meet a deadline, so it works if the wrapper or the whole job is killed or stopped.
+//! The wrapper is the `rumord lock` process that the user started, and it renews the lease. The command stays in the
+//! wrapper's process group, so terminals and shells treat the two as one job. The guard moves to a session of its own.
+//! It needs neither the network nor the wrapper to meet a deadline, so it works if the wrapper or the whole job is
+//! killed or stopped.
 
 use std::cell::OnceCell;
 use std::collections::BTreeSet;
@@ -30,18 +31,18 @@ use crate::system::host::Process;
 
 /// The guard polls, because ordinary timeouts do not count the time in which the host is suspended.
 const TICK: Duration = Duration::from_millis(20);
-/// How long descendants may outlive the command without a message.
+/// How long descendants may outlive the command before the user is told that they keep the lock held.
 const STRAGGLER_TIME: Duration = Duration::from_secs(1);
 const EXIT_NOT_EXECUTABLE: u8 = 126;
 const EXIT_NOT_FOUND: u8 = 127;
 
 /// Runs `command` once the wrapper says so, and reports its end.
 ///
-/// Without a `target`, nobody renews the lease of a suspended job.
+/// While the job is suspended, as by Ctrl-Z, the guard renews the lease at `target`. Without one, the lease runs out.
 pub(super) fn run(target: Option<&Target>, command: &[OsString]) -> io::Result<()> {
     // A service manager signals every process, and the guard must outlive the command.
     let mut caught = signals::catch(&FORWARDED)?;
-    // Until the command has started, the guard is part of the job.
+    // Until the command has started, the guard is in the job's process group, and must not be suspended with it.
     let _suspensions = signals::catch(&SUSPENDING)?;
 
     let (link, stdin) = Link::inherit()?;
@@ -56,7 +57,7 @@ pub(super) fn run(target: Option<&Target>, command: &[OsString]) -> io::Result<(
         return Ok(());
     };
 
-    // A signal or the end of the lease may have overtaken the instruction.
+    // The command is not started if a signal has arrived, or the lease has run out, since the wrapper sent `Start`.
     let started = match caught.pending().next() {
         Some(number) => Err((signals::exit_code(number), String::new())),
         None if now() >= grant.lease.terminate_at() => Err((
@@ -179,7 +180,7 @@ impl Guard {
 
     fn obey(&mut self, instruction: Instruction) {
         match instruction {
-            // The wrapper and the stand-in both renew, so leases can arrive out of order.
+            // The wrapper and the guard's own `StandIn` can both renew, so leases can arrive out of order.
             Instruction::Lease(lease) if lease.sent > self.grant.lease.sent => {
                 self.grant.lease = lease
             }
@@ -188,7 +189,7 @@ impl Guard {
                 to_group,
                 sent,
             } => self.forward(number, to_group, sent),
-            // A lease that runs out leaves the same tenth of the TTL between SIGTERM and SIGKILL.
+            // The command gets a tenth of the TTL between SIGTERM and SIGKILL, as it does when a lease runs out.
             Instruction::Lost => self.stop(now() + self.grant.lease.ttl / 10),
             Instruction::Lease(_) | Instruction::Start(..) => {}
         }
@@ -206,7 +207,8 @@ impl Guard {
         }
     }
 
-    /// Passes a signal on to the processes that its sender has left out.
+    /// Passes a signal that the wrapper has received on to the processes that did not get it from its sender.
+    /// `to_group` tells whether it went to the wrapper's whole process group.
     fn forward(&mut self, number: i32, to_group: bool, sent: Duration) {
         let Some(signal) = Signal::from_named_raw(number) else {
             return;
@@ -217,7 +219,8 @@ impl Guard {
 
         self.received.extend(self.caught.pending());
         if self.received.remove(&number) && to_group {
-            // The sender reached beyond the session, so it has signalled every process.
+            // The guard is in another session, so a sender that reached it too, such as systemd, has signalled every
+            // process.
             return;
         }
 
@@ -254,7 +257,8 @@ impl Guard {
         }
     }
 
-    /// This wakes stopped processes, so it does nothing once they are due to be killed.
+    /// Signals the selected descendants. That also wakes stopped ones, so it does nothing once they are due to be
+    /// killed.
     fn signal(&self, signal: Signal, is_selected: impl Fn(&Process) -> bool) {
         if now() < self.kill_at.unwrap_or(self.grant.lease.kill_at()) {
             self.descendants.signal(signal, is_selected);
@@ -276,8 +280,8 @@ impl Guard {
     }
 }
 
-/// Whether a signal that went to `group` at the time `sent` must be passed on to `process`. A younger
-/// process may be the cleanup that the signal has started.
+/// Whether a signal that went to `group` at the time `sent` must be passed on to `process`. A process that started
+/// later is spared, because it may be the cleanup that the signal has caused.
 fn has_missed_signal(process: &Process, group: i32, sent: Duration) -> bool {
     process.group != group && process.started() < sent
 }
@@ -287,10 +291,10 @@ fn exit_code(status: WaitStatus) -> Option<u8> {
     exited.or(status.terminating_signal().map(signals::exit_code))
 }
 
-/// The wrapper's process group. The command says nothing about its state, because it can leave the
-/// group or handle the signal.
+/// The wrapper's process group. Whether it is suspended cannot be read from the command, which can leave the group or
+/// handle the signal. The wrapper's idle child, the witness process, shows it instead.
 struct Job {
-    /// The guard before it left the group.
+    /// The guard as it was before it left the group, so its parent is the wrapper and its group is the job's.
     guard: Process,
     /// The wrapper's children in the group, which include the witness process.
     witnesses: OnceCell<Vec<i32>>,

@@ -33,6 +33,7 @@ pub(super) enum Renewal {
     Renewed(Lease),
     /// The lease may still exist. The text is the cause.
     Failed(String),
+    /// The lease has ended for certain.
     Lost,
 }
 
@@ -40,9 +41,9 @@ pub(super) enum Renewal {
 pub(super) struct Holder {
     client: Client,
     pub(super) identity: Identity,
-    /// The instance that each request offers. A request without one withdraws it.
+    /// The service instance of `--service`. Each request must carry it, because the agent withdraws it otherwise.
     service: Arc<Mutex<Option<Value>>>,
-    /// The agent's last reason for not offering it.
+    /// The agent's last reason for not registering the instance, so that each reason is printed once.
     service_error: RefCell<Option<String>>,
 }
 
@@ -53,7 +54,7 @@ impl Holder {
         service: Option<Value>,
     ) -> Result<Self, Failure> {
         Ok(Holder {
-            // Every agent can renew a lease, and the command stops if none does.
+            // Any agent can renew a lease, and the command is stopped if none does, so the client may switch agents.
             client: target.client_with(Affinity::AnyAgent)?,
             identity,
             service: Arc::new(Mutex::new(service)),
@@ -122,7 +123,8 @@ impl Holder {
         }
     }
 
-    /// Renews on schedule until the lease is reported lost. Deadlines are left to the guard.
+    /// Renews on schedule until the lease is reported lost. The guard process stops the command if a renewal comes too
+    /// late.
     pub(super) fn renewals(&self, grant: Grant) -> impl Iterator<Item = Renewal> {
         let mut due = Some(grant.lease.renew_at());
         iter::from_fn(move || {
@@ -137,8 +139,8 @@ impl Holder {
         })
     }
 
-    /// Returns at `due`. With a service, it also returns when the agent stops, because the next one offers the
-    /// instance only after a renewal.
+    /// Waits until `due`. With a service, the wait is a blocking query, which ends early if the agent stops. A
+    /// restarted agent offers the instance only after a renewal, so that renewal should come at once.
     fn await_renewal(&self, token: u64, due: Duration) {
         let began = now();
         let wait = due.saturating_sub(began);
@@ -147,6 +149,7 @@ impl Holder {
         }
         let path = format!("{}?token={token}&wait={}ms", self.path(), wait.as_millis());
         let _ = self.send(Request::get(&path, wait + RETRY_PAUSE));
+        // A query that fails at once must not cause a busy loop.
         sleep((began + RETRY_PAUSE).saturating_sub(now()));
     }
 
@@ -155,6 +158,7 @@ impl Holder {
         let path = format!("{}?holder={}&token={token}", self.path(), self.identity.id);
         let attempt = || match self.send(Request::delete(&path, REQUEST_TIMEOUT))? {
             answer if answer.status == StatusCode::NO_CONTENT => Ok(()),
+            // The lock has already been lost or released.
             answer if answer.status == StatusCode::CONFLICT => Ok(()),
             answer => Err(answer.problem()),
         };

@@ -1,4 +1,6 @@
 //! The socket between `rumord lock` and its guard process.
+//!
+//! The `rumord lock` process, called the wrapper, renews the lease. The guard runs the command, and stops it in time.
 
 use std::io::{self, BufRead, BufReader, IoSlice, IoSliceMut, Write};
 use std::mem::MaybeUninit;
@@ -23,7 +25,9 @@ pub(super) const OWN_PROGRAM: &str = "/proc/self/exe";
 /// A message to the guard.
 #[derive(Serialize, Deserialize)]
 pub(super) enum Instruction {
+    /// The lock is held, so the command may start.
     Start(Identity, Grant),
+    /// The lease has been renewed.
     Lease(Lease),
     /// The wrapper has received a signal, alone or together with its process group.
     Signal {
@@ -32,6 +36,7 @@ pub(super) enum Instruction {
         /// The earliest time at which it may have been sent.
         sent: Duration,
     },
+    /// The lock has been lost, so the command must stop.
     Lost,
 }
 
@@ -40,6 +45,7 @@ pub(super) enum Instruction {
 pub(super) enum Report {
     Exited { code: u8 },
     NotStarted { code: u8, reason: String },
+    /// The guard has stopped the command, because the lease was ending.
     Stopped,
 }
 
@@ -55,6 +61,7 @@ impl Link {
         let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
         let mut control = SendAncillaryBuffer::new(&mut space);
         control.push(SendAncillaryMessage::ScmRights(&descriptors));
+        // A descriptor can only be sent along with at least one byte of data.
         sendmsg(
             &own,
             &[IoSlice::new(&[0])],

@@ -13,6 +13,8 @@
 //!
 //! SIGHUP, SIGINT, SIGQUIT and SIGTERM cut `--min-hold` short. If the command is still running, SIGINT and SIGQUIT do
 //! so only if it then fails, and SIGHUP only if it kills the command.
+//!
+//! The wrapper is the `rumord lock` process itself, and the guard is its child that runs the command.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -34,9 +36,11 @@ pub(super) const FORWARDED: [i32; 6] = [SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGUSR
 pub(super) const TERMINATING: [i32; 3] = [SIGINT, SIGQUIT, SIGTERM];
 /// The signals with which a terminal suspends a job.
 pub(super) const SUSPENDING: [i32; 3] = [SIGTSTP, SIGTTIN, SIGTTOU];
-/// How long a sender, such as a service manager, may take to signal the other processes.
+/// How long a signal is held before it is forwarded. A sender such as a service manager may need this time to signal
+/// the other processes itself.
 const SETTLE: Duration = Duration::from_millis(100);
-/// How much earlier than this process the command may react to a signal that both receive.
+/// How much earlier than this process the command may react to a signal that both receive. The time of a signal is
+/// moved back by this much, so that a cleanup process that the command has already started is spared.
 const HEAD_START: Duration = Duration::from_millis(100);
 
 /// Forwarded signals that arrived together.

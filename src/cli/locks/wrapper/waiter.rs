@@ -9,12 +9,13 @@ use super::signals::Latest;
 use crate::cli::output::print_stderr;
 use crate::daemon::locks::lease::{Grant, RETRY_PAUSE, WAIT_ROUND, now};
 
-/// The first request is short, so that the reason for a wait is printed at once.
+/// How long the first request blocks. It is short, so that the reason for a wait is printed at once.
 const FIRST_ROUND: Duration = Duration::from_millis(100);
 
 /// Why the lock was not granted.
 #[derive(Clone, PartialEq, Eq)]
 pub(super) enum Refusal {
+    /// Somebody else holds the lock.
     Held(String),
     /// A later request may succeed. This one may have been granted unnoticed.
     Unavailable(String),
@@ -85,7 +86,8 @@ impl<'a> Waiter<'a> {
                 if is_repeat || matches!(refusal, Refusal::Held(_)) {
                     return Err(refusal);
                 }
-                // A grant that went unnoticed would keep the job from running on any host.
+                // The failed request may have been granted, and that grant would keep the job from running on any host.
+                // One more request with the same holder id recovers it.
                 is_repeat = true;
                 continue;
             }
@@ -96,6 +98,7 @@ impl<'a> Waiter<'a> {
             }
 
             sleep((began + RETRY_PAUSE.min(round)).saturating_sub(now()));
+            // A signal may have arrived during the pause. After `Unavailable`, the loop goes on to recover a grant.
             if matches!(refusal, Refusal::Held(_)) && self.signal.get().is_some() {
                 return Err(refusal);
             }
@@ -105,8 +108,8 @@ impl<'a> Waiter<'a> {
         }
     }
 
-    /// Without a deadline, an agent is awaited only if it has answered before, because it is then
-    /// probably restarting.
+    /// Whether to stop trying. Without a deadline, the waiter gives up on an agent that has never answered. One that
+    /// has answered before is probably restarting.
     fn gives_up(&self) -> bool {
         self.remaining().is_zero() || (self.deadline.is_none() && !self.was_admitted)
     }
@@ -125,6 +128,7 @@ impl<'a> Waiter<'a> {
         let answer = answer.map_err(Refusal::Unavailable)?;
 
         let refusal = match answer.status {
+            // Somebody else holds the lock, so an earlier grant to this holder has ended.
             409 => {
                 self.unused = None;
                 Refusal::Held(answer.problem())

@@ -1,9 +1,9 @@
 //! The witness process, which tells whether a signal went to the whole process group.
 //!
-//! The command shares the wrapper's group, so it has such a signal already and must not get it
-//! again. The kernel does not tell a recipient how a signal was addressed, but this idle member of
-//! the group receives only those that were not meant for the wrapper alone. In the same way,
-//! the guard sees from this process whether the whole group is stopped.
+//! The command shares the process group of `rumord lock` (the wrapper), so it has such a signal already and must not
+//! get it again. The kernel does not tell a recipient how a signal was addressed. The witness is an idle member of the
+//! group, so a signal that it receives too was not meant for the wrapper alone. In the same way, the guard process sees
+//! from the witness whether the whole group is stopped.
 
 use std::io::{self, Read, Write};
 use std::os::fd::{AsFd, OwnedFd};
@@ -15,8 +15,8 @@ use std::time::Duration;
 use super::link::OWN_PROGRAM;
 use super::signals;
 
-/// The bounds of the wait for an answer, which is otherwise a quarter of the TTL. Renewals do not reach
-/// the guard meanwhile.
+/// The wait for an answer is a quarter of the TTL, within these bounds. It must stay well below the TTL, because the
+/// wrapper passes no renewals to the guard while it waits.
 const ANSWER_TIMEOUT_MIN: Duration = Duration::from_secs(2);
 const ANSWER_TIMEOUT_MAX: Duration = Duration::from_secs(10);
 
@@ -42,7 +42,8 @@ impl Witness {
         let (socket, other) = UnixStream::pair()?;
         let timeout = (ttl / 4).clamp(ANSWER_TIMEOUT_MIN, ANSWER_TIMEOUT_MAX);
         socket.set_read_timeout(Some(timeout))?;
-        // The name differs, so that signalling `rumord` by name does not look like a group signal.
+        // The name differs, so that signalling `rumord` by name does not look like a group signal. The two words `none`
+        // stand in for the lock's name and the command, which the parser requires.
         let process = Command::new(OWN_PROGRAM)
             .arg0("signal-witness")
             .args(["lock", "--witness", "none", "--", "none"])

@@ -1,4 +1,4 @@
-//! Removes many members through the route for one, which agents of every version have.
+//! Removes many members with one request each, because agents of every version support that.
 //!
 //! All members are removed before any confirmation is awaited, so that a peer which does not confirm
 //! delays no removal. Each round reads the table again and keeps the members that have come back.
@@ -15,7 +15,8 @@ use crate::cli::display::progress::Progress;
 use crate::cli::output::{count, print_stderr};
 use crate::cli::{EXIT_FAILED, Failure};
 
-/// The removals that are followed together. An agent probes 64 members at once, for all its clients together.
+/// The number of removals in progress at a time. An agent probes at most 64 members at once for all its clients
+/// together, so this leaves room for others.
 const WINDOW: usize = 48;
 /// The time without progress after which an agent's refusal is shown.
 const NOTICE_AFTER: Duration = Duration::from_secs(2);
@@ -54,7 +55,7 @@ enum Delay {
 
 impl Batch {
     pub(super) fn new(mut members: Vec<Member>) -> Self {
-        // Those that need a probe must not hold up the others.
+        // Members that need a probe go last, so that they do not hold up the others.
         members.sort_by_key(is_stored);
         let removals = members.into_iter().map(|member| Removal {
             member,
@@ -92,6 +93,7 @@ impl Batch {
             let left = self.short_of(goal);
             let remaining = count(left, "removal");
             progress.set_message(format!("{remaining} unfinished"));
+            // If a removal has finished in this round, the timeout starts again and the next round follows at once.
             let Some(delay) = delay.filter(|_| left == before) else {
                 advanced_at = Instant::now();
                 continue;
@@ -168,14 +170,16 @@ impl Removal {
             return Ok(None);
         }
 
-        // The others need no force, and without it the agent keeps one that returns just now.
+        // Force is used only for the first request, and only if the cluster has not confirmed the death. Other members
+        // need none, and without it the agent keeps one that returns just now.
         let is_unconfirmed = |row: &Member| is_stored(row) || row.isolated_verdict;
         let force = force && self.stage == Stage::Selected && current.is_some_and(is_unconfirmed);
         let answer = request_removal(client, &self.member.name, force)?;
 
         match answer.status {
-            // Its retention has ended, as it does on every member.
+            // The member's record has expired, which happens on every member without a removal.
             404 => self.stage = Stage::Confirmed,
+            // The member has answered the agent's probe.
             409 => self.stage = Stage::Kept,
             503 => return Ok(Some(Delay::Refused(answer.problem()))),
             _ => {

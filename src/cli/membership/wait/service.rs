@@ -15,8 +15,9 @@ use crate::cli::service::discovery::{self, Cursor, Lookup};
 use crate::cli::service::list::PATH;
 use crate::member::{Check, Health, NodeName};
 
-/// The wait time while a change may not end a blocking query. That applies to the recovery of a suspect
-/// member with `keep_suspects`, and to that of an instance which lookups avoid.
+/// The wait time while the count can change without ending a blocking query. That happens when a suspect member
+/// recovers whose instances were still offered (`keep_suspects`), or when an instance changes that lookups avoid for
+/// its faulty link.
 const SHORT_WAIT: Duration = Duration::from_millis(500);
 /// Maximum number of failing instances described in a message.
 const FAILURES_NAMED: usize = 5;
@@ -50,6 +51,7 @@ pub(super) struct Tally {
     cursor: Cursor,
     /// The number of instances that count, if it is known.
     pub(super) healthy: Option<usize>,
+    /// Whether the next query must use [`SHORT_WAIT`].
     may_miss_changes: bool,
     /// The reason why too few instances count.
     cause: String,
@@ -98,7 +100,8 @@ impl Condition {
         tally.may_miss_changes = healthy.len() < offered.len();
 
         if healthy.len() < self.healthy {
-            // An instance behind a faulty link is healthy, and takes over when the others stop.
+            // Lookups avoid an instance whose member has a faulty link. It still counts, because it is healthy and
+            // takes over when the others stop. The full list also shows why the rest do not count.
             let all = self.with_id(client.get_blocking(PATH, &selection, Duration::ZERO)?);
             let absent = absent_members(client, &all)?;
             let avoided = all.iter().filter(|instance| instance.avoided);
@@ -147,6 +150,8 @@ impl Condition {
     }
 }
 
+/// Whether the instance's member is alive. An instance in `doubt` is offered only for lack of others, so it does not
+/// count.
 fn counts(instance: &Instance, absent: &Absent) -> bool {
     instance.doubt.is_none() && !absent.contains_key(&*instance.member)
 }

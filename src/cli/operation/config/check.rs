@@ -1,8 +1,9 @@
 //! Checks configuration files in the environment in which the agent will read them.
 //!
-//! A file of the installed unit is also checked for files that the service's user cannot read. Any other file is
-//! checked on its own, but may take its secrets, its data directory and `insecure` from the caller's environment or the
-//! unit's. It needs a key like an agent, unless it only defines services, checks, tags or handlers.
+//! The unit is the installed `rumord.service`. If it reads these files, the check also finds the files that its user
+//! cannot read. Any other file is a draft, which is checked on its own but may take its secrets, its data directory and
+//! `insecure` from the caller's environment or the unit's. A draft needs a gossip key like an agent, unless it is a
+//! fragment: a file that only defines services, checks, tags or handlers.
 
 use std::ffi::OsString;
 use std::path::PathBuf;
@@ -47,7 +48,7 @@ pub(super) fn examine(
                     .or_else(|| of_unit(name))
             })?
         };
-        // A pipe can be read only once.
+        // A pipe can be read only once, so it gets only the attempt with this host's variables.
         if paths.iter().any(|path| is_special(path) && !path.is_dir()) {
             check_draft(paths, of_host)?
         } else {
@@ -56,13 +57,14 @@ pub(super) fn examine(
     };
     config.warnings.extend(secret_problems(unit, &config));
 
-    // Stored data says nothing about a cluster name that a flag may supply.
+    // A draft may get its cluster's name from a flag that is not known here. Its data directory is then not checked,
+    // because the name stored there would seem to be the wrong one.
     if !is_of_unit && config.cluster == "default" {
         config.data_dir = None;
     }
 
     let mut warnings = with_failed_steps(&config, config.warnings.clone());
-    // These copies exist only while the service runs. Their sources have been checked instead.
+    // systemd's copies of credentials exist only while the service runs. Their sources have been checked instead.
     warnings.retain(|warning| !unit.credentials().any(|(copy, _)| mentions(warning, &copy)));
 
     let files = unit.with_sources(config.http_security.clone());
@@ -102,7 +104,7 @@ pub(super) fn source_name(path: Option<&PathBuf>) -> String {
     path.map_or("rumord.service".into(), |path| path.display().to_string())
 }
 
-/// Adds the steps of a start that would fail on this host, except for files that have a warning.
+/// Adds a warning for each step of the agent's start that would fail on this host, unless its file already has one.
 fn with_failed_steps(config: &AgentConfig, mut warnings: Vec<String>) -> Vec<String> {
     // Reading a pipe could block.
     if config
@@ -112,6 +114,7 @@ fn with_failed_steps(config: &AgentConfig, mut warnings: Vec<String>) -> Vec<Str
         return warnings;
     }
 
+    // A file that this user cannot read is no problem, because the agent may run as another user.
     for problem in start_problems(config).filter(|problem| !problem.is_about_access()) {
         let problem = problem.to_string();
         let file = problem.split(": ").next().unwrap_or_default();
@@ -151,6 +154,7 @@ fn unit_problems(unit: &Unit, config: &AgentConfig, paths: &[PathBuf]) -> Vec<St
         }
     }
 
+    // These are Consul's files, from which the settings take services and checks.
     let mut linked = config.link.paths.iter().chain(&config.link.found.files);
     problems.extend(linked.find_map(|path| {
         let user = unit.user_who_cannot_read(path)?;

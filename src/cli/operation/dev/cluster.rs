@@ -46,7 +46,7 @@ impl Cluster {
         Ok(samples.introduction())
     }
 
-    /// Forms the lock group, if one was requested, and returns a hint for the user.
+    /// Sets up the voters that grant locks, if `--voters` asked for them, and returns a hint for the user.
     pub(super) fn init_voters(&self) -> Result<String, Failure> {
         match (&self.voters, self.nodes.get(&0).and_then(client)) {
             (Some(voters), Some(client)) => voters.init(&Client::of_admin(client.url(""))),

@@ -74,7 +74,7 @@ impl Samples {
         for (node, client) in clients {
             let instances = self.instances.iter();
             for instance in instances.filter(|instance| instance.node == *node) {
-                // The listener is already up, so the first lookup may use it.
+                // The listener is already up, so the check starts as passing and the first lookup finds the instance.
                 let check = json!({"http": instance.url(), "interval": "1s", "status": "passing"});
                 let port = instance.address.port();
                 let body = json!({"name": instance.service, "port": port, "checks": [check]});

@@ -1,4 +1,6 @@
 //! The demo cluster's lock group and the temporary data directories of its voters.
+//!
+//! The lock group consists of the three or five agents, called voters, that grant locks by majority.
 
 use std::fs::{self, DirBuilder};
 use std::os::unix::fs::DirBuilderExt;

@@ -103,6 +103,7 @@ fn instances(name: &str, area: Rect, model: &Model, palette: Palette) -> List {
 
     let mut text = align(&cells);
     let heading = text.lines().next().unwrap_or_default();
+    // The reason is the last column, so the rest of the heading is as wide as all the others.
     let width_needed = heading.len() - "REASON".len() + REASON_MIN;
     if width_needed > area.width.into() {
         let narrow = cells

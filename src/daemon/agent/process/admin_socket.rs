@@ -1,4 +1,5 @@
-//! Gives the admin token to root and to the agent's user, whatever flags and files the agent has.
+//! Gives the admin token to root and to the agent's user, whatever flags and files the agent has. The agent makes this
+//! token at its start, and it allows reads and changes of keys and voters.
 //!
 //! Each HTTP address has a Unix socket that is named after it. The agent writes the token and closes the connection.
 //! A command asks only the socket of the address that it will send the token to.
@@ -37,7 +38,8 @@ use crate::daemon::os::listen::{includes, tcp_listeners};
 use crate::node::is_of_this_host;
 use crate::system::files::own_user;
 
-/// Maximum wait of a command. It goes on without the token, so a slow agent would seem to refuse its own user.
+/// How long a command waits for the token. It is generous, because the command then goes on without one, and a slow
+/// agent would seem to refuse its own user.
 const TIMEOUT: Duration = Duration::from_secs(10);
 const TOKEN_BYTES_MAX: u64 = 256;
 
@@ -57,7 +59,7 @@ pub(crate) fn start(
             tasks.shutdown().await;
             tasks = listen(&addresses.borrow_and_update());
         }
-        // The addresses are final.
+        // The addresses can no longer change, so the present sockets are served until this task is dropped.
         tasks.join_all().await;
     }
 }
@@ -80,7 +82,7 @@ fn bind(address: SocketAddr) -> Option<Listener> {
 }
 
 fn path_of(address: SocketAddr) -> Option<PathBuf> {
-    // This drops the scope of a link-local address.
+    // Rebuilding the address drops the scope of a link-local one, so that the agent and a command derive the same name.
     let address = SocketAddr::new(address.ip(), address.port());
     if cfg!(target_os = "linux") {
         Some(format!("\0rumord/admin/{address}").into())
@@ -110,7 +112,8 @@ fn is_admin(stream: &UnixStream) -> bool {
         && (!cfg!(target_os = "linux") || peer.pid().is_some_and(is_in_own_pid_namespace))
 }
 
-/// A process outside this namespace and its descendants has the id 0, and one in a descendant has more ids.
+/// Whether the peer with `pid` is in this PID namespace. A process of an outer or unrelated namespace appears as pid 0,
+/// which has no status file. One in a nested namespace has more ids in `NSpid` than this process.
 fn is_in_own_pid_namespace(pid: i32) -> bool {
     let count_ids = |process: &str| {
         let status = std::fs::read(format!("/proc/{process}/status")).ok()?;
@@ -127,6 +130,7 @@ pub(crate) fn fetch(address: SocketAddr) -> Option<Secret> {
         return None;
     }
 
+    // The agent may listen on a wildcard that covers `address`, and its socket is then named after that.
     let wildcards = [
         IpAddr::from(Ipv4Addr::UNSPECIFIED),
         Ipv6Addr::UNSPECIFIED.into(),
@@ -146,6 +150,7 @@ fn ask(address: SocketAddr) -> Option<Secret> {
         .connect(&SockAddr::unix(path_of(address)?).ok()?)
         .ok()?;
 
+    // Any user could have taken the socket's name. The module's header says whom a command trusts.
     let owner = owner_of(&socket)?;
     let serves_http = || {
         let mut listeners = tcp_listeners(address).into_iter();

@@ -1,4 +1,5 @@
-//! The one line an agent prints to stdout, so that scripts can use port 0.
+//! The one line that an agent prints to stdout once it listens. A script that passes port 0 learns the real ports from
+//! it.
 
 use std::fmt;
 use std::net::SocketAddr;

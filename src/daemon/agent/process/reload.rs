@@ -41,7 +41,7 @@ const RELOADABLE: [&str; 7] = [
 /// Maximum time to read one kind of file, so that a hung file system does not block later reloads.
 const READ_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// The reloader's end of [`Reloads`].
+/// Receives requests for a reload, from SIGHUP and through [`Reloads`], and publishes the latest result.
 pub(crate) struct Inbox {
     hangups: Arc<Notify>,
     requests: mpsc::Receiver<oneshot::Sender<api::Reload>>,
@@ -125,6 +125,7 @@ impl Reloader {
                 if let Some(path) = &settings.key_file {
                     keys::reread(&self.node, path, &mut report).await;
                 }
+                // The operator is about to restart the agent, and should know first if that would fail.
                 if !report.0.needs_restart.is_empty()
                     && let Err(error) = self.running.next_start().await
                 {
@@ -139,9 +140,12 @@ impl Reloader {
         }
     }
 
-    /// Reads the configuration, and refuses the edits that look like typing errors.
+    /// Reads the configuration, and refuses the edits that look like typing errors, because they could remove a running
+    /// service. These are a new unknown key in a linked file of Consul, a newly unusable definition, and a new check
+    /// for an unknown instance.
     async fn read_checked(&self, settings: &mut AgentConfig) -> Result<AgentConfig, String> {
         let read = self.read().await?;
+        // The list of unusable definitions is updated on a copy, so that a refusal changes nothing.
         let mut skipped = settings.skipped.clone();
 
         settings.link.check_edits(&read.link)?;
@@ -163,7 +167,7 @@ impl Reloader {
         for warning in &read.warnings {
             report.warn(warning.clone());
         }
-        // The link's settings take effect through the services.
+        // The link names the files of Consul from which services come. Its changes take effect with the services below.
         if let Some(warning) = settings.link.reload(&read.link) {
             report.warn(warning);
         }
@@ -203,6 +207,7 @@ impl Reloader {
                 "event_handler" | "join" | "join_command" => Ok(()),
                 "tag" => metadata::apply_tags(&self.node, &self.registry, settings, &read).await,
                 "service" => metadata::apply_services(&self.registry, settings, &read).await,
+                // This is the mode of gossip encryption.
                 "sealing" => self.apply_sealing(settings, &read).await,
                 _ => self.apply_log_level(settings, &read),
             };
@@ -270,7 +275,7 @@ fn config_state(settings: &AgentConfig, last_reload: Option<api::Reload>) -> Con
     }
 }
 
-/// The result as every reader of the API may see it.
+/// The result without the values of settings, which may be secret. Every reader of the API can see this form.
 fn without_values(result: &api::Reload) -> api::Reload {
     api::Reload {
         errors: result.errors.iter().cloned().map(without_value).collect(),

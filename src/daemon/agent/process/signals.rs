@@ -1,7 +1,7 @@
 //! Shutdown, restart and reload requests: signals and, under `rumord dev`, the end of stdin.
 //!
-//! With `leave_on_sigterm = "off"`, SIGTERM stops the agent without a leave, once it has handed over its events. SIGINT
-//! and `rumord leave` still leave, and `restart_on_sigterm` takes precedence.
+//! With `leave_on_sigterm = "off"`, SIGTERM stops the agent without a leave, once other members have received the
+//! events that it has published. SIGINT and `rumord leave` still leave, and `restart_on_sigterm` takes precedence.
 
 use std::sync::Arc;
 use std::{io, thread};
@@ -70,7 +70,7 @@ pub(crate) struct Requests {
 }
 
 impl Request {
-    /// Returns the exit code for a shutdown forced by this request.
+    /// Returns the exit code for a shutdown forced by this request. As in a shell, it is 128 plus the signal's number.
     pub(crate) const fn exit_code(self) -> u8 {
         match self {
             Request::Interrupt => 128 + 2,

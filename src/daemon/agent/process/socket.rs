@@ -1,4 +1,5 @@
-//! A Unix socket for commands on the agent's host, which works whatever the files now say.
+//! A Unix socket for commands on the agent's host. It lets them reach the running agent even if its configuration,
+//! token or certificate files have been edited since it read them.
 //!
 //! The client sends [`RELOAD`] or [`LOCATE`], and the agent replies with JSON. Both are allowed to the
 //! agent's own user and to root, who can also send SIGHUP and read the token file.
@@ -28,6 +29,7 @@ use crate::daemon::settings::AgentConfig;
 use crate::system::files::own_user;
 use crate::util::task::SpawnBoxed;
 
+/// Both requests have this length, so they need no framing.
 type Request = [u8; 7];
 
 /// Reloads the configuration. The reply is its result.
@@ -47,7 +49,9 @@ pub(crate) struct Location {
     /// The absolute paths of its `--config`.
     pub(crate) config: Vec<PathBuf>,
     pub(crate) http: Vec<std::net::SocketAddr>,
+    /// The agent's certificate and its first token with full rights.
     pub(crate) login: Login,
+    /// The token that the agent makes at its start, which allows reads and changes of keys and voters.
     pub(crate) admin_token: Option<Zeroizing<String>>,
 }
 
@@ -90,7 +94,8 @@ pub(super) fn create_user_directory() {
     let _ = fs::DirBuilder::new().mode(0o700).create(user_directory());
 }
 
-/// The directory for this user's sockets, if it is private. Any user can create that name.
+/// The directory for this user's sockets, if it is private. That needs checking, because any user can create it in
+/// `/tmp`.
 pub(super) fn private_directory() -> Option<PathBuf> {
     let is_private = |metadata: fs::Metadata| {
         metadata.is_dir() && metadata.uid() == own_user() && metadata.mode() & 0o077 == 0
@@ -100,7 +105,8 @@ pub(super) fn private_directory() -> Option<PathBuf> {
 
 /// Whether a peer's `user` is root or the user of this process.
 pub(super) fn is_root_or_own(user: u32) -> bool {
-    // A user namespace shows all users that it does not map as `nobody`.
+    // A user namespace shows all users that it does not map as `nobody`, so that id may be a stranger's even if it is
+    // also ours. Only a map whose range has `u32::MAX` ids covers every user.
     const NOBODY: u32 = 65534;
     let is_unmapped = || {
         let map = fs::read_to_string("/proc/self/uid_map");
@@ -109,8 +115,8 @@ pub(super) fn is_root_or_own(user: u32) -> bool {
     user == 0 || (user == own_user() && !is_unmapped())
 }
 
-/// The sockets of this user's agent with the configuration `paths`. Agents that override `http` may
-/// share their files, so those are told apart by a `port`.
+/// The sockets of this user's agent with the configuration `paths`, which are named after a hash of those paths.
+/// Several agents can share their files if a flag or variable sets `http`, so the hash then includes the `port`.
 pub(crate) fn default_paths(paths: &[PathBuf], port: Option<u16>) -> BTreeSet<PathBuf> {
     let Some(dir) = private_directory() else {
         return BTreeSet::new();
@@ -124,7 +130,8 @@ pub(crate) fn default_paths(paths: &[PathBuf], port: Option<u16>) -> BTreeSet<Pa
         let name = u64::from_be_bytes(*hash.finalize().first_chunk()?);
         Some(dir.join(format!("{name:016x}")))
     };
-    // One name outlasts the replacement of a link, and the other is the same for every spelling.
+    // There are two names. The absolute path stays the same when a symbolic link is replaced, and the canonical path is
+    // the same however the user spells it.
     let names = [
         socket(|path| std::path::absolute(path)),
         socket(|path| path.canonicalize()),
@@ -160,6 +167,7 @@ impl Server {
         let dir = user_directory();
         create_user_directory();
         let bound = self.http.borrow().clone();
+        // An optional address may be bound only later, but its port is already known.
         let optional = settings
             .http
             .optional
@@ -230,7 +238,8 @@ pub(super) fn bind(path: &Path) -> io::Result<Listener> {
 fn is_abandoned(path: &Path) -> bool {
     let is_socket = fs::symlink_metadata(path).is_ok_and(|file| file.file_type().is_socket());
     let is_refused = |error: io::Error| error.kind() == io::ErrorKind::ConnectionRefused;
-    // A bound socket reports the wrong type instead, even if it is not listening yet or its agent hangs.
+    // The test uses a datagram socket. It is refused only if nothing is bound to the file. A stream socket that is
+    // bound gives a type error instead, even if it is not listening yet or its agent hangs.
     is_socket
         && net::UnixDatagram::unbound()
             .and_then(|socket| socket.connect(path))

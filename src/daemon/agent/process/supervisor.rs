@@ -62,6 +62,7 @@ impl Supervisor {
             }
         });
         let number = |name: &str| variable(name)?.to_str()?.parse::<u64>().ok();
+        // The variables may have been inherited from a parent that is the one being watched.
         let ours = match variable(WATCHDOG_PROCESS) {
             Some(_) => number(WATCHDOG_PROCESS) == Some(process.into()),
             None => true,

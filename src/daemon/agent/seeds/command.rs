@@ -71,12 +71,14 @@ async fn run(command: &str, errors: &mut Vec<u8>) -> Result<Vec<u8>, Failure> {
         let mut reading = pin!(async {
             tokio::try_join!(read_output(stdout, &mut output), read_tail(stderr, errors))
         });
+        // Either the pipes close first, or the shell exits while a background process keeps them open.
         tokio::select! {
             read = &mut reading => {
                 read?;
                 child.wait().await?
             }
             status = child.wait() => {
+                // Dropping the child kills its process group, which closes the pipes.
                 drop(child);
                 if let Ok(read) = timeout(DRAIN_TIMEOUT, reading).await {
                     read?;
@@ -133,6 +135,7 @@ fn parse(output: &str) -> Result<Vec<String>, Failure> {
         };
         addresses.extend(found.ok_or_else(|| Failure {
             cause: "printed something other than HOST[:PORT] addresses".into(),
+            // A character takes up to four bytes.
             detail: word.chars().take(DETAIL_BYTES_MAX / 4).collect(),
         })?);
     }

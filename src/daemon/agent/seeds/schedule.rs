@@ -1,15 +1,19 @@
 //! Decides when `join_command` runs again. Its addresses matter only to a node that needs peers.
+//!
+//! The command runs often while the node is alone, and ever more rarely once it has peers. A *seed* is a member at one
+//! of the command's addresses.
 
 use std::time::Duration;
 
 use crate::time::doubled;
 
-/// The pause without peers, as for DNS lookups.
+/// The pause while the node has no peers. Host names in the join list are resolved again at the same interval.
 pub(super) const SOON: Duration = Duration::from_secs(5);
 /// The first pause with peers, and the longest one without.
 const LATER: Duration = Duration::from_secs(30);
+/// The longest pause while the node has peers and the command works.
 const PAUSE_MAX: Duration = Duration::from_hours(1);
-/// The longest pause after a failure, which is listed as a problem until a run succeeds.
+/// The longest pause after a failure. It is shorter, because the agent lists a problem until a run succeeds.
 const RETRY_MAX: Duration = Duration::from_secs(300);
 
 #[derive(Default)]
@@ -68,7 +72,8 @@ impl Schedule {
     /// Starts over, and returns true, if half of the peers or all seeds are lost.
     ///
     /// The smaller side of a partition always loses half of its peers, while smaller losses are routine in a large
-    /// cluster. Seeds that replace lost ones form a cluster of their own until somebody joins them.
+    /// cluster. If all seeds are lost, the hosts that replace them form a cluster of their own until this node finds
+    /// and joins them.
     pub(super) fn on_contact(&mut self, contact: Contact) -> bool {
         let has_lost_peers = self.peers_max > 0 && 2 * contact.peers <= self.peers_max;
         let has_lost_seeds = self.has_had_seed && !contact.has_seed;

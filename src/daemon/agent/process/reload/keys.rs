@@ -34,6 +34,7 @@ pub(super) async fn reread(node: &Node, path: &Path, report: &mut Report) {
         before.is_some_and(|ring| ring.keys().any(|key| given.key(key.id()).is_none()));
 
     match node.use_key_file(&given).await {
+        // The replicated keyring has superseded the file, so nothing has changed.
         Ok(ring) if !ring.is_of_file() => report_differences(path, &given, &ring, report),
         Ok(_) if deletes_key => warn_of_absent_members(node, report),
         Ok(_) => {}
@@ -43,7 +44,8 @@ pub(super) async fn reread(node: &Node, path: &Path, report: &mut Report) {
     }
 }
 
-/// A host that is off may still have the deleted key first in its file.
+/// Warns that a key was deleted while members are down. Such a host may still encrypt with that key when it returns,
+/// and the others could not read its gossip.
 fn warn_of_absent_members(node: &Node, report: &mut Report) {
     let snapshot = node.snapshot();
     let members = snapshot.members.iter();
@@ -59,7 +61,7 @@ fn warn_of_absent_members(node: &Node, report: &mut Report) {
 
 fn report_differences(path: &Path, given: &Keyring, ring: &Keyring, report: &mut Report) {
     if let Some(mismatch) = mismatch(path, given, ring) {
-        // The agent would not start with such a file.
+        // The agent would not start again with a file that is unrelated to its keyring, so that is an error.
         if !is_related(ring, given) {
             return report.fail(mismatch.message);
         }

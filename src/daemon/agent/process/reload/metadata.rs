@@ -37,7 +37,10 @@ fn merge(held: &mut Tags, old: &Tags, new: &Tags) {
     }
 }
 
-/// Fails if `read` has a further check whose instance would not exist.
+/// Fails if `read` adds a check for an instance that would not exist after the reload, which is probably a typing
+/// error.
+///
+/// An *external* instance is one that a check names but no file defines, so a client must register it.
 pub(super) async fn check_external(
     registry: &Registry,
     settings: &AgentConfig,
@@ -51,7 +54,9 @@ pub(super) async fn check_external(
     let local = registry.local().await.map_err(|error| error.to_string())?;
 
     for (id, note) in read.definitions.external_notes() {
+        // An instance that came from the old files disappears with this reload, so only a client's registration counts.
         let will_exist = local.instance(id).is_some() && !configured.contains_key(id);
+        // A check that already lacked its instance before the reload is no new mistake.
         if !will_exist && !old.with_skipped_checks.contains(id) {
             return Err(note);
         }

@@ -36,7 +36,7 @@ pub(crate) async fn report(supervisor: Arc<Supervisor>, node: Node) {
             told = line;
         }
         tokio::time::sleep(STATUS_PAUSE).await;
-        // Readiness can change while the member table does not.
+        // The wait has a timeout, because readiness can change while the member table does not.
         let changed = tokio::time::timeout(STATUS_PAUSE, changes.changed());
         if let Ok(Err(_)) = changed.await {
             return;
