@@ -29,6 +29,8 @@
 //! minimal response (RFC 8482), other zones are refused by default, and responses are ignored.
 //! Source addresses can still be spoofed, so expose the port only to a trusted network.
 //!
+//! A *recursor* is an upstream name server from the setting `recursors`.
+//!
 //! # Differences from Consul 1.7.3
 //!
 //! | Case | rumord |

@@ -28,7 +28,8 @@ use crate::store::keyring_file::RingFile;
 use crate::store::{SqliteStore, StoreError};
 use crate::system::host::{boot_id, init_started};
 
-/// Whether any address accepts writes.
+/// Decides whether any HTTP address accepts writes. Fails if one would accept them from the network without
+/// credentials.
 pub(super) fn decide_writes(settings: &AgentConfig) -> Result<Writes, RunError> {
     let mut writes = Writes::Off;
     for address in settings.http.possible() {
@@ -46,7 +47,8 @@ pub(super) fn load_credentials(settings: &AgentConfig) -> Result<Arc<Credentials
     Ok(Arc::new(credentials.with_admin(admin)))
 }
 
-/// Fails if any host could join. It changes nothing, so a refused start leaves the data as it was.
+/// Fails if gossip would be open to the network without a key. It changes nothing, so a refused start leaves the data
+/// as it was.
 pub(crate) fn require_key(settings: &AgentConfig) -> Result<(), RunError> {
     let has_saved_keyring = |dir| RingFile::of(dir).path().exists();
     if settings.lacks_key() && !settings.data_dir.as_deref().is_some_and(has_saved_keyring) {
@@ -95,8 +97,9 @@ pub(super) fn restore_services(
     Ok((restored, metadata))
 }
 
-/// Forgets the last run's cluster if either run is an experiment: on loopback, with the default directory in the home.
-/// Experiments reuse names and ports, so a saved member may by now belong to another one.
+/// Forgets the last run's cluster if that run or this one is a local experiment: it gossips on loopback, and uses the
+/// default data directory in the user's home. Experiments reuse names and ports, so a saved member may by now belong to
+/// another cluster. An announced restart continues the same experiment.
 pub(super) fn end_experiment(settings: &AgentConfig, store: &SqliteStore, restored: &Restored) {
     let is_experiment = settings.is_data_dir_in_home
         && (settings.gossips_on_loopback() || store.has_only_local_members());
@@ -112,7 +115,8 @@ fn unusable_services(dir: &Path, error: &io::Error) -> RunError {
     }))
 }
 
-/// An error about a file may be caused by one of its companions, such as the database's log.
+/// Makes `error` name a companion of its file, such as the database's log, if access to that companion is denied. The
+/// error would otherwise blame a file whose permissions are right.
 fn with_culprit(error: StoreError) -> StoreError {
     let StoreError::File { path, .. } = &error else {
         return error;
@@ -131,7 +135,8 @@ fn with_culprit(error: StoreError) -> StoreError {
     }
 }
 
-/// The keys of a start, and the saved keyring if it is obsolete. A mere check of the settings has no `store`.
+/// Chooses between the key file and the keyring that the last run saved. Returns the keys, and the saved keyring's file
+/// if it is obsolete. A mere check of the settings has no `store`.
 fn choose_keys(
     settings: &AgentConfig,
     store: Option<&SqliteStore>,
@@ -148,7 +153,8 @@ fn choose_keys(
         Err(error) => matches!(error, KeyringError::Conflict { .. }),
     };
 
-    // The key file overrules a saved primary key that only came from an earlier file, unless a member may be using it.
+    // The saved keyring normally wins. The key file overrules it only if no rotation has chosen its primary key, which
+    // thus came from an earlier key file, and no known member may be using that key.
     let knows_no_member = || {
         store.is_some_and(SqliteStore::has_forgotten_cluster)
             || dir.is_some_and(SqliteStore::knows_no_member)
@@ -199,7 +205,7 @@ pub(crate) fn open_store(settings: &AgentConfig) -> Result<Arc<SqliteStore>, Run
     Ok(Arc::new(store))
 }
 
-/// Names the alternatives to a directory that the user has not chosen.
+/// If the failing directory is the default in the user's home, the error also says how to choose another.
 fn unusable_store(settings: &AgentConfig, error: StoreError) -> RunError {
     let error = with_culprit(error);
     match error {

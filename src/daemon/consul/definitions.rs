@@ -23,8 +23,8 @@ use crate::member::{ServiceInstance, Tags};
 
 /// Consul raises shorter intervals to this.
 const INTERVAL_MIN: Duration = Duration::from_secs(1);
-/// Consul raises a shorter `DeregisterCriticalServiceAfter` to this. Checks start as critical, so
-/// clients that send less depend on it.
+/// Consul raises a shorter `DeregisterCriticalServiceAfter` to this. Checks start as critical, so a shorter time could
+/// deregister an instance before its first check has passed.
 const DEREGISTER_MIN: Duration = Duration::from_secs(60);
 /// Consul's default timeout for a check that runs a command.
 const COMMAND_TIMEOUT: &str = "30s";
@@ -212,6 +212,7 @@ fn meta(fields: &mut Fields) -> Result<Tags, String> {
     Ok(meta)
 }
 
+/// Reads `TaggedAddresses`, and returns them as entries for the instance's meta.
 fn tagged_addresses(fields: &mut Fields) -> Result<Tags, String> {
     let mut meta = Tags::new();
     for (tag, value) in fields.map::<Value>("TaggedAddresses")? {

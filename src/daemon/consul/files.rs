@@ -81,7 +81,9 @@ pub(crate) fn add(path: &Path, entry: &Entry, raw: &mut RawSettings) -> Result<(
     match entry.content.as_ref().map_err(invalid)? {
         Content::Service(definition) => {
             raw.add_service(*definition.clone(), place)?;
-            // The ID may have changed, to tell the instance from an earlier one.
+            // A service whose checks were all unusable is recorded, so that it becomes critical instead of passing
+            // unchecked. Its ID is read back, because `add_service` may have changed it to tell it from an earlier
+            // instance.
             let added = raw.definitions.services.last();
             let unchecked =
                 added.filter(|service| entry.checks_of.is_some() && service.checks.is_empty());

@@ -1,4 +1,5 @@
-//! Adds the usable ones among Consul's definitions, and records the others.
+//! Adds those of Consul's service and check definitions that are usable to the settings, and records the others as
+//! *skipped*.
 //!
 //! A directory may be shared with Consul, so none of its HCL files may stop an agent.
 //!
@@ -25,8 +26,8 @@ use crate::daemon::settings::skipped::WHOLE_FILE;
 use crate::daemon::settings::sources::RawSettings;
 use crate::daemon::settings::{SettingsError, validate};
 
-/// Maximum steps in the search for the definitions that do not fit. Beyond it, a group that has one is
-/// skipped as a whole, so that thousands of them do not delay a start.
+/// Maximum number of times that `add_by_halves` splits a group to find its invalid definitions. Beyond it, an invalid
+/// group is skipped as a whole, so that thousands of bad definitions do not delay a start.
 const SPLITS_MAX: usize = 128;
 
 impl RawSettings {
@@ -45,7 +46,8 @@ impl RawSettings {
                 }
             }
         }
-        // A check from another file may belong to one of these services.
+        // An earlier file's check may belong to a service that is added only now. Such checks are set aside meanwhile,
+        // so that they do not fail the validation of the services.
         let defined = self.definitions.clone();
         let has_owner = |id: &String| defined.service(id).is_some();
         self.definitions
@@ -63,7 +65,7 @@ impl RawSettings {
         self.skipped.messages().chain(external).collect()
     }
 
-    /// Drops them from the definitions, and skips them among the checks that are `pending`.
+    /// Drops the checks of skipped services, both from the definitions so far and from the `pending` entries.
     fn drop_checks_of_skipped_services(&mut self, pending: &mut Vec<(&Path, Entry)>) {
         // This includes the services that a flag defines.
         let Ok(Ok(defined)) = self.apply().map(|applied| applied.all_definitions()) else {
@@ -99,7 +101,8 @@ impl RawSettings {
             return files::add(path, entry, self);
         }
 
-        // The default IDs depend on that of the instance, which is final only now.
+        // The default IDs of a service's checks depend on the instance's ID, which adding may change. They are
+        // therefore claimed afterwards, and the service is removed again if one is taken.
         files::add(path, entry, self)?;
         let services = &mut self.definitions.services;
         let claimed = services
@@ -111,7 +114,8 @@ impl RawSettings {
         claimed.map_err(invalid)
     }
 
-    /// Validation encodes all definitions, so it runs for as many at once as possible.
+    /// Adds the valid `entries` by bisection. Validation encodes all definitions and is costly, so it runs once for the
+    /// whole group, and only a group that fails is undone and split.
     fn add_by_halves(&mut self, entries: &[(&Path, Entry)], splits: &mut usize) {
         if entries.is_empty() {
             return;
@@ -133,7 +137,8 @@ impl RawSettings {
         }
         self.note_external_instances(&added);
 
-        // A refusal is final only if the definitions that took the ID or the room can stay.
+        // An entry may have been refused because another one took its ID or the remaining room. The refusal is final
+        // only if the added entries pass the validation, and so stay.
         let validated = if added.is_empty() {
             Ok(())
         } else {
@@ -164,7 +169,8 @@ impl RawSettings {
         }
     }
 
-    /// As in Consul, a check may belong to an instance that a client registers.
+    /// Records the instances that checks in `entries` name, but that no file defines. As in Consul, a client may
+    /// register such an *external* instance over HTTP.
     fn note_external_instances(&mut self, entries: &[(&Path, &Entry)]) {
         let Ok(Ok(defined)) = self.apply().map(|applied| applied.all_definitions()) else {
             return;
@@ -178,7 +184,8 @@ impl RawSettings {
                 && is_external(id)
             {
                 let key = id.to_ascii_lowercase();
-                // A client may take the check's ID, which must not leave the instance passing unchecked.
+                // A client may register another check under the same ID and so displace this one. The instance must
+                // then be critical, instead of passing unchecked.
                 self.definitions.with_skipped_checks.insert(key.clone());
                 self.definitions.external.insert(key, path.into());
             }

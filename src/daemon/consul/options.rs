@@ -36,7 +36,7 @@ use crate::daemon::settings::values::on_or_off;
 const DEFAULT_TTL: &str = "dns_config.service_ttl.*";
 /// The default of Consul's `udp_answer_limit`.
 const UDP_ANSWERS: u64 = 3;
-/// The options of which either allows commands as checks.
+/// Either of these options allows checks that run a command.
 pub(crate) const SCRIPT_SWITCHES: [&str; 2] =
     ["enable_script_checks", "enable_local_script_checks"];
 
@@ -111,7 +111,8 @@ impl Import {
     pub(crate) fn convert_consul(&mut self, mut options: Options) {
         // An empty `client_addr` turns the servers off. Other empty values select the default.
         options.retain(|option, value| option == "client_addr" || !is_empty(value));
-        // Files with only definitions can then be merged with any other settings.
+        // Files with only definitions must not get the defaults below, so that they can be merged with any other
+        // settings.
         if options.is_empty() {
             return;
         }
@@ -163,6 +164,7 @@ impl Import {
             }
             ("start_join" | "retry_join", Value::String(text)) => {
                 let text = bracketed(text);
+                // A colon inside the brackets belongs to an IPv6 address.
                 let has_port = text.contains(':') && !text.ends_with(']');
                 let port = if has_port { "" } else { port };
                 self.set_address(option, "join", &format!("{text}{port}"));
@@ -236,7 +238,8 @@ impl Import {
 
     /// rumord has one TTL for all services, so it takes the shortest of theirs.
     fn set_ttl(&mut self, options: &Options) {
-        // Without a default, the other services have a TTL of zero.
+        // Without a default, Consul gives the unlisted services a TTL of zero. That is the shortest, and rumord's
+        // default.
         if !options.contains_key(DEFAULT_TTL) {
             return;
         }

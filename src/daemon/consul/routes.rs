@@ -51,7 +51,9 @@ use crate::daemon::http::error::ApiError;
 use crate::daemon::http::route::Route;
 
 type Answer = Result<Response, ApiError>;
+/// The result of a write, whose success is an empty 200.
 type Written = Result<(), ApiError>;
+/// The name or ID in a route's path.
 type Named = Result<Path<String>, PathRejection>;
 
 pub(crate) fn routes() -> impl Iterator<Item = Route> {

@@ -1,4 +1,5 @@
-//! The admin token, which stands for root and the agent's user. It lasts for one run, and is never written to a file.
+//! The admin token. The agent hands it to commands that run on its host as root or as the agent's user, so that they
+//! need no other credential. It lasts for one run, and is never written to a file.
 
 use std::io;
 

@@ -1,4 +1,7 @@
 //! Verifies the certificates of clients. A listed certificate that is not a CA admits only itself.
+//!
+//! webpki treats every trusted certificate as an issuer, so the holder of a listed client certificate could otherwise
+//! sign further ones.
 
 use std::sync::Arc;
 
@@ -16,10 +19,11 @@ use crate::connector::tls::issuer::may_issue;
 
 #[derive(Debug)]
 pub(super) struct ClientVerifier {
+    /// The certificates in the file `tls_client_ca`.
     listed: Vec<CertificateDer<'static>>,
-    /// Treats every listed certificate as an issuer.
+    /// Treats every listed certificate as an issuer, so it verifies only the certificates that are listed themselves.
     by_any: Arc<dyn ClientCertVerifier>,
-    /// `None` if no CA is listed.
+    /// Trusts only the listed CAs, and verifies all other certificates. `None` if no CA is listed.
     by_authorities: Option<Arc<dyn ClientCertVerifier>>,
     is_mandatory: bool,
 }

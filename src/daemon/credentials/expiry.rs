@@ -13,6 +13,7 @@ use crate::system::files::is_special;
 
 /// The warning covers the last fifth of the validity, by when automatic renewal is overdue.
 const NOTICE_SHARE: u32 = 5;
+/// Two weeks are enough to renew by hand, so a long-lived certificate warns no earlier.
 const NOTICE_MAX: Duration = Duration::from_hours(14 * 24);
 
 /// The certificates that clients depend on: the server's chain, and the client CA that lasts longest.
@@ -23,13 +24,15 @@ pub(crate) struct Expiry(Vec<Validity>);
 struct Validity {
     until: SystemTime,
     from: SystemTime,
+    /// How long before `until` the warning begins.
     notice: Duration,
     file: PathBuf,
 }
 
 impl Expiry {
     pub(crate) fn of(files: &HttpSecurity) -> Self {
-        // The next client CA may be installed before its time.
+        // Clients can connect while any CA is valid, so only the last expiry counts. Its start is ignored, because the
+        // next CA may be installed before its time.
         let client_ca = Validity::all_in(files.client_ca.as_ref())
             .max()
             .map(|validity| Validity {
@@ -53,6 +56,7 @@ impl Expiry {
 
     fn problem_at(&self, now: SystemTime) -> Option<Problem> {
         let problems = self.0.iter().filter_map(|validity| validity.problem(now));
+        // Kinds are ordered by urgency.
         problems.min_by_key(Problem::kind)
     }
 }

@@ -1,4 +1,5 @@
-//! The credentials with which a command on the agent's host reaches the agent.
+//! The credentials with which a command on the agent's host reaches the agent without any flags. The agent hands them
+//! over on its local socket, or the command reads them from the agent's files.
 
 use rustls::pki_types::CertificateDer;
 use serde::{Deserialize, Serialize};
@@ -11,9 +12,9 @@ use super::tokens;
 
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Login {
-    /// The server's certificates in DER, or `None` without TLS.
+    /// The server's certificates in DER, which the command then trusts. `None` without TLS.
     chain: Option<Vec<Vec<u8>>>,
-    /// The operator's token.
+    /// The first token with full rights in the token file, or else its first token.
     token: Option<Zeroizing<String>>,
 }
 
@@ -25,6 +26,7 @@ impl Login {
 
     /// Reads as much of `files` as this user can.
     pub(crate) fn read(files: &HttpSecurity) -> Self {
+        // A pipe can be read only once, and is meant for the agent.
         let tokens = files.tokens.as_deref().filter(|path| path.is_file());
         Login::new(read_chain(files), tokens.and_then(tokens::of_operator))
     }

@@ -3,10 +3,10 @@
 //! A server may echo secrets, so the response to an HTTP check or a failed webhook is masked wherever seven or more
 //! consecutive bytes also occur in the request's headers, credentials or query, or in a webhook's path.
 //!
-//! In a check's gossiped and logged output, every URL keeps only its scheme, host and port. The same mask covers the
-//! path, credentials and query of the check's own URL, and of any `SCHEME://` URL among a command's arguments. The
-//! owner's `/v1/self/checks`, `/v1/agent/checks` and `/v1/agent/health` show the text before this step, but only to
-//! clients with a credential while `http_reads` is `auto`.
+//! A check's output is gossiped and logged, so every URL in it keeps only its scheme, host and port. The mask above
+//! also covers the path, credentials and query of the check's own URL, and of any `SCHEME://` URL among a command's
+//! arguments. The agent that runs the check shows the original output in `/v1/self/checks`, `/v1/agent/checks` and
+//! `/v1/agent/health`, but while `http_reads` is `auto`, only to clients with a credential.
 
 use std::borrow::Cow;
 use std::collections::HashSet;
@@ -44,6 +44,8 @@ fn ends_word(character: char) -> bool {
     character.is_whitespace() || character == '"'
 }
 
+/// Hides the credentials and the query in `word`. Without a scheme, only `USER:PASSWORD@` counts, so that an email
+/// address stays.
 fn redact_url(word: &str) -> Cow<'_, str> {
     if !word.contains(['@', '?']) {
         return word.into();
@@ -117,7 +119,8 @@ impl<'a> UrlParts<'a> {
     fn of(text: &'a str) -> Self {
         let (authority, target) =
             text.split_at(text.find(['/', '?', '#', ';']).unwrap_or(text.len()));
-        // The delimiter could be part of a password, or the @ part of a token.
+        // An @ after the first delimiter is ambiguous: the delimiter may be part of a password, or the @ part of a
+        // token in the path. No text is then safe to show as the host.
         let (credentials, host) = if target.contains('@') {
             (authority, "")
         } else {
@@ -136,7 +139,8 @@ pub(crate) fn header_name(text: &str) -> &str {
     text.split([':', '=', ' ']).next().unwrap_or_default()
 }
 
-/// The secrets of a request, which an error page may repeat in whole or in part.
+/// The secrets of a request, which an error page may repeat in whole or in part. They are kept as all their runs of
+/// `ECHO_BYTES` consecutive bytes.
 pub(crate) struct Echoes(HashSet<[u8; ECHO_BYTES]>);
 
 impl Echoes {
@@ -175,7 +179,7 @@ impl Echoes {
         self.add_whole(parts.credentials);
         self.add_whole(parts.target);
 
-        // A verbose client prints the credentials as it sends them.
+        // A verbose client prints the credentials as it sends them, in base64. The made-up URL yields that form.
         if let Some(url) = Url::parse(&format!("http://{}@localhost/", parts.credentials)) {
             url.secrets().for_each(|secret| self.add(&secret));
         }

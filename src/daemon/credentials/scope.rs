@@ -134,7 +134,7 @@ impl Scopes {
 
     /// Requires `scope` for every name.
     pub(crate) fn require_for_all(&self, scope: Scope) -> Result<(), MissingScope> {
-        // Only the empty prefix matches the wildcard itself.
+        // No pattern has a `*` in its prefix, so only the pattern `*` matches the name `*`.
         self.require_for(scope, WILDCARD)
     }
 

@@ -31,11 +31,11 @@ pub struct Credentials {
     tokens: ArcSwapOption<Tokens>,
     tls: ArcSwapOption<ServerConfig>,
     expiry: ArcSwap<Expiry>,
-    /// The certificates of `tls`.
+    /// The certificates of `tls` in DER, for a [`Login`].
     chain: ArcSwap<Option<Vec<Vec<u8>>>>,
-    /// An embedded node has none.
+    /// The token of root and of the agent's user. A node that is embedded in another program has none.
     pub(crate) admin: Option<AdminToken>,
-    /// Wakes the waiting requests when the tokens have been replaced.
+    /// Wakes blocking requests and streams when the tokens have been replaced, so that those with a revoked token end.
     pub(crate) reloaded: Arc<Notify>,
 }
 
@@ -69,7 +69,8 @@ impl Credentials {
         })
     }
 
-    /// Fails like [`load`](Self::load), but logs no warnings.
+    /// Fails like [`load`](Self::load), but does not warn of short tokens. The check of the next start runs repeatedly,
+    /// and would fill the log.
     pub(crate) fn check(files: &HttpSecurity) -> Result<(), CredentialError> {
         files.tokens.as_deref().map(Tokens::check).transpose()?;
         tls::server(files).map(drop)
@@ -92,6 +93,8 @@ impl Credentials {
     /// Reads the files without using them yet.
     pub(crate) fn read_again(&self) -> Contents {
         let files = &self.files;
+        // A TLS file may be a pipe at the start. That can be read only once, and opening it again would block. The
+        // token file needs no such test, because it must be a regular file even at the start.
         let pipe = [&files.certificate, &files.key, &files.client_ca]
             .into_iter()
             .flatten()
@@ -157,7 +160,8 @@ impl Credentials {
         self.expiry.load_full()
     }
 
-    /// The certificates in use, and a token that is accepted now.
+    /// What a command on this host needs in order to connect: the certificates to trust, and the token file's token for
+    /// operators. The agent hands them over on its local socket.
     pub(crate) fn login(&self) -> Login {
         let token = self.tokens().and_then(|tokens| tokens.operator.clone());
         Login::new(Option::clone(&self.chain.load()), token)

@@ -73,7 +73,8 @@ pub(crate) fn client(files: ClientFiles<'_>) -> Result<ClientConfig, CredentialE
     trusting(trust_store(files)?, files)
 }
 
-/// Like [`client`], but trusts the system's CAs as well as `ca`, and accepts a certificate for `other_name`.
+/// The configuration for health checks. Like [`client`], but trusts the system's CAs as well as `ca`, and also accepts
+/// a server's certificate for `other_name`.
 pub(crate) fn private_client(
     ca: Option<&Path>,
     own: Option<(&Path, &Path)>,
@@ -105,7 +106,8 @@ fn trust_store(files: ClientFiles<'_>) -> Result<TrustStore, CredentialError> {
     let roots = match files.ca {
         Some(path) => certificates(path)?,
         None if chain.is_empty() => of_system()?,
-        // Until it is reloaded, the server still presents the certificate from before a renewal.
+        // The local server's own certificate is pinned below. Its issuers are trusted too, because after a renewal the
+        // file has the new certificate, while the server presents the old one until it is reloaded.
         None => [of_system().unwrap_or_default(), chain.clone()].concat(),
     };
     Ok(TrustStore::new(roots).pinning(chain.into_iter().next()))

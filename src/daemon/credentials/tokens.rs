@@ -1,6 +1,6 @@
 //! The token file, whose lines are `NAME:TOKEN [SCOPE...]` or `certificate PATTERN SCOPE...`.
 //!
-//! The name is the client's principal.
+//! The name is the client's *principal*: its identity in the history and for idempotency keys.
 
 use std::fmt;
 use std::path::Path;
@@ -35,7 +35,8 @@ struct Entry {
 pub struct Tokens {
     entries: Vec<Entry>,
     certificates: Vec<(Pattern, Scopes)>,
-    /// The token that local commands would have read from the file. A pipe gives them none.
+    /// The token that the agent hands to commands on its host: the first one with full rights, or else the first. It is
+    /// the only one that is kept unhashed.
     pub(super) operator: Option<Secret>,
 }
 
@@ -76,6 +77,8 @@ impl Tokens {
     /// Returns the principal and the scopes of `token`, comparing in constant time.
     pub(crate) fn identify(&self, token: &[u8]) -> Option<(&str, Scopes)> {
         let digest = digest(token);
+        // The loop neither branches nor ends early, so its time does not reveal a match. Entries count from 1, and 0
+        // means none.
         let mut found = 0;
         for (number, entry) in (1_u32..).zip(&self.entries) {
             let is_it = entry.digest.ct_eq(digest.as_ref());
@@ -133,6 +136,8 @@ pub(crate) fn of_client(path: &Path) -> Result<Secret, CredentialError> {
     };
     let token = match entry(line) {
         Ok((_, token, _)) => Ok(token),
+        // A bare token may contain a colon too. If the line is not valid as one either, it was probably meant as an
+        // entry.
         Err(problem) if line.contains(':') => check(line).or(Err(problem)),
         Err(_) => check(line),
     };
@@ -149,6 +154,7 @@ fn operator_in(text: &str) -> Option<Secret> {
     let entries = lines(text).filter_map(|(_, line)| entry(line).ok());
     let is_limited = |scopes: &Scopes| scopes.require(Scope::Admin).is_err();
     let (_, token, _) =
+        // `min_by_key` returns the first of equal entries.
         entries.min_by_key(|(.., scopes)| scopes.as_ref().is_some_and(is_limited))?;
     Some(Secret::new(token))
 }

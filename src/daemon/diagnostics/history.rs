@@ -1,6 +1,8 @@
 //! Records what operators need after an incident, as log lines and as notes beside the event log.
 //!
 //! At the level `debug`, the log names the client of every write.
+//!
+//! A *note* is an entry of `rumord history` that is stored only on this agent, and is no event.
 
 mod hosts;
 
@@ -27,8 +29,9 @@ use crate::util::mutex::locked;
 
 /// The interval at which members, paths and certificates are reviewed.
 const REVIEW_PERIOD: Duration = Duration::from_secs(2);
-/// Clients poll the removal of a member by repeating it. Within this time, that is recorded once.
+/// Equal requests to remove a member are recorded once if they follow each other within this time.
 const REPEAT_TIME: Duration = Duration::from_secs(10);
+/// A description may quote a client's input, so it is cut to a few lines.
 const DETAIL_CHARS_MAX: usize = 300;
 
 /// The default only writes log lines.
@@ -38,6 +41,7 @@ pub(crate) struct History(Option<Arc<Recorder>>);
 struct Recorder {
     node: Node,
     store: Arc<SqliteStore>,
+    /// The latest change over HTTP, to recognize a repeat.
     last_change: Mutex<Option<(Instant, Note)>>,
     address_problem: watch::Sender<Option<Problem>>,
 }
@@ -104,7 +108,8 @@ impl Audit {
             ..recorder.note(api::API_CHANGE, detail)
         };
 
-        // Clients poll the removal of a member by repeating it, so such repeats are recorded once.
+        // Only the removal of a member has a peer. Clients poll it by repeating the request, so repeats are recorded
+        // once.
         let last = locked(&recorder.last_change).replace((Instant::now(), note.clone()));
         let is_new = |(at, last): (Instant, Note)| last != note || at.elapsed() >= REPEAT_TIME;
         if note.peer.is_none() || last.is_none_or(is_new) {
@@ -136,7 +141,7 @@ impl History {
         let task = async move {
             let mut hosts = Hosts::new(Arc::clone(&recorder)).await;
             let mut broken = BTreeMap::new();
-            let mut warned = None;
+            let mut logged_expiry = None;
             let mut address = AddressWatch::default();
 
             loop {
@@ -145,6 +150,7 @@ impl History {
                 recorder.review_paths(&snapshot, &mut broken);
                 recorder.on_address(address.review(&snapshot));
 
+                // Pauses and crashes that are planned, as during maintenance, must not count as a problem later.
                 metrics.incidents().excuse(|name| {
                     let member = snapshot.member(name.as_str());
                     member.is_some_and(|member| {
@@ -153,12 +159,12 @@ impl History {
                 });
 
                 let expiry = credentials.expiry().problem();
-                if expiry != warned
+                if expiry != logged_expiry
                     && let Some(problem) = &expiry
                 {
                     tracing::warn!("{problem}");
                 }
-                warned = expiry;
+                logged_expiry = expiry;
 
                 tokio::select! {
                     Ok(()) = stalls.changed() => {
@@ -240,6 +246,7 @@ impl Recorder {
             tracing::info!("{detail}");
             self.append(self.note(api::AGENT_CRASHED, detail));
         } else if self.store.previous_generation.is_some() {
+            // The last run ended with a shutdown, so this node counts as restarting on purpose for a while.
             metrics.incidents().on_departure(&local);
         }
     }
@@ -293,7 +300,8 @@ impl Recorder {
             broken.insert(ends, pair.cause);
         }
 
-        // A path also leaves the list with one of its members.
+        // The remaining paths are no longer reported. That is a repair only if both members still run, because a path
+        // also leaves the list when one of them dies or leaves.
         let is_active = |name: &NodeName| {
             snapshot
                 .member(name.as_str())

@@ -20,6 +20,7 @@ const NAMED_MAX: usize = 5;
 
 /// Puts the most urgent problems first.
 pub(crate) fn sorted(mut problems: Vec<Problem>) -> Vec<Problem> {
+    // Kinds are ordered by urgency.
     problems.sort_by_cached_key(Problem::kind);
     problems
 }

@@ -2,6 +2,8 @@
 //!
 //! [`prepare`] makes a [`Draft`] from the catalog. The server sends the draft's queries to the recursors, if it has
 //! any, and [`Draft::finish`] encodes the response with whatever has arrived.
+//!
+//! The recursors are the upstream name servers, which resolve names outside the zone.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -107,7 +109,7 @@ pub(super) fn prepare(
     let (reply, outcome) = decide(&question, cx, catalog, seed);
     let queries = match cx.recursion {
         Recursion::Off => Vec::new(),
-        // A query for another zone has this outcome until a recursor responds.
+        // A query for another zone has this outcome until a recursor responds, so here it means "to be forwarded".
         _ if outcome == DnsOutcome::ForwardFailed => vec![Query::of(&question)],
         _ => completion::queries(cx.zone, &reply.data, question.kind),
     };
@@ -199,8 +201,8 @@ impl Draft {
         Some((need, &self.queries))
     }
 
-    /// The A query for the alias, if a failure of its AAAA query would mean SERVFAIL. Many networks refuse
-    /// AAAA queries on purpose, whereas a failed A query is worth the client's retry.
+    /// The A query that decides the response if the AAAA query for an alias fails, and that would mean SERVFAIL. Many
+    /// networks refuse AAAA queries on purpose, so the failure is harmless if the alias has IPv4 addresses.
     pub(super) fn ipv4_query(&self) -> Option<Query> {
         let (_, outcome) = self.fallback.as_ref()?;
         let query = self.queries.first()?;
@@ -215,7 +217,7 @@ impl Draft {
         self.reply.ttl = Ttl::ZERO;
     }
 
-    /// The number of answers that it holds.
+    /// The number of records that it holds, as a measure of its memory while it waits.
     pub(super) fn records(&self) -> usize {
         let fallback = self.fallback.as_ref();
         self.reply.data.len() + fallback.map_or(0, |(reply, _)| reply.data.len())
@@ -260,7 +262,7 @@ impl Draft {
             && part.answers < reply.data.len()
             && self.transport != Transport::Tcp
         {
-            // Half of the room is left for the addresses of SRV targets.
+            // Only half of the SRV records that fit are kept, which leaves room for the addresses of their targets.
             let share = if question.kind == Rtype::SRV { 2 } else { 1 };
             reply.data.truncate(part.answers.div_ceil(share));
             // A trimmed answer that has no records, or only aliases, would deny that the name has any.
@@ -291,7 +293,8 @@ fn bytes_max(question: &Question, client: Client, catalog: Option<Catalog<'_>>) 
     }
 }
 
-/// Whether a response to `client` cannot reach a third party, even if that address is forged.
+/// Whether a response to `client` stays in the operator's network even if that address is forged, so that a large one
+/// cannot be aimed at a third party.
 fn is_internal(client: IpAddr, catalog: Option<Catalog<'_>>) -> bool {
     let is_private = match client {
         // 100.64.0.0/10 is the shared address space, which overlay networks use.
@@ -334,7 +337,8 @@ fn decide(
         return outside;
     }
     let Some(catalog) = catalog else {
-        // The host's reverse lookups must not depend on the cluster.
+        // The node is not ready. A reverse lookup is forwarded anyway, because the host's own lookups must not depend
+        // on the cluster.
         return if forwards && !cx.zone.contains(&question.name) {
             outside
         } else {
@@ -342,7 +346,8 @@ fn decide(
         };
     };
 
-    // A name without addresses is never cached, so that a service's return is seen at once.
+    // An empty answer may be cached only if the name has addresses, as when an IPv4 service is asked for AAAA.
+    // Otherwise a cache would hide the service's return.
     let ttl = Ttl::from_duration_lossy(cx.policy.ttl);
     let has = |kind| zone_records(cx, catalog, &question.name, kind, seed).is_some();
     let negative_ttl = || {

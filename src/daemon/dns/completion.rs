@@ -9,7 +9,7 @@ use super::message::Reply;
 use super::upstream::{Query, Response};
 use super::zone::Zone;
 
-/// Maximum SRV targets that are looked up for one query.
+/// Maximum SRV targets that are looked up for one query. Each costs two upstream queries, A and AAAA.
 const TARGETS_MAX: usize = 16;
 
 /// The queries for the outside names in `data`, which answers a query of type `kind`.

@@ -1,7 +1,8 @@
 //! Everything besides the catalog that decides the response to a query.
 //!
-//! Linux accepts an IPv6 datagram that forges one of the host's addresses unless a firewall drops it. With `self` in
-//! `dns_forward_from`, the forger can then cause a lookup, but the response stays on the host.
+//! A client's source address decides whether its queries are forwarded. Linux accepts an IPv6 datagram that forges one
+//! of the host's own addresses, unless a firewall drops it. With `self` in `dns_forward_from`, the forger can then
+//! cause a lookup, but the response stays on the host.
 
 pub(super) mod policy;
 
@@ -36,10 +37,10 @@ pub(super) enum Transport {
     Tcp,
 }
 
-/// The recursor lookups that a client may cause.
+/// The lookups at recursors, the upstream name servers, that a client may cause.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Recursion {
-    /// Nothing, because there are none.
+    /// None, because no recursors are configured.
     Off,
     /// Only the host names of instances.
     HostNames,

@@ -56,7 +56,8 @@ pub fn answer_untrusted(bytes: &[u8]) -> [Option<Vec<u8>>; 2] {
 #[doc(hidden)]
 #[must_use]
 pub fn relay_untrusted(bytes: &[u8]) -> Option<Vec<u8>> {
-    // The query has the same header and question, and uses EDNS if the ID is odd.
+    // The query is made from the response: bytes 6 to 11, the counts of all sections but the question, are cleared. It
+    // uses EDNS if the ID is odd, so that the fuzzer reaches both cases.
     let mut query = bytes.to_vec();
     query.get_mut(6..12)?.fill(0);
     Header::for_message_slice_mut(&mut query).set_qr(false);

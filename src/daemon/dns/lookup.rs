@@ -2,6 +2,10 @@
 //!
 //! An SRV target is a name under `addr` if the instance has its own IP address, or if its member's
 //! name is not a valid host name.
+//!
+//! A member that loses many packets *marks* its link as faulty, and its instances then come last. A leaving agent
+//! *withdraws* itself and its instances into a separate part of the catalog, and still offers those that are the last
+//! of their service.
 
 mod consul_service;
 
@@ -135,7 +139,7 @@ pub(super) fn look_up(cx: Context<'_>, catalog: Catalog<'_>, name: &DnsName, kin
 
     let relative = cluster_label::strip(&labels, catalog.cluster).unwrap_or(&labels);
     let target = match (target(catalog, relative), catalog.withdrawn()) {
-        // The instances that a leaver still offers refer to its own names.
+        // A leaving agent may still offer its instances, whose SRV records point to its own withdrawn names.
         (Target::Unknown, Some(withdrawn)) => target(withdrawn, relative),
         (target, _) => target,
     };
@@ -149,6 +153,7 @@ pub(super) fn look_up(cx: Context<'_>, catalog: Catalog<'_>, name: &DnsName, kin
     };
 
     let data = match target {
+        // A node with an incomplete view cannot know that a name does not exist.
         Target::Unknown if !catalog.may_deny() => return Entry::Found(Found::Isolated),
         Target::Unknown => return Entry::Found(Found::NoName),
         // A name such as `_web._tcp` exists only while it has healthy instances, which `look_up_service` decides.
@@ -191,7 +196,7 @@ fn look_up_service<'a>(
     form: Form,
     mut found: Vec<Instance<'a>>,
 ) -> Entry {
-    // The real address of such an instance is arbitrary text, which no record can hold.
+    // The placeholder stands for an address that is arbitrary text, which no record can hold.
     found.retain(|instance| instance.indexed.address() != Some(address::PLACEHOLDER));
     let is_nearby = relative
         .last()
@@ -221,6 +226,7 @@ fn look_up_service<'a>(
         return Entry::Found(Found::NoData);
     }
 
+    // `locate` compares the instances' host names with both `web.nearby` and `web.service`.
     let without_nearby = is_nearby
         .then(|| replace_label(name, relative.len() - 1, SERVICE))
         .flatten();
@@ -305,6 +311,7 @@ fn service_entry(
     match kind {
         Rtype::A | Rtype::AAAA | Rtype::CNAME if ips.is_empty() => Entry::Aliases(aliases, demoted),
         Rtype::A | Rtype::AAAA => {
+            // An outside name would need a CNAME, which cannot accompany addresses.
             aliases.retain(|name| zone.contains(name));
             Entry::Mixed(addresses(ips.into_iter(), kind), aliases, demoted)
         }
@@ -312,8 +319,8 @@ fn service_entry(
     }
 }
 
-/// As in Consul, an instance whose address is the `queried` name itself has its member's address. For
-/// a nearby name, that includes its form with `service`.
+/// Where `instance` is reached. If its address is the `queried` name itself, following it would loop, so it has its
+/// member's address, as in Consul. For a name under `nearby`, the same holds for its form under `service`.
 fn locate(instance: &Instance<'_>, queried: [&DnsName; 2]) -> Option<Location> {
     let Some(address) = instance.indexed.address() else {
         return Some(Location::Member(instance.host.ip));
@@ -528,7 +535,7 @@ fn is_ancestor(catalog: Catalog<'_>, labels: &[&str]) -> bool {
     }
 }
 
-/// The tags for which [`has_tag`] tries the spelling `label`.
+/// The tags that `label` may stand for. This is the inverse of the spellings in [`has_tag`].
 fn tags_spelled(label: &str) -> impl Iterator<Item = String> {
     let key = label.split('=').next().unwrap_or_default();
     let separators = key.match_indices(['-', ':']);

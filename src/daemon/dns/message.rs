@@ -18,7 +18,8 @@ use super::zone::{DnsName, Zone};
 pub(super) const OPT_BYTES: usize = 11;
 /// The advertised EDNS payload size, which avoids IP fragmentation.
 pub(super) const PAYLOAD: u16 = 1232;
-/// SOA timers: refresh, retry and expire.
+/// SOA timers: refresh, retry and expire. The values are conventional, and have no effect because the zone is never
+/// transferred.
 const SOA_SECONDS: [u32; 3] = [3600, 600, 86_400];
 /// The minimal response to an ANY query (RFC 8482).
 const MINIMAL_ANY: &[u8] = b"RFC8482";
@@ -71,6 +72,7 @@ pub(super) fn write(
     bytes_max: usize,
 ) -> Option<Written> {
     let mut builder = MessageBuilder::from_target(Target::new(Vec::new())).ok()?;
+    // The OPT record is written last but must always fit, so its room is held back until then.
     let opt_bytes = if question.edns.is_some() {
         OPT_BYTES
     } else {
@@ -165,6 +167,8 @@ fn push_opt(
 pub(super) fn opt_record(edns: Edns) -> [u8; OPT_BYTES] {
     let [high, low] = PAYLOAD.to_be_bytes();
     let flags = u8::from(edns.dnssec_ok) << 7;
+    // The fields are the root name, the type 41, the payload size, the extended code, the version, two bytes of flags
+    // and an empty data length.
     [0, 0, 41, high, low, 0, 0, flags, 0, 0, 0]
 }
 

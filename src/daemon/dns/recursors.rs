@@ -1,4 +1,4 @@
-//! Asks other name servers about names outside the zone. Nothing is cached.
+//! Asks the recursors, the configured upstream name servers, about names outside the zone. Nothing is cached.
 //!
 //! Forwarded queries and the host names of instances have separate budgets, so neither can starve
 //! the other.
@@ -34,15 +34,16 @@ use crate::daemon::os::descriptors;
 use crate::telemetry::Metrics;
 use crate::telemetry::counters::RecursorOutcome;
 
-/// Maximum running lookups in each budget.
+/// Maximum running lookups in each budget. Each holds a socket.
 const LOOKUPS_MAX: usize = 256;
-/// Maximum waiting queries in each budget.
+/// Maximum waiting queries in each budget, which bounds the memory of their drafted responses.
 const WAITING_MAX: usize = 1024;
-/// A waiting query counts once more for this many records that it holds.
+/// A large draft takes more memory, so a waiting query counts once more for every this many records.
 const RECORDS_PER_QUERY: usize = 16;
 /// How long an SRV response waits for the addresses of its targets, which are optional.
 const TARGETS_TIMEOUT: Duration = Duration::from_millis(500);
-/// How long the AAAA lookup of an alias may take before its A records are looked up too.
+/// How long the AAAA lookup of an alias may take before its A records are looked up too. It is well below the deadline,
+/// so that the second lookup can still finish.
 const HEAD_START: Duration = Duration::from_secs(1);
 
 pub(super) struct Recursors {
@@ -78,6 +79,7 @@ pub(super) struct Responses {
 impl Recursors {
     pub(super) fn new(addresses: &[SocketAddr], metrics: &Arc<Metrics>) -> Self {
         let failover = Arc::new(Failover::new(addresses, Arc::clone(metrics)));
+        // The two budgets divide the file descriptors that are set aside for recursors.
         let capacity = (descriptors::shares().recursors / 2).min(LOOKUPS_MAX);
         let budget = || Budget {
             lookups: Arc::new(Lookups::new(Arc::clone(&failover), capacity)),
@@ -99,6 +101,7 @@ impl Recursors {
             Need::Alias => (&self.host_names, DEADLINE),
             Need::Targets => (&self.host_names, TARGETS_TIMEOUT),
         };
+        // The cap lets even the largest draft find room, and keeps it from taking the whole budget.
         let cost = (1 + draft.records() / RECORDS_PER_QUERY).min(WAITING_MAX / 4);
         let Ok(permit) = Arc::clone(&budget.waiting).try_acquire_many_owned(cost as u32) else {
             self.note_overload();
@@ -159,8 +162,8 @@ impl Waiting {
         }
     }
 
-    /// Starts the second lookup of an alias if the first one fails or is slow. A timeout could leave no
-    /// time for it.
+    /// Starts the A lookup of an alias if its AAAA lookup fails or is slow. Waiting for that one to time out could
+    /// leave no time for the second.
     async fn start_ipv4_query(&self) -> Option<Ticket> {
         let query = self.ipv4_query.as_ref()?;
         match timeout(HEAD_START, self.tickets.first()?.response()).await {

@@ -3,6 +3,9 @@
 //! If an instance's host name is the queried name itself, the answer has the member's address.
 //!
 //! One query follows at most 128 host names in the zone, in chains of up to 8. Further addresses are omitted.
+//!
+//! A member that loses many packets marks its link as faulty. The records of its instances are *demoted*: they come
+//! last.
 
 use std::collections::HashSet;
 use std::net::IpAddr;
@@ -17,9 +20,9 @@ use super::lookup::{Data, Demoted, Entry, Found, look_up};
 use super::zone::{DnsName, Zone, cluster_label};
 use crate::daemon::services::cluster_catalog::Catalog;
 
-/// Maximum length of a chain of aliases within the zone.
+/// Maximum length of a chain of aliases within the zone, which bounds the recursion.
 const CHAIN_MAX: usize = 8;
-/// Maximum number of host names that are looked up for one query.
+/// Maximum number of host names that are looked up for one query. Each may lead to many more, so this bounds the work.
 const LOOKUPS_MAX: usize = 128;
 
 /// The host names that an answer may lead to.
@@ -190,8 +193,8 @@ impl Resolver<'_> {
         records.filter_map(address).collect()
     }
 
-    /// The records that the zone has for a host name, or `None` for a loop, beyond a limit or out
-    /// of reach.
+    /// The records that the zone has for a host name, which may be none. Returns `None` if the name cannot be used: it
+    /// forms a loop, exceeds a limit, or needs a recursor that `reach` rules out.
     fn follow(&mut self, name: &DnsName, kind: Rtype) -> Option<Vec<Data>> {
         // A query for the CNAME itself ends at the alias, and a name outside the zone is left to a recursor.
         if kind == Rtype::CNAME || !self.cx.zone.contains(name) {

@@ -1,4 +1,4 @@
-//! The messages exchanged with recursors, without IO. Their responses are untrusted input.
+//! The messages exchanged with recursors, the upstream name servers, without IO. Their responses are untrusted input.
 
 use std::net::IpAddr;
 
@@ -11,7 +11,7 @@ use super::message::{OPT_BYTES, PAYLOAD, opt_record};
 use super::question::Question;
 use super::zone::DnsName;
 
-/// Maximum number of CNAME records that are followed in a response.
+/// Maximum number of CNAME records that are followed in a response. It is a generous bound that ends loops.
 const CHAIN_MAX: usize = 16;
 const HEADER_BYTES: usize = size_of::<HeaderSection>();
 
@@ -99,6 +99,7 @@ impl Query {
             return None;
         }
         let is_error = !matches!(header.rcode(), Rcode::NOERROR | Rcode::NXDOMAIN);
+        // A server may omit the question from an error response, so there is no name to compare.
         if is_error && message.header_counts().qdcount() == 0 {
             return Some(Err(header.rcode().into()));
         }
@@ -174,6 +175,7 @@ impl Response {
         let mut bytes = self.message.as_slice().get(..end)?.to_vec();
         let name = question.name.as_slice();
         let echoed = bytes.get_mut(HEADER_BYTES..HEADER_BYTES + name.len())?;
+        // Queries that differ in case share a response, and each client expects its own spelling back.
         echoed.copy_from_slice(name);
         let counts = HeaderCounts::for_message_slice_mut(&mut bytes);
         let is_cut = answers < counts.ancount() || authorities < counts.nscount();
@@ -202,6 +204,7 @@ impl Response {
                     return Some((counts, end));
                 }
                 if section.pos() > room {
+                    // Section 2 is the additional one.
                     return Some(if number == 2 { before } else { (counts, end) });
                 }
                 counts[number] += 1;

@@ -1,4 +1,7 @@
 //! Performs one delivery and records its result.
+//!
+//! A delivery is a `Call` in the outbox, the stored queue of events for handlers and webhooks. One that has used up its
+//! attempts is *parked* there until an operator retries it.
 
 use std::time::{Duration, SystemTime};
 
@@ -41,8 +44,8 @@ pub(super) async fn deliver(
     is_first: bool,
     calls: &dyn Calls,
 ) -> bool {
-    // The last run may have ended during this delivery, and even because of it, as when a handler restarts
-    // the agent. Such an attempt records no result, so it is counted in advance.
+    // The last run may have ended during this delivery, and even because of it, as when a handler restarts the agent.
+    // Such an attempt records no result, so it is counted in advance. Otherwise the delivery could repeat forever.
     if is_first && calls.predates_start(call.id) {
         let interrupted = Failure::retryable(INTERRUPTED);
         if call.attempts >= target.attempts {
@@ -70,6 +73,7 @@ async fn wait(changed: &mut watch::Receiver<u64>, limit: Option<Duration>) {
     match limit {
         Some(limit) => drop(tokio::time::timeout(limit, woken).await),
         None => {
+            // The channel of a closed store fails at once, so the pause prevents a busy loop.
             if woken.await.is_err() {
                 tokio::time::sleep(STORE_PAUSE).await;
             }
@@ -96,13 +100,14 @@ async fn settle(target: &Target, call: &Call, result: Result<(), Failure>, calls
     }
 }
 
-/// Insists, because the same delivery is due again until its result is stored.
+/// Stores the result of a delivery. It retries until that succeeds, because the delivery would otherwise be due again.
 pub(super) async fn record(call: &Call, settled: Settled, calls: &dyn Calls) {
     while calls.settle_call(call.id, settled.clone()).await.is_err() {
         tokio::time::sleep(STORE_PAUSE).await;
     }
 }
 
+/// Runs the handler or posts to the webhook once. Only Serf handlers need the `node`, for its name and tags.
 pub(super) async fn attempt(
     target: &Target,
     keys: Option<&SigningKeys>,

@@ -69,6 +69,7 @@ pub(super) async fn run(
 
     let summary = match tokio::time::timeout(timeout, child.wait()).await {
         Ok(Ok(status)) if status.success() => {
+            // A successful handler's background jobs may keep running.
             child.detach();
             return match (output, capture) {
                 (Some(output), Capture::Tail) if tracing::enabled!(Level::DEBUG) => {
@@ -82,6 +83,7 @@ pub(super) async fn run(
         Ok(Err(error)) => format!("cannot wait for the handler ({error})"),
         Err(_) => format!("timed out after {timeout:?} and was killed"),
     };
+    // This kills the handler's process group, which closes the pipes.
     drop(child);
     let mut excerpt = errors.drain().await;
     keep_last(&mut excerpt, EXCERPT_BYTES_MAX);
@@ -115,7 +117,8 @@ async fn write_input(stdin: Option<ChildStdin>, bytes: Vec<u8>) {
 /// The last bytes written to a pipe.
 #[derive(Clone)]
 struct Tail {
-    /// Longer than `limit` only if bytes were dropped.
+    /// The last `limit` bytes. If earlier ones were dropped, an ellipsis precedes them, so that the total exceeds
+    /// `limit`.
     bytes: watch::Receiver<Vec<u8>>,
     limit: usize,
 }
@@ -144,6 +147,7 @@ impl Tail {
         self.bytes.borrow().clone()
     }
 
+    /// The complete output, or an error if its start was dropped.
     async fn whole(self) -> Result<Vec<u8>, String> {
         let limit = self.limit;
         let bytes = self.drain().await;

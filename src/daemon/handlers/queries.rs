@@ -55,6 +55,7 @@ impl QueryHandlers {
 async fn serve(mut responder: Responder, node: Node, targets: Targets) {
     let mut running = JoinSet::new();
     while let Some(query) = responder.next().await {
+        // Finished tasks are removed, so that they do not count towards the limit.
         while running.try_join_next().is_some() {}
         let origin = node.member(query.origin().as_str());
         let tags = origin.and_then(|origin| Some(origin.metadata?.user_tags()));

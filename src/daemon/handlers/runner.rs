@@ -1,4 +1,7 @@
 //! The tasks that perform deliveries: one per target, and one for all Serf handlers.
+//!
+//! A *target* is a handler program or a webhook. Its deliveries wait in the outbox, a queue in the store. Besides
+//! events, a target may take alerts about the problems that `rumord doctor` lists.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,7 +17,7 @@ use crate::node::Node;
 use crate::store::outbox::{Call, Calls, Outbox, Settled, Target};
 use crate::util::task::SpawnBoxed;
 
-/// The default time for which a problem must last before it is sent.
+/// The default time for which a problem must last before it is sent, so that a brief one alerts nobody.
 const AFTER_DEFAULT: Duration = Duration::from_secs(60);
 
 /// A handler or webhook with all its settings.
@@ -60,10 +63,11 @@ impl From<Target> for Recipient {
 pub struct Callers {
     calls: Arc<dyn Calls>,
     agent: Option<Agent>,
+    /// The task of each target by its name, with the settings that it was started with.
     running: BTreeMap<String, (Recipient, JoinSet<()>)>,
 }
 
-/// The parts that need a node.
+/// The parts that need a node. Only tests run without them.
 struct Agent {
     node: Node,
     outbox: Arc<dyn Outbox>,
@@ -85,7 +89,7 @@ impl Callers {
         callers
     }
 
-    /// Like [`Self::start`], with queries and Serf's queue.
+    /// Starts a task for each recipient, the queue of the Serf handlers, and the task that answers queries.
     pub(crate) fn start_on(
         node: &Node,
         recipients: &[Recipient],
@@ -107,8 +111,7 @@ impl Callers {
         callers
     }
 
-    /// Replaces the set of targets. Unchanged targets are not interrupted. A changed target's task
-    /// is restarted and repeats any delivery that was in progress.
+    /// Calls `replace` with the default settings for each target.
     #[cfg(test)]
     fn serve(&mut self, targets: &[Target]) {
         self.replace(&Vec::from_iter(
@@ -116,7 +119,8 @@ impl Callers {
         ));
     }
 
-    /// See [`Self::serve`].
+    /// Replaces the set of targets. Unchanged targets are not interrupted. A changed target's task is restarted and
+    /// repeats any delivery that was in progress.
     pub(crate) fn replace(&mut self, recipients: &[Recipient]) {
         let has_queue = self.agent.is_some();
         let (serf, others): (Vec<_>, Vec<_>) = (recipients.iter().cloned())
@@ -126,20 +130,20 @@ impl Callers {
             agent.serve_serf(Recipient::targets(&serf));
         }
         let mut previous = std::mem::take(&mut self.running);
-        for worker in others {
-            let name = worker.target.name.clone();
-            let kept = previous.remove(&name).filter(|(old, _)| *old == worker);
+        for recipient in others {
+            let name = recipient.target.name.clone();
+            let kept = previous.remove(&name).filter(|(old, _)| *old == recipient);
             let running = kept.unwrap_or_else(|| {
                 let outbox = self.agent.as_ref().map(|agent| Arc::clone(&agent.outbox));
                 let receipts = self.agent.as_ref().map(|agent| Arc::clone(&agent.receipts));
-                let receipts = receipts.filter(|_| worker.target.filter.takes_problems());
+                let receipts = receipts.filter(|_| recipient.target.filter.takes_problems());
                 let mut task = JoinSet::new();
-                task.spawn_boxed(
-                    worker
-                        .clone()
-                        .serve(Arc::clone(&self.calls), outbox, receipts),
-                );
-                (worker, task)
+                task.spawn_boxed(recipient.clone().serve(
+                    Arc::clone(&self.calls),
+                    outbox,
+                    receipts,
+                ));
+                (recipient, task)
             });
             self.running.insert(name, running);
         }
@@ -163,7 +167,8 @@ impl Recipient {
             .collect()
     }
 
-    /// Delivers a message about problems that the outbox has refused. It has the usual attempts, but is never parked.
+    /// Delivers a message about problems that the outbox could not store, because a failing disk must be reported too.
+    /// It has the usual attempts, but is dropped after the last one.
     pub(crate) async fn deliver_unstored(self, body: String, receipts: Arc<dyn Receipts>) {
         let name = &self.target.name;
         let mut call = Call {
@@ -205,11 +210,13 @@ impl Recipient {
                     let next = outbox.next_in_order(vec![name.clone()], now).await;
                     next.map(|(_, next)| next)
                 }
+                // This is `HeldBack::Related`.
                 _ => calls.next_call(name, now).await,
             };
             let Some(call) = await_due(next.ok(), &mut changed).await else {
                 continue;
             };
+            // Several agents may have queued the same alert, and another one may have sent it by now.
             if receipts
                 .as_ref()
                 .is_some_and(|it| it.is_delivered(name, &call.body))

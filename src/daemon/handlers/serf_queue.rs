@@ -43,6 +43,7 @@ impl SerfQueue {
 async fn serve(mut current: watch::Receiver<Vec<Target>>, node: Node, outbox: Arc<dyn Outbox>) {
     let mut changed = outbox.calls_changed();
     let mut is_first = true;
+    // This fails only once the `SerfQueue` has been dropped.
     while current.has_changed().is_ok() {
         let targets = current.borrow_and_update().clone();
         let names = targets.iter().map(|target| target.name.clone()).collect();
@@ -54,6 +55,7 @@ async fn serve(mut current: watch::Receiver<Vec<Target>>, node: Node, outbox: Ar
             _ = current.changed() => None,
         };
         if let Some((call, target)) = call.zip(position.and_then(|at| targets.get(at))) {
+            // A reload that changes or removes this handler kills its script. The delivery stays in the outbox.
             let replaced = async { drop(current.wait_for(|all| !all.contains(target)).await) };
             tokio::select! {
                 _ = deliver(target, None, Some(&node), &call, is_first, outbox.as_ref()) => {}

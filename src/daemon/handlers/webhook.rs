@@ -111,6 +111,7 @@ async fn describe(request: &request::Request, response: Response, timeout: Durat
     }
 
     let mut body = Vec::new();
+    // One further byte shows whether the body goes on.
     let read = within(timeout, response.read(&mut body, EXCERPT_BYTES_MAX + 1)).await;
     let is_cut = read.is_err() || body.len() > EXCERPT_BYTES_MAX;
     body.truncate(EXCERPT_BYTES_MAX);

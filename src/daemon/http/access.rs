@@ -12,7 +12,7 @@ use axum::http::uri::Authority;
 use super::state::Writes;
 use crate::daemon::settings::HttpWrites;
 
-/// The `Host` header values that the server accepts.
+/// The `Host` header values that the server accepts. A loopback server restricts them to prevent DNS rebinding.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Hosts {
     /// Only loopback names and addresses.

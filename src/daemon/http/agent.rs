@@ -15,7 +15,7 @@ use crate::daemon::locks::Gateway;
 use crate::daemon::services::local_registry::Registry;
 use crate::node::LeaveReport;
 
-/// The way to the lock group, if this server has one.
+/// The client of the agents that grant locks, if this server offers locks.
 pub(crate) type Locks = Option<Arc<Gateway>>;
 
 /// Asks the agent's process to restart.
@@ -43,12 +43,14 @@ impl Reloads {
 #[derive(Clone)]
 pub(crate) struct Agent(Arc<AgentParts>);
 
+/// The shared contents of an [`Agent`].
 #[derive(Clone)]
 pub(crate) struct AgentParts {
     pub(crate) app: App,
     pub(crate) writes: Writes,
     pub(crate) credentials: Arc<Credentials>,
     pub(crate) access: Arc<Rules>,
+    /// This node's service instances and checks.
     pub(crate) registry: Registry,
     pub(crate) history: History,
     pub(crate) locks: Locks,

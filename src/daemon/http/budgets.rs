@@ -25,9 +25,11 @@ use super::error::ApiError;
 use crate::telemetry::Metrics;
 use crate::telemetry::counters::Refusal;
 
-/// The longest wait for a permit.
+/// The longest wait for a permit. It exceeds the 2 s for which a computation may run, or a stalled client may hold
+/// memory.
 const QUEUE_TIMEOUT: Duration = Duration::from_secs(3);
-/// For this many blocking queries, one further request may wait for a permit.
+/// Blocking queries may fill their limit for minutes. One further place is reserved for every this many, so that other
+/// requests can still wait briefly for a permit.
 const BLOCKED_PER_QUEUED: usize = 16;
 const RESPONSE_BYTES_MAX: usize = 16 << 20;
 
@@ -99,7 +101,7 @@ pub(crate) struct Budgets {
     pub(crate) responses: Limit,
     /// Requests that wait for a change or a permit. They must leave connections for health checks.
     pub(crate) blocked: Limit,
-    /// Counts the requests that lacked memory, which slow readers may be holding.
+    /// Counts the requests that lacked memory. While it rises, the server disconnects the slow readers that hold some.
     pub(super) shortages: AtomicU64,
     metrics: Arc<Metrics>,
 }
@@ -159,7 +161,7 @@ impl Budgets {
     }
 }
 
-/// No limit is as large as the saturated value.
+/// Converts `amount` to permits. Saturating is safe, because no limit could grant that many either.
 fn units(amount: usize) -> u32 {
     u32::try_from(amount).unwrap_or(u32::MAX)
 }

@@ -20,6 +20,7 @@ pub(crate) const KIND: &str = "application/problem+json";
 pub(crate) struct ApiError {
     status: StatusCode,
     detail: String,
+    /// This and the next two are optional fields of the document; see their `with_` methods.
     state: Option<&'static str>,
     results: Vec<api::JoinResult>,
     lock: Option<Box<serde_json::Value>>,

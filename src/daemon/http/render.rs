@@ -28,12 +28,15 @@ use super::budgets::work::{Cause, Lane, Meter, Workers};
 use super::budgets::{Budgets, Limit, NO_RESPONSE_MEMORY, Permit, work};
 use super::error::ApiError;
 
-/// The processor time for a response that is too large to buffer.
+/// The processor time for a response that is too large to buffer. It is a generous bound, because such a response has a
+/// thread of its own and delays no other.
 const OVERSIZED_SLICE: Duration = Duration::from_secs(30);
-/// The largest response that [`Renderer::hash`] reads to its end.
+/// The largest response that [`Renderer::hash`] reads to its end. A blocking query hashes its result at every change,
+/// so this bounds that cost.
 const HASHED_BYTES_MAX: usize = 32 << 20;
-/// Maximum connections that are sending a large buffered response, and an oversized one.
+/// Maximum connections that are sending a large buffered response.
 const SENDERS_MAX: usize = 128;
+/// Maximum oversized responses at once. Each occupies a thread for as long as its client reads.
 const OVERSIZED_MAX: usize = 4;
 
 /// A function that writes a response. It may run several times, on any thread.
@@ -99,6 +102,7 @@ impl Renderer {
                     return Ok((value, Content::Buffered(buffer.paid_with(reserved))));
                 }
                 (value, Ok(None)) => return Ok((value, Content::Oversized)),
+                // The response has outgrown even its reservation, and gets no third attempt.
                 (_, Err(_)) if reserved.is_some() => {
                     return Err(self.budgets.refuse(NO_RESPONSE_MEMORY));
                 }
@@ -143,6 +147,7 @@ impl Renderer {
             return Ok((kind, self.stream(Arc::clone(render)).await?).into_response());
         };
         if buffer.len() <= SMALL_BYTES {
+            // A small response is a single chunk.
             let whole = Pieces::new(buffer, None).next().unwrap_or_default();
             return Ok((kind, Body::from(whole)).into_response());
         }

@@ -22,9 +22,11 @@ pub(crate) struct Route {
     pub(crate) path: &'static str,
     /// `None` only for a read that never needs credentials.
     pub(crate) scope: Option<Scope>,
+    /// Set if the client's address is not enough for this route.
     pub(crate) restriction: Option<Restriction>,
     is_consul: bool,
     handler: MethodRouter<Agent>,
+    /// Builds the route's OpenAPI description, which also lists the query parameters that it accepts.
     doc: fn() -> Operation,
     body_max: usize,
     /// `None` if idempotency keys are ignored.
@@ -153,6 +155,7 @@ impl Route {
             return handler.route_layer(authorize);
         }
 
+        // Each layer wraps the earlier ones, so they are added in reverse order.
         handler = handler.layer(Extension(BodyLimit(self.body_max)));
         if let Some(mode) = self.once {
             let rule = Idempotency {

@@ -18,7 +18,7 @@ use crate::daemon::settings::{AgentConfig, Loader};
 use crate::store::SqliteStore;
 use crate::util::mutex::locked;
 
-/// The longest wait for the file system and name lookups.
+/// A generous bound on the wait for the file system and name lookups.
 const TIMEOUT: Duration = Duration::from_secs(15);
 
 type Step = fn(&AgentConfig) -> Result<(), RunError>;
@@ -42,7 +42,8 @@ pub(crate) fn problems(config: &AgentConfig) -> impl Iterator<Item = RunError> {
     in_order.into_iter().filter_map(|step| step(config).err())
 }
 
-/// Checks a start with the addresses and the data that the running agent already uses.
+/// Checks only the settings and their files. That suffices for a start with the addresses and the data directory that
+/// the running agent already uses.
 pub(super) fn of_files(config: &AgentConfig) -> Result<(), RunError> {
     require_key(config)?;
     FILE_STEPS.into_iter().try_for_each(|step| step(config))
@@ -59,6 +60,7 @@ fn check_stored_data(config: &AgentConfig) -> Result<(), RunError> {
 /// A running agent, whose directory and ports its next start can use.
 #[derive(Clone)]
 pub(crate) struct Running {
+    /// Reads the settings again from their sources.
     pub(crate) reread: Loader,
     pub(crate) data_dir: Option<PathBuf>,
     gossip: SocketAddr,
@@ -97,6 +99,7 @@ impl Running {
         }
     }
 
+    /// Fails if a start with `config` would. The ports and the directory that this agent holds count as free.
     pub(super) fn check(&self, config: &AgentConfig) -> Result<(), RunError> {
         let _turn = locked(&self.checking);
         if let Some(dir) = &config.data_dir {
@@ -124,7 +127,8 @@ impl Running {
         let is_covered = own
             .iter()
             .any(|listener| listener.ip().is_unspecified() || listener.ip() == address.ip());
-        // A new wildcard collides with this agent's narrower sockets, but another program may listen there too.
+        // A new wildcard collides with this agent's narrower sockets. They explain the error only if the port has no
+        // further listeners, which would belong to another program.
         let is_widened = address.ip().is_unspecified() && !own.is_empty();
         error.kind() == io::ErrorKind::AddrInUse
             && (is_covered || (is_widened && listen::tcp_listeners(address).len() <= own.len()))

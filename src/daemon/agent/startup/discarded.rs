@@ -9,10 +9,11 @@ use std::time::{Duration, SystemTime};
 
 use crate::api::{Problem, ProblemKind};
 
-/// The time for which a discarded file is a problem.
+/// The time for which a discarded file is listed as a problem. A week lets an operator notice it.
 const LISTED_FOR: Duration = Duration::from_hours(7 * 24);
 
-/// The files that can be discarded, each with what is lost then.
+/// The files that can be discarded, each with what is lost then. `rumord.db-row` stands for a single row of the
+/// database.
 const LOSSES: [(&str, &str); 6] = [
     (
         "rumord.db",

@@ -4,6 +4,8 @@
 //!
 //! A list with both `0.0.0.0` and `[::]` also works on a host without IPv6. Once an optional address is bound, the
 //! agent ignores changes of its interface, except that it adds an IPv4 address that arrives after an IPv6 one.
+//!
+//! An *optional* address, written with a final `?`, need not exist at the start. It may name an interface or a network.
 
 use std::io;
 use std::net::SocketAddr;
@@ -24,7 +26,8 @@ use crate::util::task::SpawnBoxed;
 
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Tells whether an error in binding an address is expected, and so no failure.
+/// Tells whether an error in binding an address is expected. A check of the next start excuses the ports that the
+/// running agent holds.
 type Excuse<'a> = &'a dyn Fn(SocketAddr, &io::Error) -> bool;
 
 /// The sockets of the HTTP and DNS servers. More arrive until this is dropped.
@@ -168,11 +171,13 @@ impl<S: Server> Binder<S> {
         for spec in std::mem::take(&mut self.missing) {
             if let Some(address) = spec.local_address() {
                 match self.bind(address, excuse) {
+                    // An interface or network that has only an IPv6 address so far is tried again for IPv4.
                     Ok(()) if address.is_ipv6() && spec.ip().is_none() => {
                         self.without_ipv4.push(spec);
                         continue;
                     }
                     Ok(()) => continue,
+                    // The address is not usable yet, so it stays missing.
                     Err(error) if error.kind() == io::ErrorKind::AddrNotAvailable => {}
                     Err(error) => result = Err(S::error(address, error)),
                 }

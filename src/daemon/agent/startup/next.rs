@@ -1,5 +1,5 @@
-//! Lists the problems of the agent's files: whatever would stop its next start, a stale key file, an outdated
-//! import and discarded data.
+//! Lists the problems of the agent's files: whatever would stop its next start, a stale key file, imported settings
+//! whose source has changed, and damaged data that was discarded.
 //!
 //! The check runs when the problems are read, so that it is current and costs an idle agent nothing.
 
@@ -23,7 +23,8 @@ use crate::util::mutex::locked;
 
 /// The longest wait of a reader. After that, it gets the previous result.
 const WAIT_MAX: Duration = Duration::from_secs(1);
-/// A result is reused for this multiple of the time that it took, and for at most the pause.
+/// A result is reused for this multiple of the time that its check took, so that constant polling keeps a thread busy
+/// for only about 5 % of the time. `PAUSE_MAX` keeps the result of a slow check from getting old.
 const PAUSE_FACTOR: u32 = 20;
 const PAUSE_MAX: Duration = Duration::from_secs(10);
 
@@ -37,6 +38,7 @@ struct Parts {
     node: Node,
     /// The earliest time of the next check. It is locked during one.
     due: Arc<Mutex<Instant>>,
+    /// The result of the last check.
     latest: std::sync::Mutex<Vec<Problem>>,
 }
 
@@ -59,6 +61,7 @@ impl NextStart {
             return;
         }
 
+        // A node has a keyring only if its gossip is encrypted.
         let ring = match parts.node.snapshot().node.sealing.primary {
             Some(_) => parts.node.keyring().await.ok(),
             None => None,
@@ -96,6 +99,7 @@ impl Parts {
 
         if let Some((kind, cause)) = obstacle {
             let problem = describe(kind, cause.clone());
+            // The check repeats, so only a new obstacle is logged.
             if kind == ProblemKind::StartBlocked && !locked(&self.latest).contains(&problem) {
                 tracing::warn!("the next start would fail: {cause}");
             }
@@ -148,7 +152,8 @@ impl Parts {
             .data_dir
             .as_ref()
             .is_some_and(|dir| RingFile::of(dir).path().exists());
-        // Without a saved keyring, an old key does not stop the process, but keeps it from joining.
+        // The next start can join if it has a saved keyring, or if the file's first key is the primary one. Otherwise
+        // the process would start but could not join, which counts as a blocked start.
         let kind = if is_saved || mismatch.has_primary_first {
             ProblemKind::KeyFileStale
         } else {
@@ -163,6 +168,7 @@ fn describe(kind: ProblemKind, cause: String) -> Problem {
         ProblemKind::KeyFileStale => "The key file disagrees with the cluster's keyring",
         _ => "The agent's next start would fail",
     };
+    // Clients of the API see this message, so it must not quote the settings, which may hold secrets.
     let mut message = without_value(cause);
     if !message.contains("; ") {
         message += "; run `rumord config check`, and correct what it names";

@@ -12,10 +12,13 @@ const NO_MESH: &str = "there is no service mesh, so clients connect without a si
 pub(crate) struct Entry {
     /// Identifies it within the file, such as `service web`.
     pub(crate) label: String,
-    /// The ID that it defines. `None` for a part of a definition.
+    /// The ID that it defines. `None` if it has no name, or is an unusable part of a service, such as one of its
+    /// checks.
     pub(crate) id: Option<Id>,
-    /// The ID of the instance for which it defines checks.
+    /// The ID of the instance for which it defines checks. If none of them is usable, that instance becomes critical
+    /// instead of passing unchecked.
     pub(crate) checks_of: Option<String>,
+    /// The definition, or the reason why it is unusable.
     pub(crate) content: Result<Content, String>,
 }
 
@@ -73,9 +76,10 @@ pub(crate) enum Content {
 /// The reason for reading a file.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Purpose {
-    /// A service with a `connect` block is unusable.
+    /// An agent loads the file. A service with a `connect` block is unusable.
     Load,
-    /// Only that block is, and definitions come in Consul's order, with the plural key first.
+    /// An import converts the file. It drops a `connect` block but keeps the service, and reads definitions in Consul's
+    /// order: `services` before `service`.
     Import,
 }
 
@@ -89,6 +93,7 @@ pub(crate) fn entries(file: &mut Fields, purpose: Purpose) -> Result<Vec<Entry>,
     let mut checks = Vec::new();
     for fields in objects("check", "checks")? {
         let id = id_of(&fields);
+        // Parsing consumes the fields, and an invalid check must still be attributed to its instance.
         let named = fields.search("ServiceID").map(str::to_owned);
         let check = separate_check(fields, Source::File);
         checks.push(Entry {
@@ -104,7 +109,8 @@ pub(crate) fn entries(file: &mut Fields, purpose: Purpose) -> Result<Vec<Entry>,
         add_service(fields, purpose, &mut entries);
     }
 
-    // An unusable check that names no instance counts for all of those in its file.
+    // An unusable check that names no instance may have been meant for any service in its file, so it counts for all of
+    // them.
     if checks
         .iter()
         .any(|check| check.content.is_err() && check.checks_of.is_none())
@@ -128,7 +134,7 @@ fn id_of(fields: &Fields) -> String {
     let id = ["CheckID", "ID", "Name"]
         .iter()
         .find_map(|name| fields.peek(name));
-    // The label of each part repeats it. One that is shortened is invalid anyway.
+    // The label of each part repeats the ID, so a huge one is shortened. An ID of that length is invalid anyway.
     shorten(id.unwrap_or(UNNAMED))
 }
 
@@ -158,7 +164,8 @@ fn add_service(mut fields: Fields, purpose: Purpose, entries: &mut Vec<Entry>) {
     for (number, check) in (1..).zip(checks) {
         match check {
             Ok(mut check) => {
-                // The default ID depends on the position, and TTL reports use it.
+                // A check's default ID depends on its position, and TTL reports use that ID. It is fixed here, so that
+                // leaving out an unusable check does not renumber the others.
                 if !is_complete {
                     check
                         .spec
@@ -170,7 +177,7 @@ fn add_service(mut fields: Fields, purpose: Purpose, entries: &mut Vec<Entry>) {
             Err(problem) => entries.push(Entry {
                 label: format!("check {number} of service {id}"),
                 id: None,
-                // The entry of the service stands for them.
+                // The service's own entry, below, records that it has checks.
                 checks_of: None,
                 content: Err(problem),
             }),

@@ -14,7 +14,7 @@ use winnow::error::ContextError;
 use winnow::token::{take, take_till, take_until, take_while};
 use winnow::{ModalResult, Parser};
 
-/// The JSON takes many times the memory of its text.
+/// The largest file. It is small because the JSON takes many times the memory of its text.
 const BYTES_MAX: usize = 1 << 20;
 /// Maximum nesting of blocks and lists, which bounds the recursion.
 const DEPTH_MAX: usize = 64;
@@ -131,6 +131,7 @@ fn list(input: &mut &str, nesting: Nesting<'_>) -> Parsed<Value> {
     Ok(Value::Array(items))
 }
 
+/// A number or a boolean. Integers may be hexadecimal.
 fn literal(word: &str) -> Option<Value> {
     let (digits, radix) = word.strip_prefix("0x").map_or((word, 10), |hex| (hex, 16));
     let integer = i64::from_str_radix(digits, radix).map(Value::from);
@@ -155,6 +156,8 @@ fn string(input: &mut &str) -> Parsed<String> {
     delimited('"', text, end).parse_next(input)
 }
 
+/// The bytes of one of Go's escapes, after its backslash: a letter such as `n`, a hexadecimal or octal byte, or a
+/// Unicode character.
 fn escaped(input: &mut &str) -> Parsed<Vec<u8>> {
     let named = |name: &str| Some(b"\x07\x08\x0c\n\r\t\x0b\\\"/"["abfnrtv\\\"/".find(name)?]);
     let byte = alt((

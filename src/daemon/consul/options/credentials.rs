@@ -34,7 +34,7 @@ pub(super) enum Policy {
     Allow,
     /// A server of the primary datacenter names no policy, and Consul's default is to allow.
     Default,
-    /// This is also assumed if the policy is set on other servers, whose files are not at hand.
+    /// Clients need a token. This is also assumed if the policy is set on other servers, whose files are not at hand.
     Deny,
 }
 
@@ -71,6 +71,7 @@ impl Import {
         }
     }
 
+    /// Requires a key file if Consul encrypted its gossip, with a key from the options or from its data directory.
     fn convert_gossip_key(&mut self, options: &mut Options) {
         if options.remove("encrypt").is_some() {
             self.require_key("encrypt");
@@ -118,8 +119,8 @@ impl Import {
         Some(policy)
     }
 
-    /// Gives checks the certificates that Consul has for other agents, if it did. Returns the options that
-    /// name them, which HTTPS may use too.
+    /// With `enable_agent_tls_for_checks`, Consul's checks use the agent's own certificates, so rumord's get them too.
+    /// Returns the options that name those files, which HTTPS may use as well.
     pub(super) fn convert_check_tls(&mut self, options: &mut Options) -> Vec<String> {
         const SWITCH: &str = "enable_agent_tls_for_checks";
         let mut used = Vec::new();
@@ -231,7 +232,8 @@ fn implies_acls(name: &str, value: &Value) -> bool {
     }
 }
 
-/// Consul goes on using a key that it was once given, for example by a flag.
+/// Whether Consul's data directory has a keyring. Consul goes on using a key that it was once given, for example by a
+/// flag.
 fn has_stored_keyring(options: &Options) -> io::Result<bool> {
     let dir = options.get("data_dir").and_then(Value::as_str);
     dir.map_or(Ok(false), |dir| {

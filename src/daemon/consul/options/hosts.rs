@@ -35,7 +35,8 @@ pub(super) fn parse(mut text: &str) -> Vec<Item> {
             }
         };
 
-        // Text beside a template changes its result, and control structures span several.
+        // Text that directly follows a template changes its result, or is part of a control structure that spans
+        // several templates. The whole option is then unknown.
         if !(rest.is_empty() || rest.starts_with(char::is_whitespace)) {
             return vec![Item::Unknown];
         }
@@ -52,14 +53,15 @@ fn literal(word: &str) -> Option<Item> {
     is_host.then(|| Item::Host(bracketed(word)))
 }
 
-/// The interface or network that a template selects.
+/// The interface or network that a template selects. Its `pipeline` has stages such as `GetAllInterfaces | include
+/// "name" "eth0" | attr "address"`.
 fn selection(pipeline: &str) -> Option<String> {
     let words = |stage| {
         let words = str::split_whitespace(stage).map(|word| word.trim_matches(['"', '`']));
         Vec::from_iter(words.filter(|word| !word.is_empty()))
     };
     let mut stages = Vec::from_iter(pipeline.trim_matches('-').split('|').map(words));
-    // One IPv4 address is what rumord takes from an interface or network anyway.
+    // These stages can be ignored, because rumord takes one IPv4 address from an interface or network anyway.
     stages.retain(|stage| {
         let stage = stage.join(" ").to_ascii_lowercase();
         !["limit 1", "include type ipv4", "exclude type ipv6"].contains(&stage.as_str())
@@ -72,7 +74,8 @@ fn selection(pipeline: &str) -> Option<String> {
             ["include", kind, value],
             ["attr" | "join", "address"],
         ] => (*kind, *value),
-        // An interface or a wider network may have a public address too.
+        // `GetPrivateInterfaces` omits public addresses, and rumord would not. Only a wholly private network is
+        // therefore safe to convert.
         [
             ["GetPrivateInterfaces"],
             ["include", "network", network],
@@ -128,6 +131,7 @@ pub(super) fn local_network(host: &str) -> Option<String> {
         .find(|interface| interface.ip() == address.ip())?
         .addr
     {
+        // A /32 has no other hosts, and so is no network of clients.
         if_addrs::IfAddr::V4(own) if own.ip.is_private() && own.prefixlen < 32 => {
             Some(format!("{}/{}", own.ip & own.netmask, own.prefixlen))
         }

@@ -9,7 +9,8 @@ use serde_json::Value;
 use crate::daemon::settings::conversion::reason_to_skip_serf_option;
 use crate::util::value::duration;
 
-/// The options that clients may depend on, and the decision for each. These take precedence over [`HARMLESS`].
+/// The options that clients may depend on, each with the decision that the operator must make. A row lists several
+/// names, separated by spaces. These take precedence over [`HARMLESS`].
 const NEEDED: &[(&str, &str)] = &[
     (
         "watches",

@@ -30,7 +30,7 @@ const ABSENT_ROUTES: [&str; 11] = [
     "/v1/txn",
 ];
 
-/// One of Consul's servers. It is off if it has no items.
+/// Consul's HTTP, HTTPS or DNS listener. It is off if it has no items.
 struct Listener {
     /// The option that the addresses come from.
     option: String,
@@ -134,7 +134,7 @@ impl Import {
         if hosts.is_empty() {
             hosts.push(LOOPBACK);
         }
-        // Commands use the first address.
+        // rumord's commands connect to the first address, so loopback comes first.
         hosts.sort_by_key(|host| !hosts::is_loopback(host));
         let mut addresses = Vec::from_iter(hosts.iter().map(|host| listen_addresses(host, *port)));
         addresses.dedup();
@@ -184,8 +184,8 @@ impl Import {
         }
     }
 
-    /// Consul lets everybody write. The result allows this host, and lets the private networks of
-    /// named addresses register services.
+    /// Without ACLs, Consul lets everybody write. The converted settings allow this host, and let the private networks
+    /// of the listen addresses register services.
     fn allow_local_writers(&mut self, http: &Listener) {
         if http.remote_hosts().next().is_none() {
             return;
@@ -230,7 +230,8 @@ impl Import {
         }
     }
 
-    /// Consul forwards for everybody. The result does for the same networks that may register.
+    /// Consul forwards DNS queries for everybody. The converted settings do so only for this host and the private
+    /// networks of the listen addresses.
     fn allow_local_forwarding(&mut self, dns: &Listener) {
         let mut clients = vec!["this host".to_owned()];
         self.set("recursors", "dns_forward_from", THIS_HOST);
@@ -293,7 +294,8 @@ impl Import {
     }
 }
 
-/// In Consul, either wildcard covers both families, and a missing interface does not stop the start.
+/// The listen addresses for `host`. In Consul, either wildcard covers both families, so both are listed. A missing
+/// interface must not stop the start, so other addresses beyond loopback are marked as optional.
 fn listen_addresses(host: &str, port: i64) -> String {
     if hosts::ip_of(host).is_some_and(|ip| ip.is_unspecified()) {
         format!("0.0.0.0:{port},[::]:{port}")

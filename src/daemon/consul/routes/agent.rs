@@ -90,6 +90,7 @@ fn peers_doc() -> Operation {
 fn leader_address(app: &App) -> Option<String> {
     let view = app.view();
     let catalog = Catalog::of(&view)?;
+    // A leaving agent has moved itself to the withdrawn part of the catalog, but still answers lookups.
     let own = catalog
         .withdrawn()
         .unwrap_or(catalog)
@@ -186,6 +187,7 @@ impl<'a> MemberJson<'a> {
                 Status::Left => 3,
                 Status::Dead => 4,
             },
+            // Consul's two kinds of protocol version both show rumord's wire version.
             protocol_min: wire_min,
             protocol_max: wire_max,
             protocol_cur: wire_max,

@@ -1,6 +1,9 @@
 //! `/v1/catalog`: nodes and services, whatever their health.
 //!
 //! A filter on `catalog/services` uses the selectors of `catalog/service`.
+//!
+//! A leaving agent *withdraws* its own instances. It still lists one if the service has no other, because its clients
+//! keep their last answer while it is away.
 
 use std::cell::OnceCell;
 
@@ -60,10 +63,12 @@ fn nodes_doc() -> Operation {
         .json_list::<NodeJson<'_>>(200, "The members that have not left.")
 }
 
-/// The filter applies to each instance, in the format of [`service`]. Clients such as APISIX watch
-/// this list to learn of any registration, so each selected instance counts towards the index.
+/// Lists the names and tags of services. The filter applies to each instance, in the format of [`service`]. Clients
+/// such as APISIX watch this list to learn of any registration, so a change of a selected instance ends a blocking
+/// query even if the list stays the same.
 async fn services(lookup: TaggedLookup) -> Answer {
     let answer = lookup.answer(Topic::Definitions, |reading, output| {
+        // The callback of `services` cannot fail, so the first error is kept here, and nothing is selected after it.
         let error = OnceCell::new();
         let is_selected = |&instance: &Instance<'_>| {
             let keeps = || -> Result<bool, ApiError> {
@@ -90,6 +95,8 @@ async fn services(lookup: TaggedLookup) -> Answer {
             is_kept
         });
         error.into_inner().map_or(Ok(()), Err)?;
+        // The list denies every service that it lacks. It may be wrong if it is empty, or while restarting peers are
+        // missing.
         reading.vouch(services.is_empty() || reading.awaits_restarts)?;
         output.json(&services)
     });
@@ -113,7 +120,8 @@ async fn service(name: Named, lookup: ServiceLookup) -> Answer {
             let catalog = reading.catalog;
             let mut instances = reading.candidates(&name)?;
             if reading.query.passing {
-                // The filter decides whether a suspect member's instance is the only one.
+                // A suspect member's instance is offered only if there is no better one. The filter therefore applies
+                // first, so that the instances which it excludes do not count as better.
                 let mut matching = Vec::new();
                 for instance in instances {
                     let entry = CatalogServiceJson::new(catalog, instance);
@@ -121,6 +129,7 @@ async fn service(name: Named, lookup: ServiceLookup) -> Answer {
                 }
                 instances = reading.passing(matching);
             } else {
+                // This removes the withdrawn instances, unless they are the last ones.
                 drop_replaced(&mut instances);
             }
             Ok(instances
@@ -169,6 +178,7 @@ fn find_node<'a>(reading: &Reading<'a>, name: &str) -> Result<NodeServicesJson<'
     reading.refuse_if_host_withdrawn(name)?;
 
     let host = reading.catalog.host(name);
+    // A node whose metadata has not arrived would wrongly appear to have no services.
     reading.vouch(host.is_none_or(|host| host.member.metadata.is_none()))?;
     let host = reading.hosts_among(host.into_iter())?.pop();
 

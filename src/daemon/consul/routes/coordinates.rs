@@ -55,6 +55,7 @@ async fn nodes(lookup: Lookup) -> Answer {
         let entries = hosts.filter_map(|host| entry(reading, host));
         output.list(reading.filter.select(entries))
     };
+    // A blocking query watches only the names, because coordinates drift all the time.
     let names = |reading: &Reading<'_>, output: &mut Output<'_>| {
         let hosts = reading.hosts()?.into_iter();
         output.list(hosts.map(|host| Ok(host.member.name.as_str())))

@@ -59,6 +59,7 @@ impl Filter {
         })
     }
 
+    /// Compiles the regular expressions, which share one size limit. `meter` bounds the processor time.
     pub(super) fn compile(self, meter: &Meter) -> Result<Filter<Pattern>, String> {
         let mut room = PATTERN_BYTES_MAX;
         self.map(&mut |text| {
@@ -116,6 +117,7 @@ impl Filter<Pattern> {
     }
 }
 
+/// A whole expression. `and` binds more tightly than `or`.
 fn disjunction(input: &mut &str, depth: usize) -> ModalResult<Filter> {
     let operand = |input: &mut &str| operand(input, depth);
     let conjunction = separated(1.., operand, keyword("and")).map(Filter::And);

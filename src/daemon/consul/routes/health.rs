@@ -1,4 +1,11 @@
 //! `/v1/health`: instances and checks across the cluster.
+//!
+//! Instances have *tiers*, which rank the confidence that they run, and only the best tier gets traffic. Clients
+//! without `passing` choose instances themselves, so one that should get no traffic is listed as *bypassed*, with a
+//! further critical check.
+//!
+//! A leaving agent *withdraws* its own instances. It still lists one if the service has no better, because its clients
+//! keep their last answer while it is away.
 
 use std::cell::LazyCell;
 use std::collections::BTreeSet;
@@ -66,8 +73,9 @@ fn entries<'a>(reading: &Reading<'a>, name: &str) -> Result<Vec<(Instance<'a>, b
     }
 
     let decide = |only_passing| {
-        // Without `passing`, an error would freeze all of Traefik's routes, and critical entries would remove this
-        // one for longer than a network outage lasts.
+        // An isolated node cannot see the other members' instances, and `accepts_hidden` keeps offering them. An error
+        // would freeze all of Traefik's routes, and critical entries would remove this route for longer than a network
+        // outage lasts.
         let policy = Policy {
             only_passing,
             accepts_hidden: true,
@@ -76,6 +84,8 @@ fn entries<'a>(reading: &Reading<'a>, name: &str) -> Result<Vec<(Instance<'a>, b
         reading.catalog.decide(matching.clone(), policy)
     };
     let decision = decide(false);
+    // Even in the best tier, an instance is avoided if its host's link is faulty, or if it is offered under a lock that
+    // has a newer holder.
     let verdicts = decision.verdicts.iter();
     let avoided = verdicts.filter(|(_, verdict)| {
         matches!(
@@ -88,17 +98,20 @@ fn entries<'a>(reading: &Reading<'a>, name: &str) -> Result<Vec<(Instance<'a>, b
 
     let mut entries = Vec::new();
     for &(instance, matches) in &candidates {
-        // Some clients drop the entries with a warning, and must not be left empty while this agent is away.
-        let rival = if instance.is_withdrawn() && instance.check_health() == Health::Passing {
+        // Some clients drop the entries with a warning, and must not be left empty while this agent is away. A passing
+        // withdrawn instance therefore competes only with other passing ones.
+        let best_tier = if instance.is_withdrawn() && instance.check_health() == Health::Passing {
             *best_passing
         } else {
             decision.tier
         };
-        let is_bypassed =
-            (rival.is_some() && instance.host.tier > rival) || avoided.contains(&instance.key());
+        // A greater tier is a worse one.
+        let is_bypassed = (best_tier.is_some() && instance.host.tier > best_tier)
+            || avoided.contains(&instance.key());
 
         let is_listed = if is_bypassed {
-            // A bypassed instance has other checks for the filter to match.
+            // A withdrawn instance is dropped once others take its traffic. Any other gains a check, so the filter must
+            // see it again.
             !instance.is_withdrawn() && accepts(instance, true)?
         } else {
             matches
@@ -165,6 +178,7 @@ async fn state(state: Named, lookup: Lookup) -> Answer {
         let is_wanted = |check: &CheckJson<'_>| state == "any" || state == check.status.as_str();
 
         reading.select(output, |reading| {
+            // The index of unhealthy hosts spares the other states a scan of the whole catalog.
             let hosts = match state.as_str() {
                 "any" | "passing" => reading.hosts()?,
                 _ => reading.hosts_among(reading.catalog.hosts_with(Property::Unhealthy))?,
@@ -173,7 +187,8 @@ async fn state(state: Named, lookup: Lookup) -> Answer {
                 .into_iter()
                 .flat_map(move |host| CheckJson::all(host, least));
 
-            // Clients such as Fabio derive their routes from these checks, and keep them while this agent is away.
+            // Clients such as Fabio derive their routes from these checks, and keep them while this agent is away. The
+            // checks of withdrawn instances that are the last of their service therefore stay listed.
             let last = reading
                 .catalog
                 .last_withdrawn(|instance| reading.query.keeps(instance.host));

@@ -57,7 +57,8 @@ struct TaggedAddresses<'a>(Meta<'a>);
 /// The checks of an instance's member, followed by its own.
 struct Checks<'a> {
     instance: Instance<'a>,
-    /// Whether it is suspect, in doubt or behind a faulty link, and other instances take its traffic.
+    /// Whether other instances take its traffic, although its own checks allow it. Its member may be suspect, be
+    /// missing with most of the cluster or have a faulty link, or its lock may have a newer holder.
     is_bypassed: bool,
 }
 
@@ -446,7 +447,7 @@ impl<'a> CheckJson<'a> {
             }))
     }
 
-    /// A maintenance window appears as Consul's maintenance check.
+    /// A maintenance window appears as Consul's maintenance check, unless the member's `checks` already have that one.
     fn window(member: &'a MemberView, checks: &[Check]) -> Option<Self> {
         let lease = member
             .metadata
@@ -466,7 +467,7 @@ impl<'a> CheckJson<'a> {
         })
     }
 
-    /// The check that keeps traffic from a running member's bypassed instance.
+    /// The critical check that makes clients avoid a bypassed instance of a running member.
     fn bypass(instance: Instance<'a>) -> Self {
         let host = instance.host;
         let service = instance.service();
@@ -567,8 +568,8 @@ impl Serialize for Checks<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let instance = self.instance;
 
-        // Clients select instances themselves, and disagree on warnings: Traefik routes to them, and
-        // consul-template does not. A suspicion must therefore either pass or be critical.
+        // Clients select instances themselves, and disagree on warnings: Traefik routes to them, and consul-template
+        // does not. `serfHealth` therefore passes for every instance that rumord offers, even on a suspect member.
         let mut of_host = CheckJson::of_host(instance.host);
         let mut membership = of_host.next();
         if let Some(check) = &mut membership
@@ -578,6 +579,7 @@ impl Serialize for Checks<'_> {
             check.status = Health::Passing;
         }
 
+        // A dead member's `serfHealth` is critical already.
         let needs_mark = self.is_bypassed && instance.host.status.is_active();
         let bypass = needs_mark.then(|| CheckJson::bypass(instance));
         let own = CheckJson::of_instance(instance).chain(bypass);
@@ -608,6 +610,8 @@ impl Meta<'_> {
 
 impl Serialize for Meta<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        // rumord stores tagged addresses, and an address that is arbitrary text, in the meta. They have fields of their
+        // own here.
         let entries = self.entries().filter(|&(key, _)| key != address::META_KEY);
         serializer.collect_map(entries.filter(|&entry| TaggedAddress::from_meta(entry).is_none()))
     }

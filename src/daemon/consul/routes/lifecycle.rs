@@ -61,9 +61,11 @@ fn join_doc() -> Operation {
         .error(502, "The join failed; `results` gives the cause.")
 }
 
-/// As in Consul, the default port is the agent's own. Consul's usual port changes as in an import.
+/// Adds the port to a join address. As in Consul, the default is the agent's own. Consul's usual port 8301 becomes
+/// rumord's, as it does in an import, unless this agent really uses 8301.
 fn gossip_address(text: &str, own_port: u16) -> String {
-    // An SRV name has no port, and the join explains an invalid address.
+    // An SRV name, which starts with `_`, has no port. An invalid address is passed on too, because the join reports
+    // it.
     let spec = match text.parse::<AddressSpec>() {
         Ok(spec) if !text.starts_with('_') => spec,
         _ => return text.into(),

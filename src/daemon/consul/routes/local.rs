@@ -249,6 +249,7 @@ fn aggregate<'a>(
     let states = checks
         .into_iter()
         .map(|check| (check.r#type == MAINTENANCE, check.status));
+    // The pairs sort maintenance above every status. A maintenance check is critical, so it also gives the right code.
     let (in_maintenance, worst) = states.max().unwrap_or((false, Health::Passing));
     let code = match worst {
         Health::Passing => StatusCode::OK,

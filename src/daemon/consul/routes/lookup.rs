@@ -1,4 +1,7 @@
 //! Answers reads of the catalog, with caching and blocking.
+//!
+//! Clients drop all their backends on an empty result. A read therefore fails instead if the result may be empty only
+//! because this node is out of contact, or because it is leaving and has *withdrawn* itself and its instances.
 
 use std::sync::Arc;
 
@@ -48,12 +51,15 @@ struct Request {
 /// A query applied to one view of the catalog.
 pub(super) struct Reading<'a> {
     pub(super) catalog: Catalog<'a>,
+    /// Whether the catalog lacks a peer that may be restarting.
     pub(super) awaits_restarts: bool,
     pub(super) query: &'a ConsulQuery,
     pub(super) filter: Selector<'a>,
     /// Set only for the final rendering. Coordinates drift, so they do not count as a change.
     pub(super) coordinates: Option<&'a Coordinates>,
+    /// Bounds the processor time of the request, which is counted in steps.
     meter: &'a Meter,
+    /// The cost of matching one tag against the query.
     steps_per_tag: usize,
 }
 
@@ -82,7 +88,8 @@ impl<const TAG: bool, const PASSING: bool> FromRequestParts<Agent> for Lookup<TA
 }
 
 impl<'a> Reading<'a> {
-    /// Fails if the result `is_denial`, such as an empty one, and this node cannot know that.
+    /// Fails if the result says that something does not exist (`is_denial`), while this node's view is too incomplete
+    /// to know that.
     pub(super) fn vouch(&self, is_denial: bool) -> Written {
         if is_denial && !self.catalog.may_deny() {
             return Err(isolated());
@@ -90,7 +97,7 @@ impl<'a> Reading<'a> {
         Ok(())
     }
 
-    /// Fails if `finds` would succeed but for this node's own leave.
+    /// Fails if `finds` has a result in the withdrawn part of the catalog, but none in the rest.
     fn refuse_if_withdrawn(&self, finds: impl Fn(&Self) -> Result<bool, ApiError>) -> Written {
         let Some(catalog) = self.catalog.withdrawn() else {
             return Ok(());
@@ -160,10 +167,11 @@ impl<'a> Reading<'a> {
         Ok(self.sorted(hosts, |host| host))
     }
 
-    /// The candidates of the service `name` that match `node-meta` and `tag`, sorted by `near`. Those behind a
-    /// faulty link come last.
+    /// The instances of the service `name`, including healthy withdrawn ones, that match `node-meta` and `tag`. They
+    /// are sorted by `near`, but those whose member has marked its link as faulty come last.
     pub(super) fn candidates(&self, name: &str) -> Result<Vec<Instance<'a>>, ApiError> {
-        // The name is the rest of the path, so the router leaves a trailing slash on it.
+        // The name is the rest of the path, so the router leaves a trailing slash on it. The slash stays only if a
+        // service really has it in its name.
         let name = match name.strip_suffix('/') {
             Some(trimmed) if self.catalog.candidates(name).next().is_none() => trimmed,
             _ => name,
@@ -233,8 +241,8 @@ impl<'a> Reading<'a> {
 }
 
 impl<const TAG: bool, const PASSING: bool> Lookup<TAG, PASSING> {
-    /// Responds with the output of `write`, which must read nothing outside `topic`. If the client
-    /// already has that output, first blocks until it changes or the wait elapses.
+    /// Responds with the output of `write`. If the client already has that output, first blocks until it changes or the
+    /// wait elapses. `write` must read nothing outside `topic`, the part of the catalog whose changes wake the query.
     pub(super) async fn answer(
         self,
         topic: Topic,
@@ -251,6 +259,7 @@ impl<const TAG: bool, const PASSING: bool> Lookup<TAG, PASSING> {
         }
         let read = self.cached(topic, write);
         let (held, index, content) = self.0.wait(topic, &read).await?;
+        // The cache may remember a result's index but have dropped its body, which is then rendered again.
         let (index, response) = match content {
             Some(content) => (index, read.respond(content).await?),
             None => {
@@ -342,8 +351,8 @@ impl Request {
         })
     }
 
-    /// Returns the meaning of the client's index, the result's index, and its content if that is at
-    /// hand.
+    /// Blocks while the client's index shows that it has the current result. Returns what that index proves, the
+    /// result's own index, and its content if that is still cached.
     async fn wait(
         &self,
         topic: Topic,

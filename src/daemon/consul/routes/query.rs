@@ -54,7 +54,7 @@ impl ConsulQuery {
         Self::read(query)
     }
 
-    /// Parses a query for `/v1/agent`, where a route has only the `applied` selectors.
+    /// Parses a query for `/v1/agent`. Of the parameters that select results, it accepts only the `applied` ones.
     pub(super) fn local(query: &Parameters, applied: &[&str]) -> Result<Self, ApiError> {
         refuse_unapplied(query, applied)?;
         Self::read(query)
@@ -86,7 +86,7 @@ impl ConsulQuery {
 
     /// How long to wait for a change.
     pub(super) fn timeout(&self) -> Duration {
-        // Spares the reads that cannot block a system call.
+        // A read without an index never blocks, so it needs no system call for the jitter.
         if self.after == 0 {
             return self.wait;
         }
@@ -112,7 +112,8 @@ impl ConsulQuery {
         self.tags.iter().all(|wanted| splits(wanted).any(held))
     }
 
-    /// The lane for rendering. A filter with a pattern always contains its operator.
+    /// The queue in which the response is computed. Regular expressions have their own, so that they delay no other
+    /// read. A filter that has one always contains the word `matches`.
     pub(super) fn lane(&self) -> Lane {
         match &self.filter {
             Some(filter) if filter.contains("matches") => Lane::Pattern,

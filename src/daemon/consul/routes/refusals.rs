@@ -30,7 +30,7 @@ impl<S: Sync> FromRequestParts<S> for DefaultNamespace {
     type Rejection = ApiError;
 
     async fn from_request_parts(parts: &mut Parts, _state: &S) -> Result<Self, ApiError> {
-        // `Parameters` would refuse the long note of a TTL report.
+        // `Parameters` limits the length of values, and would refuse the long `note` of a TTL check's update.
         let pairs = Query::<Vec<(String, String)>>::try_from_uri(&parts.uri).unwrap_or_default();
         refuse_unsupported(|name| {
             let pair = pairs.iter().find(|(key, _)| key == name);

@@ -55,15 +55,16 @@ pub(crate) struct Mismatch {
     pub(crate) has_primary_first: bool,
 }
 
-/// Compares the `given` keys of the file at `path` with the agent's `ring`. That comes from an earlier version of the
-/// file, or else is the cluster's replicated keyring.
+/// Compares the `given` keys of the file at `path` with the keys that the agent uses. That `ring` comes from an earlier
+/// version of the file, or, once a `rumord keys` command has changed it, is replicated across the cluster.
 pub(crate) fn mismatch(path: &Path, given: &Keyring, ring: &Keyring) -> Option<Mismatch> {
     let first = given.primary_id();
     let primary = ring.primary_id();
     let place = place_to_edit(path);
 
     let message = if ring.is_of_file() {
-        // Each step of a rotation by file keeps the primary key, and starts with a key that the agent has.
+        // Keys can be rotated by editing the files. Each step of that keeps the primary key in the file, and puts a key
+        // first that the agent already has, so such a difference is no problem.
         if given.key(primary).is_some() && ring.key(first).is_some() {
             return None;
         }
@@ -73,7 +74,7 @@ pub(crate) fn mismatch(path: &Path, given: &Keyring, ring: &Keyring) -> Option<M
              first in {place}"
         )
     } else if first != primary {
-        // A removed key cannot come back.
+        // A removed key cannot be installed again, so switching to it is no remedy.
         let rotation = if ring.has_removed(first) {
             ""
         } else if ring.key(first).is_some() {

@@ -1,4 +1,5 @@
-//! Notes on the changes of hosts that affect traffic, as far as the event log does not describe them.
+//! Writes notes to the history about the changes of hosts that affect traffic, as far as the event log does not
+//! describe them. A host's *conditions* are its maintenance and its failing node checks.
 
 mod conditions;
 
@@ -19,6 +20,7 @@ const CHANGES_MAX: usize = 2000;
 
 pub(super) struct Hosts {
     recorder: Arc<Recorder>,
+    /// The node's reports of changed instances, maintenance windows and node checks.
     changes: mpsc::Receiver<Unlogged>,
     /// The hosts that had any conditions at their last review.
     conditions: BTreeMap<NodeName, Conditions>,
@@ -52,6 +54,7 @@ impl Hosts {
             }
             self.review_conditions(&member, &self.recorder.node.snapshot());
         }
+        // The node has stopped. Returning would make the caller's loop spin.
         std::future::pending().await
     }
 
@@ -63,7 +66,8 @@ impl Hosts {
         }
     }
 
-    /// Records the instances of the members that have died or left, which may return without them.
+    /// Records the instances of the members that have died or left, which may return without them. A death that this
+    /// node declared while it was isolated proves nothing, and is ignored.
     fn record_losses(&self, before: &Snapshot, snapshot: &Snapshot) {
         let ended = snapshot.members.iter().filter(|member| {
             !member.status.is_active()
@@ -95,6 +99,7 @@ impl Hosts {
             conditions.is_restored = false;
             let services = self.services(member);
 
+            // Maintenance is either a timed window that has not expired, or an open-ended drain of the node.
             let window = member.maintenance_until.and(services.window());
             let reason = window.map(|lease| &*lease.reason).or(services.node_drain());
             if let Some(detail) = conditions.set_maintenance(reason) {
@@ -106,6 +111,8 @@ impl Hosts {
             }
         }
 
+        // A forgotten member's conditions are dropped. Those from an earlier run stay, because the member may not have
+        // reached the table yet.
         if !conditions.is_empty() && (member.is_some() || conditions.is_restored) {
             self.conditions.insert(name.clone(), conditions);
         }

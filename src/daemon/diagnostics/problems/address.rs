@@ -8,6 +8,8 @@ use crate::node::Snapshot;
 use crate::protocol::Direction;
 use crate::wire::MessageKind;
 
+/// The suspicions that the node must have refuted without receiving a ping. A single one may follow a pause, before the
+/// next ping arrives.
 const REFUTATIONS_MIN: u64 = 2;
 
 /// The node's counters when a ping had last arrived.
@@ -24,6 +26,7 @@ impl AddressWatch {
             direction == Direction::Received && kind == MessageKind::Ping
         });
         let pings = received.map(|(_, count)| count).sum();
+        // A ping proves that the address works, and a node without peers expects none. Either restarts the count.
         if pings != self.pings || !snapshot.has_peers() {
             (self.pings, self.refutations) = (pings, stats.refutations);
         }

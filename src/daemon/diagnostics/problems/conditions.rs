@@ -15,7 +15,7 @@ use crate::util::diagnosis::Diagnosis;
 pub(crate) enum Condition {
     /// The node has joined a cluster.
     Join,
-    /// No seed has refused the node's generation.
+    /// No seed has refused the node because its generation, the Unix time that identifies this run, is too far ahead.
     Clock,
     /// No other process has the node's name.
     Name,
@@ -190,6 +190,7 @@ fn conflict(snapshot: &Snapshot) -> Diagnosis {
     let here = place(own.and_then(|member| member.address));
     let there = place(snapshot.node.rival.and_then(|rival| rival.address));
     let name = &snapshot.local;
+    // The node id is kept in the data directory, so an equal one means that the directory was copied.
     let copied = snapshot.node.rival.map(|rival| rival.node_id) == Some(snapshot.node.node_id);
     let remedy = if copied {
         "they share one identity, so empty the copied --data-dir or stop one process"

@@ -14,12 +14,13 @@ use crate::member::Status;
 use crate::node::{MemberView, Snapshot};
 use crate::telemetry::incidents::{Incident, Incidents, STALLS_WINDOW, WINDOW};
 
-/// The number of equal incidents that make a problem.
+/// The number of equal incidents that make a problem. One or two may be chance.
 const REPEATS_MIN: usize = 3;
-/// Failed sends are a problem from this number and this percentage.
+/// Failed sends are a problem from this number and this percentage. The number excuses a few failures on a quiet node,
+/// and the percentage those on a busy one.
 const FAILED_SENDS_MIN: u64 = 5;
 const FAILED_PERCENT_MIN: u64 = 5;
-/// Shorter stalls are a problem once they add up to this.
+/// Stalls that are too short to count as incidents are a problem once they add up to this.
 const STALLED_MIN: Duration = Duration::from_secs(5);
 const STALL_TITLE: &str = "This agent keeps stalling";
 const STALL_REMEDY: &str = "check the host for CPU limits, swapping and VM pauses";
@@ -35,6 +36,7 @@ pub(crate) fn find(incidents: &Incidents, snapshot: &Snapshot) -> Vec<Problem> {
         repeated.partition(|problem| problem.kind() == Some(Kind::MemberFlapping));
 
     let is_stalling = |problem: &Problem| problem.kind() == Some(Kind::AgentStalling);
+    // Long and short stalls are the same problem, which is listed once.
     if !all.iter().any(is_stalling) {
         all.extend(frequent_stalls(incidents));
     }
@@ -131,7 +133,8 @@ fn is_expected(member: &MemberView, incidents: &Incidents) -> bool {
     member.status != Status::Left && !Plans::of(member, incidents).explain(Symptom::Interruptions)
 }
 
-/// A scale-down looks like a failed rollout, so this warning ends by itself.
+/// The members that announced a restart and have not returned. A scale-down looks like a failed rollout, so this
+/// warning ends by itself.
 fn overdue_restarts(incidents: &Incidents, snapshot: &Snapshot) -> Option<Problem> {
     let overdue = snapshot.members.iter().filter(|member| {
         let plans = Plans::of(member, incidents);
@@ -147,7 +150,8 @@ fn overdue_restarts(incidents: &Incidents, snapshot: &Snapshot) -> Option<Proble
     (!names.is_empty()).then(|| names.iter().fold(problem, Problem::about))
 }
 
-/// Once the node has joined, only sends to members count: a host's route may go with the host.
+/// The problem of UDP sends that the kernel refuses. Once the node has joined, only sends to members that should be
+/// running count, because the route to a host may vanish when that host is shut down.
 fn failed_sends(incidents: &Incidents, snapshot: &Snapshot) -> Option<Problem> {
     let error = &incidents.send_failures().last()?.error;
     let members = snapshot.members.iter();

@@ -1,4 +1,5 @@
-//! Problems of the lock group. A cluster without voters has none.
+//! Problems of the lock group: the three or five agents, called voters, that grant locks. A cluster without voters has
+//! none.
 
 use crate::api::{Problem, ProblemKind as Kind};
 use crate::daemon::locks::{GroupState, Overview, Role};
@@ -8,8 +9,8 @@ const FAILED: &str =
 const UNREACHABLE: &str = "does not answer; check its host and network, or run \
                            `rumord voters replace` if it or its data is gone";
 
-/// A voter that `is_excused` may be away, and may cause an election. An agent that `is_new` may have
-/// missed the restart that caused one.
+/// The problems of `group`. `is_excused` tells whether a voter's absence is planned, as during its restart. `is_new`
+/// says that this agent has only just started, and so may have missed the announcement of such a restart.
 pub(crate) fn find(
     group: &Overview,
     is_new: bool,
@@ -20,6 +21,7 @@ pub(crate) fn find(
         .iter()
         .filter(|voter| voter.role == Role::Follower)
         .count();
+    // A majority of followers without a leader is holding an election. That is no problem after a planned restart.
     let is_electing = 2 * working > group.voters.len()
         && (is_new || group.voters.iter().any(|voter| is_excused(&voter.name)));
 

@@ -19,12 +19,14 @@ use crate::member::{NodeName, Site, Status, WireRange};
 use crate::node::{LOOPBACK_REMEDY, Snapshot, has_remote_seed};
 use crate::telemetry::incidents::Incidents;
 
-/// Deaths with at most this time between them are taken to have one cause.
+/// Deaths with at most this time between them are taken to have one cause. The members behind a partition are not all
+/// declared dead at the same moment.
 const TOGETHER: Duration = Duration::from_secs(10);
 /// A trickle is a series of deaths that lasts longer than this, without a pause of `TRICKLE_PAUSE`.
 const TRICKLE_MIN: Duration = Duration::from_secs(60);
 const TRICKLE_PAUSE: Duration = Duration::from_secs(30);
-/// Replaces `TOGETHER` where deaths are often close by chance: in a trickle, and beside exits.
+/// The stricter limit where deaths are often close by chance: in a trickle, and when they are compared with process
+/// exits.
 const AT_ONCE: Duration = Duration::from_secs(3);
 const SMALLER_SIDE_REMEDY: &str = "this host is probably on the smaller side of a partition, so check \
                                    its network";
@@ -61,9 +63,11 @@ pub(crate) fn find_among(
         .into_iter()
         .partition(|member| exited.contains(&*member.name));
 
-    // An exit goes unverified if its watchers exit too. A group is therefore no partition if at least as
-    // many verified exits coincide with it.
+    // A process exit is verified by the two peers that keep a connection to the member. If they exit too, as in a mass
+    // shutdown, it looks like a silent death. A group of silent deaths is therefore no partition if at least as many
+    // verified exits coincide with its first one, and its members are then reported singly.
     let groups = simultaneous(&silent).flat_map(|group| {
+        // The exits are sorted, so `first..end` are those within `AT_ONCE` of the group's first death.
         let first = exits.partition_point(|exit| !are_within(AT_ONCE, exit, group[0]));
         let end = exits.partition_point(|exit| are_within(AT_ONCE, group[0], exit));
         let has_exited = end >= first + group.len();
@@ -186,6 +190,7 @@ fn partition(group: &[&Member<'_>], zone: Option<String>) -> Problem {
 /// Replaces the remedies that would harm the rest of the cluster, if this node has lost at least half
 /// of it at once.
 pub(crate) fn advise_smaller_side(problems: &mut [Problem], snapshot: &Snapshot) {
+    // A member that is known only from the data directory was not lost during this run.
     let members = || snapshot.members.iter().filter(|member| !member.stored);
     let is_isolated = problems
         .iter()
@@ -204,6 +209,7 @@ pub(crate) fn advise_smaller_side(problems: &mut [Problem], snapshot: &Snapshot)
             .unwrap_or_default()
     };
     let running = members().filter(|member| member.status.is_active()).count();
+    // A single lost member is no sign of a partition, even in a cluster of two.
     if cut_off < running.max(2) {
         return;
     }
@@ -248,8 +254,8 @@ pub(crate) fn unhealthy(view: &View, incidents: &Incidents) -> impl Iterator<Ite
     })
 }
 
-/// Reports the members that advertise a loopback address to other hosts. This replaces the `problems` that
-/// would blame the network for it. This node's own address is also wrong beside `seeds` on other hosts.
+/// Reports the members that advertise a loopback address to other hosts, and removes the `problems` that would blame
+/// the network for it.
 pub(crate) fn blame_loopback_addresses(
     problems: &mut Vec<Problem>,
     snapshot: &Snapshot,
@@ -261,6 +267,8 @@ pub(crate) fn blame_loopback_addresses(
             .filter(|address| address.ip().is_loopback())?;
         member.status.is_active().then_some((&member.name, address))
     }));
+    // Loopback is right for a cluster on one host. This node's own address is still wrong if it tries to join `seeds`
+    // on other hosts.
     if !on_loopback.is_empty() && !snapshot.spans_hosts() {
         on_loopback.retain(|&(name, _)| *name == snapshot.local && has_remote_seed(seeds));
     }

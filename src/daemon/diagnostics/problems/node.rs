@@ -4,7 +4,7 @@ use crate::api::{AgentInfo, Problem, ProblemKind as Kind, RejectedSource};
 use crate::member::NodeName;
 use crate::node::Snapshot;
 
-/// The clock offset in seconds from which the agent warns.
+/// The clock offset in seconds from which the agent warns. It is far above the error of a synchronised clock.
 pub(crate) const CLOCK_OFF_FROM: u32 = 10;
 pub(crate) const CLOCK_REMEDY: &str = "synchronise the clock with NTP (chrony, systemd-timesyncd)";
 
@@ -33,6 +33,7 @@ pub(crate) fn find(own: &AgentInfo<'_>) -> Vec<Problem> {
         ));
     }
 
+    // A stranger is an address whose gossip this node rejects because the two disagree about encryption.
     let strangers = own.sealing.strangers.iter();
     all.extend(strangers.map(|stranger| key_mismatch(stranger, own)));
 
@@ -48,7 +49,8 @@ pub(crate) fn find(own: &AgentInfo<'_>) -> Vec<Problem> {
     all
 }
 
-/// The problem of a host that loses this `share` of its probes. It has a `fault` if it has marked its link.
+/// The problem of a host that loses this `share` of its probes. `fault` is set if the host has told the cluster that
+/// its link is faulty, and names the cause: `loss` or `outages`.
 pub(crate) fn packet_loss(share: f64, fault: Option<&str>) -> Problem {
     let loss = match fault {
         Some("outages") => "its link has dropped out at least three times in three minutes".into(),
@@ -92,7 +94,8 @@ pub(crate) fn rejection(stranger: &RejectedSource) -> &'static str {
 fn wrong_key_remedy(own: &AgentInfo<'_>) -> &'static str {
     let strangers = own.sealing.strangers.len();
     let is_outsider = own.readiness != "ready" || own.isolated;
-    // A founder that is alone and rejects one newcomer is not outnumbered.
+    // A node that is alone is outnumbered if it has failed to join or to keep contact, or rejects several hosts. The
+    // first member of a new cluster that rejects one newcomer is not.
     let is_outnumbered = own.counts.alive <= 1 && (is_outsider || strangers > 1);
 
     if is_outnumbered {

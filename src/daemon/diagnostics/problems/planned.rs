@@ -8,6 +8,8 @@
 //! | Is ephemeral | Ignored | Ignored while it is down, and in its first minute | Reported | Reported only by the member |
 //! | Left or announced a restart in the last minute | Reported | Ignored | Ignored | Reported |
 //! | Announced a restart in the last ten minutes, and is not back | Only `restart-overdue` | Ignored | Reported | Reported |
+//!
+//! An *ephemeral* member has declared that it comes and goes, so the cluster forgets it soon after it has ended.
 
 use std::time::Duration;
 
@@ -16,7 +18,8 @@ use crate::member::Status;
 use crate::node::MemberView;
 use crate::telemetry::incidents::{Incidents, RESTART_TIME};
 
-/// The time for which a member is expected back from an announced restart.
+/// The time for which a member is expected back from an announced restart. It may have been scaled down instead, so the
+/// wait must end.
 const AWAITED_FOR: Duration = Duration::from_secs(600);
 
 /// The ways in which an absence shows.
@@ -41,7 +44,8 @@ pub(crate) struct Plans {
     is_down_or_new: bool,
     /// Whether it has just left or announced a restart.
     is_restarting: bool,
-    /// Whether it has announced a restart and not returned, which is a problem of its own.
+    /// Whether it has announced a restart and not returned. The problem `restart-overdue` reports that, in place of its
+    /// symptoms.
     pub(super) is_awaited: bool,
 }
 
@@ -82,7 +86,8 @@ impl Plans {
         }
     }
 
-    /// The circumstances that a member's row shows to a client.
+    /// The circumstances that a member's row in the API shows, which are only its maintenance and whether it is
+    /// ephemeral.
     pub(crate) fn listed(member: &Member<'_>) -> Self {
         Plans {
             in_maintenance: member.maintenance.is_some(),

@@ -13,6 +13,8 @@ use crate::member::{Health, NodeName};
 use crate::node::Loss;
 use crate::telemetry::incidents::Incidents;
 
+/// The problems of the services in `table`, and of the `losses`: services whose last instance was failing when it
+/// disappeared.
 pub(crate) fn find(
     table: ServiceTable<'_>,
     incidents: &Incidents,
@@ -32,7 +34,8 @@ pub(crate) fn find(
     listed.chain(unlisted.map(lost)).collect()
 }
 
-/// Adds the services that get a last resort to the problem of an isolated node, which lists none as down.
+/// Extends the problem of an isolated node, which lists no service as down. It names the services for which lookups
+/// offer the instances of lost members as a last resort, because those may still be running.
 pub(crate) fn name_last_resorts(problem: &mut Problem, table: ServiceTable<'_>) {
     let has_last_resort = |name: &&str| {
         table.decide(table.instances(name), Policy::default()).tier == Some(Tier::InDoubt)
@@ -94,7 +97,8 @@ pub(crate) fn flapping((service, instances): (String, Vec<(NodeName, String)>)) 
     }
 }
 
-/// A listed service without a healthy instance is down, even if that was planned.
+/// The problem of the service `name`, if any. Without a healthy instance it is down, even if that was planned.
+/// Otherwise only unplanned failures make it degraded.
 fn of_service(table: ServiceTable<'_>, name: &str, incidents: &Incidents) -> Option<Problem> {
     let all = Vec::from_iter(table.instances(name));
     let mut failing = table
@@ -125,7 +129,8 @@ fn of_service(table: ServiceTable<'_>, name: &str, incidents: &Incidents) -> Opt
         )
     };
 
-    // The reason of a last resort tells the operator that the service still gets traffic.
+    // The problem quotes one instance. One that is offered as a last resort is preferred, because its reason tells the
+    // operator that the service still gets traffic. `rev` makes the first of equal ones win.
     let (worst, verdict) = failing
         .iter()
         .rev()
@@ -142,7 +147,7 @@ fn of_service(table: ServiceTable<'_>, name: &str, incidents: &Incidents) -> Opt
     );
     let problem = Problem::new(kind, title, detail, "see `rumord service list`").about(member);
 
-    // An outage follows from the death of members only if all of these are dead.
+    // An outage names all of its hosts, because it counts as a mere consequence of deaths only if all of them are dead.
     let hosts = failing
         .iter()
         .map(|(instance, _)| &instance.host.member.name);

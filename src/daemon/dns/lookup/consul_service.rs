@@ -35,6 +35,7 @@ pub(crate) fn endpoint(cx: Context<'_>, advertised: Option<IpAddr>) -> Option<(u
         served.retain(|(ip, _)| !ip.is_loopback());
     }
     let &(best, port) = served.first()?;
+    // An SRV record has one port, so the other family's address must use the same.
     let other = served
         .iter()
         .find(|&&(ip, other_port)| ip.is_ipv4() != best.is_ipv4() && other_port == port);

@@ -1,7 +1,7 @@
-//! Tries the recursors in the configured order.
+//! Tries the recursors, the upstream name servers, in the configured order.
 //!
-//! The order never changes, because the first may know private names that the others deny. For the
-//! same reason it always gets the whole timeout: one unanswered name says nothing about the next.
+//! The order never changes, because the first recursor may know private names that the others deny. For the same
+//! reason, it gets the whole timeout even if it has just failed: it may have been slow for only that one domain name.
 
 use std::io;
 use std::net::SocketAddr;
@@ -23,7 +23,7 @@ pub(super) const DEADLINE: Duration = Duration::from_millis(4500);
 pub(super) const TIMEOUT: Duration = Duration::from_secs(2);
 const CLIENT: Client = Client {
     timeout: TIMEOUT,
-    // This exceeds the advertised size, which some servers ignore.
+    // Queries advertise a limit of 1,232 bytes, but some servers send more.
     datagram_bytes: 4096,
 };
 
@@ -80,6 +80,9 @@ impl Recursor {
         let accept = |reply: &[u8]| query.accept(id, reply);
         match CLIENT.exchange(self.address, &bytes, accept).await? {
             Reply::Whole(response) => Ok(response),
+            // The UDP response was truncated, and the retry over TCP ended in `failure`. Some networks block TCP to
+            // their name servers, so a part with answers is used. The next recursor might deny a private name that this
+            // one knows.
             Reply::Truncated(part, _) if part.has_answers() => Ok(part),
             Reply::Truncated(_, failure) => Err(failure),
         }

@@ -1,4 +1,4 @@
-//! A bounded set of running lookups, in which equal queries share one.
+//! A bounded set of running lookups at the recursors, the upstream name servers. Equal queries share one lookup.
 //!
 //! Sharing also ends forwarding loops. A query that a recursor sends back to this agent joins the
 //! lookup that caused it, and both time out.
@@ -21,8 +21,8 @@ use crate::util::task::spawn_boxed;
 
 /// Maximum clients that wait for one lookup, so that one silent name leaves room for others.
 const WAITERS_MAX: usize = 256;
-/// The age from which a lookup gives way to a new one. Evicting younger ones could keep a loop
-/// running, because their queries may not have come back yet.
+/// When the set is full, its oldest lookup gives way to a new one from this age. Evicting a younger one could keep a
+/// forwarding loop running, because its query may not have come back yet.
 const EVICTION_AGE: Duration = Duration::from_millis(500);
 /// How long a timeout is remembered (RFC 9520), so that a loop's late queries do not restart it.
 const TIMEOUT_MEMORY: Duration = Duration::from_secs(1);
@@ -67,6 +67,7 @@ impl Lookups {
         let now = Instant::now();
         running.retain(|lookup| !lookup.ticket.has_expired(now));
         if let Some(Lookup { ticket, .. }) = running.iter().find(|lookup| lookup.query == *query) {
+            // Each waiting client holds a clone of the ticket.
             return (Arc::strong_count(&ticket.0) <= WAITERS_MAX).then(|| ticket.clone());
         }
         if running.len() >= self.capacity {
@@ -88,6 +89,7 @@ impl Lookups {
         let task = spawn_boxed(async move {
             let response = failover.ask(&asked).await.map(Arc::new);
             let mut expires = Instant::now();
+            // A failure that took this long was a timeout. A quick one, such as a refusal, is not remembered.
             if response.is_none() && expires >= started + TIMEOUT / 2 {
                 expires += TIMEOUT_MEMORY;
             }

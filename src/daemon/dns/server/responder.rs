@@ -15,7 +15,8 @@ use crate::daemon::services::cluster_catalog::{Catalog, View};
 use crate::telemetry::Metrics;
 use crate::telemetry::counters::DnsOutcome;
 
-/// Maximum random choices among a service's host names, to find one whose lookup has not just failed.
+/// Maximum random choices among a service's host names, to find one whose lookup has not just failed. If half of the
+/// names fail, so many draws almost never all miss.
 const DRAWS_MAX: u64 = 16;
 
 /// The zone and the source of its records.
@@ -96,6 +97,8 @@ impl Responder {
         // If randomness is unavailable, the order is fixed.
         let seed = getrandom::u64().unwrap_or_default();
         let draw = |attempt| prepare(bytes, cx, Catalog::of(&view), seed ^ attempt);
+        // Each seed may choose another of the service's host names for the CNAME. If all draws have just failed, draw 0
+        // is used anyway.
         let promising = (1..DRAWS_MAX).map(draw).find(|prepared| {
             !prepared
                 .as_ref()
@@ -112,6 +115,7 @@ impl Responder {
     }
 
     pub(crate) fn finish(&self, Resumed(mut draft, responses): Resumed) -> Option<Vec<u8>> {
+        // The result for an instance's host name is remembered, so that later answers can avoid a name that fails.
         if let Some((Need::Alias, [query])) = draft.need() {
             let has_failed = responses.received.is_empty() && !responses.has_ipv4;
             self.options

@@ -1,4 +1,4 @@
-//! Remembers the host names of instances for which no recursor has responded.
+//! Remembers the host names of instances for which no recursor (upstream name server) has responded.
 //!
 //! Forwarded queries do not count, because any client can ask for a domain that is broken.
 //!
@@ -20,6 +20,7 @@ use crate::util::mutex::locked;
 const MEMORY: Duration = Duration::from_mins(5);
 /// How long other instances are preferred after a failure.
 const AVOIDANCE: Duration = Duration::from_secs(10);
+/// The failures that are remembered. The problem names all of them in one line.
 const LOOKUPS_MAX: usize = 10;
 
 /// The names and types whose last lookup failed. The latest is first.

@@ -6,14 +6,15 @@ use super::{ADDRESS, DnsName, NAME_SERVER, NEARBY, NODE, SERVICE, Zone};
 
 /// The other labels, if the last of the `labels` below the zone stands for the cluster.
 ///
-/// A cluster may have the name of a subdomain. The label then means the subdomain, except that `nearby`
-/// means the cluster wherever a cluster's name can stand.
+/// A cluster may be named like a subdomain. `node`, `service` and `addr` then always mean the subdomain. `nearby` means
+/// the cluster if it stands alone or follows a subdomain, as in `web.service.nearby`.
 pub(crate) fn strip<'a>(labels: &'a [Vec<u8>], cluster: &str) -> Option<&'a [Vec<u8>]> {
     let (last, rest) = labels.split_last()?;
     let is_cluster =
         last.eq_ignore_ascii_case(cluster.as_bytes()) && !is_any(last, &[NODE, SERVICE, ADDRESS]);
     let can_follow = match rest.last() {
         Some(label) => is_subdomain(label),
+        // A lone `ns` is the zone's name server, even if the cluster has that name.
         None => last != NAME_SERVER.as_bytes(),
     };
     (is_cluster && can_follow).then_some(rest)

@@ -23,7 +23,8 @@ use crate::store::outbox::{MemberCalls, Outbox, Subject, Target};
 
 /// Minimum time between comparisons, and between attempts to use the outbox.
 const INTERVAL: Duration = Duration::from_millis(100);
-/// The time that a restarted node's table takes to fill once the node has stopped looking for peers.
+/// The time that a restarted node's table takes to fill once the node has stopped looking for peers. Until then, a
+/// member that is missing from it is not reported as failed.
 const FILLING: Duration = Duration::from_secs(5);
 
 /// The body of one delivery: an event and the members that it applies to.
@@ -43,7 +44,7 @@ pub(crate) async fn watch(
     let mut reported = resume(outbox.as_ref()).await;
     let mut targets = current.borrow_and_update().clone();
     let mut changes = node.changes();
-    let mut returned = Instant::now();
+    let mut last_searching = Instant::now();
 
     loop {
         changes.mark_unchanged();
@@ -53,16 +54,17 @@ pub(crate) async fn watch(
             return;
         }
         if snapshot.view() == crate::protocol::ClusterView::Searching {
-            returned = Instant::now();
+            last_searching = Instant::now();
         }
 
         let mut batch = MemberCalls::default();
         let known = std::mem::replace(&mut targets, current.borrow_and_update().clone());
+        // A new or changed handler first learns of all running members.
         for target in targets.iter().filter(|target| !is_among(target, &known)) {
             batch.add(target, Event::Join, &reported.running());
         }
 
-        let is_complete = returned.elapsed() >= FILLING;
+        let is_complete = last_searching.elapsed() >= FILLING;
         for (event, members) in reported.advance(&snapshot.members, is_complete) {
             batch.record(event, &members);
             for target in &targets {
@@ -79,12 +81,15 @@ pub(crate) async fn watch(
         tokio::select! {
             Ok(()) = changes.changed() => {}
             Ok(()) = current.changed() => {}
+            // The end of `FILLING` causes no change, so the loop polls while a member of the last run is unaccounted
+            // for.
             () = sleep(INTERVAL), if reported.is_waiting() => {}
             else => return,
         }
     }
 }
 
+/// Loads the members that the handlers knew as running when the last run ended.
 async fn resume(outbox: &dyn Outbox) -> Reported {
     loop {
         if let Ok(bodies) = outbox.running_members().await {
@@ -125,6 +130,7 @@ impl MemberCalls {
         }
     }
 
+    /// Updates the stored list of running members, from which the next run resumes.
     fn record(&mut self, event: Event, members: &[Member]) {
         let is_running = matches!(event, Event::Join | Event::Update);
         self.running.extend(members.iter().map(|member| {

@@ -37,7 +37,7 @@ impl Event {
 
 #[derive(Clone, Copy, PartialEq)]
 enum State {
-    /// Alive or suspect.
+    /// Alive or suspect, in the run that has this generation.
     Running(Generation),
     /// Running when this agent last stopped, and not seen since.
     Awaited,
@@ -82,7 +82,8 @@ impl Reported {
             |event, member: &Member| events.entry(event).or_default().push(member.clone());
         let mut previous = std::mem::take(&mut self.0);
 
-        // A stored row is shown as dead only because nothing is known yet.
+        // A member that is known only from the data directory is listed as dead until it is heard of. That counts as a
+        // failure only once the table is complete.
         for view in table.iter().filter(|view| is_complete || !view.stored) {
             let state = match view.status {
                 Status::Alive | Status::Suspect => State::Running(view.generation),
@@ -138,7 +139,7 @@ fn compare(
             emit(Event::Failed, old);
             emit(Event::Join, member);
         }
-        // A restart that the handlers did not see as a failure is no join.
+        // The member has kept running, or has restarted without the handlers seeing a failure. Neither is a join.
         (Some((State::Running(_), old)), State::Running(_)) => {
             if old != member {
                 emit(Event::Update, member);

@@ -1,7 +1,8 @@
 //! Decides what clients may do without a token or certificate.
 //!
-//! Only the connection's peer address grants rights. Headers can take them away, because two
-//! programs in a listed network send requests for others: browsers and health checks.
+//! Only the connection's peer address grants rights. Headers can take them away, because two kinds of program send
+//! requests on behalf of others, even from a network that `http_write_from` lists: browsers, and rumord's own health
+//! checks.
 
 use std::net::IpAddr;
 use std::sync::atomic::Ordering;
@@ -66,7 +67,7 @@ fn zone_of(settings: &AgentConfig) -> String {
     zone.trim_end_matches('.').to_ascii_lowercase()
 }
 
-/// The routes that an address alone does not open.
+/// A reason why a route needs a credential, even from a client whose address allows other requests.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Restriction {
     /// The read shows event payloads or the output of handlers. By default, it needs a credential beyond loopback.
@@ -77,11 +78,11 @@ pub(crate) enum Restriction {
 
 /// The rule for writes without credentials.
 pub(crate) enum Anonymous {
-    /// The address of a client makes no difference.
+    /// No networks are listed, so the address of a client makes no difference, and only its credentials count.
     Unrestricted,
     /// Nothing identifies clients, so only loopback addresses accept writes.
     OnLoopback,
-    /// The listed networks have scopes.
+    /// The networks in `http_write_from` may write within their scopes, if the request names this agent as its host.
     From(WriteNetworks, OwnNames),
 }
 
@@ -152,8 +153,8 @@ impl Anonymous {
 }
 
 impl OwnNames {
-    /// Whether no web page can have rebound `host` to this agent. Hosts in the local network can
-    /// claim private names, so those are not accepted from browsers.
+    /// Whether `host` is safe from DNS rebinding, in which a web page points its own name at this agent. Hosts in the
+    /// local network can claim private names, so those are not accepted from browsers.
     fn include(&self, host: &str, is_browser: bool) -> bool {
         let host = host.trim_end_matches('.');
         let is_fixed = host.parse::<IpAddr>().is_ok()

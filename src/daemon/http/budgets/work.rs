@@ -1,4 +1,7 @@
 //! Runs computations whose cost depends on the request, without blocking the runtime.
+//!
+//! Only a few jobs run at once, each in a *turn* on a blocking thread. A job reports its work to a [`Meter`] in *steps*
+//! of roughly 10 ns, and is stopped when it has used up its *slice* of processor time.
 
 use std::cell::Cell;
 use std::sync::Arc;
@@ -23,7 +26,7 @@ pub(crate) const NO_TURN: Shortage = Shortage(
 );
 /// The nominal duration of one step.
 const STEP_NANOS: u128 = 10;
-/// The clock is read once in this many steps.
+/// The clock is read once in this many steps, about 20 µs of work, so that reading it costs little.
 const STEPS_PER_CHECK: usize = 2048;
 
 /// The reason for a computation.
@@ -48,7 +51,9 @@ pub(crate) enum Lane {
 pub(crate) struct Meter {
     /// The most steps that may be taken at once.
     steps_max: usize,
+    /// The steps since the clock was last read.
     unchecked: Cell<usize>,
+    /// The earliest time at which the slice can be over. Processor time needs a system call, so it is not read before.
     next_check: Cell<Instant>,
     /// The thread's processor time at which the slice ends.
     cpu_end: Duration,
@@ -88,6 +93,7 @@ impl Meter {
             return Ok(());
         }
         if self.is_spent.get() || steps > self.steps_max || self.is_over() {
+            // Every later call then skips the fast path above, and fails too.
             self.unchecked.set(STEPS_PER_CHECK);
             self.is_spent.set(true);
             return Err(Spent);
@@ -141,6 +147,7 @@ impl Workers {
         let turn = match cause {
             Cause::Request => self.budgets.wait(turns, 1).await?,
             Cause::Change => {
+                // Only one woken query is in the queue at a time, so that a new request never waits behind thousands.
                 let _next = woken.lock().await;
                 turns.acquire(1).await
             }
@@ -150,6 +157,7 @@ impl Workers {
             Meter::new(SLICE).attempt(job)
         });
         result.await.map_err(|_| interrupted())?.unwrap_or_else(|| {
+            // This only counts the refusal. The client gets the more specific error.
             drop(self.budgets.refuse(NO_TURN));
             Err(Spent.into())
         })

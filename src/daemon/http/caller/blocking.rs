@@ -12,19 +12,21 @@ use crate::daemon::services::cluster_catalog::{Topic, View};
 /// A read that waits until its result differs from the one that the client holds.
 pub(crate) struct Blocking<'a> {
     pub(crate) caller: &'a Caller,
-    /// Its version must be the index of `topic`.
+    /// The cached result. Its version must be the index of `topic`.
     pub(crate) read: &'a CachedRead<'a>,
+    /// The part of the catalog whose changes wake the read.
     pub(crate) topic: Topic,
 }
 
-/// The highest index that this node has given out: the table's, unless the catalog has changed
-/// ahead of it.
+/// The highest index that this node has given out. That is the member table's, unless the service catalog has changed
+/// since.
 pub(crate) fn latest_index(view: &View) -> u64 {
     view.snapshot.index.max(view.index(Topic::All))
 }
 
 impl Blocking<'_> {
-    /// Blocks for the time that `patience` returns for the result's current index, if any.
+    /// Waits for the result to change. `patience` gets the result's current index, and returns how long to wait, or
+    /// `None` if the client does not have that result yet.
     ///
     /// Returns the result's index, and its content if that is at hand. An error from `view` ends
     /// the wait.
@@ -38,6 +40,7 @@ impl Blocking<'_> {
         let Some(timeout) = patience(known) else {
             return Ok((known, content));
         };
+        // The content counts against the memory budget, so it is not held during the wait.
         drop(content);
 
         let changed = async {
@@ -59,6 +62,7 @@ impl Blocking<'_> {
             .caller
             .block(tokio::time::timeout(timeout, changed))
             .await?;
+        // A timeout or an interruption is no error: the client gets the current result.
         let found = waited.and_then(Result::ok).unwrap_or(Ok(None))?;
         match found {
             Some(found) => Ok(found),

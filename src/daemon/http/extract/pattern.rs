@@ -1,4 +1,7 @@
 //! Regular expressions from clients. Compiling and matching count against a [`Meter`].
+//!
+//! The meter bounds the processor time of a request. It cannot interrupt the regex engine, so the worst case is
+//! estimated in steps of about 10 ns and charged in advance.
 
 use std::cell::RefCell;
 
@@ -11,7 +14,7 @@ use crate::daemon::http::budgets::work::{Meter, Spent};
 
 /// The cost of compiling one byte of a pattern, in steps of the [`Meter`].
 const STEPS_PER_BYTE: usize = 256;
-/// The cost of adding the other case to a class that may hold every character.
+/// The cost of making a class ignore case, if it may hold every character. That takes a step for each.
 const STEPS_PER_WIDE_CLASS: usize = char::MAX as usize;
 
 /// The meaning of a pattern.
@@ -82,16 +85,18 @@ impl Pattern {
 
     pub(crate) fn is_match(&self, text: &str, meter: &Meter) -> Result<bool, Spent> {
         let states = self.machine.get_nfa().states().len();
+        // At worst, the Pike VM visits every state at every position.
         meter.spend(states.saturating_mul(text.len() + 1))?;
         Ok(self.machine.is_match(&mut self.cache.borrow_mut(), text))
     }
 }
 
-/// Spells out the classes of a pattern, and estimates the cost of compiling it.
+/// Rewrites a pattern before it is compiled, and estimates the cost of compiling it. For Go's dialect, it replaces
+/// `\d`, `\s`, `\w` and `\b` with their ASCII forms.
 ///
-/// Ignoring case visits every character of a class, which is over a million for `[\S]`. The
-/// compiler skips a class whose parts it has visited, and visits a negated part before negating it,
-/// so each part gets brackets of its own.
+/// To ignore case, the compiler visits every character of a class, which is over a million for `[\S]`. It avoids that
+/// if each part of the class has brackets of its own: it then visits a part before negating it, and does not visit the
+/// whole class again. The rewriter therefore adds such brackets.
 struct Rewriter<'a> {
     dialect: Dialect,
     source: &'a str,
@@ -124,7 +129,8 @@ impl Rewriter<'_> {
     }
 
     fn range(&mut self, span: &Span, start: char, end: char) {
-        // Other patterns need no brackets, and may hold raw bytes.
+        // A pattern that respects case needs no brackets. It may also hold raw bytes, which this would turn into
+        // characters.
         if self.ignores_case {
             let (start, end) = (u32::from(start), u32::from(end));
             self.replace(span, &format!(r"[\x{{{start:x}}}-\x{{{end:x}}}]"));
@@ -132,6 +138,7 @@ impl Rewriter<'_> {
         }
     }
 
+    /// Charges for the case folding of this many `characters`, if the pattern may ignore case.
     fn fold(&mut self, characters: usize) {
         if self.ignores_case {
             self.steps = self.steps.saturating_add(characters);

@@ -9,7 +9,7 @@ use axum::http::request::Parts;
 use crate::daemon::http::error::ApiError;
 use crate::util::value;
 
-/// Maximum length of a value.
+/// Maximum length of a value. It is a generous bound, which also limits the cost of a filter.
 const VALUE_BYTES_MAX: usize = 1024;
 
 /// The query's parameters in the order given.
@@ -111,7 +111,7 @@ pub(crate) fn split_tag(tag: &str) -> (&str, Option<&str>) {
     }
 }
 
-/// Parses the value of the boolean parameter `name`.
+/// Parses the value of the boolean parameter `name`. The spellings are those of Go, which Consul's clients may send.
 pub(crate) fn parse_flag(name: &str, value: Option<&str>) -> Result<bool, ApiError> {
     match value {
         Some("" | "1" | "t" | "T" | "true" | "TRUE" | "True") => Ok(true),

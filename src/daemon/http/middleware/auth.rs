@@ -26,10 +26,11 @@ const CONSUL_TOKEN: &str = "x-consul-token";
 /// The reason to count and the response to send.
 pub(super) type Denial = (Refusal, ApiError);
 
-/// The token and the certificate's principal that came with a request.
+/// The credentials that came with a request.
 pub(super) struct Proof {
     /// Empty, and so invalid, if the `Authorization` header is malformed.
     token: Option<Zeroizing<Vec<u8>>>,
+    /// The principal, or client's name, in the connection's verified certificate.
     certified: Option<String>,
     /// The scopes that `http_write_from` grants, if that setting applies.
     network: Option<Result<Scopes, Unlisted>>,
@@ -51,6 +52,7 @@ impl Proof {
                 .map(<[u8]>::to_vec)
                 .or_else(|| consul_token(request, in_query))
                 .or(Some(Vec::new())),
+            // Two `Authorization` headers are ambiguous, and count as an invalid token.
             (Some(_), Some(_)) => Some(Vec::new()),
         };
         request.headers.remove(header::AUTHORIZATION);
@@ -63,6 +65,7 @@ impl Proof {
         }
     }
 
+    /// Whether it has the token that the agent gives to root and to its own user.
     pub(super) fn is_admin(&self, credentials: &Credentials) -> bool {
         let both = credentials.admin.as_ref().zip(self.token.as_ref());
         both.is_some_and(|(admin, token)| admin.matches(token))
@@ -87,6 +90,7 @@ impl Proof {
                 (principal.to_owned(), scopes)
             }
             (Some(tokens), None, Some(name)) => (name.clone(), tokens.scopes_of_certificate(name)),
+            // Without a token file, nothing assigns scopes, and a token is ignored.
             (None, _, Some(name)) => (name.clone(), Scopes::all()),
             (_, _, None) => match restriction {
                 Some(restriction) => return Err(no_credential(credentials, restriction)),
@@ -96,6 +100,8 @@ impl Proof {
         Ok((Principal(principal), scopes))
     }
 
+    /// The scopes of a client without credentials. If it has none, the error asks for a credential where one would
+    /// help, except that a refused host name is reported as such.
     fn anonymous_scopes(&self, credentials: &Credentials) -> Result<Scopes, Denial> {
         let forbidden = |refusal, reason: &Unlisted| {
             let error = ApiError::new(StatusCode::FORBIDDEN, reason.to_string());

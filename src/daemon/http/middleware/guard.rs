@@ -28,7 +28,8 @@ use crate::daemon::services::checks::MARKER_HEADER;
 use crate::daemon::settings::HttpWrites;
 use crate::telemetry::counters::Refusal;
 
-/// Checks `Host`, and recognises health checks.
+/// Checks `Host`, and recognises the requests of rumord's own health checks. A client that registers a check chooses
+/// its request, so a check must not have the rights of the agent's host.
 pub(crate) fn admit(app: &Agent, peer: &Peer, request: &Request) -> Result<(), ApiError> {
     // The whole connection is marked, because a check's body could pass for a second request.
     if request.headers().contains_key(MARKER_HEADER) {

@@ -39,7 +39,7 @@ const FULL_RETRY_SECONDS: u32 = 60;
 /// The response headers that are replayed.
 const STORED_HEADERS: [HeaderName; 3] = [header::CONTENT_TYPE, header::LOCATION, header::ETAG];
 
-/// The authenticated client, which scopes its keys. Empty if authentication is off.
+/// The name of the authenticated client. Each has idempotency keys of its own. Empty if authentication is off.
 #[derive(Clone, Default, Debug)]
 pub(crate) struct Principal(pub(crate) String);
 
@@ -56,6 +56,7 @@ pub(crate) enum KeyMode {
 #[derive(Clone)]
 pub(crate) struct Idempotency {
     pub(crate) app: Agent,
+    /// How the route records its keys.
     pub(crate) once: KeyMode,
     /// The route's body limit, in bytes.
     pub(crate) body_max: usize,
@@ -97,6 +98,7 @@ pub(crate) async fn once(
 
     // The task outlives a disconnected client, and shutdown waits for this lock.
     let working = rule.app.working.clone().read_owned().await;
+    // The request's share of the memory budget must last as long as that task.
     let charge = request.extensions().get::<Charge>().cloned();
     let work = async move {
         let response = lease(App::clone(&rule.app), keyed, request, next).await;
@@ -115,15 +117,18 @@ fn of_request(request: &Request, body: &Bytes) -> [u8; 32] {
     fingerprint(request.method().as_str(), target, body)
 }
 
+/// Runs the handler if this request can claim the key. Otherwise responds with the stored response, or the reason why
+/// there is none.
 async fn lease(app: App, keyed: Keyed, request: Request, next: Next) -> Response {
     match app.store.begin(keyed.clone(), RETRY_WAIT).await {
-        Outcome::Begun(token) => work(app, keyed, token, next.run(request).await).await,
+        Outcome::Begun(token) => settle(app, keyed, token, next.run(request).await).await,
         outcome => respond(&app, outcome),
     }
 }
 
-/// Stores a final response, or releases the key so that a retry runs again.
-async fn work(app: App, keyed: Keyed, token: Token, response: Response) -> Response {
+/// Stores a final response, or releases the key so that a retry runs again. `token` proves this request's claim to the
+/// key.
+async fn settle(app: App, keyed: Keyed, token: Token, response: Response) -> Response {
     let (parts, body) = response.into_parts();
     // Only the streamed replies to a query can exceed the limit. A retry must not repeat the query.
     let Ok(bytes) = to_bytes(body, RESPONSE_BYTES_MAX).await else {
@@ -146,7 +151,8 @@ async fn work(app: App, keyed: Keyed, token: Token, response: Response) -> Respo
     Response::from_parts(parts, Body::from(bytes))
 }
 
-/// Whether a response with this status is replayed to retries.
+/// Whether a response with this status is replayed to retries. The others may have a different outcome next time, for
+/// example after a change of credentials, headers or load.
 pub(crate) fn is_final(status: StatusCode) -> bool {
     !status.is_server_error()
         && !matches!(

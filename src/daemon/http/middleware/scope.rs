@@ -2,6 +2,8 @@
 //!
 //! The name of a lock is in the path and is checked here. The name of a service depends on the
 //! registry's state, so the registry checks it; see [`Scoped`].
+//!
+//! A scope is a part of the API that a credential may use, such as `read` or `services:web`.
 
 use std::sync::Arc;
 
@@ -37,7 +39,9 @@ pub(crate) struct Requirement {
     pub(crate) scope: Scope,
     /// Whether [`Scope::Read`] suffices too.
     pub(crate) is_read: bool,
+    /// Set if the client's address is not enough for this route.
     pub(crate) restriction: Option<Restriction>,
+    /// Whether the query parameter `token` counts, as on Consul's routes.
     pub(crate) token_in_query: bool,
 }
 
@@ -128,6 +132,7 @@ pub(crate) async fn authorize(
 
     let metrics = required.app.metrics.clone();
     let name = path.map(|Path(name)| name).unwrap_or_default();
+    // `http_write_from` applies only to writes.
     let network_scopes = if required.is_read {
         None
     } else {
@@ -176,6 +181,8 @@ impl FromRequestParts<Agent> for LocalChecks {
     async fn from_request_parts(parts: &mut Parts, app: &Agent) -> Result<Self, ApiError> {
         let peer = parts.extensions.get::<Arc<Peer>>();
         let is_local = peer.is_some_and(|peer| peer.is_local());
+        // `Latest` is the full output of the last run, and `Masked` the same without secrets. `Gossiped` is only what
+        // every member sees anyway.
         let output = match app.access.reads {
             HttpReads::Open | HttpReads::Authenticated => Output::Latest,
             HttpReads::Auto if Proof::take(parts, true, None).may_read_all(&app.credentials) => {

@@ -75,6 +75,7 @@ impl Components {
         for (name, property) in schema["properties"].as_object().into_iter().flatten() {
             properties.entry(name).or_insert_with(|| property.clone());
         }
+        // A flattened `Option` is a `oneOf`. Its properties are allowed, but none is required.
         for alternative in list("oneOf") {
             self.collect_properties(alternative, properties);
         }

@@ -12,7 +12,7 @@ use crate::daemon::http::budgets::{Limit, Permit};
 
 /// Responses up to this size need no budget, because a socket takes them at once.
 pub(crate) const SMALL_BYTES: usize = 16 * 1024;
-/// The largest response that is buffered.
+/// The largest response that is buffered. Two of them fit the budget of 16 MiB, with room to spare for smaller ones.
 const BUFFER_BYTES_MAX: usize = 6 << 20;
 
 /// A complete response body.
@@ -20,6 +20,7 @@ const BUFFER_BYTES_MAX: usize = 6 << 20;
 pub(crate) struct Buffer {
     chunks: Vec<Vec<u8>>,
     len: usize,
+    /// The hash of the body, if the rendering function asked for one.
     pub(crate) hash: Option<u64>,
     permits: Vec<Permit>,
 }

@@ -51,7 +51,7 @@ impl<'a> Output<'a> {
         self.hash = Some(0);
     }
 
-    /// Makes a change of `value` count as a change of the output.
+    /// Mixes `value` into the hash without writing it, so that its change ends a blocking query.
     pub(crate) fn depend_on(&mut self, value: impl std::hash::Hash) {
         use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
         let hasher = BuildHasherDefault::<DefaultHasher>::new();
@@ -88,11 +88,12 @@ impl<'a> Output<'a> {
         self.text("]")
     }
 
-    /// A sink that has had enough is no failure.
+    /// Converts the result of a write. It is no failure if the sink has had enough.
     #[inline]
     fn outcome(&self, result: serde_json::Result<()>) -> Result<(), ApiError> {
         match result {
             Err(error) if !self.is_closed => {
+                // If the write failed because the time ran out, this returns that error instead.
                 self.meter.spend(0)?;
                 Err(error.into())
             }
@@ -100,6 +101,8 @@ impl<'a> Output<'a> {
         }
     }
 
+    /// Writes `bytes` that exceed the chunk's capacity. The first chunk grows by doubling, so that a small response
+    /// stays small. Later ones get their full size at once.
     #[cold]
     fn write_slowly(&mut self, mut bytes: &[u8]) -> io::Result<()> {
         while !self.is_closed {

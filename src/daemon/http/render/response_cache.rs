@@ -1,4 +1,5 @@
-//! Remembers the result of each read and the index at which it last changed.
+//! Remembers the result of each read and the index at which it last changed. A blocking query sends the index of the
+//! result that it has, and waits until that result has another.
 //!
 //! A result is rendered again only after its data has changed, and once for all equal reads. If it
 //! comes out the same, it keeps its index, so the clients that hold that index stay blocked.
@@ -33,10 +34,12 @@ pub(crate) struct ResponseCache {
     budgets: Arc<Budgets>,
     renderer: Arc<Renderer>,
     entries: Mutex<Entries>,
+    /// The size of all cached bodies.
     body_bytes: Arc<AtomicUsize>,
     latest: Mutex<NumberedSnapshot>,
 }
 
+/// The snapshot that `version_of` saw last, and the version that it got.
 #[derive(Default)]
 struct NumberedSnapshot {
     snapshot: Weak<Snapshot>,
@@ -159,8 +162,8 @@ impl ResponseCache {
         }
     }
 
-    /// A version for results that show any part of the snapshot from `load`. The snapshot's own
-    /// index does not cover its samples.
+    /// A version for results that show any part of the snapshot from `load`. It rises with every new snapshot, whereas
+    /// the snapshot's own index ignores measurements such as round-trip times.
     pub(crate) fn version_of(&self, load: impl FnOnce() -> Arc<Snapshot>) -> u64 {
         let mut latest = locked(&self.latest);
         let snapshot = load();
@@ -257,6 +260,7 @@ impl CachedRead<'_> {
     }
 
     async fn refresh(&self, cause: Cause, _claim: Claim<'_>) -> Result<(u64, Content), ApiError> {
+        // The old body is outdated, and its memory may be needed for the new one.
         locked(&self.entry.rendered).body = None;
         let (mut stamp, content) = self
             .cache
@@ -273,6 +277,7 @@ impl CachedRead<'_> {
                     .renderer
                     .hash(self.lane, cause, &self.render)
                     .await;
+                // Hashing is a second run, which may have seen later data.
                 stamp = hashed.map_or(stamp, |(later, _)| later);
                 hashed.map(|(_, hash)| hash)
             }
@@ -294,13 +299,15 @@ impl CachedRead<'_> {
 }
 
 impl Rendered {
-    /// Notes a blocking query. The first one renders a result again that has no hash yet.
+    /// Notes a blocking query, which needs a hash to recognize an unchanged result. If there is none yet, the first
+    /// such query discards the stamp, so that the result is rendered again.
     fn watch(&mut self) {
         if !std::mem::replace(&mut self.is_watched, true) && self.hash.is_none() {
             self.stamp = None;
         }
     }
 
+    /// The index and any cached content, unless the rendering is older than `version`.
     fn since(&self, version: u64) -> Option<(u64, Option<Content>)> {
         let stamp = self.stamp.filter(|stamp| stamp.version >= version)?;
         let content = self.body.as_ref().map(|body| body.content.clone());

@@ -36,7 +36,7 @@ const LIMIT_MAX: u64 = 1000;
 /// Upper limit for the `wait` parameter.
 const WAIT_MAX: Duration = Duration::from_mins(10);
 
-/// The cost of preparing an entry for encoding, in steps of the meter.
+/// The cost of preparing an entry for encoding, in steps of the meter that bounds a request's processor time.
 const STEPS_PER_ENTRY: usize = 64;
 /// The typical size of an encoded entry without its payload.
 const ENTRY_BYTES: usize = 512;
@@ -73,7 +73,7 @@ pub(crate) async fn list(
         return stream::serve(caller, &streams, after, filter);
     }
 
-    // They would keep the connection's read buffer alive during the wait.
+    // The headers would keep the connection's read buffer alive during the wait.
     drop(headers);
     let limit = limit.min(LIMIT_MAX) as usize;
     let held = wait_for_page(&caller, after.unwrap_or(0), limit, &filter, wait).await?;
@@ -194,6 +194,7 @@ impl api::DeliveryState {
             names.dedup();
             names
         };
+        // A member reports a gap if it has given up on a range of events, so it has missed any event in that range.
         let covering = gaps.iter().filter(|(_, range)| range.contains(event));
         let missed = names(covering.map(|(member, _)| member.clone()).collect());
         let gaps = gaps.iter().map(|(member, range)| api::ReportedGap {
@@ -256,8 +257,8 @@ pub(crate) fn last_event_id(headers: &HeaderMap) -> Result<Option<u64>, ApiError
     }
 }
 
-/// Waits for a page with a match or a reset. Returns an empty page when `wait` elapses or the
-/// server stops.
+/// Waits for a page with a match, or with a reset, which tells the client that its cursor is no longer valid. Returns
+/// an empty page when `wait` elapses or the server stops.
 async fn wait_for_page(
     caller: &Caller,
     after: u64,
@@ -289,7 +290,8 @@ async fn wait_for_page(
     Ok(held)
 }
 
-/// Whether `page` ends a blocking read.
+/// Whether `page` ends a blocking read. With a limit of 0, a page never has entries, so any entry after the cursor ends
+/// the read.
 fn is_ready(page: &Page, limit: usize) -> bool {
     !page.entries.is_empty() || page.reset.is_some() || (limit == 0 && page.next != page.head)
 }

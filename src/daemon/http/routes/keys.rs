@@ -88,7 +88,7 @@ pub(crate) async fn change(
         KeyringChange::Remove(id) => format!("removed key {id}"),
     };
 
-    // The record precedes the wait, which ends if the client disconnects.
+    // The change is recorded in the history before the wait for the disk, which is cancelled if the client disconnects.
     let report = app.node.distribute_key_change(change, body.force).await?;
     audit.record(&detail);
 

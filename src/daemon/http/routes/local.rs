@@ -31,6 +31,8 @@ const NODE_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl api::Encryption {
     fn new(sealing: &SealingView) -> Self {
+        // The keys are those of the key file until a command changes them. From then on they are the cluster's
+        // replicated ring.
         let source = if sealing.of_file { "key-file" } else { "ring" };
         let strangers = sealing.strangers.iter();
         api::Encryption {
@@ -81,6 +83,7 @@ impl api::NameConflict {
             other_address: rival.address,
             other_generation: rival.generation.0,
             other_node_id: rival.node_id.to_string(),
+            // The loser of a conflict stops gossiping.
             silent: rival.prevails,
         }
     }

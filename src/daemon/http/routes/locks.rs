@@ -1,4 +1,7 @@
 //! `/v1/locks`: acquires, renews, releases and reads locks.
+//!
+//! The *voters*, three or five agents, grant each lock as a lease with a fencing `token`. A client's `holder` is a
+//! secret that proves its ownership. A holder may also offer a service instance for as long as it has the lease.
 
 mod holdings;
 
@@ -42,14 +45,15 @@ type Name = Result<Path<String>, PathRejection>;
 
 pub(crate) fn routes() -> Vec<Route> {
     const LOCK: &str = "/v1/locks/{name}";
-    // Each puts load on the voters.
+    // Each wait puts load on the voters, so these have a limit of their own.
     let waits = Limit::of_route(512, "too many blocking queries wait for locks; retry later");
     let holdings = Holdings::default();
     vec![
         Route::get("/v1/locks", list, list_doc),
-        // Contenders wait for a lock by reading it.
+        // Contenders wait for a lock by reading it, so the scope `locks` allows this read too.
         Route::new(Scope::Locks, "get", LOCK, get(read), read_doc).with(&waits),
-        // A replayed response would extend a lease at the client but not at the voters.
+        // These writes ignore idempotency keys. A replayed response would extend a lease at the client but not at the
+        // voters.
         Route::post(Scope::Locks, LOCK, acquire, acquire_doc)
             .keys(None)
             .with(&waits)
@@ -105,6 +109,7 @@ struct Holder {
     app: Agent,
     audit: Audit,
     holdings: Holdings,
+    /// The time of the request, from which the offer of its service is counted.
     arrived: Instant,
 }
 
@@ -128,6 +133,7 @@ impl FromRequestParts<Agent> for Holder {
 }
 
 impl Holder {
+    /// This agent's record of the lease, which has its notes in the history and its offered instance.
     fn holding(&self, lock: &str, secret: &str, token: u64) -> Holding {
         let id = LeaseId {
             lock: lock.to_owned(),
@@ -278,6 +284,7 @@ async fn acquire(
         outcome => return Err(refusal(outcome)),
     };
     let holding = holder.holding(&lock.name, &body.holder, lock.token);
+    // A repeated acquisition only renews the lease, and gets no second note in the history.
     if holding.confirm(&lock, service.as_ref()) {
         holding.note("acquired", "");
     }
@@ -352,6 +359,7 @@ async fn release(holder: Holder, path: Name, query: Parameters) -> Result<Status
     let gateway = gateway(&holder.app.locks)?;
 
     let holding = holder.holding(&name, &secret, token);
+    // The instance is withdrawn first, so that it is never offered beside that of the next holder.
     holding.give_up(&holder.app).await;
     match gateway
         .write(Command::Release {

@@ -60,6 +60,7 @@ pub(super) fn holds(
         lists_fields: false,
         meter,
     };
+    // Collecting the names of fields is slow, so only a failure is repeated with them, for its message.
     item.serialize(probe).or_else(|_| {
         probe.lists_fields = true;
         item.serialize(probe)
@@ -73,10 +74,12 @@ struct Probe<'a> {
     field: &'a str,
     /// The rest of the selector.
     path: &'a [String],
-    /// Replaces the comparison by the question whether the value is this string.
+    /// If set, the probe ignores the comparison, and only tells whether the value is this string. That is how map keys
+    /// and list elements are read.
     text: Option<&'a str>,
     /// Whether to collect the names of fields, for an error message.
     lists_fields: bool,
+    /// Bounds the processor time of the request.
     meter: &'a Meter,
 }
 
@@ -90,6 +93,7 @@ struct Scan<'a> {
     is_selected: bool,
     /// The verdict on the selected field, or on the elements so far.
     holds: bool,
+    /// The keys so far, if the probe `lists_fields`.
     fields: Vec<String>,
 }
 
@@ -135,7 +139,8 @@ impl<'a> Probe<'a> {
 }
 
 impl Scan<'_> {
-    /// Looks at an element or a key.
+    /// Counts an element or a key. If the selector ends at this list or map, also notes whether it is the one that
+    /// `contains` looks for.
     fn visit(&mut self, value: &(impl Serialize + ?Sized)) -> Result<(), Mismatch> {
         self.probe.meter.spend(1)?;
         self.is_empty = false;
@@ -220,11 +225,14 @@ impl SerializeMap for Scan<'_> {
         if self.is_found {
             return Ok(self.holds);
         }
+        // The selected key is missing. Among user-defined keys, that counts as empty and fails every other test.
         if MAP_SUFFIXES.iter().any(|suffix| field.ends_with(suffix)) {
             let Comparison { test, negated, .. } = self.probe.comparison;
             return Ok(matches!(test, Test::IsEmpty) != *negated);
         }
         if UNSET_FIELDS.contains(&path[0].trim_start_matches("Service")) {
+            // The type of an omitted field is unknown, so it takes whichever zero value the test expects: `false`, `0`
+            // or "".
             let zero = match &self.probe.comparison.test {
                 Test::Equals(text) if text == "false" || text == "0" => text,
                 _ => "",
@@ -311,6 +319,7 @@ impl<'a> Serializer for Probe<'a> {
             return Ok(text == wanted);
         }
         self.scalar(|test| {
+            // A step of the meter is about 10 ns, which is ample for comparing eight bytes.
             self.meter.spend(text.len() / 8)?;
             Ok(Some(match test {
                 Test::Equals(wanted) => text == wanted,

@@ -7,7 +7,7 @@ use crate::api;
 use crate::api::Note;
 use crate::member::{Check, NodeName};
 
-// Stored notes are recognized by these texts.
+// `restore` recognizes the notes of earlier runs by these texts, so they must not change.
 const DRAINED: &str = "is drained for maintenance";
 const FAILS: &str = "fails the check ";
 const RECOVERED: &str = "no longer fails the check ";

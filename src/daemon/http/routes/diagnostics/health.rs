@@ -65,7 +65,8 @@ pub(crate) fn ready_doc() -> Operation {
         .content(503, "text/plain", string())
 }
 
-/// Any value but a false one counts, because a refused probe could get the agent restarted.
+/// Whether `verbose` is set. An invalid value counts as true, because an error would fail an orchestrator's probe, and
+/// could get the agent restarted.
 fn is_verbose(query: &Parameters) -> Result<bool, ApiError> {
     Ok(parse_flag("verbose", query.one("verbose")?).unwrap_or(true))
 }
@@ -121,6 +122,7 @@ fn explain_others(snapshot: &Snapshot) -> String {
             '-',
             "; /v1/agreement lists the rest (does not affect readiness)",
         ),
+        // No known member lags behind, so this node's own view is what keeps it from converging.
         (false, true) => (
             '-',
             ", but this node's view may be incomplete; see the checks above (does not affect \

@@ -1,4 +1,6 @@
 //! `GET /v1/history`: searches the event log, and puts the agent's notes between its entries.
+//!
+//! Notes are the agent's own records, such as of its stalls and of changes through its API. They have no ids.
 
 mod filter;
 mod service;
@@ -21,7 +23,7 @@ use crate::node::Page;
 const CHUNK: usize = 1024;
 /// A page ends after examining this many entries, even if it is empty, which bounds the cost of a request.
 const EXAMINED_MAX: usize = 32 * CHUNK;
-/// A page ends at this many log entries, or bytes of their payloads.
+/// A page ends at this many log entries, or bytes of their payloads, which bounds its memory.
 const ENTRIES_ENOUGH: usize = 1000;
 const BYTES_ENOUGH: usize = 1 << 20;
 
@@ -76,7 +78,8 @@ async fn search(app: &App, filter: &mut Filter, after: u64) -> Result<Page, ApiE
     if after > 0
         && let Some(service) = filter.service.as_mut()
     {
-        // The end of the previous page may name a host whose status changes on this one.
+        // The filter learns the service's hosts from the entries that it sees. It first sees the end of the previous
+        // page, which may name a host whose status changes on this one.
         let log = app.node.events();
         let from = after.saturating_sub(CHUNK as u64);
         let earlier = app.store.read_across_gaps(log, from, CHUNK).await?;
@@ -86,6 +89,7 @@ async fn search(app: &App, filter: &mut Filter, after: u64) -> Result<Page, ApiE
     }
 
     let mut page = scan(app, filter, after).await?;
+    // Only now are all hosts known, so the status changes of other members can be dropped.
     if let Some(service) = &filter.service {
         page.entries.retain(|entry| service.concerns(entry));
     }

@@ -34,6 +34,7 @@ pub(crate) async fn show(
     let lost = app.node.lost_segments().await.map_err(stopped)?;
     paths.segments_lost = lost.iter().map(ToString::to_string).collect();
 
+    // Each tested member's settings are listed beside this node's, so that the client can compare them.
     for (member, settings) in app.node.shared_settings().await.map_err(stopped)? {
         let settings = settings.iter().map(|(name, value)| (name.into(), value));
         let mut tested = paths.paths.iter_mut();

@@ -22,7 +22,8 @@ use crate::member::Status;
 use crate::node::{MemberView, Snapshot};
 use crate::protocol::PeerRole;
 
-/// The time after a start for which a request waits for the join instead of reporting it.
+/// The time after a start for which a request waits for the join, so that a healthy new agent is not reported as not
+/// joined.
 const JOIN_TIME: Duration = Duration::from_secs(2);
 /// A list up to this length is sent without queueing, so that it is available during overload.
 const SHORT_LIST_MAX: usize = 32;
@@ -82,6 +83,8 @@ pub(crate) async fn all(app: &App) -> Vec<Problem> {
         .iter_mut()
         .find(|problem| problem.kind() == Some(api::ProblemKind::Isolated))
     {
+        // An isolated node's problem also names the members that it waits for, and the services that it still offers
+        // without knowing their health.
         let last = app.store.last_run().view.unwrap_or_default();
         node::name_absent(isolated, &snapshot, &last.names(PeerRole::Left));
         services::name_last_resorts(isolated, ServiceTable::of(&app.view()));
@@ -184,9 +187,12 @@ pub(super) async fn of_members(app: &App, snapshot: &Snapshot) -> Vec<Problem> {
 /// count, so that a stop cannot turn old failures into a partition.
 fn cluster_size_at(failed: &[&MemberView], snapshot: &Snapshot) -> usize {
     let started = snapshot.node.started;
+    // These members had failed before this run began, even if their status is dated later.
     let times = failed.iter().map(|member| member.since.min(started));
     let failed_at = times.max().unwrap_or(started);
 
+    // Dead members still belong to the cluster, except for ephemeral ones, which come and go. Those count like members
+    // that have left.
     let counts = |member: &&MemberView| match member.status {
         Status::Alive | Status::Suspect => true,
         Status::Dead if !member.is_ephemeral() => true,

@@ -15,7 +15,7 @@ use crate::daemon::services::cluster_catalog::table::ServiceTable;
 use crate::member::{Availability, Health};
 
 const METRICS_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
-/// Maximum services whose names become labels.
+/// Maximum services whose names become labels. Every agent exports them, so this bounds the series in Prometheus.
 const NAMED_SERVICES_MAX: usize = 20;
 /// Maximum services whose healthy instances are counted, apart from those that a scrape names.
 const COUNTED_SERVICES_MAX: usize = 100;
@@ -57,7 +57,8 @@ pub(crate) fn metrics_doc() -> Operation {
         .content(200, METRICS_TYPE, string())
 }
 
-/// A gauge with its `samples` by labels. These bypass the recorder, which never drops a series.
+/// A gauge with its `samples` by labels. These bypass the metrics library's recorder, which never drops a series, and
+/// would keep that of a vanished service.
 fn gauge(name: &str, help: &str, samples: impl IntoIterator<Item = (String, usize)>) -> String {
     let lines = samples
         .into_iter()
@@ -106,6 +107,7 @@ fn problem_gauges(problems: &[Problem]) -> String {
             .iter()
             .filter(move |problem| problem.kind == kind.as_str())
     };
+    // The problems of locks need a request to other agents, which a scrape does not make.
     let counts = ProblemKind::ALL
         .iter()
         .filter(|kind| !kind.is_about_locks())
@@ -162,7 +164,8 @@ fn service_gauges(view: &View) -> String {
     .concat()
 }
 
-/// Counts the instances that [`Availability::select`] would return, without listing them.
+/// Counts the instances that [`Availability::select`] would return, without listing them: the available ones, or if
+/// there are none, the fallbacks on suspect members.
 #[derive(Default)]
 struct Routable {
     available: usize,
@@ -183,7 +186,8 @@ impl Routable {
     }
 }
 
-/// The services with the fewest healthy instances are the ones that alerts look for.
+/// The healthy instances of the `requested` services, and of those with the fewest, which are the ones that alerts look
+/// for.
 fn healthy_gauge(view: &View, problems: &[Problem], requested: &[&str]) -> String {
     // By lower-case name, with the first spelling.
     let mut services = HashMap::<_, (_, Routable)>::new();
@@ -197,7 +201,8 @@ fn healthy_gauge(view: &View, problems: &[Problem], requested: &[&str]) -> Strin
     let listed = services
         .values()
         .map(|(name, routable)| (routable.count(), *name));
-    // The problems may come from an earlier view.
+    // A service that is down and has no instances left counts as 0. The problems may come from an earlier view, so a
+    // service that is listed again is not added twice.
     let lost =
         down_services(problems).filter(|name| !services.contains_key(&name.to_ascii_lowercase()));
     let fewest = BTreeSet::from_iter(listed.chain(lost.map(|name| (0, name))))

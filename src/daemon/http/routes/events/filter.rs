@@ -16,7 +16,8 @@ const CHUNK: usize = 1024;
 /// The payload bytes at which a page ends.
 const PAGE_BYTES_MAX: usize = 1 << 20;
 
-/// A page, with the permit for its entries if they are copies from the database.
+/// A page of the log. If its entries are copies from the database, it holds a permit, which limits how many such copies
+/// are in memory.
 pub(crate) struct HeldPage {
     page: Page,
     permit: Option<Permit>,
@@ -75,7 +76,8 @@ impl EventFilter {
         let named = |wanted: &String| match &entry.what {
             Logged::User(event) => event.name.as_str() == wanted,
             Logged::Conflict(conflict) => conflict.event.name.as_str() == wanted,
-            // The lost events may have had any name.
+            // A gap stands for lost events, which may have had any name. Like health entries, it passes a name filter
+            // only if its kind was asked for.
             Logged::Gap(_) => self.kinds.contains(&GAP_KIND),
             Logged::Health(event) => {
                 self.kinds.contains(&HEALTH_KIND) && event.service.eq_ignore_ascii_case(wanted)
@@ -86,6 +88,8 @@ impl EventFilter {
             && self.name.as_ref().is_none_or(named)
     }
 
+    /// Whether the filter can match the frequent `member-updated` and `service-health` entries. The store trims those
+    /// separately, which is a gap only to a reader that wants them.
     fn may_match_routine(&self) -> bool {
         let updates =
             self.kinds.is_empty() || self.kinds.contains(&EventKind::MemberUpdated.as_str());
@@ -142,6 +146,8 @@ impl EventFilter {
         let store = &app.store;
         let log = app.node.events();
         let search = self.search();
+        // If nothing is filtered out, `limit` entries suffice. Otherwise the index chooses the next chunk that may
+        // match.
         let (after, chunk) = if search.matches_everything() || limit == 0 {
             (after, limit)
         } else {
@@ -192,6 +198,7 @@ pub(super) fn limit_bytes(page: &mut Page, bytes_max: usize) {
     let mut bytes = 0;
     let fitting = page.entries.iter().take_while(|entry| {
         let first = bytes == 0;
+        // An empty payload counts as a byte, so that `bytes` is 0 only for the first entry.
         bytes += entry.what.payload_bytes().max(1);
         first || bytes <= bytes_max
     });

@@ -58,11 +58,14 @@ pub(crate) async fn publish(
     body: Result<RequiredBody<EventBody>, ApiError>,
 ) -> Response {
     let keyed = keyed.map(|Extension(keyed)| keyed);
+    // Errors are not returned at once. With an idempotency key they go to the store, which records them, or replays the
+    // response to an earlier request with that key.
     let given = known.check(&uri).and(body);
     let draft = given.and_then(|RequiredBody(body)| draft(&app, body, keyed.as_ref()));
     let place = match &draft {
         Ok(draft) => place(&app, draft.payload.len()),
-        // An invalid request needs no place.
+        // An invalid request reserves no room in the backlog. This error only fills the field: the client gets that of
+        // the draft.
         Err(_) => Err(not_ready()),
     };
 
@@ -79,7 +82,8 @@ pub(crate) async fn publish(
         return respond(&app, Outcome::Done(answer.clone()));
     }
 
-    // The store keeps the payload in its queue even if the client disconnects.
+    // The store keeps the payload in its queue even if the client disconnects. A task of its own therefore holds the
+    // request's `charge`, its share of the memory budget.
     let owner = app.clone();
     let stored = spawn_boxed(async move {
         let _charge = charge;
@@ -90,7 +94,7 @@ pub(crate) async fn publish(
     };
 
     match &outcome {
-        Outcome::Done(answer) if is_keyed => app.metrics.counter(word(answer)).increment(1),
+        Outcome::Done(answer) if is_keyed => app.metrics.counter(key_outcome(answer)).increment(1),
         Outcome::Full if !is_keyed => return busy().into_response(),
         _ => {}
     }
@@ -121,7 +125,7 @@ pub(crate) fn publish_doc() -> Operation {
 }
 
 /// The metric label for the outcome of a request with a key.
-fn word(answer: &Answer) -> KeyOutcome {
+fn key_outcome(answer: &Answer) -> KeyOutcome {
     if StatusCode::from_u16(answer.status).is_ok_and(is_final) {
         KeyOutcome::Executed
     } else {
@@ -176,7 +180,8 @@ fn unknown_delivery(word: &str) -> ApiError {
     ApiError::new(StatusCode::BAD_REQUEST, detail)
 }
 
-/// Reserves room in the backlog, so that backpressure applies before anything is stored.
+/// Reserves room in the backlog of events that wait to be sent or acknowledged, so that backpressure applies before
+/// anything is stored.
 fn place(app: &App, bytes: usize) -> Result<Place, ApiError> {
     if app.node.snapshot().node.readiness != Readiness::Ready {
         return Err(not_ready());

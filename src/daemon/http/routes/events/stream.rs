@@ -29,7 +29,7 @@ use crate::util::task::spawn_boxed;
 /// holds.
 const PAGE: usize = 64;
 const PAGE_BYTES_MAX: usize = 64 * 1024;
-/// Interval between keep-alive comments on an idle stream.
+/// Interval between keep-alive comments on an idle stream, which is well below the usual idle timeouts of proxies.
 pub(crate) const KEEP_ALIVE: Duration = Duration::from_secs(10);
 /// The preamble, which sets the client's reconnection delay.
 const PREAMBLE: &str = ": rumord events\nretry: 2000\n\n";
@@ -100,7 +100,9 @@ async fn feed(
                 .renderer
                 .render(Lane::Plain, Cause::Request, &render)
                 .await;
+            // This frees the page and its permit before the wait for a slow client.
             drop(render);
+            // A page is far too small to be anything but buffered.
             let ((), Content::Buffered(buffer)) = rendered.ok()? else {
                 return None::<!>;
             };
@@ -143,6 +145,7 @@ async fn next_page(
 
 fn encode(page: &Page, output: &mut Output<'_>) -> Result<(), ApiError> {
     if let Some(reset) = page.reset {
+        // The reset carries the id just before the first entry, so that a client which reconnects then misses nothing.
         let next = page.entries.first().map_or(page.next, |first| first.id - 1);
         let reason = reason(reset);
         output.text(&format!(

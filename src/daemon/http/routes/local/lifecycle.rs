@@ -92,7 +92,7 @@ pub(crate) async fn leave(
 pub(crate) async fn leave_cluster(app: &Agent, audit: &Audit) -> Result<LeaveReport, ApiError> {
     audit.record_for_host("asked the agent to leave");
 
-    // The leave has a task of its own, because it must follow the write even if the client gives up.
+    // The leave has a task of its own. Once it has been saved, it must happen even if the client disconnects.
     let agent = app.clone();
     let leave = spawn_boxed(async move {
         // A node that has stopped for a restart refuses the leave, and keeps its state.
@@ -104,7 +104,8 @@ pub(crate) async fn leave_cluster(app: &Agent, audit: &Audit) -> Result<LeaveRep
     });
     let report = leave.await.unwrap_or(Err(Stopped)).map_err(stopped)?;
 
-    // The caller may start another agent on the same ports as soon as it has the response.
+    // The leave wakes blocking queries, whose clients then read again. The response waits for them, because the caller
+    // may start another agent on the same ports as soon as it has it.
     tokio::select! {
         () = app.views.await_rereads(&app.node) => {}
         () = app.stopping() => {}

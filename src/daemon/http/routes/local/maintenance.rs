@@ -77,7 +77,8 @@ pub(crate) fn begin_doc() -> Operation {
 pub(crate) async fn end(State(app): State<Agent>, audit: Audit) -> Result<Response, ApiError> {
     describe(&app, MetadataChange::EndMaintenance, Expected::Any).await?;
     audit.record_for_host("ended the maintenance window");
-    // The saver reports a failure, and retries. A window that returns sends no traffic astray.
+    // A failed save is reported and retried in the background. At worst, the window returns after a restart, which
+    // keeps traffic away but sends none astray.
     let _ = app.registry.save_window(&app.node).await;
     Ok(StatusCode::NO_CONTENT.into_response())
 }

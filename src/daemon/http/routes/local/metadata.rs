@@ -89,6 +89,7 @@ pub(crate) async fn put_tags(
         audit.record(&format!("changed {}", keys.join(", ")));
     }
 
+    // Saved tags survive a crash or an announced restart. Only persistent ones survive any stop.
     app.registry.save_tags(&app.node).await;
     if persist && let Err(error) = app.registry.persist_tags(tags).await {
         let detail = format!("the tags were changed but are not persistent: {error}");
@@ -97,20 +98,23 @@ pub(crate) async fn put_tags(
     respond(&new)
 }
 
+/// Replaces the tags if `precondition` holds. A client's ETag is either a digest of the tags, or a version of all
+/// metadata.
 async fn replace_tags(
     app: &App,
     tags: &Tags,
     precondition: Precondition,
 ) -> Result<Described, ApiError> {
     let change = || MetadataChange::Tags(tags.clone());
-    let mut rejected = None;
-    // The node compares versions, which any change of the metadata raises. Each retry follows one.
+    let mut last_tried = None;
+    // The node can compare only versions, so a matching digest is translated into the current version. Any other change
+    // of the metadata raises that version and makes the attempt stale, so it is repeated for each new version.
     while let Some(own) = own_metadata(app)
         && let version = (MetadataVersion {
             generation: own.generation,
             version: own.version,
         })
-        && rejected.replace(version) != Some(version)
+        && last_tried.replace(version) != Some(version)
         && precondition
             .digests
             .contains(&digest(&UserTags::of(Some(&own)))?)
@@ -124,6 +128,7 @@ async fn replace_tags(
             result => return result.map_err(refusal),
         }
     }
+    // No digest matches, so the node decides by the rest of the precondition.
     describe(app, change(), precondition.expected).await
 }
 
@@ -135,7 +140,7 @@ pub(crate) fn put_tags_doc() -> Operation {
         .header(&[200], headers::RESOURCE_ETAG)
 }
 
-/// Reads `?persist`, which needs a data directory.
+/// Reads `?persist`, which needs a data directory. Returns `None` if it is absent.
 pub(crate) fn persists(app: &Agent, query: &Parameters) -> Result<Option<bool>, ApiError> {
     let persist = query.flag("persist")?;
     if persist && !app.registry.is_persistent() {
@@ -166,7 +171,7 @@ pub(crate) fn conditional_doc(id: &'static str, summary: &str) -> Operation {
         .error(412, "A precondition header did not match.")
 }
 
-/// Updates this node's metadata.
+/// Changes the metadata with which this node describes itself to the cluster: its tags, services and maintenance.
 pub(crate) async fn describe(
     app: &App,
     change: MetadataChange,
@@ -245,6 +250,7 @@ fn matching(headers: &HeaderMap) -> Result<Precondition, ApiError> {
                 .and_then(|rest| rest.strip_suffix('"'))
                 .ok_or_else(wrong_if_match)?;
             if !tag.starts_with("W/") {
+                // An ETag is `GENERATION-VERSION` or a digest in hexadecimal, so at most one of these adds it.
                 versions.extend(version_of(opaque));
                 digests.extend(u64::from_str_radix(opaque, 16));
             }

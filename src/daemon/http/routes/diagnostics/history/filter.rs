@@ -16,7 +16,7 @@ use crate::node::{LogEntry, Logged};
 use crate::store::{Search, Term};
 use crate::util::moment;
 
-/// The precision with which times are shown, and so given back.
+/// The precision with which times are shown. A client may pass a shown time as `until`, which must include that entry.
 const RESOLUTION: Duration = Duration::from_millis(1);
 
 pub(super) struct Filter {
@@ -71,8 +71,10 @@ impl Filter {
             ..Search::default()
         };
         if let Some(service) = &self.service {
+            // The search needs the status changes of all members, because the service's hosts are not known in advance.
             search.require_any([Term::status_change()]);
-            // Entries that fail the other conditions can still reveal its hosts.
+            // It also needs every entry that names the service. Even one that fails the other conditions can reveal a
+            // host.
             search.context = service.terms().collect();
         }
         search.require_any(self.kinds.iter().copied().map(Term::kind));
@@ -80,8 +82,8 @@ impl Filter {
         search
     }
 
-    /// Must be called with the entries in the order of the log. [`Service::concerns`] has the last word,
-    /// because later entries can reveal a former host.
+    /// Whether `entry` may match. It must be called with the entries in the order of the log. [`Service::concerns`] has
+    /// the last word, because later entries can reveal a former host.
     pub(super) fn takes_entry(&mut self, entry: &LogEntry) -> bool {
         let LogEntry { time, what, .. } = entry;
         let may_concern = self
@@ -96,7 +98,7 @@ impl Filter {
     pub(super) fn takes_note(&self, note: &Note) -> bool {
         let time = humantime::parse_rfc3339(&note.time).unwrap_or(SystemTime::UNIX_EPOCH);
         let mut members = note.peer.iter().chain([&note.member]);
-        // Without a filter, these notes only repeat the end of their member.
+        // The notes on lost instances only repeat their member's death or leave, so they appear only on request.
         let is_redundant =
             note.kind == api::INSTANCE_LOST && self.service.is_none() && self.kinds.is_empty();
         !is_redundant

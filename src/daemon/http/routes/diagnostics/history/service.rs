@@ -15,10 +15,11 @@ use crate::store::Term;
 
 pub(super) struct Service {
     name: String,
-    /// The hosts that the table and the notes name, with the IDs of their listed instances.
+    /// The service's hosts according to the member table and the history's notes, each with the IDs of its current
+    /// instances.
     hosts: BTreeMap<String, BTreeSet<String>>,
-    /// The hosts that the examined entries name, each with the id of the entry in which it removed its
-    /// last instance.
+    /// The hosts that the examined log entries name. If a host has since removed its instances, the value is the id of
+    /// that entry.
     logged_hosts: BTreeMap<NodeName, Option<u64>>,
 }
 
@@ -58,7 +59,7 @@ impl Service {
         }
     }
 
-    /// An entry that changes one of the service's instances has one of these terms.
+    /// The terms for the store's search index. An entry that changes one of the service's instances has one of them.
     pub(super) fn terms(&self) -> impl Iterator<Item = Term> {
         let names = self.hosts.values().flatten().chain([&self.name]);
         names.map(|name| Term::service(name))
@@ -77,7 +78,8 @@ impl Service {
     /// Whether an entry concerns the service, given all that have been examined.
     pub(super) fn concerns(&self, LogEntry { id, what, .. }: &LogEntry) -> bool {
         let is_of_host = |event: &MemberEvent| {
-            // A leaver may withdraw its instances first.
+            // A member stops being a host when it removes its instances. Its leave still counts, because leaving may
+            // remove them first.
             let is_leave = event.kind == EventKind::MemberLeft;
             let was_host = match self.logged_hosts.get(&event.member) {
                 Some(Some(removal)) => id < removal || is_leave,
