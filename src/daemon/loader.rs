@@ -2,6 +2,9 @@
 //!
 //! Flags override environment variables, which override files, which override the defaults. The profile is always
 //! applied before the individual protocol settings, whichever source they come from.
+//!
+//! There are three ways to load them. `load` is for the agent itself, `load_for_client` for a command that only has to
+//! reach the agent, and `check` for `rumord config check`, which may run on another host.
 
 mod data_dir;
 mod environment;
@@ -20,7 +23,7 @@ pub use self::flags::Flags;
 pub(crate) use self::import::ImportMode;
 pub use self::render::default_file;
 
-use self::data_dir::DEFAULT_DATA_DIR;
+use self::data_dir::DEFAULT_DATA_DIR_VARIABLE;
 use super::os::subprocess::KEY_VARIABLE;
 use super::settings::sources::RawSettings;
 use super::settings::{AgentConfig, Key, Origin, Phase, SettingsError, keys, validate};
@@ -40,12 +43,15 @@ impl AgentConfig {
         let paths = overrides.all("config").iter().map(|path| &path.text);
         let raw = read_files(paths.clone(), phase, &overrides)?;
         let mut config = raw.apply()?.with_default_data_dir(&env);
+        // Commands find the agent's local socket by its files, and also by its port if the files do not decide that.
         config.origin = Origin {
             paths: paths.flat_map(std::path::absolute).collect(),
             overrides_http: overrides.last("http").is_some(),
         };
+        // Validation needs the real addresses, to find port conflicts and writes that are open beyond loopback.
         raw.resolve_listeners(&mut config)?;
         let mut config = config.with_key_variable(&raw, &env)?.validated(&raw)?;
+        // Only the agent itself takes the name of this host. The other ways of loading keep a placeholder.
         if raw.last("name").is_none() {
             config.set_name(&host_name()).map_err(SettingsError::host)?;
         }
@@ -82,6 +88,8 @@ impl AgentConfig {
         Ok(config)
     }
 
+    /// Checks that the settings fit together, and copies to them what callers report about the sources: the warnings,
+    /// the definitions that were skipped as unusable, and whether the files are only a fragment that extends others.
     fn validated(mut self, raw: &RawSettings) -> Result<Self, SettingsError> {
         validate::all(&self, raw)?;
         let warnings = warnings::suspicious_values(&self, raw);
@@ -140,11 +148,13 @@ fn read_files(
     Ok(raw)
 }
 
-/// Whether the variable `name` supplies what a file may leave to its host: a secret, a certificate, the data
-/// directory, or the permission to run without a key.
+/// Whether the variable `name` supplies something that a host usually adds to a shared file: a secret, a certificate,
+/// the data directory, or the permission to run without a key. `rumord config check` takes only these from its
+/// surroundings when it checks a file that the service does not use, such as a draft.
 pub(crate) fn is_host_variable(name: &str) -> bool {
+    // The settings for secrets, certificates and the data directory are those whose help shows a path.
     let is_of_host =
         |key: &&Key| matches!(key.value_name, "FILE" | "DIR") || key.name == "insecure";
-    [DEFAULT_DATA_DIR, KEY_VARIABLE].contains(&name)
+    [DEFAULT_DATA_DIR_VARIABLE, KEY_VARIABLE].contains(&name)
         || keys().filter(is_of_host).any(|key| key.variable() == name)
 }

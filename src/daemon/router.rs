@@ -78,7 +78,8 @@ const TAGS: &str = "/v1/self/tags";
 const SERVICE: &str = "/v1/self/services/{name}";
 const SERVICE_MAINTENANCE: &str = "/v1/self/services/{name}/maintenance";
 
-/// These are not blocked requests, because `rumord doctor` must work while there are too many.
+/// The limit on concurrent connectivity tests. They do not count towards the limit on blocking queries, because `rumord
+/// doctor` must still work when that is exhausted.
 fn diagnoses() -> Limit {
     Limit::of_route(16, "too many connectivity tests are running; retry later")
 }
@@ -135,6 +136,7 @@ pub(super) fn routes() -> Vec<Route> {
             forget::forget,
             forget::forget_doc,
         ),
+        // The idempotency key is stored in the same transaction as the event, so no retry can publish it twice.
         Route::post(Events, "/v1/events", publish::publish, publish::publish_doc)
             .body_limit(EVENT_BODY_BYTES_MAX)
             .keys(Some(KeyMode::Transacted)),
@@ -206,6 +208,7 @@ pub(super) fn routes() -> Vec<Route> {
         .collect()
 }
 
+/// Applies the exceptions in `PUBLIC`, `PRIVATE` and `PRIVILEGED` to the scope that a route declares.
 fn with_access_rules(mut route: Route) -> Route {
     match route.method {
         "get" if PUBLIC.contains(&route.path) => route.scope = None,
@@ -247,6 +250,8 @@ async fn screen(
     next: Next,
 ) -> Result<Response, ApiError> {
     admit(&app, &peer, &request)?;
+    // A path with repeated slashes is redirected to its clean form. Most such paths match no route, and the two
+    // fallbacks below redirect them. A Consul lookup would match with the slash in its name, so it is caught here.
     match slashes::redirect_lookup(request.method(), request.uri()) {
         Some(redirect) => Ok(redirect),
         None => Ok(next.run(request).await),
@@ -268,6 +273,7 @@ async fn unknown_route(method: Method, uri: Uri) -> Response {
 }
 
 async fn wrong_method(method: Method, uri: Uri) -> Response {
+    // A repeated slash can make the path match another route, which lacks this method.
     if let Some(redirect) = slashes::redirect(&method, &uri) {
         return redirect;
     }

@@ -171,7 +171,8 @@ impl Server {
         match timeout(HANDSHAKE_TIMEOUT, acceptor.accept(connection)).await {
             Ok(Ok(mut stream)) => {
                 let (connection, tls) = stream.get_mut();
-                // The first request may have arrived together with the end of the handshake.
+                // The handshake has ended, so its timer must stop. The first request may have arrived with its last
+                // bytes.
                 let has_request_begun = !tls.wants_read();
                 connection.end_message(has_request_begun);
                 tls.set_buffer_limit(Some(TLS_BUFFER_BYTES));

@@ -32,8 +32,10 @@ pub(crate) enum Writes {
 /// The parts of an agent that the read-only routes report on. An embedded node has the default.
 #[derive(Default)]
 pub(crate) struct Process {
+    /// The address of the DNS server, if it is enabled.
     pub(crate) dns: Option<SocketAddr>,
     pub(crate) config: Option<watch::Receiver<ConfigState>>,
+    /// The parts of the agent that contribute to `/v1/problems`.
     pub(crate) reported: Vec<Box<dyn ProblemSource>>,
     pub(crate) credentials: Arc<crate::daemon::credentials::Credentials>,
     #[cfg(feature = "locks")]
@@ -68,9 +70,10 @@ impl ProblemSource for watch::Receiver<Option<api::Problem>> {
 pub(crate) struct ConfigState {
     /// The result of the last reload, whoever asked for it.
     pub(crate) last_reload: Option<api::Reload>,
-    /// One message per definition that was left out.
+    /// One message per service or check in the files that was left out as unusable.
     pub(crate) skipped: Vec<String>,
-    /// The IDs of the instances that only checks name, each with a message for when it is not registered.
+    /// The IDs of the instances for which the files define checks, but which a client has to register. Each has a
+    /// message to show while it is not registered.
     pub(crate) external: Vec<(String, String)>,
 }
 
@@ -102,7 +105,7 @@ pub(crate) struct AppParts {
     pub(crate) process: Process,
     pub(crate) views: Arc<Views>,
     pub(crate) budgets: Arc<Budgets>,
-    /// Requests that hold a private copy of stored events.
+    /// Limits the requests that read stored events, because each holds its own copy of them in memory.
     pub(crate) store_reads: Limit,
     pub(crate) renderer: Arc<Renderer>,
     pub(crate) responses: Arc<ResponseCache>,
@@ -153,15 +156,15 @@ impl App {
         self.views.latest(&self.node)
     }
 
-    /// A snapshot with current samples and counters. It costs time for every member, so only the
-    /// routes that show them ask for it. This call waits up to a second for them.
+    /// A snapshot whose measurements, such as phi and round-trip times, are current. Refreshing them costs time for
+    /// every member, so only the routes that show them call this. It waits up to a second for the refresh.
     pub(crate) async fn sampled(&self) -> Arc<Snapshot> {
         let _guard = self.node.samples().await;
         self.node.snapshot()
     }
 
-    /// Responds with what `write` makes of the latest snapshot, whose index it returns. Requests
-    /// with the same `key` share one rendering per snapshot.
+    /// Renders a response with `write`, which reads the latest snapshot and returns its index. Requests with the same
+    /// `key` share one rendering per snapshot.
     pub(crate) async fn read_snapshot(
         &self,
         key: &str,

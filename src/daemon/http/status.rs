@@ -119,7 +119,8 @@ fn router<S>(
     ))
 }
 
-/// Keeps `views` and the outages current, and closes the returned channel when the node stops.
+/// Runs the background work of the routes: it keeps `views` current, and answers the queries that retire a lost
+/// service. The returned channel closes when the node stops.
 fn follow(node: Node, views: Arc<Views>) -> watch::Receiver<()> {
     let (sender, receiver) = watch::channel(());
     let mut changes = node.changes();
@@ -130,7 +131,7 @@ fn follow(node: Node, views: Arc<Views>) -> watch::Receiver<()> {
             () = retirements => {}
             () = views.follow(node) => {}
             () = async { while changes.changed().await.is_ok() {} } => {}
-            // The handle keeps the node running, so it must not outlive the router.
+            // This task holds a handle, which keeps the node running, so it must end when the router is dropped.
             () = sender.closed() => {}
         }
     });
@@ -140,6 +141,7 @@ fn follow(node: Node, views: Arc<Views>) -> watch::Receiver<()> {
 async fn openapi() -> Result<Json<serde_json::Value>, ApiError> {
     let describe = |route: ReadRoute<App>| ("get", route.path, (route.doc)());
     let mut document = document(routes().into_iter().map(describe))?;
+    // The paths are relative to the document, because the router may have any prefix.
     document["servers"] = serde_json::json!([{"url": "."}]);
     Ok(Json(document))
 }

@@ -14,7 +14,7 @@ use crate::system::files::{ROOT, own_user};
 use crate::system::host::home_of;
 
 /// The variable with the data directory to use if no source sets one.
-pub(crate) const DEFAULT_DATA_DIR: &str = "RUMORD_DEFAULT_DATA_DIR";
+pub(crate) const DEFAULT_DATA_DIR_VARIABLE: &str = "RUMORD_DEFAULT_DATA_DIR";
 
 impl AgentConfig {
     /// Sets the data directory, or selects memory if `value` is `off`.
@@ -30,7 +30,7 @@ impl AgentConfig {
     /// Applies the default that the systemd unit and the image set. Unlike `RUMORD_DATA_DIR`, it
     /// does not override files.
     pub(super) fn with_default_data_dir(mut self, env: impl Fn(&str) -> Option<OsString>) -> Self {
-        let default = env(DEFAULT_DATA_DIR).filter(|dir| !dir.is_empty());
+        let default = env(DEFAULT_DATA_DIR_VARIABLE).filter(|dir| !dir.is_empty());
         if let Some(default) = default
             && !self.is_data_dir_chosen()
         {
@@ -50,7 +50,8 @@ impl AgentConfig {
         let name = self.name.to_ascii_lowercase();
         let within = PathBuf::from_iter(["rumord", component(&self.cluster), component(&name)]);
         let mut dir = user_state_dir().map(|state| state.join(&within));
-        // `sudo -E` keeps the caller's variables. Root's private directories would lock that user out of `~/.local`.
+        // `sudo -E` keeps the caller's `HOME`. Private directories that root created there would lock that user out of
+        // `~/.local`, so root's own home is used instead.
         if own_user() == ROOT && dir.as_deref().is_some_and(is_new_in_foreign_home) {
             dir = home_of(ROOT)
                 .and_then(state_dir_in)
@@ -83,7 +84,7 @@ fn user_state_dir() -> Option<PathBuf> {
 }
 
 fn state_dir_in(home: PathBuf) -> Option<PathBuf> {
-    // Root could create a placeholder such as `/nonexistent`.
+    // The home must exist. Some users have a placeholder such as `/nonexistent`, which root would otherwise create.
     (home.is_absolute() && home.is_dir()).then(|| home.join(".local/state"))
 }
 
@@ -97,7 +98,8 @@ fn is_new_in_foreign_home(dir: &Path) -> bool {
     !dir.exists() && dir.ancestors().any(is_foreign_home)
 }
 
-/// A cluster or member name as a directory name. Names contain neither `/` nor `%`.
+/// A cluster or member name as a directory name. Names contain neither `/` nor `%`, so only `.` and `..` need an
+/// escape, and that cannot collide with another name.
 fn component(name: &str) -> &str {
     match name {
         "." => "%2E",

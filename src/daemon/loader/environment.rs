@@ -28,7 +28,7 @@ fn add(raw: &mut RawSettings, key: &'static Key, text: OsString) -> Result<(), S
         return raw.add(key, Value { text, place });
     }
 
-    // Filters and commands contain commas.
+    // Lists are separated by commas, but an event handler's filter and command may contain those.
     let separator = if key.name == "event_handler" {
         '\n'
     } else {

@@ -55,6 +55,8 @@ pub(crate) fn read(
         }
 
         for file in files {
+            // An HCL file that is only found in a directory may be Consul's own, such as `consul.hcl`. Its problems are
+            // warnings, and it is read last, so that its definitions can be checked against all the settings.
             if file != path && files::has_hcl_name(&file) {
                 optional.push(file);
             } else {
@@ -76,7 +78,7 @@ fn merge(path: &Path, phase: Phase, raw: &mut RawSettings) -> Result<(), Setting
     File::new(path, text).merge_into(raw)
 }
 
-/// Adds the usable definitions in `files`, and warns about the others.
+/// Adds the usable services and checks in `files`, and warns about the others.
 fn merge_optional(files: &[PathBuf], phase: Phase, raw: &mut RawSettings) {
     let mut entries = Vec::new();
     for path in files {
@@ -129,8 +131,8 @@ fn expand(path: &Path) -> io::Result<(Vec<PathBuf>, Vec<OsString>)> {
     Ok((files, skipped))
 }
 
-/// On reload, a pipe is already drained and a file may be empty because it is being rewritten.
-/// Neither should reset every setting to its default.
+/// Reads a file. A reload refuses a pipe, which is already drained, and an empty file, which may be in the middle of a
+/// rewrite. Either would reset every setting to its default.
 pub(super) fn contents(path: &Path, phase: Phase) -> Result<Vec<u8>, SettingsError> {
     let reject = |problem| Err(SettingsError::file(path.into(), problem));
     if phase == Phase::Reload && is_special(path) {
@@ -177,7 +179,8 @@ pub(super) fn decode<'a>(path: &Path, bytes: &'a [u8]) -> Result<Cow<'a, str>, S
     Ok(text)
 }
 
-/// Validating each item of a huge list would take seconds. A small excess gets the validation's more precise error.
+/// Refuses a list of over twice its limit at once, because validating each item would take seconds. A smaller excess is
+/// left to the validation, whose error is more precise.
 fn refuse_huge_list(key: &Key, count: usize) -> Result<(), String> {
     let limit = match key.name {
         "tag" => TAGS_MAX,
@@ -229,7 +232,8 @@ impl<'a> File<'a> {
 
     /// Validates the values in line order and merges them into those of earlier files.
     fn merge_into(&self, raw: &mut RawSettings) -> Result<(), SettingsError> {
-        // TOML never starts with a brace, and a pipe or a deployment tool's temporary copy may have any name.
+        // JSON and HCL files hold Consul's definitions. JSON is also recognized by its brace, with which TOML never
+        // starts, because a pipe or a deployment tool's temporary copy may have any name.
         if files::describes(self.path) || self.text.trim_start().starts_with('{') {
             let entries = files::read(self.path, self.text, &mut raw.warnings)?;
             return entries
@@ -242,10 +246,12 @@ impl<'a> File<'a> {
         entries.sort_by_key(|(name, _)| name.span().start);
 
         for (name, value) in entries {
+            // An import writes this key to keep the agent from starting until the operator has decided something.
             if name.get_ref() == undecided::KEY {
                 let problem = undecided::problem(value.get_ref());
                 return Err(SettingsError::at(&self.place(name.span()), problem));
             }
+            // These are the tables of handlers and webhooks.
             if targets::describes(name.get_ref()) {
                 let source = targets::Source {
                     kind: name.get_ref(),
@@ -360,7 +366,7 @@ impl<'a> File<'a> {
             }
             let text = match value.get_ref() {
                 DeValue::Table(nested) if key.name == "tag" => {
-                    // Each nested key would get a copy of it.
+                    // Each nested key would get a copy of this prefix, so a long one could exhaust memory.
                     if name.len() > KEY_BYTES_MAX {
                         let reason =
                             format!("a key is longer than {KEY_BYTES_MAX} bytes; shorten it");

@@ -34,6 +34,7 @@ impl Flags {
         self.0.get(key.name)?.last()
     }
 
+    /// The values with their flags as locations, ready to be merged with the other sources.
     pub(crate) fn raw(&self) -> Result<RawSettings, SettingsError> {
         let mut raw = RawSettings::default();
         for key in keys::all() {
@@ -70,6 +71,7 @@ impl FromArgMatches for Flags {
         for key in keys::all() {
             if let Some(texts) = matches.get_many::<String>(key.name) {
                 let mut texts = Vec::from_iter(texts.cloned());
+                // Such a setting is one comma-separated value, but its flag may be repeated.
                 if key.takes_addresses() {
                     texts = vec![texts.join(",")];
                 }

@@ -28,6 +28,7 @@ const JOINING: [&str; 6] = [
 /// The way in which the result gets the services and checks.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ImportMode {
+    /// The result contains them.
     Copy,
     /// The result refers to their files.
     Link,
@@ -58,8 +59,8 @@ impl Import {
         }
 
         match check_text(&import.settings.to_string()) {
-            // The original ran without a key, which rumord must be told to allow.
-            // A file with only definitions leaves that to the file that it extends.
+            // The original ran without a key, which rumord must be told to allow. A fragment, which only adds
+            // definitions to another file, leaves that setting to the other file.
             Ok(config) if config.lacks_key() && !config.is_fragment => import.allow_plaintext(),
             Ok(_) => {}
             Err(error) => import
@@ -69,7 +70,8 @@ impl Import {
         Ok(import)
     }
 
-    /// An agent that has lost its only way to join would be a healthy cluster of one.
+    /// Keeps the result from starting if the original joined a cluster, but none of its ways to do so could be
+    /// converted. The agent would otherwise be a healthy cluster of one.
     fn require_join(&mut self, options: &Options) {
         let is_set = |option: &&str| options.get(*option).is_some_and(|value| !is_empty(value));
         if let Some(option) = JOINING.into_iter().find(is_set)

@@ -70,10 +70,10 @@ fn refuses_local_writes(config: &AgentConfig) -> bool {
         && !is_listed(Ipv6Addr::LOCALHOST.into())
 }
 
-/// Detects files that pin the defaults of `other` although a different profile is selected.
+/// Warns if the files spell out the defaults of the profile `other`, and thereby override the selected profile.
 ///
-/// Any pinned LAN default is reported, since it probably comes from the default file. A single
-/// value that matches another profile is ordinary tuning, so there all of them must match.
+/// Any such LAN default is reported, since it was probably uncommented in the default file. A single value that matches
+/// another profile is ordinary tuning, so that profile is reported only if all of its values are there.
 fn overridden_profile(config: &AgentConfig, raw: &RawSettings, other: Profile) -> Option<String> {
     let differs = |key: &Key, profile| key.default_text(other) != key.default_text(profile);
     // A value that `other` shares with the LAN profile is no sign of `other`.
@@ -168,7 +168,7 @@ fn first_program(command: &str) -> Option<&str> {
     (is_plain && !SHELL_WORDS.split(' ').any(|reserved| reserved == word)).then_some(word)
 }
 
-/// The values of the settings whose placeholder is `value_name`.
+/// The values of the settings that name a path. The help shows those with the `value_name` `FILE` or `DIR`.
 fn paths<'a>(
     raw: &'a RawSettings,
     value_name: &'a str,

@@ -41,7 +41,7 @@ use crate::embedded::EmbeddedAgent;
 use crate::node::Node;
 use crate::util::task::spawn_boxed;
 
-/// The duration of one blocking read.
+/// The duration of one blocking read. An observer simply repeats it, so the value is not critical.
 const OBSERVE_WAIT: Duration = Duration::from_secs(60);
 
 /// One named election. It is cheap to clone, and keeps the node running like any handle.

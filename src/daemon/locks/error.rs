@@ -40,7 +40,7 @@ pub(crate) enum LockError {
     /// Descriptors or queue places are exhausted.
     #[error("too many lock requests are in progress; retry, or raise the limit on open files")]
     Busy,
-    /// Voters never send this.
+    /// Only the agent that asks finds this out, so it never appears in a voter's reply.
     #[error(
         "no running voter has the data of lock group {0}; start its voters, or if their data is \
          lost, run `rumord voters init` with --replaces {0}"

@@ -1,6 +1,9 @@
 //! Finds the group and its leader, and forwards requests to it. An idle gateway does nothing.
 //!
 //! If the leader cannot be reached directly, another voter relays the requests.
+//!
+//! The *group* is the Raft group of the voters. An agent *pins* the first group that it uses, and then refuses any
+//! unrelated one, which could grant the same locks again.
 
 pub(super) mod overview;
 mod setup;
@@ -27,9 +30,9 @@ const LEADER_TIMEOUT: Duration = Duration::from_secs(3);
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 /// The minimum interval between the reads of one blocking query.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// The same for a waiter, which has to return before its place expires.
+/// The same for a client that waits to acquire a lock. It has to ask again before its place in the queue expires.
 const QUEUE_POLL_INTERVAL: Duration = Duration::from_millis(500);
-/// How long a report of the metrics waits for the disk.
+/// How long `are_voters_absent` waits for the pin's file, so that a hanging disk does not hold up the metrics.
 const PIN_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long requests are relayed before the direct route is tried again.
 const RELAY_LIFETIME: Duration = Duration::from_secs(30);
@@ -71,7 +74,7 @@ impl Gateway {
         }
         let deadline = Instant::now() + wait;
         let mut last_token = None;
-        // Even a short wait outlasts an election.
+        // Errors are retried for the length of an election, even if `wait` is shorter.
         let last_attempt = deadline.max(Instant::now() + LEADER_TIMEOUT);
         loop {
             let began = Instant::now();
@@ -85,7 +88,8 @@ impl Gateway {
                     }
                 }
                 Ok(Some(outcome)) => return Ok(outcome),
-                // The claim waits briefly for the earlier waiter, like one without `wait`.
+                // The wait is over, but there is no holder to name in a refusal yet. The leader answers a plain claim
+                // once the earlier waiter has taken the lock or missed its turn.
                 Ok(None) if is_late => return self.write(Command::Acquire(claim)).await,
                 Ok(None) => sleep_until(began + RETRY_PAUSE).await,
                 Err(LockError::NotExecuted | LockError::OutcomeUnknown)
@@ -179,7 +183,7 @@ impl Gateway {
     async fn attempt(&self, group: GroupId, request: Request) -> Reply {
         let leader = self.route(group).await.ok_or(LockError::NotExecuted)?;
         let reply = match call(Arc::clone(&self.transport), group, leader, request).await {
-            // Another voter may lead by now.
+            // This voter no longer leads, or its disk has failed. The error makes the next attempt search again.
             Ok(Response::Status(Status { leads: false, .. })) | Err(LockError::Storage(_)) => {
                 Err(LockError::NotExecuted)
             }
@@ -238,7 +242,7 @@ impl Gateway {
         matches!(pinned, Ok(Ok(Some(_))))
     }
 
-    /// Shows the group of an earlier run, because a holder can outlive its agent.
+    /// Gossips the group that an earlier run of this agent has used, because a lock's holder can outlive its agent.
     pub(super) async fn show_pinned_group(&self) {
         // The first lock request reports an unreadable pin.
         if let Ok(Some(group)) = self.pin.get().await {
@@ -264,6 +268,7 @@ impl Gateway {
         match (live.pop_first(), live.pop_first()) {
             (Some((one, _)), Some((other, _))) => Err(LockError::TwoGroups(one, other)),
             (Some((group, replaces)), None) => self.pin.set(group, replaces).await.map(|()| group),
+            // Gossip shows no live voter, but it may be wrong, so the pinned group is still tried.
             (None, _) => match self.pin.get().await? {
                 Some(group) => Ok(group),
                 // A group exists, but all of its voters are down.

@@ -11,6 +11,7 @@ use siphasher::sip::SipHasher24;
 /// A random number that is created with a voter's database and lost with it.
 pub(super) type VoterId = u64;
 
+/// Identifies a Raft group of voters. It is a hash of the ids of its first voters.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub(crate) struct GroupId(u64);
 
@@ -36,7 +37,9 @@ impl FromStr for GroupId {
 pub(super) struct GroupSpec {
     /// The first voters, with their member names.
     pub(super) founders: BTreeMap<VoterId, String>,
+    /// A group that has lost its majority, and whose leases this one waits out.
     pub(super) replaces: Option<GroupId>,
+    /// A lower bound for the fencing tokens.
     pub(super) token_floor: u64,
     /// Other lost groups that agents still remembered when this one replaced `replaces`.
     #[serde(default)]

@@ -1,4 +1,7 @@
 //! The limits of a lease, and the schedule that its holder must keep.
+//!
+//! The holder renews after 20 % of the TTL, which leaves time for retries and an election. If no renewal succeeds, it
+//! stops its work at 80 % and kills it at 90 %, so that the work has ended before the voters free the lock.
 
 use std::io;
 use std::time::Duration;

@@ -28,7 +28,7 @@ pub(super) struct Envelope {
     /// A voter that passes the request on, because the sender cannot reach the recipient.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) via: Option<VoterId>,
-    /// Whether a status request is another voter's probe.
+    /// Whether a status request is another voter's periodic probe, which shows the recipient that it is reachable.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) is_probe: bool,
     pub(super) request: Request,
@@ -40,8 +40,11 @@ pub(super) enum Request {
     Status,
     /// Asks for the group that the voter's agent has used.
     Pinned,
+    /// Makes the voter belong to this group for life.
     Bind(GroupSpec),
+    /// Makes the voter write the group's first log entry.
     Initialize,
+    /// Replaces the voter named `old` by the voter `new`, whose member is `name`.
     Replace {
         old: String,
         new: VoterId,
@@ -63,6 +66,7 @@ pub(super) enum Request {
 }
 
 impl Request {
+    /// The limit for the reply. `timing.scale` lengthens it for distant voters.
     pub(super) fn timeout(&self, timing: &Timing) -> Duration {
         let usual = REQUEST_TIMEOUT * timing.scale;
         match self {
@@ -166,6 +170,7 @@ pub(super) struct Status {
     pub(super) membership: MembershipData,
     /// Whether the voter is the leader and has recently heard from a majority.
     pub(super) leads: bool,
+    /// Whether the group grants locks yet. One that replaces another first waits for the old leases to end.
     pub(super) is_open: bool,
     pub(super) applied: Option<u64>,
     pub(super) locks: usize,
@@ -180,6 +185,7 @@ pub(super) struct Status {
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(super) struct Latency {
     pub(super) round_trip: Duration,
+    /// The round-trip time at which replication times out.
     pub(super) limit: Duration,
 }
 

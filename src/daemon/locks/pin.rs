@@ -1,6 +1,8 @@
-//! Remembers the first group that an agent used, so that it never switches to an unrelated one.
+//! *Pins* the first group of voters that an agent uses, so that it never switches to an unrelated one. Two groups could
+//! grant the same lock.
 //!
-//! An agent that has missed an earlier recovery may ask the operator to delete its `locks.group`.
+//! The pin moves only to a group that replaces the pinned one. An agent that has missed such a recovery may not find
+//! its group among those replaced, and then asks the operator to delete its `locks.group`.
 
 use std::path::{Path, PathBuf};
 use std::{fs, io};
@@ -64,6 +66,7 @@ impl GroupPin {
         Ok(group)
     }
 
+    /// Runs `work` on a blocking thread. Without a data directory, it returns the default instead.
     async fn with_file<T: Default + Send + 'static>(
         &self,
         work: impl FnOnce(&Path) -> io::Result<T> + Send + 'static,

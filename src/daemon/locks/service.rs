@@ -40,7 +40,8 @@ pub(crate) struct Service {
 }
 
 impl Service {
-    /// A storage error keeps the agent from voting, but not from running. It keeps trying.
+    /// Starts the gateway, which forwards this agent's lock requests, and the voter if the settings ask for one. A
+    /// voter that cannot open its storage is retried in the background, while the rest of the agent runs.
     pub(crate) async fn start(node: &Node, settings: &AgentConfig, metrics: &Arc<Metrics>) -> Self {
         let data_dir = settings.data_dir.as_deref();
         let tcp = Arc::new(Tcp::new(node.clone(), Timing::of(settings.profile)));
@@ -58,6 +59,7 @@ impl Service {
         if !settings.voter {
             return service;
         }
+        // Validation refuses a voter without a data directory.
         let Some(dir) = data_dir else {
             return service;
         };
@@ -100,6 +102,7 @@ impl Service {
         Arc::new(Gateway::new(tcp, Arc::new(GroupPin::new(data_dir))))
     }
 
+    /// Always `Some`. A build without locks has a stand-in that returns `None`.
     pub(crate) fn gateway(&self) -> Option<Arc<Gateway>> {
         Some(Arc::clone(&self.gateway))
     }

@@ -48,7 +48,8 @@ pub(crate) struct Claim {
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) enum Command {
-    /// Allows grants, with tokens above `base`. Only the first one has an effect.
+    /// Allows grants, with tokens above `base`. Only the first one has an effect. A group that replaces another delays
+    /// it until the old leases have ended.
     Open {
         base: u64,
     },
@@ -92,8 +93,8 @@ struct Grant {
 
 #[derive(Clone, Default, Debug, Serialize, Deserialize)]
 pub(super) struct Table {
-    /// The base plus the number of commands since `Open`. The log index cannot serve as the token,
-    /// because one entry holds several commands.
+    /// The source of tokens and revisions: the base of `Open` plus the number of commands since, or `None` before it.
+    /// The log index cannot serve for that, because one entry holds several commands.
     sequence: Option<u64>,
     grants: BTreeMap<String, Grant>,
 }

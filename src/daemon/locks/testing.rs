@@ -83,7 +83,8 @@ impl Watch for Runtime {
 #[derive(Clone)]
 pub(super) struct End<T>(T, Arc<Notify>);
 
-/// The channel may have closed. The tests have one thread, so the receivers look only after the drop.
+/// Dropping an end may close the channel, which the receivers must notice. This wakes them just before it closes, but
+/// the tests have one thread, so they look only afterwards.
 impl<T> Drop for End<T> {
     fn drop(&mut self) {
         self.1.notify_waiters();

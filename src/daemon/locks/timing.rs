@@ -14,7 +14,8 @@ use crate::daemon::settings::Profile;
 pub(super) struct Timing {
     /// openraft also uses this as the timeout for replication, so it limits the round-trip time.
     pub(super) heartbeat: Duration,
-    /// A follower starts an election after twice this time without a leader.
+    /// The range from which each voter draws its election timeout. A follower starts an election after twice that time
+    /// without a leader.
     pub(super) election_ms: Range<u64>,
     /// The factor for the timeouts of connections and requests.
     pub(super) scale: u32,

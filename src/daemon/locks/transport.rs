@@ -16,6 +16,7 @@ pub(super) struct Peer {
     pub(super) name: String,
     pub(super) address: SocketAddr,
     pub(super) is_live: bool,
+    /// The voter id and the group that it gossips.
     pub(super) advertisement: Advertisement,
 }
 
@@ -41,6 +42,7 @@ pub(super) fn duplicate_problem(peers: &[Peer], voter: VoterId) -> Option<String
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Route {
     pub(super) to: VoterId,
+    /// Another voter that relays the request, if `to` cannot be reached directly.
     pub(super) via: Option<VoterId>,
 }
 
@@ -56,7 +58,7 @@ pub(super) type Pending<'a> = Pin<Box<dyn Future<Output = ()> + Send + 'a>>;
 pub(super) trait Transport: Send + Sync + 'static {
     fn peers(&self) -> Arc<[Peer]>;
 
-    /// Tells all members that this one has used `group`.
+    /// Tells all members that this one has used `group`, so that they form no other while its leases may run.
     fn show_group(&self, group: GroupId) -> Pending<'_>;
 
     /// The groups that live members have used, each with the name of one such member.

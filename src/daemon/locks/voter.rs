@@ -36,8 +36,10 @@ const GROUP_KEY: &str = "group";
 pub(super) struct Voter {
     database: Database,
     transport: Arc<dyn Transport>,
+    /// The group that this agent has used as a client. The voter binds to no unrelated one.
     pin: Arc<GroupPin>,
     tuning: Tuning,
+    /// The running Raft node, once the voter is bound to a group.
     replica: OnceLock<Arc<Replica>>,
     /// The replica's tasks. The mutex also ensures that only one replica is started.
     tasks: Mutex<JoinSet<()>>,
@@ -81,7 +83,8 @@ impl Voter {
         self.replica.get().map(|replica| replica.status())
     }
 
-    /// Names the group only once it is initialized, so that a failed `init` blocks no other group.
+    /// The ids that this voter gossips. They include the group only once that is initialized, so that a failed `init`
+    /// blocks no other group.
     pub(super) fn advertisement(&self) -> Advertisement {
         let status = self
             .status()
@@ -145,6 +148,7 @@ impl Voter {
         }
         self.check()?;
 
+        // `Pinned` and `Bind` come before there is a replica, so only the other requests fail without one.
         let replica = self
             .replica
             .get()

@@ -12,7 +12,8 @@
 //! | DNS over TCP, up to 128 connections; beyond that, the oldest is closed | 1/32 |
 //! | Lookups at DNS recursors | 1/32 |
 //!
-//! Up to 64 more test the instances of missing members.
+//! A *health page* is the body of the response to an HTTP check. Up to 64 further descriptors test whether the
+//! instances of unreachable members still accept connections.
 
 use rustix::process::{Resource, getrlimit, setrlimit};
 

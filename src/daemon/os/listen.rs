@@ -7,7 +7,7 @@ use rustix::io::Errno;
 use socket2::{Domain, Socket, Type};
 use tokio::net::{TcpListener, UdpSocket};
 
-/// The length of the accept queue. All watchers may connect at once after a restart.
+/// The length of the accept queue. All clients with blocking queries may reconnect at once after a restart.
 const BACKLOG: i32 = 4096;
 
 /// An address to listen on.
@@ -64,8 +64,8 @@ impl Endpoint {
     }
 }
 
-/// Whether `wide` is a wildcard that includes `other`. `[::]` includes IPv4
-/// unless `0.0.0.0` is listed too.
+/// Whether `wide` is a wildcard address whose socket also covers the specific address `other`. `[::]` covers IPv4 too.
+/// Port 0 stands for a different port each time, so it covers nothing.
 pub(crate) fn includes(wide: SocketAddr, other: SocketAddr) -> bool {
     wide.ip().is_unspecified()
         && wide.port() == other.port()
@@ -80,7 +80,7 @@ pub(crate) struct Listening {
     pub(crate) user: u32,
 }
 
-/// The listeners on the port and in the family of `address`, where the system tells.
+/// The listeners on the port and in the family of `address`. The list is empty on a system without Linux's `/proc`.
 pub(crate) fn tcp_listeners(address: SocketAddr) -> Vec<Listening> {
     const LISTENING: &str = "0A";
     let table = match address {

@@ -109,7 +109,8 @@ impl Child {
         })
     }
 
-    /// Sends the group SIGTERM, and kills it when its leader has exited or `grace` has passed.
+    /// Sends the group SIGTERM, and kills it when its leader has exited or `grace` has passed. Dropping `self` does the
+    /// killing.
     pub(crate) async fn terminate(mut self, grace: Duration) {
         // The group may already be empty.
         let _ = kill_process_group(self.pid, Signal::TERM);

@@ -32,6 +32,7 @@ pub(crate) struct Subsystems {
     pub(crate) registry: Registry,
     pub(crate) views: Arc<Views>,
     pub(crate) history: History,
+    /// The parts of the agent that contribute to `/v1/problems`.
     pub(crate) reported: Vec<Box<dyn ProblemSource>>,
     pub(crate) locks: Locks,
     pub(crate) restarts: RestartRequests,
@@ -137,7 +138,8 @@ impl Api {
                                              shutdown timeout"),
         }
 
-        // Let idempotent requests store their results even if their clients have disconnected.
+        // Requests with an idempotency key hold a read lock on `working`. This lets them store their results, even if
+        // their clients have disconnected.
         if tokio::time::timeout(DRAIN_TIMEOUT, working.write())
             .await
             .is_err()

@@ -9,8 +9,9 @@
 use axum::http::{Method, StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
 
-/// A route would take the second slash in `/v1/health/service//web` for a part of the name, and find nothing. Unlike
-/// the IDs and keys of other routes, these names never start with one.
+/// Redirects a Consul lookup such as `/v1/health/service//web` before it is routed. Its route would take the second
+/// slash for a part of the name, and find nothing. Unlike the IDs and keys of other routes, these names never start
+/// with one.
 pub(super) fn redirect_lookup(method: &Method, uri: &Uri) -> Option<Response> {
     match Vec::from_iter(uri.path().splitn(6, '/'))[..] {
         ["", "v1", "catalog" | "health" | "coordinate", _, "", _] => redirect(method, uri),
@@ -18,6 +19,7 @@ pub(super) fn redirect_lookup(method: &Method, uri: &Uri) -> Option<Response> {
     }
 }
 
+/// Redirects to the path without its first repeated slash. Returns `None` if it has none, or is not an API path.
 pub(super) fn redirect(method: &Method, uri: &Uri) -> Option<Response> {
     let (before, after) = uri.path().split_once("//")?;
     let path = format!("{before}/{}", after.trim_start_matches('/'));

@@ -31,7 +31,8 @@ use crate::member::Health;
 
 /// Sent with every request of an HTTP check, so that an agent does not take it for a local client's.
 pub(crate) const MARKER_HEADER: &str = "rumord-check";
-/// A command holds only two descriptors, but its processes take memory.
+/// The slots that a command takes, where a slot stands for one descriptor. It holds only two, but counts for more
+/// because its processes take memory.
 const COMMAND_COST: u32 = 8;
 
 impl Check {
@@ -47,7 +48,8 @@ impl Check {
 }
 
 impl Target {
-    /// The number of [`CheckSlots`] that a run takes. Two addresses of a host name are tried at once.
+    /// The number of [`CheckSlots`] that a run takes. A host name takes two, because two of its addresses are tried at
+    /// once.
     pub(crate) fn cost(&self) -> u32 {
         match self {
             Target::Command(_) => COMMAND_COST,

@@ -3,6 +3,9 @@
 //! ```text
 //! gossip ─► snapshot ─► View ─► Catalog ─► HTTP, DNS
 //! ```
+//!
+//! A *snapshot* is an immutable copy of the member table. A `View` pairs it with a `Directory`, which indexes its
+//! services. A `Catalog` reads the hosts and instances of a view.
 
 pub(crate) mod address;
 mod directory;

@@ -12,6 +12,9 @@
 //! Changes that share a [key](keys) take effect in their order of arrival, so a change waits behind
 //! the additions of its keys that are being written. A drain that can apply does not wait. It becomes
 //! the last step of each of those additions as well, so that none of them undoes it.
+//!
+//! An *addition* is a registration, and a *drain* is a change that takes an instance out of traffic, such as
+//! maintenance or a deregistration. The *runners* run the periodic checks, and the *saver* writes the files.
 
 mod definition;
 mod edit;

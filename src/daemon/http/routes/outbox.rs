@@ -1,4 +1,7 @@
 //! `/v1/outbox`: pending and failed deliveries to handlers and webhooks.
+//!
+//! A delivery is called a *call* in the code. It is *waiting* while it will be attempted again, and *parked* once it
+//! has failed for good. A *redrive* queues it again.
 
 use axum::Json;
 use axum::extract::rejection::PathRejection;

@@ -102,7 +102,7 @@ pub(crate) async fn send(
     headers: HeaderMap,
     RequiredBody(body): RequiredBody<QueryBody>,
 ) -> Result<Response, ApiError> {
-    // It would bypass the scope of its route.
+    // This internal query retires a service. Its own route needs the admin scope, which a client could bypass here.
     if body.name == retirement::QUERY {
         let detail = "this query name is reserved; use DELETE /v1/services/NAME";
         return Err(ApiError::new(StatusCode::BAD_REQUEST, detail));
@@ -120,6 +120,7 @@ pub(crate) async fn send(
         query = query.with_filter(move |member| matched.contains(&member.name.hash()));
     }
 
+    // The request counts as a blocking query until its last reply is written.
     let permit = app.budgets.hold(&app.budgets.blocked)?;
     let replies = app.node.query(query).await.map_err(refusal)?;
     let framing = if accepts(&headers, LINES.media_type) {
@@ -128,7 +129,8 @@ pub(crate) async fn send(
         &DOCUMENT
     };
 
-    // With room for every chunk, unread replies wait here, where they are charged.
+    // The channel has room for every reply, the start, the end and one keep-alive line. A slow client's replies thus
+    // wait here, where they count against the memory budget.
     let (chunks, body) = mpsc::channel(replies.pending().len() + 3);
     // The replies end when the node stops, so this does not delay a shutdown.
     spawn_boxed(async move {
@@ -170,13 +172,14 @@ async fn write(
                 separator = framing.separator;
             }
             Ok(None) => return chunks.send(framing.end.into()).await,
+            // An empty line keeps a quiet connection open. None is needed while earlier chunks are unread.
             Err(_) if chunks.capacity() < chunks.max_capacity() => {}
             Err(_) => chunks.send("\n".into()).await?,
         }
     }
 }
 
-/// A reply as a line, or its failure if there is no memory to hold it until it is read.
+/// Encodes a reply as one line. A large reply that the memory budget has no room for becomes a failure.
 fn encode(reply: QueryReply, separator: &str, budgets: &Budgets) -> Bytes {
     let line = |json: &api::QueryReply| {
         // Plain fields always serialize, on one line.
@@ -189,6 +192,7 @@ fn encode(reply: QueryReply, separator: &str, budgets: &Budgets) -> Bytes {
         Some(permit) => hold(whole, permit),
         None if whole.len() <= SMALL_REPLY_BYTES => whole,
         None => {
+            // This only counts the shortage. The response has begun, so it is too late for an error status.
             drop(budgets.refuse(NO_RESPONSE_MEMORY));
             let reason = "the response was discarded because too many are unread; read faster";
             json.status = QueryOutcome::Failed(String::new()).as_str().into();

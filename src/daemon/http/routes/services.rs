@@ -2,6 +2,10 @@
 //!
 //! A blocking request returns at once if the agent's own site or any instance of the service, even
 //! one that the filters exclude, has changed since the response that gave its index.
+//!
+//! While this agent leaves, its instances are *withdrawn*: lookups offer them only if their service has no other. An
+//! agent whose table is incomplete may not *deny* that an instance exists, so it returns an error instead of an empty
+//! result.
 
 pub(crate) mod prometheus;
 pub(crate) mod registration;
@@ -150,8 +154,8 @@ async fn block(
             Ok(Stamp::at(view.index(topic)))
         });
 
-    // The client's response came from another entry. This one shows the same instances only if
-    // the topic is still unchanged after it has been rendered.
+    // `read` caches the instances without the index, so it is not the cache entry that the client's response came from.
+    // It can stand in for that response only if the service is still unchanged once `read` has been rendered.
     let version = app.view().index(topic);
     read.peek(Cause::Request, version).await?;
     if after < app.view().index(topic) {
@@ -163,6 +167,7 @@ async fn block(
         read: &read,
         topic,
     };
+    // `known` is the index at which the selected instances last changed. A client with that or a later one waits.
     let patience = |known| {
         (known..=latest_index(&app.view()))
             .contains(&after)
@@ -226,6 +231,7 @@ impl Selection {
         self.filter.matches_member(instance.host.member) && self.instance_tags.iter().all(has)
     }
 
+    /// Whether the result can be trusted to list every instance, and relies on no withdrawn one.
     fn is_complete(&self, view: &View) -> bool {
         let table = ServiceTable::of(view);
         let is_wanted = |instance: &Instance<'_>| {
@@ -239,6 +245,7 @@ impl Selection {
         self.passing || self.details
     }
 
+    /// Fails if the client routes by the result and this node does not know its cluster yet.
     fn check(&self, view: &View) -> Result<(), ApiError> {
         if self.is_for_routing() && !view.snapshot.may_answer() {
             return Err(not_ready(&view.snapshot));
@@ -261,7 +268,8 @@ impl Selection {
         self.check(view)?;
         let whole = ServiceTable::of(view);
 
-        // The passing instances decide which of the others a lookup offers.
+        // A list of failing instances can skip the healthy members. A lookup cannot, because the passing instances
+        // decide which of the others it offers.
         let only_unhealthy = self.failing && !self.is_for_routing();
         let providers = self.filter.providers(whole, only_unhealthy, output.meter)?;
         let table = whole.narrowed(providers.as_ref());
@@ -304,7 +312,8 @@ impl Selection {
             }
         };
 
-        // A response cannot be refused once it is streamed, and keeping all instances takes much memory.
+        // This first pass finds any reason for an error, because a response cannot be refused once it is being
+        // streamed. It keeps only the names of the services, since all their instances would take much memory.
         let mut names = Vec::new();
         for name in table
             .candidate_names()
@@ -349,7 +358,9 @@ impl Selection {
 /// The treatment of an instance in lookups.
 #[derive(Clone, Copy)]
 struct Traffic {
+    /// Whether monitoring counts it as healthy.
     is_routable: bool,
+    /// Whether a lookup offers it, and if not, why.
     verdict: Verdict,
 }
 
@@ -359,7 +370,9 @@ fn with_traffic<'a>(
     name: &str,
     mut listed: Vec<Instance<'a>>,
 ) -> Vec<(Instance<'a>, Traffic)> {
-    // Only a fallback, or an instance with a mark or a lease, depends on the others, which may be far more than the listed ones.
+    // The treatment of some instances depends on the service's other ones: those of a suspect or otherwise unconfirmed
+    // member, of a member that is marked for a faulty link, and of a lock's holder. The whole service is read only for
+    // them, because it may be far larger than the list.
     let has_rivals = |instance: &Instance<'_>| {
         instance.is_marked()
             || instance.lease().is_some()
@@ -397,6 +410,7 @@ fn with_traffic<'a>(
         }
     };
     drop_replaced(&mut listed);
+    // Instances behind a faulty link come last.
     listed.sort_by_key(Instance::is_marked);
     listed
         .into_iter()

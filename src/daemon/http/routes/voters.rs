@@ -22,6 +22,7 @@ use crate::member::NodeName;
 const TOKEN_FLOOR_MAX: u64 = 8_000_000_000_000_000;
 
 pub(crate) fn routes() -> Vec<Route> {
+    // These writes are safe to repeat, so they ignore idempotency keys.
     vec![
         Route::get("/v1/voters", show, show_doc),
         Route::post(Scope::Admin, "/v1/voters/init", init, init_doc).keys(None),

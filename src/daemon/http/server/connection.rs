@@ -24,15 +24,16 @@ use crate::daemon::os::descriptors;
 use crate::system::sockets;
 use crate::telemetry::counters::Refusal;
 
-/// The default limits on open connections. A further one evicts an idle connection or waits.
+/// The default limits on open connections, which keep their buffers within the shipped memory limit. A connection with
+/// TLS takes more memory. A further connection evicts an idle one or waits.
 const CONNECTIONS_MAX: usize = 5184;
 const TLS_CONNECTIONS_MAX: usize = 2304;
 /// One connection in this many is reserved for non-blocking requests.
 const RESERVED_SHARE: usize = 9;
 /// The time allowed for the rest of a request's headers, and for reading any part of a response.
 const PAUSE_TIMEOUT: Duration = Duration::from_secs(30);
-/// The silence after which TCP probes a client, and after which it gives up. Linux ignores the count
-/// of probes then, so four of them must fit in between.
+/// The silence after which TCP probes a client, and after which it gives up. With such a timeout, Linux ignores the
+/// count of probes, so their interval is set for four to fit in between.
 const KEEPALIVE_TIME: Duration = Duration::from_secs(20);
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(40);
 /// The time a client may go without reading a response while others lack the memory for theirs.
@@ -78,7 +79,8 @@ pub(crate) struct Connection {
 struct Stall {
     since: Instant,
     timer: Pin<Box<Sleep>>,
-    /// The count of shortages at its start.
+    /// The number of requests that had lacked memory when the period began. If that grows, this client's unread
+    /// response may be the cause.
     shortages: u64,
 }
 
@@ -95,6 +97,7 @@ impl Listener {
     ) -> Self {
         Listener {
             sockets: sockets.into_iter().map(with_hosts).collect(),
+            // This channel is closed, so no further sockets arrive.
             arriving: unbounded_channel().1,
             connections_max,
             pause_timeout: PAUSE_TIMEOUT,
@@ -193,6 +196,7 @@ impl Connection {
             timer: Box::pin(sleep(STALL_TIMEOUT.min(self.pause_timeout))),
             shortages,
         });
+        // A shortage wakes nobody, so it is polled for after the first `STALL_TIMEOUT`.
         while stall.timer.as_mut().poll(context).is_ready() {
             if stall.shortages != shortages || stall.since.elapsed() >= self.pause_timeout {
                 self.app.metrics.counter(Refusal::Slow).increment(1);
@@ -216,6 +220,8 @@ impl AsyncRead for Connection {
         let this = self.get_mut();
         let result = Pin::new(&mut this.stream).poll_read(context, buffer);
         this.has_read |= result.is_ready();
+        // Only a client that stops within the head of a request is timed here. An idle one has sent nothing, and a busy
+        // connection is past the head.
         if result.is_ready() || !this.has_read || this.state.is_busy() {
             return result;
         }
@@ -249,6 +255,7 @@ impl AsyncWrite for Connection {
         context: &mut Context<'_>,
         slices: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
+        // The server writes only in response to a complete message.
         self.end_message(false);
         let result = Pin::new(&mut self.stream).poll_write_vectored(context, slices);
         if result.is_pending() {

@@ -24,8 +24,8 @@ use crate::daemon::http::render::SMALL_BYTES;
 use crate::telemetry::counters::Refusal;
 use crate::util::mutex::locked;
 
-/// The budget for request bytes, and its reserve. Blocking queries hold their heads for long, so
-/// only bodies can use the reserve.
+/// The budget for the memory of all requests, and the part of it that only bodies may use. Blocking queries hold their
+/// heads (the request line and headers) for long, and must not crowd out writes.
 const REQUEST_BYTES_MAX: usize = 12 << 20;
 const RESERVED_BYTES: usize = 6 << 20;
 const NO_REQUEST_MEMORY: Shortage = Shortage(
@@ -66,12 +66,15 @@ impl Exchanges {
     ) -> impl Future<Output = Result<Response<Download>, !>> {
         let _busy = state.busy();
         let head = head_cost(&request);
-        // A write has taken effect, and the metrics must show the shortage.
+        // A lack of memory may replace only the response to a read. A write has already taken effect, and `/metrics`
+        // must be able to show the shortage.
         let may_refuse = request.method() == Method::GET && request.uri().path() != "/metrics";
 
         async move {
             let response = self.route(request, head, state).await;
             let refuse = |shortage| self.budgets.refuse(shortage).into_response();
+            // The connection is closed if a refused body may be unread, or to free a buffer that a large head has
+            // grown.
             let is_last = response.is_none() || head > LARGE_HEAD_BYTES;
             let mut response = response.unwrap_or_else(|| refuse(NO_REQUEST_MEMORY));
 
@@ -135,7 +138,8 @@ impl Exchanges {
             return Some(response);
         };
 
-        // Closing at once would reset the connection, and the client would not learn the reason.
+        // The body was refused halfway. The rest is read and discarded, because closing at once would reset the
+        // connection and the client would not learn the reason.
         state.pause();
         let mut rest = Limited::new(rest, METADATA_BODY_BYTES_MAX);
         let discard = async { while rest.frame().await.is_some_and(|frame| frame.is_ok()) {} };
@@ -168,6 +172,7 @@ struct Upload {
     body: Option<Incoming>,
     /// Takes over `body` if the budget has no room for it.
     refused: Arc<Mutex<Option<Incoming>>>,
+    /// The part of `FREE_BODY_BYTES` that is left.
     free: usize,
     budget: Limit,
     charge: Charge,
@@ -209,6 +214,7 @@ impl HttpBody for Upload {
                 self.state.pause();
                 Poll::Pending
             }
+            // The body was refused, or the client has hung up before its end.
             _ => Poll::Ready(Some(Err(io::ErrorKind::UnexpectedEof.into()))),
         }
     }
@@ -223,11 +229,12 @@ impl HttpBody for Upload {
 
 impl Drop for Upload {
     fn drop(&mut self) {
+        // Nothing waits for the body any more, so a pause in it ends.
         self.state.resume();
     }
 }
 
-/// A response body, whose pieces share its permit.
+/// A response body. Its memory stays charged to the budget until the last of its pieces has been sent.
 pub(super) struct Download {
     body: Body,
     permit: Option<Arc<Permit>>,

@@ -1,9 +1,9 @@
 //! Answers a client that has closed its sending side, as `socat` and `nc -N` do at the end of their input.
 //!
-//! Neither value of hyper's `half_close` will do. Without it, hyper abandons such a request. With it, hyper
-//! reads nothing until it has responded, so a waiter that has disconnected would get its lock. This stream
-//! reports the end of the input to the request, which stops waiting, and to hyper only once the response has
-//! been sent.
+//! Neither value of hyper's `half_close` option will do. Without it, hyper abandons such a request. With it, hyper
+//! reads nothing until it has responded, so a client that disconnects while it waits for a lock would still get the
+//! lock. This stream reports the end of the input to the request, which stops waiting, and to hyper only once the
+//! response has been sent.
 
 use std::io::{self, IoSlice};
 use std::pin::{Pin, pin};
@@ -14,12 +14,13 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 
 use super::slots::ConnectionState;
 
-/// A read that fills hyper's buffer would enlarge it for the life of the connection.
+/// One less than hyper's initial buffer. A read that fills that would enlarge it for the life of the connection.
 const READ_BYTES_MAX: u64 = 8 * 1024 - 1;
 
 pub(super) struct HalfClose<S> {
     stream: S,
     state: Arc<ConnectionState>,
+    /// Whether the client's input has ended.
     has_ended: bool,
     is_flushed: bool,
     /// Wakes the read from which the end is withheld.
@@ -37,6 +38,7 @@ impl<S> HalfClose<S> {
         }
     }
 
+    /// Whether hyper may learn of the end of the input, because no response is outstanding.
     fn is_finished(&self) -> bool {
         self.has_ended && self.is_flushed && !self.state.is_busy()
     }

@@ -1,14 +1,16 @@
 //! Connection limit and eviction policy.
 //!
-//! Slow or idle clients must not lock others out. When no slot is free, the connection that has
-//! waited longest for its client is evicted, after a short grace period. It is taken from
-//! the source with the most waiting connections, so a flood from one address evicts its own first.
-//! A remote source may hold at most half of the slots.
+//! Slow or idle clients must not lock others out. A connection is therefore either *busy* or *waiting*. It is busy
+//! while the agent answers its request, and is then never evicted. It is waiting while the next step is up to its
+//! client: between requests, in the middle of a message, or after the client has hung up.
 //!
-//! Most slots are meant for blocking queries, which are cheap. A partly received request or a
-//! partly sent response holds buffers, so those have a lower limit of their own.
+//! When no slot is free, the connection that has waited longest is evicted, after a short grace period. It is taken
+//! from the *source* (the client's address) with the most waiting connections, so a flood from one address evicts its
+//! own first. A remote source may hold at most half of the slots. Beyond that it replaces its own connections, without
+//! a grace period.
 //!
-//! At most 576 connections in total may be paused in the middle of a request or response.
+//! Most slots are meant for blocking queries, which are cheap. A connection that is *incomplete*, because its client
+//! has paused in the middle of a request or a response, holds buffers. Those have a lower limit of their own.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -25,7 +27,7 @@ use crate::telemetry::counters::Refusal;
 
 /// A remote source may hold one in this many slots.
 const SHARE: usize = 2;
-/// Maximum connections that have sent only a part of a request, or stopped reading.
+/// Maximum incomplete connections, which bounds the memory of their buffers. It is a ninth of the default slots.
 const INCOMPLETE_MAX: usize = 576;
 /// Ample time for an evicted connection to close.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -43,10 +45,11 @@ pub(crate) struct ConnectionSlots {
 
 #[derive(Default)]
 struct Occupancy {
-    /// The last ticket issued.
+    /// The last ticket issued. A connection draws the next one whenever it begins to wait, so the lowest has waited
+    /// longest.
     ticket: u64,
     sources: BTreeMap<IpAddr, Source>,
-    /// The number of incomplete requests of all sources.
+    /// The number of incomplete connections of all sources.
     incomplete: usize,
 }
 
@@ -54,9 +57,9 @@ struct Occupancy {
 #[derive(Default)]
 struct Source {
     count: usize,
-    /// Connections waiting for a request, by ticket, with the start of the wait.
+    /// The waiting connections by ticket, each with the start of its wait.
     waiting: BTreeMap<u64, (Instant, Arc<ConnectionState>)>,
-    /// The tickets of the waiting connections that have sent a part of a request.
+    /// The tickets of those among them that are incomplete.
     incomplete: BTreeSet<u64>,
 }
 
@@ -70,7 +73,7 @@ pub(crate) struct Slot {
 pub(crate) struct ConnectionState {
     slots: Arc<ConnectionSlots>,
     source: IpAddr,
-    /// Whether a request is being answered.
+    /// Whether a request is being answered. The connection still waits if its client pauses or hangs up meanwhile.
     is_busy: AtomicBool,
     /// Whether the client has closed its sending side.
     pub(super) has_hung_up: watch::Sender<bool>,
@@ -118,6 +121,7 @@ impl ConnectionSlots {
         loop {
             let wait = match self.make_room(source) {
                 Room::None => return None,
+                // A free slot is acquired at once. That of an evicted connection is released when its task ends.
                 Room::Free | Room::Evicted => CLOSE_TIMEOUT,
                 Room::Later(time) => time,
             };
@@ -133,6 +137,7 @@ impl ConnectionSlots {
     fn make_room(&self, source: IpAddr) -> Room {
         let mut held = self.lock();
         let count = held.sources.get(&source).map_or(0, |source| source.count);
+        // Such a source displaces only its own connections, so they get no grace period.
         if !source.is_loopback() && count >= self.share() {
             return if held.evict(source) {
                 Room::Evicted
@@ -243,7 +248,7 @@ impl Occupancy {
         true
     }
 
-    /// The oldest incomplete request of the source with the most, if there is no room for another.
+    /// The connection to evict if there is no room for another incomplete one: the oldest of the source with the most.
     fn excess_incomplete(&self) -> Option<Arc<ConnectionState>> {
         if self.incomplete < INCOMPLETE_MAX {
             return None;
@@ -293,7 +298,8 @@ impl ConnectionState {
         self.resume();
     }
 
-    /// Ends a pause, and restarts the wait of a connection that is not busy.
+    /// Ends any pause, and files the connection by its present state. A busy one stops waiting, unless its client has
+    /// hung up. Any other begins a new wait.
     pub(crate) fn resume(self: &Arc<Self>) {
         if self.is_busy() && !*self.has_hung_up.borrow() {
             self.slots.lock().stop_waiting(self);
@@ -302,7 +308,8 @@ impl ConnectionState {
         }
     }
 
-    /// Records that the client has paused in the middle of a message.
+    /// Records that the client has paused in the middle of a message, which makes the connection incomplete and
+    /// evictable.
     pub(crate) fn pause(self: &Arc<Self>) {
         let held = &mut *self.slots.lock();
         let ticket = self.ticket.load(Ordering::Relaxed);

@@ -112,8 +112,7 @@ fn without_header_name(path: &serde_path_to_error::Path) -> String {
 }
 
 impl RawSettings {
-    /// Adds a service that is defined at `place`. A second instance without an ID of its own gets
-    /// the ID `NAME-PORT`.
+    /// Adds a service that is defined at `place`.
     pub(crate) fn add_service(
         &mut self,
         definition: Definition,
@@ -136,6 +135,7 @@ impl RawSettings {
     }
 }
 
+/// Adds an instance. Its ID defaults to the service's name, so a second instance on another port gets `NAME-PORT`.
 fn add(all: &mut Definitions, mut definition: Definition) -> Result<(), String> {
     if all.services.len() == INSTANCES_MAX {
         return Err(format!(

@@ -14,7 +14,7 @@ use crate::daemon::settings::{Import, Product, SettingsError};
 use crate::member::ServiceInstance;
 
 impl Import {
-    /// Refers to the `paths` of `files`, and notes the definitions that a start would skip.
+    /// Makes the result read its services and checks from `paths` at every start. Notes those that a start would skip.
     pub(super) fn link_definitions(
         &mut self,
         mut files: Files,
@@ -31,7 +31,7 @@ impl Import {
             self.set("--link", "consul_imported", &item);
         }
 
-        // Consul would not have started with commands unless the files or a flag had allowed them.
+        // Consul starts with script checks only if they are allowed. If the files do not say so, a flag must have.
         let permission = options::allows_commands(&files.options);
         let assumes_flag = files.has_commands() && permission.is_none();
         if assumes_flag {
@@ -51,6 +51,7 @@ impl Import {
         Ok(())
     }
 
+    /// Writes the usable services and checks into the result.
     pub(super) fn copy_definitions(&mut self, mut files: Files) {
         if files.product == Product::Consul {
             let note = "copied, so later edits of Consul's files are ignored; import with --link to \
@@ -80,7 +81,8 @@ impl Import {
             let checks = checks_of(service, all);
             let ServiceInstance { id, name, port, .. } = &service.instance;
 
-            // The loader has appended the port if an ID such as `Web` came before `web`.
+            // Consul's IDs are case-sensitive and ours are not. If `Web` came before `web`, the latter is now
+            // `web-PORT`.
             let differs_in_case = |other: &Definition| other.instance.id != *name;
             if *id == format!("{name}-{port}") && all.service(name).is_some_and(differs_in_case) {
                 let note = format!("its ID is {id}, because IDs ignore case and {name} is taken");
@@ -107,8 +109,8 @@ impl Import {
     }
 }
 
-/// The checks inside and outside the definition. Default IDs depend on their number, so all get
-/// explicit ones.
+/// The checks of `service`, whether they are nested in it or defined separately. Nested ones get explicit IDs, because
+/// their default IDs depend on the number of checks.
 fn checks_of(service: &Definition, all: &Definitions) -> Vec<Table> {
     let is_own = |id: &String| id.eq_ignore_ascii_case(&service.instance.id);
     let outside = all

@@ -22,7 +22,7 @@ pub(super) fn keep_last<'a>(
     let mut kept = Vec::<(&Path, Entry)>::new();
     let mut positions = BTreeMap::new();
     for (path, mut entry) in entries {
-        // A new ID gets the position behind the last entry, where nothing is found.
+        // A new ID is given the position that its entry is about to get, so the lookup below finds nothing.
         let position = entry
             .id
             .clone()
@@ -68,7 +68,8 @@ fn remove_replaced_checks(entries: &mut [(&Path, Entry)], notes: &mut Vec<String
             }
         }
         service.checks.reverse();
-        // Such a service has no checks in Consul either, so none were skipped.
+        // `checks_of` would make the service critical for lacking its checks. But later definitions have replaced them
+        // all, so it has none in Consul either.
         if had_checks && service.checks.is_empty() {
             entry.checks_of = None;
         }

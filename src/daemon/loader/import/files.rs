@@ -51,6 +51,7 @@ impl Files {
         }
 
         let product = product.unwrap_or_else(|| detect(&files, mode));
+        // The product is known only now, so the files that it would not read are dropped afterwards.
         files.retain(|(path, contents)| {
             let name = name_of(path);
             let is_named = paths.contains(path);
@@ -111,13 +112,14 @@ impl Files {
         duplicates::keep_last(entries.collect(), notes)
     }
 
-    /// Moves the usable definitions to `raw`. `allows_commands` applies unless the options decide that.
+    /// Moves the usable definitions to `raw`. `allows_commands` decides about script checks if Consul's options do not.
     pub fn link_into(&mut self, raw: &mut RawSettings, allows_commands: bool) {
         let allows_commands = options::allows_commands(&self.options).unwrap_or(allows_commands);
 
         let mut entries = Vec::new();
         for (path, mut entry) in self.take_definitions(&mut raw.warnings) {
-            // A skipped part would fail the reload, but the service works without this one.
+            // A `connect` block for Consul's service mesh is only a warning. Skipping it as unusable would fail a
+            // reload, although the service works without it.
             if let Some(reason) = entry.mesh_warning() {
                 let label = entry.label.escape_debug();
                 raw.warnings
@@ -134,7 +136,8 @@ impl Files {
     }
 }
 
-/// Unlike `--config`, both products read hidden files, which may hold their secrets.
+/// Lists a directory's configuration files. That includes hidden ones, because both products read those, and they may
+/// hold secrets.
 fn files_in(path: &Path, mode: ImportMode) -> Result<Vec<PathBuf>, SettingsError> {
     if !path.is_dir() {
         return Ok(vec![path.into()]);
@@ -175,7 +178,8 @@ fn read_file(path: &Path, mode: ImportMode) -> Result<Contents, SettingsError> {
     Ok(Contents { entries, options })
 }
 
-/// Files are Consul's if they are linked or something in them is, and nothing is Serf's.
+/// Guesses the product. It is Consul if there is a sign of Consul, such as HCL or a service, and no option that only
+/// Serf has.
 fn detect(files: &[(PathBuf, Result<Contents, SettingsError>)], mode: ImportMode) -> Product {
     let readable = || files.iter().flat_map(|(_, contents)| contents);
     let options = || {

@@ -1,10 +1,11 @@
-//! Detects edits of Consul's options that would change the result of an import.
+//! Detects edits of Consul's options that would change the result of an import. An import with `--link` stores a hash
+//! of each converted setting, and the agent compares those with the hashes of the present files.
 //!
 //! The hashes cover the converted settings, so ignored options, secrets and other spellings of a value make no
 //! difference. Imported files store them, so their form must not change.
 //!
-//! The options that an import leaves to the operator's decision have hashes too. Those are stored without
-//! a setting name.
+//! Some options cannot be converted, and the import asks the operator to decide what replaces them. They have hashes
+//! too, which are stored without a setting name.
 
 use toml::Value;
 
@@ -16,7 +17,8 @@ use crate::store::digest;
 
 impl Fingerprints {
     pub fn of(options: &Options) -> Self {
-        // The result must depend only on the files, and not on Consul's stored keyring or this host's addresses.
+        // The result must depend only on the files, and not on Consul's stored keyring or this host's addresses. A
+        // `data_dir` that is no path keeps the conversion from looking for that keyring.
         let mut options = options.clone();
         options.insert("data_dir".into(), true.into());
         let mut import = Import::new(Product::Consul);
@@ -40,7 +42,8 @@ impl Fingerprints {
     }
 }
 
-/// The hash covers the entries of a restricting list. Other values may be secrets.
+/// The stored item for an option that needs a decision. Its hash covers the option's name, and its value only if that
+/// is a list that restricts access. Other values may be secrets.
 fn decision_item(option: &str, options: &Options) -> String {
     let section = option.split('.').next().unwrap_or(option);
     let list = options.get(option).and_then(|value| value.as_array());

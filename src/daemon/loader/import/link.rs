@@ -1,6 +1,8 @@
-//! Reads the services and checks in `consul_config`, by the rules of an import.
+//! Reads the services and checks in Consul's own files, to which the setting `consul_config` *links*. They are
+//! converted as in an import, but at every start and reload.
 //!
-//! The import turns `consul_script_checks` on if the files already contain a script check.
+//! Script checks need the permission of those files or of `consul_script_checks`, which `--link` turns on if the files
+//! already contain one.
 
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 
@@ -18,7 +20,8 @@ pub(crate) fn add_definitions(raw: &mut RawSettings) -> Result<(), SettingsError
     let config = raw.apply()?;
     let mut files = Files::read(&config.link.paths, Some(Product::Consul), ImportMode::Link)?;
 
-    // A copy from an earlier import would outlast the edits of its original.
+    // An earlier import may have copied the same service into our settings, where edits of Consul's file would not
+    // reach it.
     let own = config.all_definitions().unwrap_or_default();
     if let Some((path, id)) = files.services().find(|(_, id)| own.service(id).is_some()) {
         let problem = format!(
@@ -32,6 +35,8 @@ pub(crate) fn add_definitions(raw: &mut RawSettings) -> Result<(), SettingsError
     raw.warnings
         .extend(files.unknown.iter().map(describe_unknown));
 
+    // Only definitions are linked. Hashes of the other options let the agent warn when those are edited. The switches
+    // for script checks are left out of `options`, because they do take effect.
     let fingerprints = Fingerprints::of(&files.options);
     let hasher = BuildHasherDefault::<DefaultHasher>::default();
     let options = files.options.into_iter();

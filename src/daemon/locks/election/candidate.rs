@@ -29,7 +29,8 @@ impl Candidate {
         &self.claim.name
     }
 
-    /// Waits for the lock until `is_withdrawn`. A request that was under way may still be granted.
+    /// Waits for the lock until `is_withdrawn`. Even then it returns a grant that was under way, so that the caller can
+    /// release it.
     pub(super) async fn acquire(
         &self,
         is_withdrawn: impl Fn() -> bool,
@@ -55,6 +56,7 @@ impl Candidate {
                 }
             }
 
+            // A request that returned at once must not be repeated in a busy loop.
             if now() < began + RETRY_PAUSE {
                 sleep(RETRY_PAUSE).await;
             }

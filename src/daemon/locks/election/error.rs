@@ -36,7 +36,8 @@ impl Outage {
         }
     }
 
-    /// Reports `error`, or fails if no retry can succeed.
+    /// Reports `error`, or fails if no retry can succeed. That is so if the voters belong to another group than the one
+    /// that this node has used before.
     pub(super) fn tolerate(
         &mut self,
         election: &str,

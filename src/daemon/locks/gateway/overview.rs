@@ -75,6 +75,7 @@ impl Gateway {
         let group = self.group().await;
         let (leader_id, replies) = match group {
             Ok(group) => Survey::start(&self.transport, group).finish().await,
+            // Without a usable group, there is nobody to ask.
             Err(_) => Default::default(),
         };
         let leader = leader_id.and_then(|id| status_of(replies.get(&id)?));
@@ -124,6 +125,7 @@ impl Gateway {
         }
     }
 
+    /// Whether members run with `--voter`, but none of them belongs to a group.
     fn has_only_spares(&self) -> bool {
         let peers = self.transport.peers();
         !peers.is_empty() && peers.iter().all(|peer| peer.advertisement.group.is_none())

@@ -2,6 +2,9 @@
 //!
 //! Each new voter is first *bound* to the group, which it then belongs to for life. Repeating a command finishes an
 //! interrupted run.
+//!
+//! A group that has lost its majority is *replaced* by a new one, which grants nothing until the old leases have run
+//! out. Each agent *pins* the group that it has used, and moves only to a group that names that one as a predecessor.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -17,6 +20,7 @@ use crate::daemon::locks::message::{Request, Response, status_of};
 use crate::daemon::locks::pin::already_exists;
 use crate::daemon::locks::transport::{call, duplicate_problem};
 
+/// A generous limit for each step that waits for an election or a change of the voters.
 const SETUP_TIMEOUT: Duration = Duration::from_secs(20);
 
 impl Gateway {
@@ -36,11 +40,12 @@ impl Gateway {
         spec.earlier = self.earlier_groups(&spec).await?;
         let group = spec.id();
 
-        // Binding in the order of the ids lets one of two overlapping commands succeed.
+        // Two overlapping commands bind their voters in the same order, so they cannot both get stuck halfway.
         for (&voter, name) in &spec.founders {
             self.instruct(group, voter, name, Request::Bind(spec.clone()))
                 .await?;
         }
+        // One founder writes the first log entry, and the others receive it.
         if let Some((&voter, name)) = spec.founders.first_key_value() {
             self.instruct(group, voter, name, Request::Initialize)
                 .await?;
@@ -86,7 +91,7 @@ impl Gateway {
     /// Has the leader change the voters, and waits until one of the new voters leads.
     async fn change(&self, request: Request) -> Result<(), LockError> {
         self.forward(request, SETUP_TIMEOUT).await?;
-        // A leader that had no voter to hand over to has removed itself, and still leads briefly.
+        // The old leader may have removed itself without handing over, and then still leads for a moment.
         let group = self.group().await?;
         let deadline = Instant::now() + SETUP_TIMEOUT;
         while Instant::now() < deadline {
@@ -109,7 +114,8 @@ impl Gateway {
     async fn earlier_groups(&self, spec: &GroupSpec) -> Result<Vec<GroupId>, LockError> {
         let group = spec.id();
         let peers = self.transport.peers();
-        // `known` collects the groups that somebody has used last, and `ancestors` those that they have replaced.
+        // `known` collects each group that is the latest for some agent, and `ancestors` the groups that those have
+        // replaced.
         let mut known = BTreeSet::from_iter(self.pin.get().await?);
         let mut ancestors = BTreeSet::new();
         for peer in peers.iter() {
@@ -130,14 +136,14 @@ impl Gateway {
             }
         }
 
-        // Repeating the command for a group that has formed grants nothing new.
+        // Other members gossip the groups that they have used, whose leases may still run. That is no obstacle if the
+        // new group has already formed, because repeating the command then changes nothing.
         let has_formed = spec.founders.keys().all(|&voter| {
             let mut advertised = peers.iter().map(|peer| &peer.advertisement);
             advertised.any(|advertisement| {
                 advertisement.voter == voter && advertisement.group == Some(group)
             })
         });
-        // Other members gossip the group that they have used, whose leases may still run.
         let shown = self.transport.shown_groups();
         if !has_formed {
             known.extend(shown.keys());
@@ -148,6 +154,7 @@ impl Gateway {
             return Ok(Vec::new());
         };
 
+        // Another group is known, so the operator must have named it or one of its ancestors.
         known.append(&mut ancestors);
         if spec
             .replaces

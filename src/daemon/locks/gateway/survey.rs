@@ -21,7 +21,7 @@ pub(super) struct Survey {
 }
 
 impl Survey {
-    /// Also asks the voters that gossip considers dead.
+    /// Asks all voters, even those that gossip considers dead.
     pub(super) fn start(transport: &Arc<dyn Transport>, group: GroupId) -> Self {
         let peers = transport.peers();
         let mut survey = Survey {
@@ -37,13 +37,14 @@ impl Survey {
         survey
     }
 
-    /// Returns as soon as a majority has answered and none of it knows a later term.
+    /// Returns the route to the leader, as soon as a majority has answered and no answer shows a later term.
     pub(super) async fn find_leader(mut self) -> Option<Route> {
         while !self.is_conclusive() && self.receive().await {}
         self.leader().map(|(route, _)| route)
     }
 
-    /// Waits for every voter, and returns the leader's id and the replies.
+    /// Waits for every direct request, and for relayed ones while the leader is uncertain. Returns the leader's id and
+    /// the replies.
     pub(super) async fn finish(mut self) -> (Option<VoterId>, BTreeMap<VoterId, Reply>) {
         while (self.direct > 0 || !self.is_conclusive()) && self.receive().await {}
         let leader = self.leader().map(|(route, _)| route.to);
@@ -79,12 +80,14 @@ impl Survey {
             if let Some(to) = status_of(&reply).and_then(|status| status.follows)
                 && self.status(to).is_none()
             {
-                // The delay lets the direct route win if it works.
+                // This voter follows a leader that has not answered us, so it is asked to relay. The delay lets the
+                // direct route win if that works.
                 let via = Some(route.to);
                 let delay = self.transport.timing().heartbeat;
                 self.ask(Route { to, via }, Some(delay));
             }
         }
+        // The first status of a voter counts. A failed relay says nothing about the voter behind it.
         if self.status(route.to).is_none() && (route.via.is_none() || reply.is_ok()) {
             self.replies.insert(route.to, (route, reply));
         }

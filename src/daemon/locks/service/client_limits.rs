@@ -1,7 +1,7 @@
 //! Divides an agent's connections to the voters among the kinds of its clients' requests.
 //!
-//! The leader holds 2,048 blocking requests, if open files allow, and notifies them of a change immediately. Each is
-//! repeated every 5 s. Any others poll, and learn of a change within a second.
+//! The leader has a limit of its own: it holds up to 2,048 blocking requests, for 5 s each, and tells them of a change
+//! at once. Any others poll, and learn of a change within a second.
 
 use std::time::Duration;
 
@@ -15,8 +15,9 @@ use crate::daemon::locks::message::Request;
 const WAIT: Duration = Duration::from_secs(1);
 
 pub(super) struct ClientLimits {
-    /// Requests that block must not crowd out the others.
+    /// Half of the connections, for requests that block. They must not crowd out the others.
     blocking: Semaphore,
+    /// The other half, for requests that are answered at once.
     immediate: Semaphore,
     /// Reads may take only half of `immediate`, so that they cannot crowd out renewals.
     reads: Semaphore,

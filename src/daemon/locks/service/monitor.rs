@@ -85,7 +85,7 @@ pub(crate) async fn monitor(gateway: Arc<Gateway>, voter: Arc<Voter>, metrics: A
     }
 }
 
-/// Waits until `voter` is in a group, and reports if no voter is. That is the only sign that all
+/// Waits until `voter` is in a group. Meanwhile it warns if no running voter is in one, which is the only sign that all
 /// of them have lost their data.
 async fn await_group(gateway: &Gateway, voter: &Voter, metrics: &Metrics) {
     let mut groupless_intervals = 0;

@@ -1,4 +1,7 @@
 //! Carries requests to voters over pooled channels to their gossip ports.
+//!
+//! A *channel* is a TCP connection that carries one request and its reply at a time. The requests of this agent's
+//! clients are limited by `ClientLimits`. All others are limited per voter and kind, in *lanes*.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -27,6 +30,7 @@ use crate::util::task::{SpawnBoxed, spawn_boxed};
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a client reuses an idle channel. The server waits twice as long.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
+/// Maximum idle channels in the pool. The oldest is closed first.
 const IDLE_MAX: usize = 32;
 /// Maximum inbound channels, in addition to those of blocked requests.
 const INBOUND_UNBLOCKED_MAX: usize = 256;
@@ -35,17 +39,17 @@ const INBOUND_RESERVE: usize = 128;
 /// Maximum requests of one kind that are in progress to one voter, apart from those of clients.
 const LANE_MAX: usize = 8;
 
-/// Maximum requests that block at a voter. Each may hold a connection. The leader opens none for its own
-/// clients, so it can spend their share, and takes as much again from the reserve.
+/// Maximum requests that block at a voter, each of which may hold a connection. The leader needs no connections for its
+/// own clients, so it spends their share of the descriptors on these, and as much again of the unassigned ones.
 pub(super) fn blocked_max() -> usize {
     2 * descriptors::shares().locks
 }
 
 /// Limits the descriptors that a slow or unreachable voter can tie up.
 struct Destination {
-    /// Whether a connection attempt has succeeded.
+    /// The connection attempt that concurrent callers share. Its result is whether it succeeded.
     dial: SingleFlight<bool>,
-    /// Reads cause heartbeats, which must not crowd out votes and log entries.
+    /// The lane for heartbeats. Every read causes some, and they must not crowd out votes and log entries.
     heartbeats: Arc<Semaphore>,
     raft: Arc<Semaphore>,
     control: Arc<Semaphore>,
@@ -89,6 +93,7 @@ pub(super) struct Tcp {
     idle: Mutex<Vec<Idle>>,
     destinations: Mutex<BTreeMap<SocketAddr, Arc<Destination>>>,
     client_limits: ClientLimits,
+    /// Logs only the first failure to gossip this member's group.
     unshown_warning: Once,
 }
 
@@ -128,7 +133,8 @@ impl Tcp {
         }
     }
 
-    /// `None` also if two live members have the id, which means that a database was copied.
+    /// The address of `voter`, preferably that of a live member. It is `None` if two live members have the id, which
+    /// means that a database was copied.
     fn address(&self, voter: VoterId) -> Option<SocketAddr> {
         let peers = self.peers();
         let matching = peers
@@ -185,6 +191,7 @@ impl Tcp {
         .await;
         let mut pool = locked(&self.idle);
         let Ok(Ok((reply, stays_open))) = result else {
+            // The other channels to this voter are probably broken too.
             pool.retain(|idle| idle.address != address);
             return Err(LockError::OutcomeUnknown);
         };
@@ -256,6 +263,7 @@ impl Transport for Tcp {
             }
             let address = self.address(next).ok_or(LockError::NotExecuted)?;
             let permits = self.client_limits.admit(&envelope.request).await?;
+            // A client's request has its permits now. Any other needs a place in a lane.
             if !permits.is_empty() {
                 return self.exchange(address, envelope).await;
             }
@@ -301,6 +309,7 @@ async fn request(channel: &mut Channel, envelope: &Envelope) -> io::Result<(Repl
 
 async fn serve(mut channel: Channel, voter: &Voter, slots: &Semaphore) -> io::Result<()> {
     channel.accept().await?;
+    // A new channel must send its request promptly. After that, it may idle in the client's pool.
     let mut limit = REQUEST_TIMEOUT;
     loop {
         let envelope: Envelope =

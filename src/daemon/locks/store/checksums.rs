@@ -24,7 +24,7 @@ pub(super) const LOG_ROWS: &str =
     "SELECT json, crc, position FROM log LEFT JOIN checksums ON id = +position";
 pub(super) const STATE_ROWS: &str =
     "SELECT json, crc, key FROM state LEFT JOIN checksums ON id = key";
-/// Every checksum has a row, and the log has no gap.
+/// Detects lost rows: there must be as many checksums as rows (`?1`), and the log must have no gap.
 const IS_COMPLETE: &str = "
     SELECT (SELECT count(*) FROM checksums) = ?1
        AND (SELECT count(*) = coalesce(max(position) - min(position) + 1, 0) FROM log)";

@@ -1,4 +1,9 @@
 //! The SQLite connection and its thread. Every write is synced, and the first error is final.
+//!
+//! A voter that forgets a vote or a log entry could let a lock be granted twice, and SQLite silently drops a damaged
+//! write-ahead log (WAL). The database therefore counts its commits, and a separate *watermark* file repeats the count.
+//! A watermark that is ahead of the database reveals a loss. It is not synced, so it may lag, until an error ends all
+//! commits and *seals* it as exact.
 
 use std::fs::OpenOptions;
 use std::os::unix::fs::OpenOptionsExt;
@@ -42,6 +47,7 @@ pub(crate) type Job = Box<dyn FnOnce(&mut Connection) + Send>;
 pub(crate) struct Database {
     pub(crate) voter: VoterId,
     execute: Arc<dyn Fn(Job) + Send + Sync>,
+    /// The first error, with which all later jobs fail.
     failure: Arc<OnceLock<LockError>>,
     timer: Arc<Mutex<CommitTimer>>,
 }
@@ -178,12 +184,14 @@ fn connect(
         .mode(0o600)
         .open(path)?;
 
-    // Only a sealed watermark shows whether the last frames held a failed append or a vote. The log stays as
-    // it is otherwise, so that the next start finds the damage if this one is interrupted.
+    // The end of the WAL may be unreadable. With a sealed watermark, the check below tells whether a commit was lost
+    // there. Without one, that must be assumed. The WAL is then left as it is, so that the next start finds the damage
+    // too if this one is interrupted.
     let is_sealed = watermark.is_sealed();
     if wal::prepare_recovery(path, is_sealed) == Some(Unreadable::LastFrames) && !is_sealed {
         return Err(DatabaseError::Damaged);
     }
+    // After a failed sync, the WAL's contents may exist only in the page cache. This makes them durable.
     wal::rewrite(path)?;
 
     let mut connection = Connection::open(path)?;

@@ -24,7 +24,8 @@ pub(crate) enum DatabaseError {
 impl DatabaseError {
     pub(crate) fn is_damage(&self) -> bool {
         match self {
-            // A damaged schema or value makes a statement or a conversion fail.
+            // A damaged schema makes a statement fail with the code `Unknown`. A damaged value makes a conversion fail,
+            // which has no code.
             DatabaseError::Sqlite(error) => matches!(
                 error.sqlite_error_code(),
                 None | Some(

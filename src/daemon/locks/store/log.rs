@@ -19,6 +19,7 @@ use crate::util::mutex::locked;
 
 const VOTE_KEY: &str = "vote";
 const PURGED_KEY: &str = "purged";
+/// Raft usually reads back only the last few entries. Older ones come from the database.
 const CACHED_ENTRIES: usize = 32;
 
 #[derive(Clone)]
@@ -28,6 +29,7 @@ pub(crate) struct Log {
     tail: Arc<Mutex<BTreeMap<u64, Entry>>>,
     /// The last vote that was saved in this run, which Raft reads back for every replicated entry.
     vote: Arc<Mutex<Option<Vote>>>,
+    /// The state machine for whose snapshots a purge waits.
     snapshots: Option<Machine>,
 }
 
@@ -56,6 +58,7 @@ impl Log {
     }
 }
 
+/// Converts a log index to SQLite's signed integer. Only the open end of a range is too large for that.
 fn position(index: u64) -> i64 {
     i64::try_from(index).unwrap_or(i64::MAX)
 }

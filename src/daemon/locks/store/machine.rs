@@ -33,7 +33,8 @@ pub(crate) struct State {
     pub(crate) applied: Option<LogId>,
     pub(crate) membership: StoredMembership,
     pub(crate) table: Table,
-    /// The member names of all voters since the snapshot that was loaded.
+    /// The member names of all voters since the snapshot that was loaded. They tell a repeated `voters replace` from
+    /// one with a mistyped name.
     pub(crate) past_voters: BTreeSet<String>,
     /// The last index in the stored snapshot.
     stored: Option<u64>,
@@ -43,7 +44,9 @@ pub(crate) struct State {
 pub(crate) struct Machine {
     database: Database,
     state: Arc<Mutex<State>>,
+    /// Signals every change of the state.
     changed: Arc<Notify>,
+    /// Signals that a lock may have changed hands, by the hash of its name.
     holder_changed: Arc<[Notify]>,
 }
 
@@ -118,7 +121,7 @@ impl Machine {
         outcomes
     }
 
-    /// The waiters that this wakes see the result, because they need the lock on the state.
+    /// Waking the waiters before the change is safe, because they cannot look at the state until the caller unlocks it.
     fn apply_command(&self, state: &mut State, command: Command) -> Outcome {
         match &command {
             Command::Acquire(claim) => self.wake(&claim.name),

@@ -1,4 +1,4 @@
-//! Times the store's commits.
+//! Times the store's commits, so that a leader with a slow disk can resign before leases are lost.
 
 use std::time::Duration;
 
@@ -6,8 +6,9 @@ use tokio::time::Instant;
 
 use crate::daemon::locks::message::DiskSpeed;
 
+/// A commit that takes this long is slow. That is a whole Raft heartbeat or more.
 const SLOW_COMMIT: Duration = Duration::from_millis(500);
-/// A disk is slow once consecutive slow commits have taken this long in total.
+/// A disk is slow once consecutive slow commits have taken this long in total, so that one hiccup does not count.
 const SLOW_TOTAL: Duration = Duration::from_millis(1500);
 /// How long a slow disk may be idle before it is measured again.
 const RETEST_INTERVAL: Duration = Duration::from_secs(3);
@@ -17,7 +18,9 @@ pub(super) struct CommitTimer {
     pending: usize,
     /// When the current transaction began, or else when the last one ended.
     since: Instant,
+    /// The duration of the last commit.
     latest: Duration,
+    /// The total duration of the slow commits since the last fast one.
     slow_total: Duration,
 }
 
@@ -53,6 +56,7 @@ impl CommitTimer {
     }
 
     pub(super) fn speed(&self) -> DiskSpeed {
+        // A transaction that is still running counts as soon as it is slow, because it may never end.
         let current = Some(self.since.elapsed())
             .filter(|elapsed| self.pending > 0 && *elapsed >= SLOW_COMMIT)
             .unwrap_or_default();

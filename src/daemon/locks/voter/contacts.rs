@@ -2,6 +2,8 @@
 //!
 //! These rules affect only availability. They can withhold a campaign or a message, which Raft
 //! tolerates at any time.
+//!
+//! Each voter *probes* the others by asking for their status, at least every 700 ms.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,7 +15,7 @@ use crate::daemon::locks::group::VoterId;
 use crate::daemon::locks::message::{DiskSpeed, Latency, Status};
 use crate::daemon::locks::timing::Timing;
 
-/// A voter that nobody has probed for this long is unreachable.
+/// A voter that nobody has probed for this long, which is over three rounds of probes, is unreachable.
 const PROBE_SILENCE: Duration = Duration::from_millis(2500);
 
 /// The reason why a voter should not lead.
@@ -33,13 +35,14 @@ pub(super) enum Impairment {
 struct Answer {
     sent: Instant,
     has_leader: bool,
+    /// Whether it reaches a majority quickly enough to lead.
     is_near_majority: bool,
     /// The time since which its membership lists both voters. Before that, it neither probes this voter nor could
     /// succeed it.
     peer_since: Option<Instant>,
     /// The time that its disk takes per commit.
     commit: Duration,
-    /// The latest two, because one may include a handshake or a pause.
+    /// The latest two round trips, newest first. The shorter counts, because one may include a handshake or a pause.
     round_trips: [Duration; 2],
 }
 
@@ -168,7 +171,8 @@ impl Contacts {
         }
     }
 
-    /// Makes this voter fall silent while it has an impairment. Returns that once if the voter is the leader.
+    /// Makes this voter fall silent while it has an impairment. If that makes a leader resign, the first call returns
+    /// the impairment, for the log.
     pub(super) fn yield_for(
         &mut self,
         impairment: Option<Impairment>,

@@ -1,7 +1,7 @@
 //! The leader's timers, which open a new group and expire leases and queue places.
 //!
-//! A timer starts when the leader first sees a revision applied. That is always after the holder
-//! sent its request, so the holder's own count ends first.
+//! Each grant or renewal gives a lock a new *revision*, and its timer starts when the leader first sees that applied.
+//! This is always after the holder sent its request, so the holder's own count ends first.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -41,6 +41,7 @@ impl Timers {
 }
 
 pub(super) async fn run(replica: Arc<Replica>, wall_clock: fn() -> SystemTime) {
+    // A group that replaces another grants nothing until the longest possible lease of the old one has ended.
     let opens_at = Instant::now() + replica.spec.replaces.map_or(Duration::ZERO, |_| TTL_MAX);
     let mut leadership = None;
     let mut timers = Timers::default();
@@ -57,6 +58,7 @@ pub(super) async fn run(replica: Arc<Replica>, wall_clock: fn() -> SystemTime) {
         }
         let mut commands = timers.expired(&replica.machine.state().table);
         if !replica.machine.state().table.is_open() && Instant::now() >= opens_at {
+            // Tokens start at the time in microseconds, so that they exceed those of any earlier group.
             let base = unix_micros(wall_clock()).max(replica.spec.token_floor);
             commands.push(Command::Open { base });
         }

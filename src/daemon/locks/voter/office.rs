@@ -1,7 +1,9 @@
 //! Probes the other voters, and decides whether this one may campaign and lead.
 //!
-//! The messages between voters include no pre-vote. The election timer is therefore enabled only while
-//! a majority lacks a leader. An impaired leader resigns by falling silent.
+//! A voter that is cut off must not keep starting elections, because its higher term would depose the leader on its
+//! return. Raft's pre-vote would prevent that, but our messages include none. Instead, the election timer is enabled
+//! only while probes show that a majority lacks a leader. A leader that is unreachable, distant or slow resigns by
+//! falling silent.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -19,8 +21,10 @@ use crate::daemon::locks::transport::{duplicates, send_probe};
 use crate::util::task::SpawnBoxed;
 
 const TICK: Duration = Duration::from_millis(100);
+/// The intervals between probes of one voter. They are shorter without a leader, because an election waits for them.
 const PROBE_INTERVAL: Duration = Duration::from_millis(700);
 const LEADERLESS_PROBE_INTERVAL: Duration = Duration::from_millis(200);
+/// The interval at which this voter checks that its own Raft task still responds.
 const PING_INTERVAL: Duration = Duration::from_millis(500);
 
 pub(super) async fn run(replica: Arc<Replica>) {
@@ -44,6 +48,7 @@ async fn watch_voters(replica: &Arc<Replica>) {
             probing.remove(&voter);
         }
         let mut voters = replica.membership().voter_ids();
+        // A learner probes nobody, because it cannot campaign.
         if voters.remove(&replica.id) {
             for voter in voters.into_iter().filter(|voter| probing.insert(*voter)) {
                 probes.spawn_boxed(probe(Arc::clone(replica), voter));

@@ -13,6 +13,7 @@ use crate::daemon::locks::format::Commands;
 use crate::daemon::locks::table::{Command, LOCKS_MAX, Outcome};
 use crate::util::task::SpawnBoxed;
 
+/// Bounds the size of a log entry, and thereby that of the messages which replicate it.
 const BATCH_MAX: usize = 32;
 /// Enough to expire all locks at once and still accept requests.
 const QUEUE_MAX: usize = 2 * LOCKS_MAX;
@@ -64,7 +65,7 @@ async fn propose(raft: Raft, limit: Duration, mut queue: mpsc::Receiver<Proposal
                     let _ = reply.send(Err(LockError::NotExecuted));
                 }
             }
-            // A later leader may still commit a copy of the entry.
+            // A later leader may still commit a copy of the entry. Dropping the replies reports the outcome as unknown.
             Ok(Err(_)) | Err(_) => {}
         }
     }

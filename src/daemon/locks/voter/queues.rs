@@ -4,10 +4,11 @@
 //! to send a claim; the table alone decides who gets the lock. A waiter that has gone away
 //! therefore never becomes a holder.
 //!
-//! A waiter keeps its place for a second between requests. Within ten seconds it still gets the
-//! place back, but others may have been served meanwhile. All disconnected waiters together delay
-//! the next one by up to 2 s (3.5 s with `wan`), or 7 s (8.5 s) if the host or link of their agent
-//! has failed. A request that has no `wait`, or whose `wait` has run out, can take a second longer
+//! A waiter repeats its request while it waits, and keeps its place for at least a second between two requests. After
+//! that it is *overdue*, and others may pass it. It still gets its place back if it returns within ten seconds.
+//!
+//! All disconnected waiters together delay the next one by up to 2 s (3.5 s with `wan`), or 7 s (8.5 s) if the host or
+//! link of their agent has failed. A request that has no `wait`, or whose `wait` has run out, can take a second longer
 //! while a queued waiter claims the lock.
 
 use std::collections::BTreeMap;
@@ -26,13 +27,14 @@ const OVERDUE_RETENTION: Duration = Duration::from_secs(10);
 
 struct QueueEntry {
     holder: String,
-    /// Each request in progress holds a clone.
+    /// Counts the waiter's requests in progress, each of which holds a clone.
     requests: Arc<()>,
     /// When the waiter's next request is due, if none is in progress.
     due: Instant,
 }
 
 impl QueueEntry {
+    /// Whether the waiter has a request in progress, or is overdue by less than `tolerance`.
     fn is_kept(&self, now: Instant, tolerance: Duration) -> bool {
         Arc::strong_count(&self.requests) > 1 || now < self.due + tolerance
     }

@@ -14,7 +14,8 @@ use crate::daemon::locks::group::VoterId;
 use crate::daemon::locks::message::{Reply, Response};
 use crate::util::mutex::locked;
 
-/// A leader whose transfer fails may win the election itself. For this long, it then removes itself without one.
+/// After a failed transfer of the leadership, the same leader may be elected again. For this long it tries no further
+/// transfer, and removes itself directly.
 const TRANSFER_PAUSE: Duration = Duration::from_secs(60);
 
 /// Replaces the voter named `old` by the voter `new`, whose member is `name`.
@@ -87,7 +88,7 @@ async fn change_voters(
 
     if let Some(successor) = successor(replica, current, &voters) {
         *locked(&replica.last_transfer) = Some(Instant::now());
-        // The gateway repeats the request there.
+        // `NotExecuted` makes the requesting agent repeat the request at the new leader, which finishes the change.
         let transfer = replica.raft.trigger().transfer_leader(successor).await;
         transfer.map_err(|_| LockError::OutcomeUnknown)?;
         return Err(LockError::NotExecuted);

@@ -34,8 +34,8 @@ use crate::daemon::locks::timing::Timing;
 use crate::daemon::locks::transport::Transport;
 use crate::util::mutex::locked;
 
-/// A leader that has not heard from a majority for this long turns requests away. This only makes
-/// gateways look elsewhere; safety does not depend on it.
+/// A leader that has not heard from a majority for this long turns requests away. This only makes the requesting agents
+/// look for another leader; safety does not depend on it.
 const QUORUM_SILENCE: Duration = Duration::from_millis(1500);
 /// A voter whose Raft task makes no progress for this long reports a storage error.
 const STALL_TIMEOUT: Duration = Duration::from_secs(3);
@@ -44,12 +44,14 @@ const RETURN_TIMEOUT: Duration = Duration::from_millis(1500);
 /// How long the others wait for the claim of a waiter whose turn has come.
 const CLAIM_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// The parameters that tests vary.
 #[derive(Clone, Copy)]
 pub(crate) struct Tuning {
     /// Selects the election timeout.
     pub(crate) random: u64,
     /// Log entries between snapshots.
     pub(crate) snapshot_entries: u64,
+    /// The size of the pieces in which a snapshot is sent.
     pub(crate) chunk_bytes: u64,
     pub(crate) wall_clock: fn() -> SystemTime,
     /// Maximum blocked readers and waiters. Further ones return at once, and their gateways poll.
@@ -274,6 +276,7 @@ impl Replica {
     async fn acquire(&self, claim: Claim) -> Result<Outcome, LockError> {
         let name = claim.name.clone();
         let holder = claim.holder.clone();
+        // A waiter keeps its place while its claim is under way, in case another claim wins.
         self.queues
             .keep(&name, &holder, RETURN_TIMEOUT * self.timing.scale);
 
@@ -282,7 +285,8 @@ impl Replica {
                 || self.queues.is_next(&name, &holder)
         };
         if !may_claim(&self.machine.state()) {
-            // A refusal is answered as a read, because a proposal could overtake the waiters.
+            // Others are queued ahead, so the claim is not proposed yet: it could overtake them. The refusal is read
+            // from the table instead.
             self.prepare_read(Instant::now()).await?;
 
             // A refusal names the holder, so the first waiter gets a moment to take a free lock.
@@ -296,6 +300,7 @@ impl Replica {
             }
         }
 
+        // Either it is this claim's turn, or the first waiter has missed its own.
         let outcome = self.propose(Command::Acquire(claim)).await?;
         if !matches!(outcome, Outcome::Held(_)) {
             self.queues.leave(&name, &holder);
@@ -361,7 +366,8 @@ impl Replica {
 
     /// Makes the table readable for a request that `arrived` at that time.
     async fn prepare_read(&self, arrived: Instant) -> Result<(), LockError> {
-        // A request that has been blocked can rely on the round of a later one, as long as this voter still leads.
+        // If a majority has confirmed this leader since the request arrived, as is likely after it has blocked, that
+        // confirmation serves it too.
         let is_current = self.read_index.has_writes_before(arrived) && self.leadership().is_some();
         if !is_current {
             self.catch_up().await?;

@@ -54,7 +54,8 @@ impl RaftNetworkFactory<Types> for Network {
 }
 
 impl Client {
-    /// The voters report their latency against the hard limit, so the call may take all of that.
+    /// Sends `request`, and returns `None` if it fails. The call may take all of openraft's hard timeout, because that
+    /// is the limit against which the voters judge their latency.
     async fn call(&self, request: RaftRequest, option: &RPCOption) -> Option<RaftResponse> {
         let Network {
             group,

@@ -1,8 +1,9 @@
 //! Command checks, with the exit codes of Nagios plugins.
 //!
-//! Background jobs may remain from four runs of a command at a time. Those of further runs are killed, because a script
-//! may abandon a child on every run while its service hangs. The agent reads their output only until it restarts.
-//! systemd ends all jobs when it stops the agent's unit.
+//! A command may leave background jobs behind, such as a restarted service. Those of up to four runs may exist at a
+//! time. The jobs of further runs are killed, because a script may abandon a child on every run while its service
+//! hangs. The agent reads and discards their output until it restarts, and systemd ends them when it stops the agent's
+//! unit.
 
 use std::collections::BTreeMap;
 use std::io;

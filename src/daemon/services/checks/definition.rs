@@ -28,13 +28,14 @@ const NOTES_BYTES_MAX: usize = 4096;
 pub(crate) struct Check {
     pub(crate) spec: CheckSpec,
     pub(crate) kind: Kind,
+    /// The status before the first result.
     pub(crate) initial: Health,
-    /// At least 1.
+    /// The consecutive successes that it needs to recover. At least 1.
     pub(crate) rise: u32,
-    /// At least 1.
+    /// The consecutive failures that make it critical. At least 1.
     pub(crate) fall: u32,
     pub(crate) deregister_after: Option<Duration>,
-    /// The bytes that it counts for in the agent's budget.
+    /// The bytes that it counts for in the agent's limit on the total size of check definitions.
     pub(crate) size: usize,
 }
 
@@ -189,7 +190,8 @@ impl fmt::Debug for Check {
     }
 }
 
-/// Reads a saved check. It may exceed the limits on size.
+/// Reads a saved check. Only checks from the API are saved, so it must not be a command. The limits on size do not
+/// apply, because the check was accepted before.
 impl TryFrom<CheckSpec> for Check {
     type Error = InvalidField;
 

@@ -94,12 +94,14 @@ impl fmt::Display for GrpcCheck {
 fn encode_request(service: &str) -> Bytes {
     let mut message = vec![SERVICE_KEY];
     let mut length = service.len();
+    // The length is a varint: seven bits per byte, lowest first, with the top bit set on all but the last byte.
     while length >= 0x80 {
         message.push(length as u8 | 0x80);
         length >>= 7;
     }
     message.push(length as u8);
     message.extend(service.bytes());
+    // The prefix says that the message is not compressed, and gives its length.
     let length = (message.len() as u32).to_be_bytes();
     [&[0][..], &length[..], &message[..]].concat().into()
 }

@@ -59,7 +59,7 @@ impl HttpCheck {
                 headers.try_append(&name, value).map_err(|_| invalid())?;
             }
         }
-        // It would replace the default.
+        // The marker tells an agent that a request comes from a check, so a definition must not override it.
         headers.remove(MARKER_HEADER);
 
         let request = Request {
@@ -99,6 +99,7 @@ impl HttpCheck {
         let (mut body, page) = Page::read(response, deadline).await;
         *rest = page;
 
+        // The service may echo the request's credentials, and every API client can read the output.
         Echoes::of(&self.request).mask(&mut body);
         let body = String::from_utf8_lossy(&body);
         // An error page would fill every list of problems with markup.
@@ -129,8 +130,9 @@ impl HttpCheck {
             let url = request.url.join(location.as_bytes());
             let url = url.ok_or_else(|| failure(format!("{code} with an invalid Location")))?;
             redirect(&mut request, code, url);
-            // A run has a slot for only one connection, so the rest of this page is not kept. Most
-            // of the timeout must remain for the final response.
+            // The redirect's body is read briefly, so that the service gets no broken pipe. It cannot be left to
+            // finish, because a run may hold only one connection. All redirects together may spend half of the timeout
+            // on this.
             let now = Instant::now();
             let share = deadline.duration_since(now) / (2 * REDIRECTS_MAX as u32);
             Page::read(response, now + share).await;

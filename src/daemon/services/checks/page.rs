@@ -1,6 +1,6 @@
 //! Reads an HTTP response to its end, because a service that is still writing would get a broken pipe.
 //!
-//! The check's result does not wait for the end.
+//! The response is called a *page*. The check's result does not wait for its end.
 //!
 //! A check or webhook fails if its response has more than 1,024 headers or 64 KiB of them. An HTTP check hangs up after
 //! 16 MiB of a body, or within 200 ms if it is a redirect or 256 other bodies are still arriving.

@@ -47,7 +47,7 @@ impl CheckSpec {
         within("headers", bytes.sum(), "bytes", HEADERS_BYTES_MAX)
     }
 
-    /// The bytes that the definition counts for in the agent's budget.
+    /// The bytes that the definition counts for in the agent's limit on the total size of check definitions.
     pub(super) fn size(&self) -> usize {
         let saved = serde_json::to_vec(self).map_or(0, |json| json.len());
         saved + HEADER_OVERHEAD_BYTES * count(&self.headers)

@@ -4,9 +4,9 @@
 //! waits for one, it makes short attempts in the *trial* slots, once per interval. An attempt that
 //! does not finish in time is abandoned without a result, so the trial slots keep turning over.
 //!
-//! Quotas keep the kinds of check from queueing behind each other. Checks that answer quickly have
-//! none, and the others' quotas leave trial slots free for them. Likewise, checks that are already
-//! critical leave full slots free for detecting new failures.
+//! Quotas keep the kinds of check from queueing behind each other. New, slow and silent checks each have a quota of the
+//! trial slots. Together those leave some free for the checks that answer quickly, which need no quota. Likewise,
+//! checks that are already critical have a quota of the full slots, which leaves some free for detecting new failures.
 
 #[cfg(test)]
 mod tests;
@@ -25,7 +25,7 @@ const SLOTS_MIN: usize = 32;
 const SLOTS_MAX: usize = 512;
 /// The longest time for an answer that counts as quick.
 const QUICK: Duration = Duration::from_millis(250);
-/// The length of a silent check's attempts. One that needs longer recovers in a full slot.
+/// The length of the attempts of a check whose last run got no answer. If it needs longer, it recovers in a full slot.
 const SILENT_ATTEMPT: Duration = Duration::from_secs(1);
 
 /// The slots of all checks. A slot stands for one descriptor.

@@ -3,8 +3,9 @@
 //! Only the agent's settings name these files. They are read again once a minute, so a renewal needs no
 //! reload. Files that have become unusable leave the previous ones in use.
 //!
-//! With a private CA, services often present their host's certificate on an address such as 127.0.0.1. Older versions of Consul
-//! expect the node's name for that reason. A check without a `tls_server_name` therefore accepts the member's name too.
+//! With a private CA, a service on an address such as 127.0.0.1 often presents the certificate of its host. Older
+//! versions of Consul expect the node's name for that reason. A check without a `tls_server_name` therefore accepts the
+//! member's name too.
 
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};

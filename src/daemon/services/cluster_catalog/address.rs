@@ -37,8 +37,8 @@ pub(crate) fn of_local(instance: &ServiceInstance) -> Option<&str> {
     Some(address)
 }
 
-/// Stores `text` as the address of `instance`, whose meta must be complete. A wildcard makes the instance
-/// invalid.
+/// Stores `text` as the address of `instance`. Call this after setting the meta, to which it may add. A wildcard such
+/// as `0.0.0.0` is stored as it is, so that validation refuses the instance.
 pub(crate) fn set(instance: &mut ServiceInstance, text: String) {
     let bare = text
         .strip_prefix('[')

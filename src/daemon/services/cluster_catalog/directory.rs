@@ -1,6 +1,8 @@
 //! Indexes the members and their services, and records when each topic last changed.
 //!
-//! An update compares a few fields of the replaced members, and reads only their changed keys.
+//! A *topic* is a part of the catalog that a blocking query can wait for, such as one service. The directory has one
+//! *row* per member. An update compares a few fields of the members that the snapshot has replaced, and reads only the
+//! tags and instances that have changed.
 
 pub(super) mod postings;
 mod row;
@@ -30,17 +32,21 @@ pub(crate) type Providers = BTreeMap<String, Vec<usize>>;
 /// The services of a member table.
 #[derive(Clone, Default)]
 pub(crate) struct Directory {
+    /// Whether discovery treats suspect members as alive.
     keep_suspects: bool,
     /// Whether a service or a member that is missing here may exist all the same.
     pub(super) is_partial: bool,
+    /// Present once this node has begun to leave.
     pub(super) withdrawn: Option<Arc<Withdrawn>>,
+    /// The members that were lost together with most of the cluster, and so may still be running.
     pub(super) doubts: Doubts,
     /// Whether this is the directory of a [`Withdrawn`] table.
     is_withdrawn: bool,
     cache: ServiceCache,
-    /// This node's tags as of its last move. The rows' distances are measured from their site.
+    /// This node's tags when its zone or region last changed. The rows' distances are measured from there.
     origin: Tags,
-    /// Whether this node's own link is faulty.
+    /// Whether this node's own link is faulty. Lookups avoid the members that are *marked* for such a link, but a
+    /// marked node ignores all marks, so that it keeps its local instances.
     ignores_marks: bool,
     /// In table order.
     pub(super) rows: Vec<Arc<Row>>,
@@ -56,7 +62,8 @@ pub(crate) struct Directory {
     table_index: u64,
 }
 
-/// A table of this node and the peers that leave with it, as they were before its leave.
+/// The rows of this node and of the peers that leave with it, as they were before its leave. Lookups fall back on their
+/// instances if a service has no others.
 pub(super) struct Withdrawn {
     pub(super) members: Vec<MemberView>,
     pub(super) directory: Directory,
@@ -65,9 +72,9 @@ pub(super) struct Withdrawn {
 /// When the directory saw a change. Both values increase with every change.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Change {
-    /// The index of the table, or just above it.
+    /// The index of the member table, or just above it if the directory has changed while that index stayed the same.
     index: u64,
-    /// Tenths of a millisecond since the Unix epoch.
+    /// Tenths of a millisecond since the Unix epoch, from which `X-Consul-Index` is made.
     pub(super) time: u64,
 }
 
@@ -107,6 +114,7 @@ impl Directory {
             None => self.update_origin(members.iter()),
         };
 
+        // This node's site and mark affect every row.
         let replaced = if has_new_origin { None } else { replaced };
         let names = self.rows.iter().map(|row| &row.name);
         if replaced.is_none() && !names.eq(members.iter().map(|member| &member.name)) {
@@ -137,8 +145,8 @@ impl Directory {
         changed
     }
 
-    /// Records whether the node `may_deny` at `index`. Returns `false` if that is new, which changes the
-    /// empty results of every topic.
+    /// Records whether the node knows enough to say that something does not exist. Returns whether that is as before. A
+    /// change turns empty results into errors or back, so it counts as a change of every topic.
     pub(super) fn set_authority(&mut self, may_deny: bool, index: u64) -> bool {
         let is_same = std::mem::replace(&mut self.is_partial, !may_deny) != may_deny;
         if !is_same {
@@ -297,12 +305,14 @@ impl Directory {
         }
     }
 
+    /// Notes that the `changed` topics have changed at the table's `index`.
     fn record(&mut self, changed: &BTreeSet<Topic>, index: u64) {
-        // A maintenance window can end just before the table's index advances. The change must
-        // still come after any index that clients have.
+        // The catalog can change while the table's index stays the same, as when a maintenance window ends. The change
+        // must still get a higher index than any that clients have.
         let is_ahead = std::mem::replace(&mut self.table_index, index) == index;
         let index = index.saturating_add(is_ahead.into());
         let change = self.last_change(Topic::All).next(index, SystemTime::now());
+        // The first update, or too many entries of removed topics, makes all topics count as changed now.
         let limit = self.rows.len() + self.providers.len() + REMOVED_SCOPES_MAX;
         if self.floor.index == 0 || self.indexes.len() > limit {
             self.indexes.clear();

@@ -1,5 +1,4 @@
-//! The service catalog: a [`ServiceTable`] with its hosts and versions, for DNS and the
-//! compatibility routes.
+//! The service catalog: a [`ServiceTable`] with its hosts and versions, for DNS and Consul's routes.
 
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
@@ -84,8 +83,8 @@ impl<'a> Catalog<'a> {
         self.host_named(NodeName::shorten(name).ok()?.hash())
     }
 
-    /// The services of the candidates that `keeps` selects, with all of their tags. Names
-    /// that differ only in case are merged under the first spelling.
+    /// The services of the instances that `keeps` selects, with all of their tags. This includes the instances that
+    /// this node's leave has withdrawn. Names that differ only in case are merged under the first spelling.
     pub(crate) fn services(
         self,
         mut keeps: impl FnMut(Instance<'a>) -> bool,
@@ -111,7 +110,7 @@ impl<'a> Catalog<'a> {
 }
 
 impl<'a> Host<'a> {
-    /// The member's tags, without attributes.
+    /// The member's tags, without the internal ones that rumord adds.
     pub(crate) fn tags(self) -> &'a Tags {
         &self.row.tags
     }

@@ -1,10 +1,11 @@
 //! `X-Consul-Index`: the time at which this agent saw a result change, on one scale for all agents.
 //!
-//! Some watchers ignore a response unless its index is higher than theirs, even after they have
-//! moved to another agent. A higher index from elsewhere does not prove that its holder is up to
-//! date, because clocks differ and agents learn of changes at different times. Such a watcher
-//! therefore gets the result again with an index just above its own, on which it then blocks.
-//! Only that watcher sees the raised index, so no client or wrong clock can move the scale.
+//! A *watcher* is a client that repeats a blocking query with the index of its last response. Some ignore a response
+//! unless its index is higher than theirs, even after they have moved to another agent. A higher index from another
+//! agent (a *foreign* one) does not prove that the watcher is up to date, because clocks differ and agents learn of
+//! changes at different times. Such a watcher therefore gets the result again with an index that is *raised* just above
+//! its own, on which it then blocks. Only that watcher sees the raised index, so no client or wrong clock can move the
+//! scale.
 //!
 //! A request blocks if this agent issued its index at or after the result's last change. Two agents can issue
 //! the same index if they see changes in the same tenth of a millisecond. Each then takes the other's for its
@@ -19,7 +20,8 @@ use crate::util::mutex::locked;
 
 /// The index of the Unix epoch. It must never decrease, because watchers keep their indexes.
 pub(super) const EPOCH: u64 = 50_000_000_000_000;
-/// The highest index that is raised. Lua prints only 14 digits exactly, which last until 2128.
+/// The highest index that is raised. Clients in Lua print only 14 digits exactly, and the scale stays within those
+/// until 2128.
 const RAISED_MAX: u64 = 99_999_999_000_000;
 /// A foreign index is raised by up to this much, so that two agents rarely choose the same.
 const RAISE_MAX: u64 = 10_000;
@@ -32,9 +34,10 @@ const REMEMBERED: usize = 16_384;
 /// The indexes that this agent has issued.
 #[derive(Default)]
 pub(crate) struct Indexes {
-    /// Maps each to the index of the result that it was sent with, which is never higher. The second
-    /// map is the older one.
+    /// Maps each issued index to the true index of the result that it was sent with, which is never higher. When the
+    /// first map is full, it replaces the second, so the oldest entries are forgotten.
     issued: Mutex<[HashMap<u64, u64>; 2]>,
+    /// Chooses the amount by which this agent raises a foreign index.
     raises: RandomState,
 }
 
@@ -68,12 +71,14 @@ impl Indexes {
                 0 => held.index + 1 + self.raises.hash_one(held.index) % RAISE_MAX,
                 _ => held.index + 1,
             };
+            // An index that was issued for another result cannot be used again.
             while find(&issued, raised).is_some_and(|seen| seen != current) {
                 raised += 1;
             }
             (raised, current)
         };
-        // A change may get the time of a raised index, whose holders have not seen it.
+        // A later change may happen to get an index that was issued as a raised one. Its earlier holders have not seen
+        // that change, so the index keeps the lower meaning.
         let seen = find(&issued, index).map_or(seen, |earlier| earlier.min(seen));
         if issued[0].len() >= REMEMBERED {
             issued[1] = std::mem::take(&mut issued[0]);

@@ -1,5 +1,5 @@
-//! Retires a service on all members. Only running members remember its loss, so a query reaches all
-//! that need to know.
+//! Retires a service on all members, so that they stop reporting it as down after its last instance has gone. They
+//! remember that loss only in memory, so a query to the running members reaches all that need to know.
 
 use crate::node::Node;
 

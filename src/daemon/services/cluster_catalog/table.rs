@@ -3,8 +3,12 @@
 //! The native routes, Prometheus discovery, the Consul routes and DNS all read them here, so they
 //! agree.
 //!
-//! A leaving agent still offers a withdrawn instance if no alive member has another, because its clients keep their
-//! last answer. That includes the instances of peers that leave meanwhile. Consul's catalog and `health/state` keep
+//! An instance's *tier* is the confidence that it is running, and a lookup offers the best tier that a service has. A
+//! member is in *doubt* if it was lost together with most of the cluster. Its instances are then a last resort, unless
+//! connections to them fail.
+//!
+//! When this agent leaves, its instances and those of peers that leave meanwhile are *withdrawn*. It still offers one
+//! if no alive member has another, because its clients keep their last answer. Consul's catalog and `health/state` keep
 //! such an instance. `health/service` without `passing` also keeps it if all others have a warning, because some
 //! clients drop those. The member table and the ring show the leave.
 
@@ -28,7 +32,7 @@ pub(crate) struct ServiceTable<'a> {
     members: &'a [MemberView],
     /// Built from `members`.
     directory: &'a Directory,
-    /// Those of the directory, unless the table is [narrowed](Self::narrowed).
+    /// The members that run each service: those of the directory, unless the table is [narrowed](Self::narrowed).
     providers: &'a Providers,
 }
 
@@ -37,8 +41,8 @@ pub(crate) struct ServiceTable<'a> {
 pub(crate) struct Host<'a> {
     pub(crate) member: &'a MemberView,
     pub(crate) ip: IpAddr,
-    /// The status for discovery: alive instead of suspect if suspects are kept. In an [`Instance`] that
-    /// failed connections rule out, it is dead even before the verdict.
+    /// The status for discovery. A suspect member counts as alive if the settings keep suspects. The copy in an
+    /// [`Instance`] says dead if the member is in doubt and connections to that instance fail.
     pub(crate) status: Status,
     /// The tier of its healthy instances, or of the [`Instance`] that holds it.
     pub(crate) tier: Option<Tier>,
@@ -87,7 +91,8 @@ impl<'a> ServiceTable<'a> {
         }
     }
 
-    /// Whether an empty result is true. Otherwise it must be answered with an error.
+    /// Whether this node knows enough to say that something does not exist. Otherwise an empty result must become an
+    /// error.
     pub(crate) fn may_deny(self) -> bool {
         !self.directory.is_partial
     }
@@ -119,6 +124,7 @@ impl<'a> ServiceTable<'a> {
     pub(crate) fn candidates(self, name: &str) -> impl Iterator<Item = Instance<'a>> + use<'a> {
         let withdrawn = self.withdrawn().map(|table| table.instances(name));
         let is_leaving = withdrawn.is_some();
+        // During a leave, this node's own instances come from the withdrawn table, and must not appear twice.
         let listed = self
             .instances(name)
             .filter(move |instance| !(is_leaving && instance.host.member.local));
@@ -278,7 +284,7 @@ pub(crate) fn routable<'a>(
     )
 }
 
-/// Removes the withdrawn instances from the `candidates` of one service, unless they are offered.
+/// Removes the withdrawn instances from the `candidates` of one service, if a confirmed instance replaces them.
 pub(crate) fn drop_replaced(candidates: &mut Vec<Instance<'_>>) {
     if candidates
         .iter()

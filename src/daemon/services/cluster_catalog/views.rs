@@ -1,7 +1,8 @@
 //! Keeps the directory in step with the node's snapshots, and wakes the watchers of what changed.
 //!
-//! An update reads only the changed rows, unless members were added or removed or samples were
-//! refreshed. Instances are decoded on demand, and every read first brings the directory up to date.
+//! A snapshot is an immutable copy of the member table, and the directory indexes its services. A *watcher* is a
+//! blocking query. An update reads only the changed members, unless members were added or removed or their measurements
+//! were refreshed. Instances are decoded on demand, and every read first brings the directory up to date.
 
 mod watcher;
 
@@ -28,6 +29,7 @@ pub(crate) struct View {
 pub(crate) struct Views {
     pub(crate) cache: ServiceCache,
     pub(crate) consul_indexes: super::indexes::Indexes,
+    /// Tells the node which changes the watchers are waiting for.
     interests: Interests,
     state: Mutex<State>,
     /// Notified when the directory is updated. An agent that is never asked builds none.
@@ -36,8 +38,9 @@ pub(crate) struct Views {
 
 #[derive(Default)]
 struct State {
-    /// The directory's snapshot. A strong reference would keep the publisher from reusing its rows.
+    /// The snapshot that the directory describes. A strong reference would keep the node from reusing its memory.
     snapshot: Weak<Snapshot>,
+    /// Finds the members that have changed since that snapshot.
     cursor: RowCursor,
     directory: Arc<Directory>,
     watchers: HashMap<Topic, watch::Sender<()>>,
@@ -104,6 +107,7 @@ impl State {
             watchers.send_replace(());
             has_woken = true;
         };
+        // If the node cannot answer, or its table has become complete or incomplete, any query's result may change.
         if snapshot.may_answer() && is_same_view {
             changed
                 .iter()

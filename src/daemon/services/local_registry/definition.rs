@@ -24,10 +24,11 @@ pub(crate) struct Definitions {
     pub(crate) numbered: BTreeSet<String>,
     /// Separately defined checks, each with the ID of its instance or `None` for the node.
     pub(crate) checks: Vec<(Option<String>, Check)>,
-    /// The lower-case IDs of the instances for which a check is defined but unusable, and the external ones.
+    /// The lower-case IDs of the instances for which a check is defined but unusable, and the external ones. Such an
+    /// instance is critical while it has no check, instead of always passing.
     pub(crate) with_skipped_checks: BTreeSet<String>,
-    /// The lower-case IDs that only checks name, each with the file of such a check. Those checks run while
-    /// a client has registered the instance.
+    /// The *external* instances: those for which the settings define checks, but which a client has to register. Each
+    /// lower-case ID maps to the file of such a check.
     pub(crate) external: BTreeMap<String, PathBuf>,
 }
 

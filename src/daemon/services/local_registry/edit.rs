@@ -1,4 +1,8 @@
 //! A requested change of the registry, and its precondition.
+//!
+//! A persistent registration (an *addition*) takes effect only once it is on disk, and later edits of the same instance
+//! or check wait behind it. A change that takes an instance out of traffic (a *drain*) must not wait for a slow disk.
+//! It *overtakes* the addition, and is repeated after it so that the addition does not undo it.
 
 use std::sync::Arc;
 
@@ -13,9 +17,9 @@ use crate::node::{DescribeError, Described, Expected, RegisterError};
 /// The condition under which a resource may be changed.
 #[derive(Clone)]
 pub(crate) struct Precondition {
-    /// It holds if the resource has one of these digests.
+    /// The condition holds if the instance's definition has one of these digests, which are its ETags.
     pub(crate) digests: Vec<u64>,
-    /// Otherwise the node checks this.
+    /// If no digest matches, this is checked against the node's metadata.
     pub(crate) expected: Expected,
 }
 
@@ -32,7 +36,7 @@ impl Precondition {
 
 type Apply = Arc<dyn Fn(&mut State) -> Result<(), RegistryError> + Send + Sync>;
 
-/// A request's share of its mailbox. The agent's own requests have none.
+/// The memory that a request holds in the registry's bounded queue. The agent's own requests hold none.
 pub(super) type Share = Option<Arc<OwnedSemaphorePermit>>;
 
 /// How an edit depends on the disk.
@@ -40,15 +44,15 @@ pub(super) type Share = Option<Arc<OwnedSemaphorePermit>>;
 pub(super) enum Kind {
     /// It is refused unless it can be saved.
     Addition,
-    /// It is an addition that has not asked to be saved. From the library it counts as an update, so
-    /// that a program can replace its saved predecessor while the disk fails. If that change is lost, the
-    /// program's next report is refused, and it registers again.
+    /// A registration that has not asked to be saved. It counts as an addition if it changes a saved instance, unless
+    /// it comes from the library: a restarted program must be able to replace its saved predecessor while the disk
+    /// fails. If that change is lost, the program's next TTL report is refused, and it registers again.
     Replacement,
-    /// It needs the disk only if it must wait for an addition.
+    /// It is saved afterwards, but waits behind any addition of the same keys.
     Update,
     /// It waits for an addition only if it cannot apply before that. Repeating it must be harmless.
     Drain,
-    /// It concerns only what is never saved.
+    /// It concerns the instance of a lock's holder, which is never saved.
     Lease,
 }
 
@@ -61,7 +65,7 @@ pub(super) struct Edit {
     apply: Apply,
     /// The drains that have overtaken this edit.
     overtakers: Vec<(Apply, Share)>,
-    /// `None` unless a client has asked for it.
+    /// Records the edit in the history. `None` unless a client has asked for it.
     pub(super) author: Option<Author>,
 }
 
@@ -119,6 +123,7 @@ impl Edit {
             return Ok((next, Expected::Any));
         }
         let exists = state.instances.contains_key(&id.to_ascii_lowercase());
+        // The conditions that the registry can already refute fail here. The node checks the others.
         let error = match expected {
             Expected::OneOf(versions) if versions.is_empty() => DescribeError::Stale,
             Expected::Absent if exists => DescribeError::Exists,

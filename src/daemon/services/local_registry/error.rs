@@ -37,7 +37,7 @@ pub(crate) enum RegistryError {
     OutOfTraffic,
     #[error("cannot write {} ({source}); check the disk space and permissions", path.display())]
     Save { path: PathBuf, source: io::Error },
-    /// The disk is full, and the reserve could not take the state either.
+    /// The disk is full, and the space that was reserved for that case could not take the state either.
     #[error("cannot write {} (the disk is full); free some space", path.display())]
     NoRoom { path: PathBuf },
     /// A drain or a maintenance window, named by the first field, has found no room on the disk.

@@ -1,4 +1,8 @@
 //! The operations of the registry.
+//!
+//! Each operation is a request to the one task that owns the state. The `bytes` of a request count against the bounded
+//! *mailbox* in which it waits, and are `None` for the agent's own requests. `Kind` says how an edit depends on the
+//! disk: `Kind::Drain` covers every change that must not wait for it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -45,7 +49,8 @@ pub(crate) struct Registry {
 
 /// The options of [`Registry::register`].
 pub(crate) struct Registration {
-    /// `None` keeps that of a persistent or unchanged instance, and is otherwise transient.
+    /// How long the registration lasts. With `None`, an instance that is persistent or unchanged keeps its origin, and
+    /// any other is transient.
     pub(crate) origin: Option<Origin>,
     /// Keeps the instance's existing checks that the definition omits.
     pub(crate) keep_checks: bool,
@@ -163,7 +168,7 @@ impl Registry {
     ) -> Result<Edited, RegistryError> {
         let owned = id.to_owned();
         let scopes = self.scopes.clone();
-        // A precondition refers to the result of all earlier changes.
+        // A precondition refers to the result of all earlier changes, so a conditional removal must not overtake them.
         let kind = if precondition.is_none() {
             Kind::Drain
         } else {
@@ -253,6 +258,7 @@ impl Registry {
                 None => Err(RegistryError::UnknownCheck(owned.clone())),
             }
         });
+        // The same report as an edit, for the case that the check's registration is still being written.
         let apply = Arc::clone(&report);
         let edit = self.edit(Kind::Drain, [Key::check(id)], move |state| {
             apply(state).map(drop)
@@ -301,7 +307,8 @@ impl Registry {
         self.note(|state| state.is_terminated = true).await;
     }
 
-    /// Ends the transient state, even if the process is killed during its leave. Waits a moment for the disk.
+    /// Records a leave, so that the next start restores no transient state even if the process is killed during the
+    /// leave. Waits a moment for the disk.
     pub(crate) async fn save_leave(&self) {
         let saving = self.note(|state| state.departure = Some(Departure::Leave));
         // A failure has been logged.
@@ -317,6 +324,7 @@ impl Registry {
         let _ = await_write(saving.await, FLUSH_TIMEOUT).await;
     }
 
+    /// Makes a change that needs no gossip, and returns the write that saves it.
     async fn note(&self, change: impl FnOnce(&mut State) + Send + 'static) -> Option<Saving> {
         let request = |reply| Request::Note(Box::new(change), reply);
         self.updates.ask(None, request).await.ok()?
@@ -374,7 +382,8 @@ impl Registry {
     }
 }
 
-/// Refuses to acknowledge a `change` that takes instances out of traffic, if even the reserve could not take it.
+/// Refuses to acknowledge a `change` that takes instances out of traffic, if the disk is full and even the reserved
+/// space could not take it. Other failures are retried in the background.
 fn require_room(change: &'static str, written: Written) -> Result<(), RegistryError> {
     match written {
         Err(error) if matches!(*error, RegistryError::NoRoom { .. }) => {

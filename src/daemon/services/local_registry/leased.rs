@@ -39,7 +39,8 @@ impl LeaseId {
 }
 
 impl Registry {
-    /// Fails if a holder of `lock` could not offer this instance, or would keep a better one from the lock.
+    /// Fails if a holder of `lock` could not offer this instance. It also fails if this member gets no traffic, because
+    /// its client would then keep the lock from one that could serve.
     pub(crate) async fn check_offer(
         &self,
         lock: &str,
@@ -105,7 +106,8 @@ impl Registry {
         .await;
     }
 
-    /// Waits a moment for the members too, so that they do not learn of the next holder first.
+    /// Deregisters the instances whose `keys` the function finds. It then waits a moment for the members to learn of
+    /// that, so that they do not learn of the next holder first.
     async fn withdraw_all(
         &self,
         node: &Node,
@@ -137,7 +139,8 @@ impl State {
             || node_checks.any(|(_, check)| check.status == Health::Critical)
     }
 
-    /// A holder replaces only the instance of an earlier holder of its lock.
+    /// Fails unless the client may offer this instance. It may replace only the instance of an earlier holder of its
+    /// lock.
     fn may_offer(
         &self,
         scopes: &Scopes,
@@ -160,7 +163,7 @@ impl State {
             .ok_or_else(|| RegistryError::InstanceInUse(definition.instance.id.clone()))
     }
 
-    /// A renewal only moves the deadline, so it changes nothing that is gossiped.
+    /// Registers the instance, or extends its deadline. A renewal thus changes nothing that is gossiped.
     fn offer(
         &mut self,
         lease: &LeaseId,
@@ -177,7 +180,8 @@ impl State {
             // The results of an earlier holder's checks do not count.
             self.deregister(instance);
             self.register(definition, Origin::Leased, false)?;
-            // The deadline replaces this TTL.
+            // The TTL is a placeholder, which the deadline replaces below. Once that passes, the instance is removed at
+            // once.
             let spec = CheckSpec {
                 name: Some(format!("Lease of the lock {}", lease.lock)),
                 status: Some(Health::Passing),

@@ -1,4 +1,8 @@
 //! The task that owns the registry's state, publishes its changes and runs its timers.
+//!
+//! To *publish* is to put a change into the node's metadata, which gossip spreads. An *addition* is a registration that
+//! must be on disk before it takes effect. A *drain* takes an instance out of traffic, and never waits for the disk.
+//! The *keys* of an edit are the instances and checks that it concerns.
 
 pub(super) mod mailbox;
 mod runners;
@@ -33,7 +37,7 @@ type Publish = Box<dyn Fn(Vec<ServiceChange>, Expected) -> Publication + Send + 
 
 struct Owner {
     state: State,
-    /// The copy of `state` that readers share, until that changes.
+    /// The lists of instances that readers share, until `state` changes.
     listings: BTreeMap<Output, Arc<ServiceSet>>,
     publish: Publish,
     runners: Runners,
@@ -106,6 +110,8 @@ impl Owner {
     async fn handle(&mut self, request: Request) {
         match request {
             Request::Edit(edit, reply) => self.edit(edit, reply).await,
+            // A report normally changes the state in place. It becomes an edit if its check's registration is being
+            // written.
             Request::Report(edit, _, reply) if self.is_behind(&edit) => {
                 self.edit(edit, reply.discarding()).await;
             }
@@ -113,6 +119,7 @@ impl Owner {
                 let changed = self.report(report).await;
                 let saving = match changed {
                     Ok(true) => self.note_change(Save::Now),
+                    // A renewed TTL is saved too, but it can wait.
                     Ok(false) | Err(_) => self.note_change(Save::Later),
                 };
                 reply.send(changed.map(drop), saving);
@@ -145,7 +152,8 @@ impl Owner {
             Decision::Refuse(error) => return reply.send(Err(error), None),
             Decision::Wait => return self.queue(edit, reply),
             Decision::SaveFirst(expected) => {
-                // Only the node can compare versions of its metadata.
+                // Only the node can compare versions of its metadata. An empty change tests the precondition before
+                // anything is written.
                 if matches!(expected, Expected::OneOf(_))
                     && let Err(error) = (self.publish)(Vec::new(), expected).await
                 {
@@ -187,6 +195,7 @@ impl Owner {
         };
 
         let changes = Change::between(&self.state, &next);
+        // A program that registers through the library restores a lost registration by itself, so it need not wait.
         let is_addition = match edit.kind {
             Kind::Addition => true,
             Kind::Replacement => !next.adds_program_to(&self.state),
@@ -196,7 +205,8 @@ impl Owner {
             return Decision::SaveFirst(expected);
         }
 
-        // After a failed write, a request that changes nothing may repeat one that is not saved.
+        // TTL reports can be saved later, and so can an edit that changes nothing. After a failed write, though, such
+        // an edit may be the repetition of one that is still unsaved.
         let can_wait = changes.iter().all(Change::is_report) && !saver.has_failed;
         let save = if can_wait { Save::Later } else { Save::Now };
         Decision::Apply(next, expected, save)
@@ -245,7 +255,7 @@ impl Owner {
         let subject = edit.subject.as_ref().map(|(id, _)| id.to_ascii_lowercase());
         let mut changes = next.unpublished_changes();
         if subject.is_some() {
-            // The precondition and the outcome apply to the first change.
+            // The node applies the precondition to the first change and reports its outcome, so the subject goes first.
             changes.sort_by_key(|change| change.id().map(str::to_ascii_lowercase) != subject);
         }
         let mut described = (self.publish)(changes, expected).await?;
@@ -253,7 +263,7 @@ impl Owner {
             .as_ref()
             .is_some_and(|key| self.state.withheld.contains(key))
         {
-            // The instance existed, although the node did not know it.
+            // The node did not know the instance, because it had not fitted into the metadata. It existed all the same.
             described.outcome = MetadataOutcome::Changed;
         }
         next.mark_published();
@@ -304,7 +314,8 @@ impl Owner {
         }
     }
 
-    /// Publishes the saved instances that have not fitted into the node's metadata, for as long as they fit now.
+    /// Publishes the saved instances that were withheld at the start because the node's metadata had no room for them.
+    /// It stops at the first that still does not fit.
     async fn publish_withheld(&mut self) {
         while let Some(key) = self.state.withheld.first().cloned() {
             let before = self.state.clone();

@@ -1,11 +1,13 @@
 //! The contents of `services.json`, and the rules for restoring them.
 //!
-//! `docs/reference/restarts.md` lists what survives each kind of stop. An announced restart needs no boot id, because
-//! a pod may have moved.
+//! *Persistent* state lasts until it is removed. *Transient* state ends with a leave or a reboot.
+//! `docs/reference/restarts.md` lists what survives each kind of stop. A restart that the agent has announced to its
+//! peers keeps everything even if the boot id changes, because a pod may have moved to another host.
 //!
-//! A stop may have ended the services too, if a signal asked for it or if process 1 is another, as in a restarted
-//! container. Nobody would then remove what the former programs had set. The agent therefore restores only the
-//! transient state that corrects itself: the checks of instances, the instances that have a check, and the window.
+//! A stop may have ended the services too, if a signal asked for it or if process 1 has changed, as in a restarted
+//! container. Nobody would then remove what the former programs had set. In that case the agent restores only the
+//! transient state that corrects itself: the checks of instances, the instances that have a check, and the maintenance
+//! window.
 //!
 //! The settings replace a saved instance with the same ID. Its saved checks remain if the address and port stay the
 //! same, because they may be all that keeps traffic from a dead server. Otherwise they describe another server, and end.
@@ -50,7 +52,7 @@ const RESTART_AGE_MAX: Duration = Duration::from_secs(60);
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Saved {
-    /// The time of the write, which gives each version of the file its own digest.
+    /// The time of the write. It gives each version of the file its own digest, by which later amendments refer to it.
     pub(super) written: Option<SystemTime>,
     instances: Instances,
     checks: BTreeMap<String, SavedCheck>,
@@ -199,6 +201,7 @@ impl Saved {
             Some(Departure::Restart(at)) => saved.transient.restart = Some(Restart::of(state, at)),
             Some(Departure::Stop) | None => {}
         }
+        // An empty state stays empty, so that an agent with nothing to save writes nothing.
         if saved != Saved::default() {
             saved.transient.boot.clone_from(&state.boot);
             saved.transient.init_started = state.init_started;
@@ -216,7 +219,8 @@ impl Saved {
         *self == other
     }
 
-    /// Gives drains, checks and their states the keys that their configured instances have in `state`.
+    /// An edit of the settings can give a configured instance another ID. This moves its saved drain, its checks and
+    /// their states to the key that it has in `state`.
     fn follow_moves(&mut self, state: &State) {
         let mut moves = self.configured.moves_to(&state.configured);
         // What is saved under the key of a client's instance belongs to that instance.
@@ -308,13 +312,14 @@ impl Saved {
         self.follow_moves(state);
         let mut transient = self.transient;
 
+        // The checks of an instance that the settings now put at another address or port describe another server.
         let saved = [&self.instances, &transient.instances];
         let is_moved = |key: &String| saved.iter().any(|saved| saved.is_moved_in(state, key));
         for checks in [&mut self.checks, &mut transient.checks] {
             checks.retain(|_, check| !check.service.as_ref().is_some_and(is_moved));
         }
 
-        // A check may belong to an instance of another origin.
+        // All instances are restored before any check, because a check may belong to an instance of another origin.
         restore_instances(state, self.instances, Origin::Persistent);
         restore_instances(state, transient.instances, Origin::Transient);
         restore_checks(state, self.checks, Origin::Persistent);
@@ -366,7 +371,7 @@ impl Restart {
     }
 
     fn is_recent(&self) -> bool {
-        // The clock may have been set back.
+        // The clock may have been set back, so a time in the near future counts as recent too.
         let age = self.at.elapsed().unwrap_or_else(|ahead| ahead.duration());
         age <= RESTART_AGE_MAX
     }
@@ -425,7 +430,7 @@ fn restore_reports(state: &mut State, reports: Reports) {
             let left = report
                 .expires
                 .and_then(|time| time.duration_since(SystemTime::now()).ok());
-            // The wall clock may have been set back.
+            // No more than a full TTL may be left, even if the wall clock has been set back.
             check.expires = Some(now + left.unwrap_or_default().min(full_ttl - now));
             check.set(&id, report.status, report.output);
         });

@@ -4,6 +4,10 @@
 //! the saver and the runners find their work by comparing two copies.
 //!
 //! When an instance is registered again, the TTLs in its new definition and its `deregister_after` timers start again.
+//!
+//! The *key* of an instance is its ID in lower case. A *drain* is the maintenance of an instance or the node. An
+//! *external* instance is one that a client registers, but for which the settings define checks. A change is
+//! *published* once it is in the node's metadata, which gossip spreads.
 
 mod authority;
 pub(super) mod changes;
@@ -91,14 +95,16 @@ pub(crate) struct State {
     pub(super) withheld: Arc<BTreeSet<String>>,
     /// The instances in the settings.
     pub(super) configured: Arc<Configured>,
-    /// The keys of the instances that are critical while they have no check.
+    /// The keys of the instances that are critical while they have no check, because the settings meant them to have
+    /// one.
     with_skipped_checks: Arc<BTreeSet<String>>,
     /// The checks that the settings add to instances which clients register, by the instance's key.
     pub(super) external_checks: Arc<BTreeMap<String, Vec<Check>>>,
     /// The keys of the instances that may have changed since they were published. `None` stands for
     /// the node checks.
     unpublished: BTreeSet<Option<String>>,
-    /// Keeps a digest from confirming a guess at a check's credentials.
+    /// A random key for the digests that clients see. Without it, a digest could confirm a guess at a check's
+    /// credentials.
     digest_key: RandomState,
     /// False if an embedding program can also register instances on the node directly.
     pub(super) has_all_instances: bool,
@@ -130,6 +136,7 @@ pub(crate) struct LocalCheck {
     pub(super) registrations: u64,
     /// The end of the TTL, unless it has passed.
     pub(super) expires: Option<Instant>,
+    /// Delays a change of `status` until enough results agree.
     damper: Damper,
 }
 
@@ -200,7 +207,8 @@ impl State {
             }
             self.checks.update(&id, |check| {
                 check.restart();
-                // An instance must not outlast its checks.
+                // A persistent instance makes its checks persistent. It would otherwise return from a reboot without
+                // them.
                 if (origin, check.origin) == (Origin::Persistent, Origin::Transient) {
                     check.origin = origin;
                 }
@@ -267,7 +275,8 @@ impl State {
         self.unpublished.insert(Some(key.to_owned()));
     }
 
-    /// Whether a program has registered through the library, which restores a registration that is lost.
+    /// Whether this state adds to `before` a program that has registered through the library. Such a program registers
+    /// again by itself if its registration is lost.
     pub(super) fn adds_program_to(&self, before: &State) -> bool {
         let mut changed = self.checks.changes_since(&before.checks);
         changed.any(|(id, old, _)| old.is_none() && id.starts_with(CheckState::PROGRAM_PREFIX))
@@ -377,6 +386,7 @@ impl State {
         old: &Definitions,
         new: &Definitions,
     ) -> Result<(), RegistryError> {
+        // An instance that enters or leaves this set may gain or lose its stand-in check.
         let changed = &*self.with_skipped_checks ^ &new.with_skipped_checks;
         let changed = changed
             .into_iter()
@@ -385,10 +395,12 @@ impl State {
         self.with_skipped_checks = Arc::new(new.with_skipped_checks.clone());
         self.external_checks = Arc::new(new.external_checks());
 
+        // An edit can give an instance another ID. Its drain and checks are taken off here, and put back at the end.
         let configured = Configured::of(new);
         let moved = self.detach(self.configured.moves_to(&configured));
         self.configured = Arc::new(configured);
 
+        // The checks and instances that the settings no longer define are removed first.
         let owners = new.check_owners();
         for (id, check) in self.checks.clone().iter() {
             if check.origin == Origin::Settings && owners.get(id) != Some(&check.service) {
@@ -404,6 +416,7 @@ impl State {
             }
         }
 
+        // An unchanged definition is left alone, unless a client has removed the instance or one of its checks.
         for definition in &new.services {
             let key = definition.instance.id.to_ascii_lowercase();
             let is_missing = self.instances.get(&key).is_none_or(|local| {
@@ -460,6 +473,8 @@ impl State {
         moved
     }
 
+    /// Puts back what `detach` has taken. A configured check has been defined anew by now, so it only takes over the
+    /// old state, and only if its target is the same.
     fn attach(&mut self, moved: Moved) -> Result<(), RegistryError> {
         let local = self.instance_mut(&moved.key)?;
         local.maintenance = moved.maintenance.or(local.maintenance.take());
@@ -631,6 +646,7 @@ impl LocalCheck {
     fn record(&mut self, id: &str, outcome: Outcome) -> bool {
         self.expires = expiry(&self.definition);
         let counts = (self.definition.rise, self.definition.fall);
+        // A result that the damper holds back changes neither the status nor the output.
         let applies = self.is_ttl()
             || self
                 .damper
@@ -657,6 +673,7 @@ impl LocalCheck {
 
     /// Sets the state, and returns whether there is a change to gossip.
     pub(super) fn set(&mut self, id: &str, status: Health, output: String) -> bool {
+        // A check that began as critical has no reason yet, so its first failure is news too.
         let is_first_reason =
             status != Health::Passing && self.reason.is_empty() && !output.is_empty();
         let changed = status != self.status || is_first_reason;

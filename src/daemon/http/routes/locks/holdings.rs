@@ -1,4 +1,5 @@
-//! The leases that this agent's clients hold: their notes in the history, and the instances that they offer.
+//! Tracks the leases that this agent's clients hold. It records their grants and losses in the history, and registers
+//! the service instance that a client may *offer* for as long as it holds the lock.
 //!
 //! An instance is offered for 80 % of the TTL from the arrival of the last request that the voters have confirmed.
 //! The voters count from a later moment, so the rest of the TTL is left for the withdrawal to spread.
@@ -95,7 +96,8 @@ impl Holding {
             .await
     }
 
-    /// Withdraws the instance for good. Only the holder can, because all readers know the token.
+    /// Withdraws the instance for good. Only the holder can do so: anybody can read the token, but a `Holding` is found
+    /// only with the holder's secret.
     pub(super) async fn give_up(&self, app: &Agent) {
         self.progress
             .send_modify(|progress| progress.is_given_up = true);
@@ -134,6 +136,7 @@ impl Holding {
             .record_lock(service, format!("{verb} {lock} with token {token}{cause}"));
     }
 
+    /// Returns when the lease is released or lost. One that the voters never confirm is given up after the default TTL.
     async fn await_end(&self) {
         let unconfirmed_end = Instant::now() + lease::TTL_DEFAULT;
         let mut progress = self.progress.subscribe();

@@ -1,4 +1,7 @@
 //! `GET /v1/agreement`: convergence of the members on this node's table.
+//!
+//! A cluster that keeps changing may never converge. A client can therefore wait for a *checkpoint* instead, which is
+//! an earlier index of this node's table. It is reached once all members have what this node had at that index.
 
 use std::time::Duration;
 
@@ -36,7 +39,7 @@ pub(crate) async fn show(caller: Caller, query: Parameters) -> Result<Response, 
     let progress = converge(&caller, checkpoint, wait, pause).await?;
     let mut agreement = api::Agreement::new(&*caller.app.sampled().await);
     if checkpoint.is_some() {
-        // The members that hold the present table have reached every earlier one.
+        // The agreement's laggards lack the present table. Only they can lack the earlier checkpoint too.
         let mut laggards = agreement.laggards.clone();
         laggards.retain(|name| progress.may_lag(name));
         agreement.checkpoint = Some(api::Checkpoint {
@@ -72,10 +75,12 @@ pub(crate) fn show_doc() -> Operation {
         .error(503, "There are too many blocking queries.")
 }
 
+/// What a wait has found out about the members.
 enum Progress {
     Reached,
     /// These members, sorted by name, have not confirmed the checkpoint.
     Behind(Vec<NodeName>),
+    /// The wait has ended without naming the members that lag.
     Unknown,
 }
 
@@ -116,7 +121,7 @@ async fn converge(
         }
         Progress::Unknown
     };
-    // The node ends its wait for a checkpoint in time, and then names the laggards.
+    // The wait for a checkpoint needs no timeout here: the node ends it after `wait`, and names the laggards.
     let checkpoint_or_timeout = async {
         let Some(checkpoint) = checkpoint else {
             tokio::time::sleep(wait).await;

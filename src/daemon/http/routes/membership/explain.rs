@@ -37,7 +37,7 @@ pub(crate) async fn show(
     Ok(Json(explanation).into_response())
 }
 
-/// The decision behind the status in `member`. The node may be ahead of that snapshot.
+/// The decision behind the status in `member`. It is `None` if the node has changed the status since that snapshot.
 async fn decision(app: &App, member: &MemberView) -> Option<Decision> {
     let decision = app.node.decision(member.name.clone()).await.ok()??;
     let StatusClaim {
@@ -70,8 +70,9 @@ impl api::Explanation {
         allowance: Option<Allowance>,
     ) -> Self {
         let at = explained.map_or(SystemTime::UNIX_EPOCH, |explained| explained.at);
-        let what = explained.map(|explained| &explained.what);
-        let report = what.and_then(|what| what.case.as_ref());
+        let explanation = explained.map(|explained| &explained.what);
+        // A case is an open suspicion, which exists only while this node's probes of the member are failing.
+        let report = explanation.and_then(|explanation| explanation.case.as_ref());
         let phi = report.map_or(member.phi, |report| report.phi);
 
         api::Explanation {
@@ -80,62 +81,64 @@ impl api::Explanation {
             status: member.status.as_str().into(),
             summary: summary::of(snapshot, member, explained, decision),
             decision: decision.map(api::Decision::new),
-            rule: rule(member, what).into(),
-            rule_time: what
-                .and_then(|what| what.rule_ago)
+            rule: rule(member, explanation).into(),
+            rule_time: explanation
+                .and_then(|explanation| explanation.rule_ago)
                 .map(|ago| timestamp(before(at, ago))),
-            told_by: text(what.and_then(|what| what.told_by.as_ref())),
+            told_by: text(explanation.and_then(|explanation| explanation.told_by.as_ref())),
             generation: member.generation.0,
             incarnation: member.incarnation.0,
             since: timestamp(member.since),
             time: explained.map(|explained| timestamp(explained.at)),
             phi: thousandths(phi),
             parts: report.map_or_else(
-                || parts_without_probes(member, what, decision),
+                || parts_without_probes(member, explanation, decision),
                 api::Parts::new,
             ),
-            thresholds: what.map(|what| api::Thresholds::new(&what.thresholds)),
+            thresholds: explanation
+                .map(|explanation| api::Thresholds::new(&explanation.thresholds)),
             allowance: allowance.map(api::Allowance::new),
             link_fault: member.link_fault().map(Into::into),
             case: report.map(|report| api::Case::new(report, at)),
-            verdict: what
-                .and_then(|what| what.verdict.as_ref())
+            verdict: explanation
+                .and_then(|explanation| explanation.verdict.as_ref())
                 .map(|verdict| api::Verdict::new(verdict, at)),
-            probes: what.map_or_else(Vec::new, |what| probes(&what.probes, at)),
+            probes: explanation
+                .map_or_else(Vec::new, |explanation| probes(&explanation.probes, at)),
             phi_history: all(
-                what,
-                |what| &what.phi,
+                explanation,
+                |explanation| &explanation.phi,
                 |sample| api::PhiSample::new(sample, at),
             ),
             accusers: all(
-                what,
-                |what| &what.accusers,
+                explanation,
+                |explanation| &explanation.accusers,
                 |accuser| api::SuspicionReport::new(accuser, at),
             ),
             refutations: all(
-                what,
-                |what| &what.refutations,
+                explanation,
+                |explanation| &explanation.refutations,
                 |refutation| api::Refutation::new(refutation, at),
             ),
-            heartbeats: what
-                .and_then(|what| what.heartbeats.as_ref())
+            heartbeats: explanation
+                .and_then(|explanation| explanation.heartbeats.as_ref())
                 .map(|heartbeats| api::Heartbeats::new(heartbeats, at)),
-            own: what.map(|what| api::LocalHealth::new(&what.own, at)),
+            own: explanation.map(|explanation| api::LocalHealth::new(&explanation.own, at)),
         }
     }
 }
 
-/// Splits the phi of a member that this node is not probing. A verdict counts as peers' failed
-/// probes, and heartbeats account for the rest.
+/// Splits phi into its causes for a member whose probes from this node are not failing. The phi of the verdict, or else
+/// the threshold of the status, is put down to other members' failed probes. Missing heartbeats account for the rest.
 fn parts_without_probes(
     member: &MemberView,
-    what: Option<&Explanation>,
+    explanation: Option<&Explanation>,
     decision: Option<&Decision>,
 ) -> api::Parts {
     let threshold = match member.status {
         Status::Alive | Status::Left => Some(0.0),
-        Status::Suspect => what.map(|what| what.thresholds.phi_suspect),
-        Status::Dead => what.map(|what| what.thresholds.phi_dead),
+        Status::Suspect => explanation.map(|explanation| explanation.thresholds.phi_suspect),
+        Status::Dead => explanation.map(|explanation| explanation.thresholds.phi_dead),
     };
     let verdict = decision
         .map(|decision| decision.phi)
@@ -149,11 +152,12 @@ fn parts_without_probes(
     }
 }
 
-/// The source of the member's status.
-fn rule<'a>(member: &MemberView, what: Option<&'a Explanation>) -> &'a str {
-    match what {
+/// The source of the member's status. `stored` means that the member is known only from this node's database, and
+/// `told` that the status came by gossip.
+fn rule<'a>(member: &MemberView, explanation: Option<&'a Explanation>) -> &'a str {
+    match explanation {
         _ if member.stored => "stored",
-        Some(what) => &what.rule,
+        Some(explanation) => &explanation.rule,
         None if member.local => "self",
         None => "told",
     }
@@ -161,11 +165,13 @@ fn rule<'a>(member: &MemberView, what: Option<&'a Explanation>) -> &'a str {
 
 /// Converts one of an explanation's lists to JSON.
 fn all<'a, T: 'a, J>(
-    what: Option<&'a Explanation>,
+    explanation: Option<&'a Explanation>,
     list: impl Fn(&'a Explanation) -> &'a Vec<T>,
     json: impl Fn(&'a T) -> J,
 ) -> Vec<J> {
-    what.map_or_else(Vec::new, |what| list(what).iter().map(json).collect())
+    explanation.map_or_else(Vec::new, |explanation| {
+        list(explanation).iter().map(json).collect()
+    })
 }
 
 impl api::Allowance {

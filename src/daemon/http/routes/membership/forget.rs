@@ -30,7 +30,7 @@ pub(crate) async fn forget(
     Ok((StatusCode::ACCEPTED, Json(result?)).into_response())
 }
 
-/// Asks the node to forget a member. Returns its verdict, and the response that describes it.
+/// Asks the node to forget a member. Returns the node's answer, and the response or refusal that describes it.
 pub(crate) async fn remove(
     app: &App,
     audit: &Audit,
@@ -52,6 +52,7 @@ pub(crate) async fn remove(
         return Ok((progress, Err(refused.unwrap_or_else(unknown))));
     };
 
+    // Clients repeat the request to see the progress. Those repetitions are not recorded once the member is gone.
     if was_listed {
         let detail = format!(
             "asked to forget {name}{}",
@@ -85,6 +86,7 @@ pub(crate) fn forget_doc() -> Operation {
         .error(503, "This node is isolated, busy or not ready.")
 }
 
+/// The response for a removal that is under way, or `None` if there is no such removal.
 fn answer(name: &str, progress: Forgetting) -> Option<api::Forgetting> {
     let nothing = api::Forgetting {
         name: name.into(),

@@ -28,7 +28,8 @@ use crate::node::{MemberView, ServiceCache, Snapshot};
 const WAIT_DEFAULT: Duration = Duration::from_mins(5);
 /// The upper limit for `wait`.
 const WAIT_MAX: Duration = Duration::from_mins(10);
-/// The cost of preparing a member for encoding, in steps of the meter.
+/// The estimated cost of preparing a member for encoding. The meter, which limits the processor time of a response,
+/// counts in steps of about 10 ns.
 const STEPS_PER_MEMBER: usize = 64;
 /// Carries the snapshot's index.
 pub(crate) const INDEX_HEADER: HeaderName = HeaderName::from_static("x-rumord-index");
@@ -74,7 +75,7 @@ async fn table(app: &App, filter: Filter) -> Result<(u64, Response), ApiError> {
     let key = format!("members {filter:?}");
     let cache = app.views.cache.clone();
 
-    // Only a service filter needs the directory.
+    // Only a service filter needs the index of services that a view has. Other requests avoid building it.
     if filter.service().is_some() {
         let read = app.read_view(&key, move |view, output| {
             let members = filter.select(view).map(|(member, ..)| member);
@@ -104,7 +105,8 @@ fn write<'a>(
 ) -> Result<(), ApiError> {
     let steps = snapshot.members.len() * (filter.steps() + STEPS_PER_MEMBER);
     output.meter.spend(steps)?;
-    // The members are the last field, and are converted one at a time to save memory.
+    // The members are converted one at a time to save memory. They are the last field, so they replace the empty list
+    // at the end of the table's JSON.
     let head = serde_json::to_string(&api::Table::without_members(snapshot))?;
     output.text(head.trim_end_matches("[]}"))?;
     output.list(members.map(|member| Ok(api::Member::cached(member, Some(cache)))))?;
@@ -217,6 +219,7 @@ async fn wait_for_change(caller: &Caller, after: u64, wait: Duration) -> Result<
         let grown = async {
             while app.node.snapshot().index == after {
                 if changes.changed().await.is_err() {
+                    // The node has stopped. If the agent is about to exit, its server ends the query.
                     return Views::outlast(&app.node).await;
                 }
             }

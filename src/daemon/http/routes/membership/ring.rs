@@ -1,4 +1,7 @@
 //! `GET /v1/ring/{key}`: who owns a key.
+//!
+//! The *ring* is the consistent hash that assigns each key to members. Agents with the same member table get the same
+//! owners.
 
 use std::collections::BTreeSet;
 
@@ -171,8 +174,8 @@ async fn match_patterns(
     }
 }
 
-/// Like [`Snapshot::ring`], but a [`Filter`] can also require a tag with any value, and the members
-/// can be limited to those that have `matched` patterns.
+/// Builds the ring of the members that pass `filter` and, if there are tag patterns, are among those that have
+/// `matched`. [`Snapshot::ring`] cannot express those patterns, or a tag with any value.
 fn ring(view: &View, filter: &Filter, matched: Option<&BTreeSet<NameHash>>) -> Ring {
     let eligible = filter
         .select(view)

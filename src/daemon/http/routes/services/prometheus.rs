@@ -58,6 +58,7 @@ pub(crate) async fn targets(
             ));
         }
         (true, false) => Selection::Routable,
+        // `all=false` would otherwise list all instances, which is the opposite of what it seems to ask for.
         (false, false) if query.one("all")?.is_some() => {
             let remedy = "to list only the healthy instances, use passing";
             return Err(ApiError::parameter("all", remedy));
@@ -139,10 +140,13 @@ fn write(
             Selection::Routable => targets.extend(routable(candidates())),
         }
     }
+    // An incomplete table must not yield an empty list. While a peer may be restarting, it must not yield a list of all
+    // services either, because that would lack the peer's.
     let omits_services = view.snapshot.authority.awaits_restarts && filter.service().is_none();
     if (targets.is_empty() || omits_services) && !catalog.may_deny() {
         return Err(isolated());
     }
+    // This agent is leaving, and the list would lose the last instances of a service with it.
     let is_target = |instance: &Instance<'_>| {
         filter.matches_service(instance.indexed.name()) && wanted(instance)
     };
@@ -227,6 +231,7 @@ fn join(texts: &[String]) -> String {
 /// then collides gets a numeric suffix.
 fn add(labels: &mut BTreeMap<String, String>, kind: &str, tags: &Tags) {
     let name = |key: &str| format!("{PREFIX}_{kind}_{}", sanitized(key));
+    // Unchanged keys go first, so that they keep their names in a collision.
     let (same, changed): (Vec<_>, Vec<_>) =
         tags.iter().partition(|(key, _)| sanitized(key) == **key);
     for (key, value) in same {

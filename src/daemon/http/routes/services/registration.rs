@@ -317,13 +317,15 @@ impl ServiceBody {
         }
     }
 
-    /// The name and port of the `current` instance are accepted even if only Consul's routes could
-    /// have registered them.
+    /// Validates the body as the instance `id`, which replaces `current`. The body of a GET can be sent back unchanged,
+    /// so the current name, address and port are accepted even if only Consul's laxer routes could have registered
+    /// them.
     pub(crate) fn into_definition(
         self,
         id: String,
         current: Option<&ServiceInstance>,
     ) -> Result<Definition, ApiError> {
+        // IDs ignore case. A body that repeats the current spelling keeps it, however the path spells it.
         let spelling = self.id.as_ref().or(self.name.as_ref());
         let id = current
             .filter(|current| spelling == Some(&current.id))
@@ -373,7 +375,8 @@ impl ServiceBody {
         definition.instance.enable_tag_override = self.enable_tag_override;
 
         if definition.instance.address.as_deref() != Some(address::PLACEHOLDER) {
-            // The body of a GET has the previous address there too.
+            // An unusual address is stored in the meta. A client that edits the body of a GET sends the old one back
+            // there.
             definition.instance.meta.remove(address::META_KEY);
         }
         if let Some(text) = kept_address {
@@ -383,7 +386,8 @@ impl ServiceBody {
     }
 }
 
-/// The tags in `pairs`. Those that `known` has with the same value come first, as written there.
+/// Converts `pairs` to a list of tags. Those that the earlier list `known` has with the same value come first, in the
+/// order and spelling that they have there.
 fn tag_list(pairs: &Tags, known: &[String]) -> Result<Vec<String>, ApiError> {
     let mut kept: BTreeMap<_, _> = known.iter().map(|tag| split_tag(tag)).collect();
     kept.retain(|&key, value| pairs.get(key).is_some_and(|given| given == value));
@@ -406,6 +410,7 @@ fn tag_list(pairs: &Tags, known: &[String]) -> Result<Vec<String>, ApiError> {
 
 impl<'a> api::LocalService<'a> {
     fn new(instance: &'a ServiceInstance) -> Self {
+        // The result omits each field that a PUT would fill in with the same value.
         let default_meta = instance
             .to_service()
             .map(|service| service.tags)
@@ -474,6 +479,7 @@ fn check_name(name: &str) -> Result<NodeName, ApiError> {
         .map_err(|error| bad_request(format!("service {name:?}: {error}")))
 }
 
+/// The error for an unknown ID: 400 if it is not even a valid name, and otherwise 404.
 fn no_service(id: &str) -> ApiError {
     check_name(id).err().unwrap_or_else(|| {
         let detail = format!(

@@ -1,4 +1,7 @@
 //! `DELETE /v1/services/{name}`: ends the outage of a service that is gone for good.
+//!
+//! Members report a service as down for a day if its last instance was failing when it disappeared. Each remembers that
+//! by itself, so a query tells them all to *retire* it.
 
 use std::time::Duration;
 
@@ -18,6 +21,7 @@ use crate::daemon::services::cluster_catalog::retirement::{QUERY, RETIRED};
 use crate::daemon::services::cluster_catalog::table::ServiceTable;
 use crate::node::{Query, QueryOutcome};
 
+/// How long the members have to answer.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(crate) async fn retire(

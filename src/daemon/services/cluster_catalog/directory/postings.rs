@@ -12,7 +12,7 @@ use std::sync::Arc;
 use super::row::{Row, own_ip};
 use crate::member::{ChangedKey, IndexedInstance, NodeName};
 
-/// An update during a read has to copy what it changes, so the index is divided.
+/// The index is copied on write while a reader holds it. With shards, an update copies only those that it changes.
 const SHARDS: usize = 32;
 
 /// A fact about a host or one of its instances. Texts are in lower case.
@@ -83,6 +83,7 @@ impl Postings {
 
     /// Replaces a member's row by one that differs in `keys`.
     pub(super) fn replace(&mut self, old: &Row, new: &Row, keys: &[ChangedKey]) {
+        // These affect the properties of the whole host, so all of them are replaced.
         if old.host_ip() != new.host_ip() || old.full_name != new.full_name {
             self.insert(new);
             self.remove(old);

@@ -1,4 +1,7 @@
 //! The directory's copy of one member, and the topics that a change of it affects.
+//!
+//! A *topic* is a part of the catalog that a blocking query can wait for. A *key* names a part of the member's metadata
+//! that can change by itself: a tag, an instance, or the node checks.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -14,7 +17,7 @@ use crate::member::{
 };
 use crate::node::{MemberView, ServiceCache};
 
-/// Everything that the catalog shows of a member, apart from samples.
+/// Everything that the catalog shows of a member, apart from measurements such as its round-trip time.
 pub(crate) struct Row {
     pub(super) name: NodeName,
     pub(super) full_name: Option<Box<str>>,
@@ -38,12 +41,14 @@ pub(crate) struct Row {
 #[derive(PartialEq, Eq)]
 pub(crate) struct Availability {
     pub(crate) status: Status,
+    /// Whether this node decided the status while it could reach no peer.
     pub(super) isolated_verdict: bool,
-    /// The tier of its healthy instances, unless the `doubt` rules them out.
+    /// The confidence that its healthy instances are running, except for those that `doubt` has found unreachable.
     pub(crate) tier: Option<Tier>,
+    /// Present if it was lost together with most of the cluster, and so may still be running.
     pub(crate) doubt: Option<Doubt>,
     pub(super) link_fault: Option<String>,
-    /// The effect of the member's link mark, unless this node is marked too.
+    /// How lookups avoid the member if it has reported a faulty link. `None` also if this node's own link is faulty.
     pub(crate) mark: Option<MarkEffect>,
 }
 
@@ -133,6 +138,7 @@ impl Row {
             is_unhealthy,
             by_address,
         };
+        // After a restart of the member, all of its parts get a new version.
         let old = old.filter(|old| old.identity.generation == member.described_generation());
         row.versions = row.versions_after(old, Versions::latest(member));
         (row, keys)
@@ -201,6 +207,7 @@ impl Row {
         changed: &mut BTreeSet<Topic>,
     ) -> Vec<IndexedInstance<'_>> {
         let same_host = other.filter(|(other, _)| other.has_host_of(self));
+        // A change of the host or its health affects all of its instances. Otherwise only the changed keys do.
         let same_health = same_host.filter(|(other, keys)| {
             self.availability == other.availability
                 && self.distance == other.distance

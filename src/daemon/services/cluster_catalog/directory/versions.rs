@@ -20,7 +20,7 @@ pub(crate) struct Versions {
 }
 
 impl Versions {
-    /// The member's version. It increases with its metadata version and its incarnation.
+    /// The member's version, which increases with each change of its metadata, refutation and restart.
     pub(crate) fn latest(member: &MemberView) -> u64 {
         let version = member
             .metadata
@@ -62,6 +62,8 @@ impl Versions {
         versions
     }
 
+    /// Gives the instance `new` and each of its checks the version that they have in `known`, if they equal those of
+    /// `old`.
     fn inherit(&mut self, new: IndexedInstance<'_>, old: IndexedInstance<'_>, known: &Versions) {
         let checks = &mut self.checks[new.checks()];
         let mut same_definition = new.has_definition_of(old);
@@ -69,7 +71,8 @@ impl Versions {
             checks.copy_from_slice(known.of_checks(old));
         } else {
             let (after, before) = (new.decode(), old.decode());
-            // A check shows these fields of its instance.
+            // Consul's routes show these fields of the instance in each check, so a change of them changes the checks
+            // too.
             if (&after.id, &after.name, &after.tags) == (&before.id, &before.name, &before.tags) {
                 inherit_checks(
                     (&after.checks, checks),
@@ -98,7 +101,7 @@ impl Versions {
 
 fn inherit_checks((new, versions): (&[Check], &mut [u64]), (old, known): (&[Check], &[u64])) {
     for (position, (check, version)) in new.iter().zip(versions).enumerate() {
-        // Most checks have not moved.
+        // The same position is tried first, because most checks have not moved.
         let mut candidates = std::iter::once(position).chain(0..old.len());
         if let Some(found) = candidates.find(|&at| old.get(at) == Some(check)) {
             *version = known[found];

@@ -33,22 +33,24 @@ impl Views {
         state.watchers.clear();
     }
 
-    /// Holds up the end of a blocking query after the node has stopped. An agent may serve a little longer,
-    /// and its clients would repeat their queries without a pause. Its server ends them instead.
+    /// Never returns if the node has stopped and its agent is about to exit. The agent may serve a little longer, and
+    /// clients whose blocking queries ended at once would repeat them in a busy loop. The server ends those queries
+    /// when it stops.
     pub(crate) async fn outlast(node: &Node) {
         if node.snapshot().authority.awaits_exit {
             std::future::pending().await
         }
     }
 
-    /// Waits while the clients that this agent's leave has woken may be reading the catalog again. Call
-    /// it once the node has stopped. The wait ends a second after the last wake-up, or at `leave_timeout`.
+    /// Gives the clients that this agent's leave has woken the time to read the catalog again. Call it once the node
+    /// has stopped. The wait ends a second after the last wake-up, or at `leave_timeout`.
     pub(crate) async fn await_rereads(&self, node: &Node) {
         const REREAD_TIME: std::time::Duration = std::time::Duration::from_secs(1);
 
         let Some(leave) = node.snapshot().authority.leave.clone() else {
             return;
         };
+        // The last snapshot may not have been applied yet, and may wake further watchers.
         if !self.lock().watchers.is_empty() {
             self.latest(node);
         }

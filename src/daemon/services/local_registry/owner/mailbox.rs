@@ -1,4 +1,4 @@
-//! The requests that wait for the registry's owner. They outlive a client that gives up.
+//! The requests that wait for the task that owns the registry. They outlive a client that gives up.
 //!
 //! A request gets 503 if 4 MiB of registrations and saved tags, or 6 MiB of other changes, are waiting to be applied.
 
@@ -23,7 +23,8 @@ pub(crate) const SAVE_TIMEOUT: Duration = Duration::from_secs(3);
 
 pub(crate) enum Request {
     Edit(Edit, Reply<Edited>),
-    /// A TTL report. It is so frequent that it changes the state in place, unless it meets an addition.
+    /// A TTL report. It is so frequent that it changes the state in place, instead of on a copy. The `Edit` does the
+    /// same, and is used if the registration of its check is still being written.
     Report(Edit, Report, Reply<()>),
     List(Output, Reply<Arc<ServiceSet>>),
     Read(Box<dyn FnOnce(&State) + Send>),
@@ -120,8 +121,9 @@ impl Inbox {
         (inbox, mailboxes)
     }
 
-    /// The oldest request, or `None` once all mailboxes are gone. Additions take turns with the other
-    /// requests, so that a flood of them delays only changes of the same keys. Cancel-safe.
+    /// The next request, or `None` once all mailboxes are gone. That is the oldest one, but after each registration
+    /// another kind of request may go first. A flood of registrations thus delays only the changes of the same
+    /// instances and checks. Cancel-safe.
     pub(crate) async fn next(&mut self) -> Option<Request> {
         if self.queued.is_empty() {
             self.queued.push_back(self.requests.recv().await?);
@@ -138,6 +140,7 @@ impl Inbox {
     fn overtaker(&self) -> Option<usize> {
         let mut earlier = BTreeSet::new();
         self.queued.iter().position(|request| {
+            // This counts the keys that were seen before, and records all of them.
             let known = request.keys().filter(|&key| !earlier.insert(key)).count();
             known == 0 && !request.is_addition()
         })
@@ -153,8 +156,8 @@ pub(crate) struct Mailbox {
 }
 
 impl Mailbox {
-    /// Sends a request with `bytes` of content. One that exceeds the capacity must be alone. The
-    /// agent's own requests have no size, and are never refused.
+    /// Sends a request with `bytes` of content, and waits for the reply. One that exceeds the capacity is admitted only
+    /// to an empty mailbox. The agent's own requests have no size, and are never refused.
     pub(crate) async fn ask<T: Send + 'static>(
         &self,
         bytes: Option<usize>,

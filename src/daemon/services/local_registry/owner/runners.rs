@@ -1,8 +1,8 @@
 //! The tasks that run periodic checks, and their timing.
 //!
-//! Checks often share a backend, so they must not all run at once. Each runs at its own phase of its
-//! interval. A new check does not wait for that phase: it also queues for an early run, and those
-//! of one backend take turns, under one mutex.
+//! Checks often share a *backend*, which is the address or program that they test, so they must not all run at once.
+//! Each runs at its own phase of its interval. A new check does not wait for that phase: it also queues for an *early
+//! run*. The early runs of one backend take turns, by holding one mutex.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};

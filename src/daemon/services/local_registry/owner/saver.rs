@@ -1,12 +1,13 @@
-//! Writes the registry in the background, together with the additions that wait for that.
+//! Writes the registry in the background. A persistent registration (an *addition*) waits here, and takes effect only
+//! once it has been written.
 //!
 //! A persistent registration fails with 503 if it is not saved within 10 s. All other changes are
 //! saved before the response, but succeed anyway if that fails or takes over 3 s. So does the
 //! library's registration that replaces a saved instance.
 //!
-//! Once the [files](crate::daemon::services::local_registry::saved::files) need a rewrite, a full disk refuses persistent
-//! registrations, and the reserve takes the other changes. If it cannot, a drain or a maintenance window takes effect
-//! but is not acknowledged.
+//! On a full disk, persistent registrations are refused as soon as the
+//! [files](crate::daemon::services::local_registry::saved::files) need a rewrite. Other changes go to space that was
+//! reserved in advance. If that fails too, a drain or a maintenance window takes effect but is not acknowledged.
 //!
 //! A change that depends on a waiting registration waits too, and can get the same 503: the first
 //! report for its check, a conditional request, or a reload that defines the same ID. A waiting
@@ -104,7 +105,7 @@ impl Saver {
         self.held(keys).next().is_some()
     }
 
-    /// Makes `drain` the last step of the edits that it has overtaken.
+    /// Appends `drain`, which has already taken effect, to the waiting edits of its keys, so that they do not undo it.
     pub(super) fn note_overtaker(&mut self, drain: &Edit, share: &Share) {
         for edit in self.held(&drain.keys) {
             edit.end_with(drain, share.clone());
@@ -133,7 +134,8 @@ impl Saver {
             if let Ok(result) = timeout_at(write.deadline, &mut write.task).await {
                 break result.unwrap_or_else(|_| Err(RegisterError::from(Stopped).into()));
             }
-            // A write cannot be cancelled, so the next one must replace its result.
+            // The disk hangs, so the waiting additions are refused. The write cannot be cancelled and may still save
+            // them, so another is scheduled to replace its result.
             (self.due, write.deadline) = (Some(write.deadline), Instant::now() + WRITE_TIMEOUT);
             tracing::warn!("cannot save the state of services; the disk is not responding");
             self.failures.set(Some("the disk is not responding".into()));
@@ -156,6 +158,7 @@ impl Saver {
         Some(batch.additions)
     }
 
+    /// Starts a write of `state` as it will be after the waiting additions. Those that cannot apply are refused.
     fn start(&mut self, state: &State) {
         let mut batch = take(&mut self.next);
         let mut planned = None;

@@ -23,16 +23,19 @@ const ORIGINS: [Origin; 2] = [Origin::Persistent, Origin::Transient];
 pub(crate) enum Change {
     Instance(Origin, String, Option<Shared<ServiceInstance>>),
     Check(Origin, String, Option<SavedCheck>),
+    /// The state of a TTL check.
     Report(String, Option<Report>),
+    /// The reason for the maintenance of an instance.
     Drain(String, Option<String>),
     NodeDrain(Option<String>),
-    /// Sets an entry of [`Overrides`], in which `None` hides the tag. With [`Origin::Settings`], it records the
+    /// Overrides a configured tag with a value, or hides it with `None`. With [`Origin::Settings`], it records the
     /// configured value that the other origins override.
     Override(Origin, String, Option<String>),
     /// Removes such an entry.
     NoOverride(Origin, String),
+    /// The member's maintenance window.
     Window(Option<Window>),
-    /// Only 0.10.0 has written this.
+    /// The host's boot id. Only 0.10.0 has written this, but its logs must stay readable.
     Boot(Option<String>),
     /// Replaces all entries.
     Everything(Box<Saved>),

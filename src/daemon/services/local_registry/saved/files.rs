@@ -1,8 +1,9 @@
 //! Reads and writes the registry's files, which are private because checks may hold credentials.
 //!
-//! `services.json` holds a whole state, and is replaced atomically. Later [changes](Change) are appended to the
-//! [reserve](super::reserve), until they amount to half of that file and it is rewritten. A change therefore costs a
-//! fixed multiple of its own size on average. A shutdown rewrites the file too, so that a copy of it is complete.
+//! `services.json` holds a whole state, and is replaced atomically. Later [changes](Change) are appended to a log in
+//! the [reserve](super::reserve), a file whose blocks are allocated in advance. Once they amount to half of
+//! `services.json`, that is rewritten. A change therefore costs a fixed multiple of its own size on average. A shutdown
+//! rewrites the file too, so that a copy of it is complete.
 //!
 //! While the file cannot be rewritten, as on a full disk, each save begins a new log with the whole state. The reserve
 //! thus never runs out unless the state grows.
@@ -47,7 +48,7 @@ pub(crate) struct Files {
     /// The digest and the size of `services.json`.
     digest: Sum,
     size: usize,
-    /// Whether `services.json` has its guard.
+    /// Whether `services.json` has its guard, the checksum that it carries while the agent runs.
     is_guarded: bool,
     /// The digest of the `services.json` for which one record in the reserve holds all of `contents`.
     reserved_for: Option<Sum>,
@@ -73,6 +74,7 @@ impl Files {
 
         let digest = digest(&bytes);
         let (reserve, records) = match guard {
+            // The digest of a damaged file matches no record, so the latest log is taken instead.
             _ if is_damaged => Reserve::open(dir, None, 0)?,
             Guard::Intact { reserve_bytes } => Reserve::open(dir, Some(&digest), reserve_bytes)?,
             Guard::Absent | Guard::Broken => Reserve::open(dir, Some(&digest), 0)?,
@@ -91,6 +93,7 @@ impl Files {
 
         files.must_rewrite |= legacy::merge(dir, previous, &digest, &mut files.contents);
 
+        // Allocating would move the records, so that is left to the rewrite at the first save.
         if !records.is_empty() {
             files.must_rewrite = true;
             let parse = |body: &Vec<u8>| serde_json::from_slice::<Vec<Change>>(body).ok();
@@ -138,7 +141,8 @@ impl Files {
         };
         let Err(source) = result else {
             if !is_running {
-                // The records would apply again to a restored copy of an earlier file.
+                // The file is complete now. The log is erased, because it would apply again if an operator restored an
+                // earlier copy of the file.
                 drop(self.reserve.erase());
             }
             self.source = Some(state.clone());
@@ -163,7 +167,7 @@ impl Files {
             return Ok(());
         }
 
-        // Only the file says in which boot the changes were made, and an empty one does not.
+        // The log does not record the boot id, and a file that was written for an empty state has none either.
         let lacks_boot = self.contents.transient.boot != new.boot;
         if self.size <= BLOCK_BYTES || lacks_boot || !self.append(&changes).unwrap_or(false) {
             return self.rewrite(Saved::of(new), true);
@@ -200,7 +204,8 @@ impl Files {
 
     /// Makes `services.json` alone hold `saved`, unless it already does.
     fn complete_file(&mut self, saved: Saved, is_running: bool) -> io::Result<()> {
-        // An agent that has nothing to save writes nothing at its start or its stop.
+        // The file has a guard while the agent runs, and none after a stop. An empty state needs none, so that an agent
+        // with nothing to save writes nothing at its start or its stop.
         let has_right_guard = match is_running {
             true => self.is_guarded || saved.has_same_state(&Saved::default()),
             false => !self.is_guarded,
@@ -260,6 +265,7 @@ impl Files {
         if let Err(error) = self.allocate() {
             tracing::warn!(%error, "cannot reserve disk space for the state of services");
         } else if with_guard && self.reserve.size() != reserve_bytes {
+            // The guard states the size of the reserve, which has just changed.
             return self.rewrite(self.contents.clone(), with_guard);
         }
         self.reserve.seal(&self.digest);

@@ -5,6 +5,8 @@
 //! ```
 //!
 //! A clean stop writes the file without them, so that an operator can edit it, or restore it without the reserve.
+//!
+//! The *reserve* is the file that logs later changes. Its recorded size reveals if it has been cut short.
 
 use serde::Deserialize;
 use serde::de::IgnoredAny;
@@ -22,7 +24,7 @@ pub(super) enum Guard {
     Broken,
 }
 
-/// Damage to the name of one field leaves the other.
+/// Both are optional, so that damage to the name of one makes the guard broken instead of absent.
 #[derive(Deserialize)]
 struct Fields {
     checksum: Option<IgnoredAny>,

@@ -71,7 +71,7 @@ pub(super) fn merge(
     let reports = read::<ReportsFile>(&dir.join(REPORTS_FILE_NAME));
     // Reports that were written for another version of `services.json` are stale.
     let reports = reports.filter(|file| file.amends == *digest);
-    // A run that did not read the file may have left it in place.
+    // The file counts only if it is from the last run. A run that did not read it may have left an older one in place.
     let restart = read::<RestartFile>(&dir.join(RESTART_FILE_NAME)).filter(|file| {
         let last = file.generation.map(Generation);
         last.is_none() || previous.is_none() || last == previous

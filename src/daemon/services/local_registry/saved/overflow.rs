@@ -3,8 +3,8 @@
 //! The settings take precedence. Saved instances that do not fit are withheld from the cluster, but
 //! stay in the registry and its file.
 //!
-//! Those whose IDs sort last are withheld first. If that is not enough, the saved tags are dropped,
-//! and as a last resort everything that was saved. `services.json.oversized` keeps a copy.
+//! The instances whose IDs sort last are withheld first. If that is not enough, the saved tags are dropped, and as a
+//! last resort everything that was saved. `services.json.oversized` then keeps a copy.
 
 use std::io;
 use std::path::Path;
@@ -52,6 +52,7 @@ fn make_room(state: &mut State) -> bool {
     let instances = state.instances.iter();
     let saved = instances.filter(|(_, local)| local.origin != Origin::Settings);
     let keys: Vec<String> = saved.map(|(key, _)| key.clone()).collect();
+    // A binary search finds the longest prefix of the keys that fits.
     let first_withheld = keys.partition_point(|last_kept| {
         let rest = keys.iter().filter(|key| *key > last_kept);
         state.withheld = Arc::new(rest.cloned().collect());

@@ -8,9 +8,10 @@
 //! two halves. A log begins at the start of one and has consecutive sequence numbers. The next log begins in the
 //! other half, so a torn write leaves all earlier records, and the log with the higher numbers counts.
 //!
-//! A *seal* is an empty record in the place of the next one. It is written once all before it is durable, and is not
-//! synced. A broken record with an intact one behind it has thus been damaged, while any other is a write that a power
-//! cut has torn. A seal also follows each rewrite, so the latest log is never an obsolete one.
+//! A *seal* tells damage from a write that a power cut has torn. It is an empty record in the place of the next one,
+//! written once all before it is durable, and not synced itself. A broken record with an intact one behind it was
+//! therefore complete once, and has been damaged. Any other broken record is a torn write. A seal also follows each
+//! rewrite of `services.json`, so the latest log is never an obsolete one.
 //!
 //! A copy-on-write filesystem needs free blocks even to overwrite a file, so the reserve does not help there.
 
@@ -30,7 +31,7 @@ const STEP_BYTES: usize = 64 << 10;
 const BLOCK_BYTES: u64 = 4096;
 /// The body of a seal: an empty list of changes.
 const SEAL: &[u8] = b"[]";
-/// No agent writes this many records.
+/// No agent writes this many records, so a higher number shows that the bytes are not a record.
 const SEQUENCE_MAX: u64 = 1 << 48;
 
 pub(super) struct Reserve {
@@ -53,6 +54,7 @@ pub(super) struct Unsynced {
 }
 
 struct Record<'a> {
+    /// The digest of the `services.json` that it amends.
     base: &'a Sum,
     sequence: u64,
     /// `None` if the record is torn or damaged.
@@ -60,8 +62,9 @@ struct Record<'a> {
 }
 
 impl Reserve {
-    /// Also returns the records that amend the file with the digest `base`, or without one those of the latest log. The
-    /// reserve should have `expected_bytes` or more. The next record begins a new log.
+    /// Opens the reserve, and returns the bodies of the records that amend the `services.json` with the digest `base`.
+    /// Without a `base`, it returns those of the latest log. A file shorter than `expected_bytes` counts as damaged.
+    /// The next record begins a new log.
     pub(super) fn open(
         dir: &Path,
         base: Option<&Sum>,
@@ -82,8 +85,10 @@ impl Reserve {
         let latest = halves
             .filter(|(_, log)| applies(log))
             .max_by_key(|(_, log)| end(log));
+        // Without a log, the second half counts as the last one used, so the next log begins in the first.
         let (half, log) = latest.unwrap_or((1, &[]));
 
+        // An intact record beyond the end of the log means that damage has cut the log short.
         let base = base.or(log.first().map(|record| record.base));
         let records = base.into_iter().flat_map(|base| find_intact(&bytes, base));
         let highest = records.map(|record| record.sequence).max().unwrap_or(0);
@@ -115,11 +120,13 @@ impl Reserve {
         read_private(&dir.join(FILE_NAME)).map(drop)
     }
 
-    /// Makes room for logs of `log_bytes`. This moves the second half, so no record may be current.
+    /// Makes room for logs of `log_bytes`. Growth moves the second half, so call this only when no record is still
+    /// needed.
     pub(super) fn allocate(&mut self, log_bytes: usize) -> io::Result<()> {
         let half = log_bytes.next_multiple_of(STEP_BYTES);
         if self.is_damaged {
-            // Truncating the file would also empty a link that keeps it for the operator.
+            // The file is replaced instead of truncated, because the operator's copy of the damaged one may be a hard
+            // link.
             write_atomically(&self.path, &[], PRIVATE)?;
             self.is_damaged = false;
         }
@@ -143,7 +150,7 @@ impl Reserve {
             .map_or(Ok(()), |dir| File::open(dir)?.sync_all())
     }
 
-    /// Overwrites all records, of which none may be current.
+    /// Overwrites all records. None of them may still be needed.
     pub(super) fn erase(&self) -> io::Result<()> {
         let mut file = OpenOptions::new().write(true).open(&self.path)?;
         let bytes = file.metadata()?.len();
@@ -172,7 +179,7 @@ impl Reserve {
         drop(self.put(base, self.next_sequence(), SEAL));
     }
 
-    /// A new log must outrank the seal of the last one.
+    /// The number of the next record. A new log skips one, because it must outrank the seal of the last log.
     fn next_sequence(&self) -> u64 {
         self.sequence + if self.log_bytes == 0 { 2 } else { 1 }
     }

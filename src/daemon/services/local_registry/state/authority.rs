@@ -1,11 +1,12 @@
 //! The scope that each change of the registry requires.
 //!
-//! Scopes name services, not instances, so the answer depends on the current registrations. It is
-//! found in the same step as the change, which no other registration can then overtake.
+//! A *scope* is a permission of an API client, such as `services:shop-*`. Scopes name services, not instances, so the
+//! answer depends on the current registrations. It is found in the same step as the change, so that no other
+//! registration can come in between.
 //!
-//! Replacing another service's instance, or moving its check, needs the scopes of both services. In DNS, a tag takes
-//! precedence over a service's name, so the scope `services:shop-*` cannot take over `shop-eu.db` from the service
-//! `db`.
+//! Replacing another service's instance, or moving its check, needs the scopes of both services. DNS names need no
+//! check here. `shop-eu.db` could be a service, or the tag `shop-eu` of the service `db`, but the tag takes precedence,
+//! so the scope `services:shop-*` cannot take that name over.
 
 use super::{NODE_MAINTENANCE, SERVICE_MAINTENANCE, State};
 use crate::daemon::credentials::scope::{MissingScope, Scope, Scopes};

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::{LocalCheck, Origin, State, target_digest};
 use crate::api::CheckState;
 
-/// Receives each change of a client, with the name of the service concerned.
+/// Records the changes that one client makes. It gets the name of the service concerned, and a description.
 pub(crate) type Author = Arc<dyn Fn(Option<&str>, &str) + Send + Sync>;
 
 /// Tells `author` of the changed instances, drains and checks. Removals come after additions.
@@ -77,9 +77,7 @@ fn report_checks(old: &State, new: &State, author: &Author) {
     }
 }
 
-/// Logs the checks that a registration of the instance `key` has dropped, because its client may not know of
-/// them. A program replaces its own TTL check at every start, and may change its other checks.
-/// A check from the settings also counts as dropped if its target has changed.
+/// Logs the checks that a registration of the instance `key` has dropped, because its client may not know of them.
 pub(crate) fn warn_of_lost_checks(old: &State, new: &State, key: &str) {
     let Some(local) = new.instances.get(key) else {
         return;
@@ -96,6 +94,8 @@ pub(crate) fn warn_of_lost_checks(old: &State, new: &State, key: &str) {
     let kept = Vec::from_iter(kept.map(|(id, check)| identity(id, check)));
 
     for (id, check) in old.checks.of(Some(key)) {
+        // A client's check is only updated if its ID remains, and a program that uses the library replaces its TTL
+        // check at every start. A check from the settings counts as dropped even if only its target has changed.
         let is_updated = check.origin != Origin::Settings
             && (new.checks.contains_key(id) || id.starts_with(CheckState::PROGRAM_PREFIX));
         if !is_updated && !kept.contains(&identity(id, check)) {

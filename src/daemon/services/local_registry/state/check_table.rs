@@ -17,6 +17,7 @@ pub(crate) struct CheckTable {
 /// The index entries of one check. The default stands for a check that does not exist.
 #[derive(Default)]
 struct Indexed {
+    /// `Some(None)` for a node check.
     owner: Option<Option<String>>,
     deadline: Option<Instant>,
     registered_bytes: usize,

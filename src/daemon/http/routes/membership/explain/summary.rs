@@ -96,6 +96,7 @@ fn verdict(
         );
     }
 
+    // For a status from another node, that node's reasons say more than this node's own evidence.
     let explanation = explained.map(|explained| &explained.what);
     if let Some(decision) = decision
         && explanation.is_none_or(is_received)
@@ -205,7 +206,8 @@ fn local_view(member: &MemberView, explanation: &Explanation) -> String {
     }
 }
 
-/// Describes this node's own evidence at the time it accepted a peer's report.
+/// Describes this node's own evidence at the time it accepted a peer's report. Probes that failed more than the pause
+/// tolerance before the report are too old to mention.
 fn local_evidence(explanation: &Explanation) -> String {
     let received_ago = explanation.rule_ago.unwrap_or_default();
     let recent =
@@ -236,7 +238,8 @@ fn answered(name: &str, explanation: &Explanation, at: SystemTime) -> String {
             " Since then only indirect probes have succeeded, most recently through {relay} at {}.",
             timestamp(before(at, ago))
         ),
-        // Its phi suffices for a suspicion, but that waits for the silence that its reported stalls explain.
+        // Phi is high enough for a suspicion, but the member stays alive while one of its usual stalls could explain
+        // the silence.
         (None, Some(case)) if case.phi >= case.thresholds.phi_suspect && case.witness_count > 0 => {
             format!(
                 " Later probes have failed, but it may only be stalled; {}.",
@@ -270,6 +273,7 @@ fn decided(
 ) -> String {
     let name = &member.name;
     let status = member.status;
+    // The rules `degraded` (heavy packet loss) and `version` apply to members that are still running.
     if evidence.rule == "degraded" {
         return format!(
             "{name} is {}: this node evicted it at {} because most packets to or from it are \

@@ -67,14 +67,15 @@ impl Filter {
             })
     }
 
-    /// The part of `table` that has all matching instances, unless that is the whole. With `only_unhealthy`, it
-    /// may lack those that are passing.
+    /// Narrows a search for instances to the members that can match, by service. `None` means that the filter excludes
+    /// no member. With `only_unhealthy`, the result may omit members whose instances are all passing.
     pub(crate) fn providers(
         &self,
         table: ServiceTable<'_>,
         only_unhealthy: bool,
         meter: &Meter,
     ) -> Result<Option<Providers>, ApiError> {
+        // The search starts from the index that is likely to give the fewest hosts.
         let mut hosts: Vec<Host<'_>> = match self.service() {
             _ if !self.names.is_empty() => table.hosts_named(self.names.iter().copied()),
             _ if only_unhealthy => table.hosts_with(Property::Unhealthy).collect(),
@@ -99,7 +100,7 @@ impl Filter {
                 .tag(key)
                 .is_some_and(|value| expected.is_none_or(|expected| expected == value))
         };
-        // A colon may separate the value or be part of the key.
+        // `a:b` may mean the key `a` with the value `b`, or the key `a:b`. Either reading may match.
         let has_tag = |tag: &String| {
             has(split_tag(tag))
                 || has(tag
@@ -111,7 +112,7 @@ impl Filter {
             && self.tags.iter().all(has_tag)
     }
 
-    /// The cost of matching one member, in steps of a [`Meter`].
+    /// The estimated cost of matching one member, for the [`Meter`] that limits a request's processor time.
     pub(crate) fn steps(&self) -> usize {
         4 + 16 * self.tags.len()
     }

@@ -7,6 +7,7 @@ use crate::node::Snapshot;
 impl<'a> api::Table<'a> {
     /// The table without its members.
     pub(crate) fn without_members(snapshot: &'a Snapshot) -> Self {
+        // A member is in doubt if it was lost together with most of the cluster, and so may still be running.
         let doubts = &snapshot.authority.doubts;
         api::Table {
             cluster: snapshot.cluster.as_str().into(),
