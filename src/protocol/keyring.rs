@@ -7,10 +7,11 @@
 //! The core encrypts nothing. The driver does, with the keyring from
 //! [`Event::KeyringChanged`](super::Event::KeyringChanged).
 //!
-//! An absent member catches up with a rotation as long as its primary key is installed. Otherwise `rumord info` lists
-//! its address.
+//! A member that was absent during a rotation catches up, as long as the others still accept the key with which it
+//! encrypts. Otherwise they cannot read its messages, and `rumord info` lists its address.
 //!
-//! The first change by `rumord keys` is refused if it would spread a key of that agent's file that it does not name.
+//! A keyring starts as the agent's key file, and spreads only once `rumord keys` has changed it. That first change is
+//! refused if it would also spread a key from the file that the command does not name.
 
 mod distribution;
 mod poll;
@@ -27,20 +28,21 @@ use crate::time::Instant;
 use crate::util::sorted::{SortedMap, SortedSet};
 use crate::wire::KeyringSummary;
 
-/// The number of messages that carry the checksum after startup or a change.
+/// The number of messages that carry the checksum after startup or a change. They make a new keyring spread quickly.
 const EAGER_CHECKSUMS: u32 = 32;
 /// Afterwards, one message in this many carries it. The choice is random, because a counter could
 /// fall into step with the probe schedule and skip some members forever.
 pub const CHECKSUM_ONE_IN: u32 = 8;
-/// The timeout of a poll.
+/// The timeout of a poll. It leaves time for many retries.
 const POLL_TIMEOUT: Duration = Duration::from_secs(5);
-/// The maximum number of members contacted per round.
+/// The maximum number of members contacted per round. This spreads a large cluster's poll over time.
 pub const ROUND_MEMBERS_MAX: usize = 200;
 
 /// A running poll.
 #[derive(Clone, Debug)]
 struct Poll {
     until: Instant,
+    /// The members that have not answered yet.
     silent: SortedSet<NameHash>,
     answers: SortedMap<NameHash, KeysHeld>,
     /// The member after which the next round continues.
@@ -51,12 +53,15 @@ struct Poll {
 #[derive(Clone, Debug)]
 pub struct KeyManager {
     ring: Option<Arc<Keyring>>,
+    /// The checksum of `ring`. It is 0 for a keyring that is still that of the key file.
     sum: u64,
+    /// The number of messages that must still carry the checksum. See [`EAGER_CHECKSUMS`].
     eager: u32,
-    /// Whether the ping being answered carried a checksum.
+    /// Whether the ping being answered carried a checksum, so that the ack must carry one too.
     echo: bool,
     poll: Option<Poll>,
-    /// The members outside the table that the running poll reports as silent.
+    /// The members of an earlier run that may still be running, but are not in the table. The running poll cannot ask
+    /// them, and reports them as silent.
     awaited: Vec<NodeName>,
 }
 
@@ -101,6 +106,8 @@ impl KeyManager {
             self.eager -= 1;
             return true;
         }
+
+        // A keyring that has never been changed has nothing to spread, so its checksum is sent only in reply.
         (drawn && self.sum != 0) || echo
     }
 

@@ -5,8 +5,9 @@
 //! clock is ahead is refused ([`refused_clock`]).
 //!
 //! A member answers the claims that others make about its name, if necessary by taking a new generation. If two
-//! processes share a name, the lower one yields it. A member departs by a graceful leave, or an operator makes the
-//! cluster forget it. A node that has restarted or lost all members looks for the peers that it knew.
+//! processes share a name, the one with the lower generation and node id yields it. A member departs by a graceful
+//! leave, or an operator makes the cluster forget it. A node that has restarted or lost all members looks for the peers
+//! that it knew.
 //!
 //! # Modules
 //!
@@ -183,7 +184,8 @@ impl Lifecycle {
     /// Records a ping for this process.
     pub fn note_ping(&mut self, cx: &Context) {
         self.joins.clock.note_ping();
-        // A ping counts as contact, because a node that a copy has displaced may get no ack for a while.
+        // A ping counts as contact, like an ack. If a clone of this node's disk has taken its place in the peers'
+        // tables, this node may get no ack for a while, although it was never away.
         self.generations.note_contact(cx);
     }
 
@@ -196,6 +198,7 @@ impl Lifecycle {
     ) -> Result<MetadataOutcome, MetadataError> {
         let outcome = self.address.set(cx, gossip, address)?;
         if outcome == MetadataOutcome::Changed {
+            // A member tells its peers. A joiner repeats its join, which carries the new record.
             match cx.run_state {
                 RunState::Ready => address::announce_address(cx, self.joins.seeds()),
                 RunState::Joining => self.joins.resume(cx, &self.rejoin),

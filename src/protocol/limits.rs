@@ -1,8 +1,9 @@
 //! The bounds on a node's state and on the work it does for others.
 //!
-//! Exceeding a limit affects only the excess. It is counted in
-//! [`Stats::dropped`](super::Stats::dropped) under the label in the last column, and also as a
-//! rejection if it arrived in a message. `NodeState::queues` shows the current usage.
+//! Each limit is a constant in the module that enforces it, and a test compares this table with those constants.
+//! Exceeding a limit affects only the excess. It is counted in [`Stats::dropped`](super::Stats::dropped) under the
+//! label in the last column, and also as a rejection if it arrived in a message. `NodeState::queues` shows the current
+//! usage.
 //!
 //! | Resource | Limit | At the limit | Label |
 //! |---|---|---|---|

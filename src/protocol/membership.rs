@@ -39,10 +39,10 @@
 //!
 //! # Around the rule
 //!
-//! Any fresh ack closes the suspicion, but only the member itself can refute a gossiped status, by
-//! raising its incarnation ([`updates`]). A closed watch opens a suspicion too ([`exits`]). A member
-//! that announces a restart gets a grace period ([`restarts`]). Where a firewall blocks UDP, the evidence
-//! comes from [`tcp_witnesses`].
+//! Any fresh ack closes the suspicion, but only the member itself can refute a gossiped status, by raising its
+//! incarnation ([`updates`]). A closed *watch*, which is an idle TCP connection to the member, opens a suspicion too
+//! ([`exits`]). A member that announces a restart gets a grace period ([`restarts`]). Where a firewall blocks UDP, the
+//! evidence comes from [`tcp_witnesses`].
 //!
 //! A node that reaches nobody keeps its verdicts to itself ([`isolation`]). Verdicts from across a
 //! healing [`partition`] or from another site are delayed so that they can be refuted.
@@ -107,8 +107,10 @@ pub struct Membership {
     suspicions: SortedMap<NameHash, Suspicion>,
     /// Suspicions closed a moment ago, whose late replies may still start a loss test.
     recently_closed: SortedMap<NameHash, ClosedSuspicion>,
+    /// The running measurements of members that may lose enough packets to be evicted.
     loss_tests: SortedMap<NameHash, LossTest>,
     exits: Exits,
+    /// The recent false deaths, which extend a member's pause tolerance.
     flaps: FlapHistory,
     /// Set while this node itself is evicted.
     quarantine: Option<Quarantine>,
@@ -117,14 +119,20 @@ pub struct Membership {
     isolated: bool,
     /// The time at which each member was declared dead during isolation.
     isolated_verdicts: SortedMap<NameHash, Instant>,
+    /// The received verdicts whose subjects first get time to refute them.
     deferred: DeferredVerdicts,
-    /// Members whose death the current message dates later than this node does.
+    /// The members whose death the current message dates later than this node does. Its sender gets a correction.
     misdated: Vec<NameHash>,
+    /// The time at which a peer that still lists a forgotten member was last corrected. It limits the rate of those
+    /// replies.
     tombstone_sent_at: Instant,
-    /// When conflicting metadata was last sent to its owner.
+    /// The time at which two differing copies of a member's metadata were last sent to that member.
     conflict_sent_at: Instant,
+    /// The recorded evidence, for explanations.
     ledgers: Ledgers,
+    /// The measurements of this node's own network link.
     link: Link,
+    /// Tracks whether any probe reaches this node's advertised address.
     unprobed: Unprobed,
 }
 

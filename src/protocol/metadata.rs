@@ -1,9 +1,8 @@
 //! Member metadata: address, tags, services and maintenance windows.
 //!
-//! Only its owner changes metadata, and raises its version each time ([`local`]). Metadata too
-//! large for a datagram is announced by digest. Receivers build it from the attached patch
-//! ([`patching`]), or else fetch it once over TCP ([`fetch`]). If that fails, they ask for
-//! [`fragments`] over UDP.
+//! Only its owner changes metadata, and raises its version each time ([`local`]). Metadata too large for a datagram is
+//! gossiped as an *announcement*, which has only its digest. Receivers build it from the attached patch ([`patching`]),
+//! or else fetch it once over TCP ([`fetch`]). If that fails, they ask for [`fragments`] over UDP.
 //!
 //! A status never waits for a fetch, because the announcement carries it. Until the fetch
 //! completes, the table and its fingerprint show the previous metadata, so anti-entropy repairs a

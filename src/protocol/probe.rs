@@ -4,9 +4,9 @@
 //! probes, each with a [`Purpose`] that determines who handles the result. The prober only
 //! measures; `membership` decides what a missing ack means.
 //!
-//! A probe stays [`pending`] after its timeout, so that a late ack still counts. A timeout that
-//! fires while this node itself is late is void. A missed probe counts as packet loss only once its
-//! target proves to be alive.
+//! A probe stays [`pending`] after its timeout, so that a late ack still counts. A timeout that fires while this node
+//! itself is running late is *void*: the ack may be waiting in its socket. A missed probe counts as packet loss only
+//! once its target proves to be alive.
 //!
 //! Every probe passes the [`budget`], which sheds the least important ones under load.
 //!
@@ -72,9 +72,11 @@ pub use {
 pub struct Prober {
     pending: PendingProbes,
     budget: Budget,
-    /// The shed count and back-off factor that were last reported.
+    /// The number of probes that the budget had refused, and the congestion back-off factor, when they were last
+    /// reported.
     reported_load: (u64, u32),
     round_robin: RoundRobin,
+    /// The default schedule, in which this node probes a few members at fixed times.
     slots: Slots,
     early_probes: EarlyProbes,
     relay_limiter: RelayLimiter,
@@ -82,6 +84,7 @@ pub struct Prober {
     tcp_check: TcpCheck,
     tcp_fallback: TcpFallback,
     diagnosis: Diagnosis,
+    /// The offset of the local wall clock from those of the peers.
     skew: Skew,
 }
 
@@ -175,6 +178,8 @@ impl Prober {
 
     /// Drops probes too old for even a late ack.
     pub fn expire_probes(&mut self, cx: &Context) {
+        // A paused member may still answer until the pause tolerance ends, and a TCP ping until its timeout. Twice the
+        // longer of these leaves a margin.
         let lifetime = 2 * cx
             .config
             .pause_tolerance
@@ -230,6 +235,7 @@ impl Prober {
             return;
         }
 
+        // A ping carries only the low 16 bits of the sender's seconds.
         let own_low_bits = (own & 0xffff) as u16;
         let ahead = self.skew.sample(cx.now, member, theirs, own_low_bits);
         if let Some(findings) = self.diagnosis.of(member) {

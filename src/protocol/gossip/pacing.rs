@@ -1,16 +1,22 @@
 //! Batches pushes during a storm of changes.
 //!
-//! Pushing one change costs every member 4 to 14 datagrams. That is cheap for occasional changes, but a
-//! join storm or a mass failure would send thousands of nearly empty ones. Above a sustained packet
-//! rate, updates therefore wait longer and share datagrams. A mass failure causes two storms, of
-//! suspicions and then of deaths, so its verdicts are batched sooner and for longer.
+//! A *push* sends updates to a few peers without waiting for a probe, and is repeated in later *rounds*. The *push
+//! window* is the minimum time between two pushes, 10 ms by default.
+//!
+//! Pushing one change costs every member 4 to 14 datagrams. That is cheap for occasional changes, but a join storm or a
+//! mass failure would send thousands of nearly empty ones. Above a sustained packet rate, updates therefore wait longer
+//! and share datagrams. A mass failure causes two storms, of suspicions and then of deaths, so these *verdicts* are
+//! batched sooner and for longer.
+//!
+//! The constants trade the latency of an update against the number of datagrams. They matter only during a storm.
 
 use std::time::Duration;
 
 use crate::protocol::context::Context;
 use crate::time::{Instant, LeakyBucket, nanos};
 
-/// The rate in datagrams per second, and the burst, above which pushes are batched.
+/// The rate in datagrams per second, and the burst, above which pushes are batched. The burst lets two changes pass
+/// without batching.
 const PACKET_RATE: u32 = 20;
 const PACKET_BURST: u32 = 30;
 /// The factor by which batching widens the push window.
@@ -22,7 +28,7 @@ const REPEAT_WINDOWS: u32 = 6;
 /// The sustained interval between verdicts, and their burst, above which they wait for each other.
 const VERDICT_INTERVAL: Duration = Duration::from_millis(250);
 const VERDICT_BURST: u32 = 3;
-/// The factor by which that widens their push window.
+/// The factor by which a storm of verdicts widens their push window, to 320 ms by default.
 const VERDICT_WINDOW_FACTOR: u32 = 32;
 
 /// Decides when the next push may be sent.
@@ -31,7 +37,7 @@ pub struct Pacer {
     pushed_at: Instant,
     /// The datagrams sent, which drain at the sustained rate.
     sent: LeakyBucket,
-    /// The verdicts queued, likewise.
+    /// The verdicts queued, which drain at one per [`VERDICT_INTERVAL`].
     verdicts: LeakyBucket,
     /// Whether the latest push filled a datagram, so that waiting would save nothing.
     full: bool,
@@ -49,7 +55,8 @@ impl Pacer {
         self.full = true;
     }
 
-    /// Records a sent datagram. The backlog is capped, so that batching ends soon after the storm.
+    /// Records a sent datagram. The backlog is capped, so that batching ends soon after the storm. Under congestion, a
+    /// datagram counts several times, so that batching starts sooner.
     pub fn record_datagram(&mut self, cx: &Context) {
         self.sent.add(cx.now, packet_time(cx.backoff.factor()));
         self.sent
@@ -70,6 +77,8 @@ impl Pacer {
         if !self.is_batching() {
             return cx.config.push_gap;
         }
+
+        // Rounding up to a common grid makes the repeats of different updates due together.
         let grid = wide_window(cx) * REPEAT_WINDOWS;
         round_up(cx.now + cx.config.push_gap, grid).since(cx.now)
     }
@@ -79,6 +88,8 @@ impl Pacer {
         let due = cx.now + cx.config.push_delay;
         let is_storm = self.verdicts.level(cx.now) > VERDICT_INTERVAL * (VERDICT_BURST - 1);
         self.verdicts.add(cx.now, VERDICT_INTERVAL);
+
+        // The backlog is capped at two bursts, so that batching ends soon after the storm.
         self.verdicts
             .spill(cx.now, VERDICT_INTERVAL * 2 * VERDICT_BURST);
 
@@ -101,10 +112,12 @@ fn round_up(time: Instant, grid: Duration) -> Instant {
     Instant::from_nanos(time.as_nanos().div_ceil(grid).saturating_mul(grid))
 }
 
+/// The time in which this many `datagrams` drain. The bucket measures its level in that unit.
 fn packet_time(datagrams: u32) -> Duration {
     Duration::from_secs(1) * datagrams / PACKET_RATE
 }
 
+/// The push window while batching. It is never shorter than the configured one.
 fn wide_window(cx: &Context) -> Duration {
     let window = cx.config.push_window;
     let widened = window * WINDOW_FACTOR * cx.backoff.factor();

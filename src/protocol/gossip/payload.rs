@@ -1,7 +1,9 @@
 //! Fills the gossip section of a message within a byte budget.
 //!
-//! Two extensions add to single updates, and refer to them by index. A verdict's *origin* tells who decided it and
-//! on what evidence. An announcement's *attachment* holds its patch and the receiver's part of the [tree](super::tree).
+//! Two message extensions add to single updates, and refer to them by index. A suspect or dead status has an *origin*,
+//! which tells who decided it and on what evidence. An *announcement* is a record with a digest in place of large
+//! metadata. Its *attachment* holds the patch from the previous version, and the receiver's *span*: the members to
+//! which it must forward the change along the [tree](super::tree).
 
 use super::Disseminator;
 use super::queue::Form;
@@ -22,9 +24,10 @@ use crate::wire::{
 const HEARTBEAT_BYTES_MAX: usize = 10;
 /// The maximum age of a forwarded heartbeat: ten minutes, in nanoseconds for speed.
 const HEARTBEAT_AGE_MAX: u64 = 600_000_000_000;
-/// The maximum size of a message without updates and heartbeats.
+/// The maximum size of a message without updates and heartbeats. A test checks it against the encoding.
 const FIXED_BYTES_MAX: usize = HEADER_BYTES + 76;
-/// The number of updates that may fail to fit before a message counts as full.
+/// The number of updates that may fail to fit before a message counts as full. A smaller update may still fit after a
+/// large one, but trying a long queue to its end would waste time.
 const MISFITS_MAX: usize = 8;
 
 /// The gossip collected for one message, and the remaining room in bytes.
@@ -84,8 +87,8 @@ impl Payload {
         true
     }
 
-    /// Like [`Self::put`], with an attachment. The update never goes without it, because that
-    /// would make the receiver fetch.
+    /// Like [`Self::put`], with an attachment. The update never goes without it, because that would make the receiver
+    /// fetch the whole metadata over TCP.
     fn put_with(
         &mut self,
         cx: &Context,
@@ -206,12 +209,13 @@ impl Disseminator {
         }
     }
 
-    /// Adds heartbeats, continuing around the ring from where the previous message stopped.
+    /// Adds the heartbeats of members other than `peer`. They take turns in the order of their name hashes, continuing
+    /// where the previous message stopped.
     pub(super) fn add_heartbeats(&mut self, cx: &Context, peer: NameHash, payload: &mut Payload) {
         let fitting = payload.room / HEARTBEAT_BYTES_MAX;
         let wanted = cx.config.heartbeats_per_message.min(fitting);
 
-        // The scan is bounded and skips members without a recent heartbeat.
+        // The scan skips members without a recent heartbeat. Its bound keeps a message cheap if most members lack one.
         let ring = cx.table.active().len();
         let mut position = cx.table.ring_after(self.heartbeat_cursor);
         let mut looks_left = ring.min(4 * wanted);
@@ -250,8 +254,8 @@ pub(super) fn add_peer_status(cx: &Context, member: NameHash, payload: &mut Payl
         Update::Record(RecordUpdate { age, ..update })
     };
 
-    // The receiver may be another process of that member, which understands only a whole record. Anti-entropy no
-    // longer brings one that is unlisted.
+    // A record is unlisted once its retention has ended, and anti-entropy then no longer carries it. It is sent whole,
+    // because the receiver may be another process of that member, which could not apply a bare status.
     let has_record = !entry.listed && payload.put_bare(member, record());
     situation::note_if("unlisted-tombstone-is-sent", || has_record);
 
@@ -261,6 +265,7 @@ pub(super) fn add_peer_status(cx: &Context, member: NameHash, payload: &mut Payl
     }
 }
 
+/// The heartbeat of `member`, unless none is known or it is too old to forward.
 fn heartbeat_entry(
     cx: &Context,
     member: NameHash,

@@ -107,7 +107,8 @@ impl Piggyback {
         }
     }
 
-    /// Sends `peer` its own status, so that it can refute at once.
+    /// Sends `peer` its own status, so that it can refute at once. Every message to a suspect or dead member begins
+    /// with that status.
     pub fn send_status(&mut self, cx: &mut Context, peer: NameHash) {
         if let Some(to) = cx.address_of(peer) {
             let gossip = self.build(cx, peer, cx.datagram_budget(), Fill::Updates);

@@ -1,7 +1,7 @@
 //! Pushes updates without waiting for a probe.
 //!
-//! Each update is pushed in several rounds, each to other peers. Updates that are
-//! due for the same round share a datagram.
+//! Each update is pushed in several rounds, each to other peers. Updates that are due for the same round share a
+//! datagram. A *routine* update is a change of tags or services at low packet loss, and gets fewer copies.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -48,7 +48,8 @@ impl Disseminator {
         }
     }
 
-    /// Notes a `record` of `member` that brought nothing new.
+    /// Handles a received `record` of `member` that brought nothing new. Enough such copies show that a routine update
+    /// is spreading well, so that this node can skip its later rounds.
     pub fn on_duplicate(&mut self, cx: &Context, member: NameHash, record: &Record) {
         let version = |record: &Record| record.current_metadata().map(|metadata| metadata.version);
         let is_latest = || {
@@ -57,6 +58,7 @@ impl Disseminator {
         };
 
         if self.queue.is_routine(member) && is_latest() {
+            // A copy that arrives in the last quarter of the gap between two rounds does not count.
             self.queue
                 .count_copy(member, cx.now + cx.config.push_gap / 4);
         }
@@ -98,12 +100,13 @@ impl Disseminator {
         self.queue
             .pushed(&done, cx.now, self.pacer.repeat_gap(cx), rounds.len());
 
+        // The number of rounds depends on the batch, so an update may be past the last one.
         let round = rounds.get(number).or(rounds.last());
         if let (Some(&round), Some(message)) = (round, payload.into_push(cx)) {
             let is_origin = done.contains(&cx.local.hash);
             let mut sent = batch.iter().take(done.len());
-            // Verdicts also go to peers chosen without regard to zones. When most of a zone has
-            // failed, its few copies would reach only dead members.
+            // Verdicts also go to peers chosen without regard to zones. When most of a zone has failed, the few copies
+            // that are sent to that zone would reach only dead members.
             let peers = if sent.any(|&(member, form)| is_verdict_or_refutation(cx, member, form)) {
                 cx.verdict_peers(round, is_origin)
             } else {
@@ -128,7 +131,7 @@ fn is_verdict_or_refutation(cx: &Context, member: NameHash, form: Form) -> bool 
     let entry = cx.table.get(member);
     entry.is_some_and(|entry| match entry.record.claim.status {
         Status::Suspect | Status::Dead => true,
-        // Joins and changes of metadata need the whole record.
+        // An alive status without its record is a refutation, because joins and changes of metadata need the record.
         Status::Alive => form == Form::Status,
         Status::Left => false,
     })

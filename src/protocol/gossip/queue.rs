@@ -5,8 +5,8 @@
 //! rounds go to further successors and reach hosts that were stalled. After its rounds an update is
 //! dropped; fingerprint comparison finds anything that was missed.
 //!
-//! A routine change skips its later rounds once as many copies have arrived as the ring should deliver.
-//! A missing copy shows new loss or failed members long before the probes do.
+//! A *routine* change, which is one of tags or services, skips its later rounds once as many copies have arrived as the
+//! ring should deliver. A missing copy shows new loss or failed members long before the probes do.
 //!
 //! Small metadata is pushed whole, and its owner sends about ten copies. For the other members, a change is routine
 //! while their measured loss is below about 3 %. A member that misses all copies gets it with a probe.
@@ -52,8 +52,11 @@ pub enum Urgency {
 struct Item {
     form: Form,
     urgency: Urgency,
+    /// The number of push rounds that have been sent.
     round: usize,
+    /// The time of the next push, if there is one.
     due: Option<Instant>,
+    /// The number of messages on which the update has been piggybacked.
     transmits: u8,
     /// The copies received, which are counted only for a routine change.
     copies: usize,
@@ -72,6 +75,7 @@ impl Item {
 /// The members whose state is being disseminated, with one entry each.
 #[derive(Clone, Debug)]
 pub struct UpdateQueue {
+    /// Decides whether updates are pushed at all, and on how many messages each is piggybacked.
     spreading: Spreading,
     items: BTreeMap<NameHash, Item>,
     /// The scheduled pushes in order. The earliest is read after every input.
@@ -92,7 +96,8 @@ impl UpdateQueue {
 
     /// Queues an update about `member`.
     pub fn publish(&mut self, member: NameHash, form: Form, urgency: Urgency, due: Instant) {
-        // The new update also carries the one that it replaces.
+        // The new update also stands for the one that it replaces. It therefore keeps the larger form, and may not skip
+        // rounds that the replaced update still needed.
         let replaced = self.items.get(&member);
         let form = replaced.map_or(form, |item| item.form.max(form));
         let owes_rounds =
@@ -161,7 +166,8 @@ impl UpdateQueue {
             .take_while(|&&(at, _)| at <= until)
             .filter_map(|&(at, member)| {
                 let item = self.items.get(&member)?;
-                // A routine change has fewer copies, but must not wait for the repeats of joins.
+                // A routine change sorts like a normal one here. Otherwise it would wait behind the later rounds of
+                // joins.
                 let urgency = item.urgency.min(Urgency::Normal);
                 Some((urgency, item.round, at, member, item.form))
             })
@@ -183,8 +189,9 @@ impl UpdateQueue {
         item.is_some_and(|item| item.urgency == Urgency::Routine)
     }
 
-    /// Records that another copy of the update of `member` has arrived, unless its repeats begin by
-    /// `soon`. Such a late copy is probably a repeat itself, so it does not show a healthy network.
+    /// Records that another copy of the update of `member` has arrived, unless this node's second round is due by
+    /// `soon` or has been sent. Such a late copy probably belongs to its sender's second round, so it does not show a
+    /// healthy network.
     pub fn count_copy(&mut self, member: NameHash, soon: Instant) {
         let is_early =
             |item: &&mut Item| item.round == 0 || (item.round == 1 && item.due > Some(soon));
@@ -193,6 +200,8 @@ impl UpdateQueue {
         };
 
         item.copies += 1;
+
+        // The first round is always sent. Only the later ones can be cancelled.
         if item.round == 1 && !item.needs_repeats() {
             self.set_due(member, None);
             self.drop_if_done(member);

@@ -1,8 +1,8 @@
 //! The latest reachability report of each observer.
 //!
-//! An observer numbers its reports. It sends a new one after a change and refreshes non-empty ones
-//! periodically. Reports expire, so those of departed observers vanish and delayed ones are
-//! ignored.
+//! An *observer* is a member that reports which running members it cannot reach. It numbers its reports. It sends a new
+//! one after a change and refreshes non-empty ones periodically. Reports expire, so those of departed observers vanish
+//! and delayed ones are ignored.
 
 use std::time::Duration;
 
@@ -11,17 +11,19 @@ use crate::time::Instant;
 use crate::util::sorted::SortedMap;
 use crate::wire::{Age, Centiseconds, GenerationLow, ReachReport, Unreached};
 
-/// The maximum number of stored reports.
+/// The maximum number of stored reports. Like the next limit, it only bounds memory and traffic when very many paths
+/// are broken.
 const OBSERVERS_MAX: usize = 256;
 /// The maximum number of members in one report.
 const SUBJECTS_MAX: usize = 16;
 /// The refresh interval of a non-empty report.
 const REFRESH: Duration = Duration::from_secs(30);
-/// The minimum time between changed reports.
+/// The minimum time between changed reports, which limits the traffic that a flapping path causes.
 const CHANGE_GAP: Duration = Duration::from_secs(2);
 /// The lifetime of a report: three missed refreshes.
 const EXPIRY: Duration = Duration::from_secs(100);
-/// The maximum jump in the number of a forwarded report. Direct reports are not limited.
+/// The maximum jump in the number of a forwarded report. Without a limit, a forged report could take a number that its
+/// observer can never exceed. Direct reports are not limited.
 const MISSED_MAX: u32 = 10_000;
 /// The base number of transmissions of a report, and those added per doubling of the cluster.
 const TRANSMITS: u32 = 3;
@@ -43,6 +45,7 @@ pub struct Report {
     number: u32,
     source: ReportSource,
     made: Instant,
+    /// The number of messages on which the report is still to be piggybacked.
     transmits: u32,
     /// The unreachable members, each with the time at which its path became blocked.
     pub unreached: Vec<(Unreached, Instant)>,
@@ -52,6 +55,7 @@ pub struct Report {
 #[derive(Clone, Debug, Default)]
 pub struct ReachReports {
     reports: SortedMap<NameHash, Report>,
+    /// The number of this node's latest report, or a higher one that the next report must exceed.
     number: u32,
 }
 
@@ -67,7 +71,7 @@ pub enum Merged {
 }
 
 impl ReachReports {
-    /// Updates the local report if `unreached` has changed or a refresh is due.
+    /// Updates the local report if `unreached` has changed or a refresh is due. `size` is that of the cluster.
     pub fn observe(
         &mut self,
         now: Instant,
@@ -78,6 +82,7 @@ impl ReachReports {
         unreached.truncate(SUBJECTS_MAX);
         let is_due = match self.reports.get(&own) {
             None => !unreached.is_empty(),
+            // A stale or forged report in this node's name is circulating, and must be replaced.
             Some(held) if held.number < self.number => true,
             Some(held) => {
                 let age = now.since(held.made);
@@ -115,6 +120,8 @@ impl ReachReports {
         if let Some(held) = self.reports.get(&report.observer)
             && held.generation == report.generation
         {
+            // The observer's own report replaces a forwarded one even if its number is lower, because that one may be
+            // forged.
             let corrected = source > held.source && report.number < held.number;
             if report.number <= held.number && !corrected {
                 return Merged::Known;
@@ -160,8 +167,8 @@ impl ReachReports {
             .filter(|(_, report)| report.transmits > 0)
             .collect();
         to_piggyback.sort_by_key(|(_, report)| std::cmp::Reverse(report.transmits));
-        let tell = |(&observer, report): (&NameHash, &Report)| report.tell(observer, now);
-        to_piggyback.into_iter().map(tell).collect()
+        let to_wire = |(&observer, report): (&NameHash, &Report)| report.to_wire(observer, now);
+        to_piggyback.into_iter().map(to_wire).collect()
     }
 
     /// Records that the report of `observer` was piggybacked.
@@ -204,7 +211,8 @@ impl Report {
         self.unreached.iter().map(key).eq(unreached.iter().map(key))
     }
 
-    fn tell(&self, observer: NameHash, now: Instant) -> ReachReport {
+    /// The report in its wire form, which has ages instead of times.
+    fn to_wire(&self, observer: NameHash, now: Instant) -> ReachReport {
         let with_age = |&(unreached, since): &(Unreached, Instant)| Unreached {
             age: Age::from_duration(self.made.since(since)),
             ..unreached

@@ -1,6 +1,7 @@
 //! Gossips reports of blocked paths and derives their likely causes.
 //!
-//! Only blocked paths are reported, so this costs no traffic while all paths work.
+//! Each member reports, as the *observer*, the running members that it cannot reach, the *subjects*. Only blocked paths
+//! are reported, so this costs no traffic while all paths work.
 //!
 //! A broken path is no longer listed after one successful probe, or 100 s after its last report.
 
@@ -12,7 +13,7 @@ use crate::protocol::stats::{Rejection, labels};
 use crate::time::Instant;
 use crate::wire::{Extension, GenerationLow, ReachReport, Unreached, Ways};
 
-/// The maximum size of the reports on one message.
+/// The maximum size of the reports on one message. It keeps a message small when many paths are blocked.
 const REPORT_BYTES_MAX: usize = 500;
 
 labels! {
@@ -188,7 +189,8 @@ impl Disseminator {
             (true, true) => ReachCause::NoPath,
             (true, false) => ReachCause::UdpBlocked,
             (false, true) => ReachCause::TcpBlocked,
-            // Only blocked paths are reported, so the large datagrams are lost.
+            // Only blocked paths are reported, and small datagrams and TCP both pass, so it must be the large datagrams
+            // that are lost.
             (false, false) => ReachCause::Mtu,
         }
     }

@@ -1,5 +1,8 @@
 //! Decides when the changes that took the broadcast [`tree`](super::tree) are repeated.
 //!
+//! Every member that forwards such a change also sends it once more, to a member in another branch. This *repeat* makes
+//! up for a datagram that the tree has lost.
+//!
 //! Frequent changes wait, so that several share a datagram. A rare change would wait for nothing, so it is
 //! repeated as soon as the tree has had time to finish. A repeat that overtook the tree would make its
 //! receiver push the change to many members.
@@ -13,11 +16,13 @@ use crate::member::NameHash;
 use crate::protocol::context::Context;
 use crate::time::Instant;
 
-/// The wait of the oldest change in a batch, in units of [`repeat_gap`].
+/// The wait of the oldest change in a batch, in units of [`repeat_gap`]. A longer wait fills datagrams better, but
+/// repairs a loss later.
 const BATCH_GAPS: u32 = 3;
 /// The round trips that a tree may take. Its four levels need two, and the rest covers jitter.
 const TREE_ROUND_TRIPS: u32 = 4;
-/// The age in probe periods up to which a peer's round trip counts.
+/// The age in probe periods up to which a peer's round trip counts. It exceeds the eight periods between two regular
+/// probes of one peer.
 const ROUND_TRIP_PERIODS: u32 = 10;
 
 /// The changes that remain to be repeated, at most one per member.
@@ -44,15 +49,16 @@ impl Repeats {
         self.changed_at = cx.now;
 
         match self.queue.iter().position(|&(_, queued)| queued == member) {
-            // The repeat would carry this later version, and overtake its tree.
+            // The oldest entry has changed again. An early repeat would now carry the new version, and overtake the
+            // tree that is still spreading it.
             Some(0) => self.early_at = None,
             Some(_) => {}
             None => self.queue.push_back((cx.now, member)),
         }
     }
 
-    /// Repeats a rare change that has arrived outside the tree. The receiver may have missed it too, and
-    /// gets no other repeat.
+    /// Repeats a rare change that has arrived outside the tree. The member to which this node repeats may have missed
+    /// it too, and gets no repeat from anybody else.
     pub fn on_missed(&mut self, cx: &Context, member: NameHash) {
         if self.is_quiet(cx) {
             self.early_at = Some(cx.now);
@@ -82,6 +88,8 @@ impl Repeats {
         let count = self
             .queue
             .partition_point(|&(at, _)| at + repeat_gap(cx) <= cx.now);
+
+        // The oldest change is always taken. An early repeat is due before a whole gap has passed.
         let due = self.queue.drain(..count.clamp(1, max));
         due.map(|(_, member)| member).collect()
     }
@@ -96,7 +104,7 @@ fn tree_time(cx: &Context) -> Option<Duration> {
         .filter_map(|contact| contact.round_trip.mean())
         .max()?;
 
-    // Busy hosts take longer to apply a change than to answer a probe.
+    // Busy hosts take longer to apply a change than to answer a probe. This allows them 40 ms by default.
     let processing = cx.config.push_gap * cx.backoff.factor() / 3;
     Some(processing + TREE_ROUND_TRIPS * slowest)
 }
@@ -105,5 +113,7 @@ fn tree_time(cx: &Context) -> Option<Duration> {
 /// 12 % of a change's CPU time, but a lost datagram would take three times as long to repair.
 fn repeat_gap(cx: &Context) -> Duration {
     let gap = cx.config.push_gap * cx.backoff.factor();
+
+    // On a lossy network, the tree often leaves members out, so the repair comes sooner.
     if cx.loss.is_low() { gap } else { gap / 4 }
 }

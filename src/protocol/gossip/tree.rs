@@ -1,8 +1,9 @@
 //! Broadcasts routine changes of large metadata with two copies per member instead of four or more.
 //!
-//! The owner splits the hash ring into segments and sends the announcement to the first member of
-//! each, with the number of successors that it must inform in the same way. A member forwards once
-//! it has the metadata, so children that need to fetch it can ask their parent.
+//! Such a change travels as an *announcement*: a digest of the new metadata, usually with a patch. The member that has
+//! changed splits the hash ring into segments, and sends the announcement to the first member of each. It adds a
+//! *span*, which tells that member how many successors to inform in the same way. A member forwards once it has the
+//! metadata, so children that need to fetch it can ask their parent.
 //!
 //! A lost datagram or a dead member leaves a hole. Every member therefore repeats its recent changes
 //! to the member opposite on the ring, which is in another branch. A member that
@@ -28,7 +29,8 @@ use crate::wire::{Announcement, Attachment, MetadataDigest, Patch, Span};
 
 /// The maximum number of changes sent before the byte budget is checked again.
 const BATCH_MAX: usize = 16;
-/// The time for which a broadcast and its patch are kept.
+/// The time for which a broadcast and its patch are kept. It is a generous bound on the time that a change needs to
+/// spread.
 const RETENTION: Duration = Duration::from_secs(10);
 
 /// This node's part in a broadcast.
@@ -36,10 +38,11 @@ const RETENTION: Duration = Duration::from_secs(10);
 enum Role {
     /// The announcement has arrived only outside the tree.
     Bystander,
-    /// These members are waiting until this node has the metadata.
+    /// This node must inform the members of the span, once it has the metadata itself.
     Fetching(Span),
-    /// These members are waiting until the byte budget allows sending.
+    /// This node has the metadata, and informs the span as soon as the byte budget allows.
     Forwarding(Span),
+    /// This node has informed its span.
     Done,
 }
 
@@ -59,6 +62,7 @@ pub struct Tree {
     /// Separate from the budget of pushes, so that neither can delay the other.
     budget: TokenBucket,
     broadcasts: BTreeMap<NameHash, Broadcast>,
+    /// The members whose broadcast is in the role [`Role::Forwarding`], oldest first.
     forwards: VecDeque<NameHash>,
     repeats: Repeats,
 }
@@ -106,6 +110,8 @@ impl Disseminator {
     ) {
         let member = announced.name.hash();
         let process = announced.claim.process();
+
+        // The tree carries only changes, so this node takes no part unless it has an earlier version.
         let Some(held) = cx.metadata_of(member, process) else {
             return;
         };
@@ -182,6 +188,7 @@ impl Disseminator {
             return false;
         };
 
+        // The change has arrived and been applied, but not through the tree, so this node is in a hole.
         let is_patched = broadcast.patch.is_some() && held.version == broadcast.digest.version;
         if broadcast.role == Role::Bystander && is_patched {
             self.tree.repeats.on_missed(cx, member);
@@ -193,7 +200,8 @@ impl Disseminator {
             return false;
         }
 
-        // A copy that overtook the tree would make its receiver push the change.
+        // Recent changes are sent to any peer whose table differs. This one must not be, until it is repeated: a copy
+        // that overtook the tree would make its receiver push the change.
         self.queue.forget_recent(member);
         if let Role::Fetching(span) = broadcast.role
             && held.version == latest
@@ -215,6 +223,7 @@ impl Disseminator {
     /// Sends whatever is due, and sets the timer for the rest.
     pub fn run_broadcasts(&mut self, cx: &mut Context) {
         loop {
+            // The coalescer holds back a burst of this node's own changes, and releases them as one broadcast.
             let release = self.coalescer.next_release(cx);
             let Some(due) = release.into_iter().chain(self.tree.next_due(cx)).min() else {
                 return;
@@ -267,6 +276,8 @@ impl Disseminator {
     fn repeat(&mut self, cx: &mut Context) {
         let due = self.tree.repeats.take_due(cx, BATCH_MAX);
         let batch = Vec::from_iter(due.into_iter().map(|member| (member, Span::None)));
+
+        // The tree has finished, so these changes may be offered to peers whose table differs.
         for &(member, _) in &batch {
             self.queue.note_recent(member);
         }

@@ -19,8 +19,8 @@ pub enum Command<'a> {
     /// to wait for that removes its service instances first. The caller stops the node after
     /// [`Event::LeaveCompleted`](crate::protocol::Event::LeaveCompleted).
     Leave {
-        /// The maximum time to wait for acknowledgements. If the events use it up, the announcement
-        /// gets up to 300 ms more.
+        /// The maximum time to wait for acknowledgements. If storing the events takes all of that time, the
+        /// announcement gets up to 300 ms more.
         timeout: Duration,
     },
     /// Like [`Leave`](Command::Leave), for a process that will be started again at once. Members keep its
@@ -41,8 +41,8 @@ pub enum Command<'a> {
         /// The member's name.
         name: &'a NodeName,
     },
-    /// Like [`Forget`](Command::Forget), but without waiting for the probe, so it also works on an
-    /// isolated node. A member that is still running returns with a new generation.
+    /// Like [`Forget`](Command::Forget), but without first probing whether the member still runs, so it also works on
+    /// an isolated node. A member that is still running returns with a new generation.
     ForceForget(&'a NodeName),
 
     /// Publishes local user events, which must be durable and in sequence order.
@@ -71,8 +71,8 @@ pub enum Command<'a> {
     /// then reports [`Event::CheckpointReached`](crate::protocol::Event::CheckpointReached). This works only while
     /// the table keeps changing; use [`AwaitAgreement`](Command::AwaitAgreement) along with it.
     AwaitCheckpoint {
-        /// Names the present state of the table, and must grow with it, as its revision does. An
-        /// earlier mark continues the wait for that state.
+        /// A number by which the caller identifies the present state of the table, such as its revision. It must grow
+        /// as the table changes. Passing an earlier mark again continues the wait for that earlier state.
         mark: u64,
         /// The maximum wait.
         length: Duration,

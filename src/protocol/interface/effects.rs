@@ -1,4 +1,5 @@
-//! The outputs of the core, in a buffer that the caller owns.
+//! The outputs of the core, in a buffer that the caller owns. The core does no I/O itself. Its caller, the *driver*,
+//! sends the bytes and acts on the events.
 
 mod delivery;
 mod evidence;
@@ -215,7 +216,7 @@ pub enum Event {
     },
 
     // This node.
-    /// The node starts without contacting these saved members, because it left them and has a new join
+    /// The node starts without contacting these members of its previous run, because it left them and has a new join
     /// list. It has moved to another cluster, or else its cluster's only seed was replaced.
     #[doc(hidden)]
     SavedMembersIgnored(Vec<Remembered>),
@@ -264,7 +265,7 @@ pub enum Event {
         /// The sequence number of the last lost event.
         last: u64,
     },
-    /// Events of this origin are skipped because they precede the first start.
+    /// Events that this member has published are skipped, because they precede this node's first start.
     EarlierEventsSkipped(NodeName),
     /// The set of stalled transfers of events has changed to this.
     #[doc(hidden)]
@@ -294,7 +295,8 @@ pub enum Event {
         /// The query's id.
         id: u64,
     },
-    /// The waits for a checkpoint with this mark or a lower one have succeeded.
+    /// Every [`AwaitCheckpoint`](crate::protocol::Command::AwaitCheckpoint) with this mark or a lower one has
+    /// succeeded.
     CheckpointReached(u64),
     /// A keyring poll has ended.
     #[doc(hidden)]
@@ -310,7 +312,8 @@ pub enum Event {
     ProbeAnswered(Duration),
     /// A deadline was handled this much after it was due.
     Late(Duration),
-    /// Probes were shed or the back-off factor has changed. Reported at most once per probe period.
+    /// The rate limit has dropped probes, or the factor by which congestion slows probing has changed. Reported at most
+    /// once per probe period.
     #[doc(hidden)]
     ProbeLoad(ProbeLoad),
     /// The local coordinate was updated from a probe.

@@ -11,8 +11,9 @@ pub(crate) const SEEN_PERIOD: Duration = Duration::from_secs(10);
 
 /// Everything that earlier runs have saved, for [`Startup`](crate::protocol::Startup). The default is a first start.
 ///
-/// [`Node::saved_state`](crate::protocol::Node::saved_state) supplies the core's part. A caller that stores
-/// events adds `events`, `gaps`, `origins`, and the ages of the events and of the member.
+/// [`Node::saved_state`](crate::protocol::Node::saved_state) supplies the core's part. An *origin* is a member that has
+/// published user events. A caller that stores events adds `events`, `gaps`, `origins`, and the ages of the events and
+/// of the member.
 #[derive(Clone, Debug, Default, PartialEq)]
 #[non_exhaustive]
 pub struct SavedState {
@@ -36,10 +37,11 @@ pub struct SavedState {
     /// The origins of all unexpired events in the store.
     #[doc(hidden)]
     pub origins: Vec<NodeName>,
-    /// The local event up to which nothing remains to be handed over.
+    /// The local event up to which other members have stored everything, so that a leave need not wait for those
+    /// events.
     #[doc(hidden)]
     pub handed_over: Option<EventRef>,
-    /// The ages of the member, its events and its peers.
+    /// The ages of this member, its events and its peers.
     #[doc(hidden)]
     pub ages: StoredAges,
 }
@@ -81,19 +83,19 @@ pub struct LastRun {
     pub join: Vec<String>,
 }
 
-/// Ages measured across restarts. They must not depend on a clock that can be set.
+/// Ages measured across restarts. Except for the `wall_clock` fields, they must not depend on a clock that can be set.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct StoredAges {
     /// The time since the member's first start, if it is known.
     pub member: Option<Duration>,
-    /// The same by the wall clock, which also tells it after a reboot.
+    /// The same age by the wall clock, which is the only clock that spans a reboot.
     pub wall_clock_member: Option<Duration>,
     /// At-least-once events, each with the time since it was stored.
     pub events: Vec<(EventRef, Duration)>,
     /// The same for the events of an earlier boot, whose age only the wall clock tells.
     pub wall_clock_events: Vec<(EventRef, Duration)>,
-    /// The time since the last run has published its last event, or less, by the wall clock.
+    /// A lower bound, by the wall clock, on the time since the last run published its last event.
     pub wall_clock_downtime: Option<Duration>,
     /// Stored members, each with the time since it was first stored under its node id.
     pub peers: Vec<(NodeName, Duration)>,
@@ -159,6 +161,8 @@ impl LastView {
             let (PeerRole::LeftTogether(seen) | PeerRole::Forgotten(seen)) = peer.role else {
                 return None;
             };
+
+            // `role` is a variant's constructor, so this tests whether the peer has that variant.
             (peer.role == role(seen)).then(|| Remembered {
                 name: peer.name.clone(),
                 address: seen.address,
@@ -188,7 +192,8 @@ pub enum PeerRole {
     Left,
     /// It left at the same time as the node. It is contacted but never awaited or listed.
     LeftTogether(LastSeen),
-    /// The node was still searching for it. The next run expects it, although it has seen others since.
+    /// The node was still searching for it. The next run waits for it too, although other peers were seen more
+    /// recently.
     Awaited,
     /// Its node id was active under another name.
     Renamed,

@@ -69,7 +69,7 @@ impl Identity {
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Startup {
-    /// The seed from which all random choices derive.
+    /// The seed of the random number generator, from which all random choices derive.
     pub rng_seed: u64,
     /// The wall clock, as the time since the Unix epoch.
     pub since_epoch: Duration,
@@ -87,7 +87,8 @@ pub struct Startup {
     /// those that have left its cache, and pauses delivery while many are not yet
     /// [stored](crate::protocol::Input::Stored).
     pub stores_events: bool,
-    /// Whether the caller holds [watches](crate::protocol::Notification::Watch), which detect process exits.
+    /// Whether the caller holds [watches](crate::protocol::Notification::Watch): idle TCP connections that detect
+    /// process exits.
     pub detects_exits: bool,
     /// Whether the caller [answers queries](crate::protocol::Notification::QueryReceived). Otherwise the node tells
     /// their origins that it has no handler.

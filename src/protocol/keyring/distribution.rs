@@ -47,11 +47,10 @@ impl KeyManager {
 
     /// Sends the keyring to `member`. With `asks`, the member replies with its key ids.
     pub(super) fn send_ring(&self, cx: &mut Context, member: NameHash, asks: bool) {
-        let (Some(to), Some(incoming)) = (cx.address_of(member), self.ring_message(cx, asks))
-        else {
+        let (Some(to), Some(message)) = (cx.address_of(member), self.ring_message(cx, asks)) else {
             return;
         };
-        cx.send(to, &incoming);
+        cx.send(to, &message);
     }
 
     fn ring_message(&self, cx: &Context, asks: bool) -> Option<Message> {
@@ -105,7 +104,8 @@ impl KeyManager {
             return;
         }
         cx.observe_sender(&incoming.sender);
-        // The reply may be larger than the request, so it requires a verified address.
+        // The reply may be larger than the request, so a forged request could use it for amplification. It goes only to
+        // a member that has recently answered at its address.
         if incoming.ring.sum() != self.sum() && cx.answered_recently(sender) {
             self.send_ring(cx, sender, false);
         }

@@ -10,13 +10,14 @@ use crate::protocol::interface::effects::{Event, KeyringReport, KeysHeld};
 use crate::protocol::stats::Rejection;
 use crate::wire::KeyringSummary;
 
-/// Pause between two rounds of a poll.
+/// The pause between two rounds of a poll. Each round asks the members that have not answered yet, so a lost datagram
+/// delays the result by this much.
 const ROUND: Duration = Duration::from_millis(200);
 
 impl KeyManager {
-    /// Starts a poll, which also sends the keyring to every active member. A request during a poll
-    /// shares its result, so that frequent requests cannot starve each other. The `awaited` members
-    /// cannot be asked, and count as silent.
+    /// Starts a poll, which also sends the keyring to every active member. A request during a poll shares its result,
+    /// so that frequent requests cannot starve each other. The `awaited` members are known only from an earlier run.
+    /// They cannot be asked, and count as silent.
     pub fn start_poll(&mut self, cx: &mut Context, awaited: Vec<NodeName>) {
         if self.ring().is_none() || self.is_polling() {
             return;
@@ -59,7 +60,8 @@ impl KeyManager {
             primary: ring.primary_id(),
         };
         let named = |member: NameHash| Some(cx.table.get(member)?.record.name.clone());
-        // An awaited member may have joined before a restart of the poll.
+        // An awaited member may have joined meanwhile. If the poll has restarted since, it has asked that member like
+        // any other, and must not list it twice.
         let mut awaited = std::mem::take(&mut self.awaited);
         awaited
             .retain(|name| !answers.contains_key(&name.hash()) && !silent.contains(&name.hash()));

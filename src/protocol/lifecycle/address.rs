@@ -12,7 +12,8 @@ use crate::protocol::interface::effects::MetadataOutcome;
 use crate::protocol::metadata;
 use crate::wire::{Ask, Delta, List, Message, Salt};
 
-/// Number of members, and of seeds, that receive the new record over TCP.
+/// The number of members, and of seeds (join addresses), that receive the new record over TCP. A few are enough,
+/// because they gossip it on.
 const ANNOUNCE_FANOUT: usize = 3;
 
 /// The changes of this node's advertised address.
@@ -61,9 +62,10 @@ impl OwnAddress {
 /// Sends the local record to a few members. Gossip alone is not enough: it skips members that
 /// this node considers dead, and peers would fetch large metadata from the old address.
 ///
-/// The members' addresses may be outdated too, as when the network comes up under all hosts at
-/// once. Seeds that answer at an unlisted address therefore get the record as well.
+/// The members' addresses may be outdated too, as when the network comes up under all hosts at once. The record
+/// therefore also goes to responsive seeds at whose address the table has no active member.
 pub(super) fn announce_address(cx: &mut Context, seeds: &Seeds) {
+    // A node whose old address has stopped working may have declared all its peers dead.
     let peers = match cx.table.active() {
         [] => cx.table.dead(),
         active => active,

@@ -21,13 +21,14 @@ use crate::wire::{
     Busy, Extension, Join, List, Message, RecordUpdate, RefusalCode, Sender, Superseded,
 };
 
-/// The maximum number of joins waiting for a probe of their name's holder.
+/// The maximum number of joins waiting for a probe of their name's holder. Each keeps a stream open.
 pub const ADMISSIONS_MAX: usize = 64;
-/// The number of members named in a redirect.
+/// The number of members named in a redirect, which is as many as the message holds.
 const REDIRECTS: usize = List::<(), 8>::MAX;
 /// The minimum interval between probes of the holder.
 const ADMISSION_PAUSE: Duration = Duration::from_millis(300);
-/// The join rate above which joiners are redirected.
+/// The join rate above which joiners are redirected. Each admission sends the whole table, so a mass start must not
+/// fall on one seed.
 pub const JOINS_PER_SECOND: u32 = 20;
 
 /// A joiner that waits while the holder of its name is probed.
@@ -91,8 +92,9 @@ impl Admissions {
             };
             cx.refuse(stream, code, None);
         } else if conflict.is_yielding(cx) {
-            // This node may be a refused copy whose address is in other nodes' join lists. If it admitted them, they
-            // would spread its later generation, and nobody would have probed the original.
+            // This node has lost its name to a running process. It may be a clone of that process's disk, whose address
+            // is in other nodes' join lists. If it admitted them, they would spread its later generation, and nobody
+            // would have probed the original.
             cx.refuse(stream, RefusalCode::UNAVAILABLE, None);
         } else if member == cx.local.hash {
             // The joiner has this node's name. It may be this very process, if a join address leads back here.
@@ -139,7 +141,8 @@ impl Admissions {
             return;
         }
 
-        // The joiner has asked for a notice before the probe. It then repeats its request without that mark.
+        // The joiner has asked to be told before a probe delays the answer. It then repeats its request without this
+        // extension.
         if request.extensions.has(Extension::NAME_CHECK) {
             return announce_name_check(cx, stream);
         }
@@ -158,6 +161,8 @@ impl Admissions {
         let until = cx.now + timeout;
         self.pending.insert(stream, Admission { request, until });
 
+        // The holder is pinged once over TCP, which a host without the process refuses at once, and repeatedly over
+        // UDP.
         prober.ping_name_holder(cx, piggyback, stream, member);
         ping_holder(cx, piggyback, prober, stream, member);
     }

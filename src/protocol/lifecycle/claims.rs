@@ -2,7 +2,8 @@
 //!
 //! A claim may accuse this process, describe an earlier or a later run, or reveal another process with the same name.
 //!
-//! A *copy* is such a process that also has this node's id, because it started from a copy of the data directory.
+//! Such a process is a *rival*, and the loser of the two *yields* the name: it stops gossiping until it is admitted
+//! again. A *copy* is a rival that also has this node's id, because it started from a copy of the data directory.
 //!
 //! This module has no state. It decides between a refutation, a new [`generation`](super::generation) and a
 //! [`conflict`](super::conflict), and makes a node that yields its name join again.
@@ -49,7 +50,8 @@ impl Lifecycle {
                     cx.emit(Event::ForgottenWhileRunning);
                 }
             }
-            // A copy has started elsewhere, although this node has not been away.
+            // A copy has started elsewhere with a later generation. This node has been in contact all along, so it is
+            // the original, and keeps the name by taking a still later one.
             _ if self.generations.outranks_copy(cx, claim) => {
                 situation::note_if("copy-during-the-backoff", || self.generations.is_paused(cx));
                 self.generations
@@ -65,6 +67,7 @@ impl Lifecycle {
             Claimant::Winner if is_at_own_address => {
                 self.yield_name(cx, membership);
             }
+            // A higher-ranking process runs at another address.
             Claimant::Winner => self.on_rival(cx, prober, membership, claim, NameGoesTo::Rival),
             // A losing copy shares this process's status, so an accusation against either is refuted.
             claimant @ (Claimant::ThisProcess | Claimant::LosingCopy) => {
@@ -101,6 +104,8 @@ impl Lifecycle {
             }
             Update::Record(_) | Update::Status(_) | Update::Announced(_) => None,
         });
+
+        // A rival's ping carries its record. Without a valid one, the ping is dropped.
         let Some(incoming) = under_own_name else {
             return true;
         };

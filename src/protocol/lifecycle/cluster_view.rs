@@ -89,7 +89,8 @@ impl Views {
         self.current
     }
 
-    /// The view by which lookups are answered. A departing node keeps the one that it had.
+    /// The view by which lookups are answered. A departing node keeps the one that it had, because it answers lookups
+    /// until it exits.
     pub fn for_lookups(&self) -> ClusterView {
         self.for_lookups
     }
@@ -117,6 +118,8 @@ impl Views {
         if previous == view || view == ClusterView::Outsider {
             return;
         }
+
+        // Readers see the view along with the table, so they need a new revision.
         cx.table.note_seen_change();
 
         let rule = match (previous, view) {
@@ -149,6 +152,7 @@ pub(super) fn is_outsider(
     joins: &Joins,
 ) -> bool {
     match cx.run_state {
+        // A ready node is a member, unless the cluster refuses it because its clock is ahead.
         RunState::Ready => joins.clock.is_ahead(cx),
         // A former member already answers while it searches for its cluster. It is not ready meanwhile, because it may
         // have started from a copy of a running member's disk. As a ready node, it would spread its later generation

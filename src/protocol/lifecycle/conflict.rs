@@ -6,13 +6,13 @@
 //! conflict, and asks a member to admit it again. That succeeds at once if the rival does not answer, as when the
 //! rival was a later run on a host that has since been reverted to a snapshot.
 //!
-//! A *copy* is a process that was started from a copy of another's data directory, and so has its node id. To
-//! members it looks like the original after a move, so they would give the original little time to answer. A refused
-//! copy therefore pings the original itself, and asks for admission again only after a silence that no pause or
-//! restart explains.
+//! A *copy* is a process that was started from a copy of another's data directory, and so has its node id. To members
+//! it looks as if the original had restarted at another address, so they would admit it after probing the original only
+//! briefly. A refused copy therefore pings the original itself, and asks for admission again only after a silence that
+//! no pause or restart explains.
 //!
-//! If you stop the active agent, the inactive one takes over within a minute, or at once if you restart it or run
-//! `rumord join` on it. If you stop the inactive agent, the warning clears after three minutes.
+//! If the winning agent stops, the silent one takes over within a minute, or at once if you restart it or run `rumord
+//! join` on it. If the silent agent stops, the warning clears after three minutes.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -32,9 +32,11 @@ use crate::wire::{
 
 /// The minimum interval between conflict reports and notifications of the rival.
 const REPORT_PERIOD: Duration = Duration::from_secs(60);
-/// The time for which the winner keeps showing a conflict after the last contact.
+/// The time for which the winner keeps showing a conflict after the last contact. It spans three of the rival's
+/// notifications.
 const SHOWN_FOR: Duration = Duration::from_secs(180);
-/// The pause before the next attempt to rejoin, after the rival has been found running.
+/// The pause before the next attempt to rejoin, after the rival has been found running. It is short enough to take over
+/// within a minute of the rival's stop.
 const REJOIN_PAUSE: Duration = Duration::from_secs(30);
 
 /// Another process that runs under this node's name.
@@ -137,6 +139,7 @@ impl Conflict {
 
     /// Pings a winning copy while this node waits for it to stop. Runs once per period.
     pub fn watch_rival(&mut self, cx: &mut Context, prober: &mut Prober) {
+        // Two pings per pause tolerance keep extending the wait for as long as the copy answers.
         let is_due = cx.now.since(self.pinged_at) >= cx.config.pause_tolerance / 2;
         if is_due && self.yields_to_copy(cx) && cx.run_state != RunState::Leaving {
             self.notify_rival(cx, prober);
@@ -150,6 +153,8 @@ impl Conflict {
         }
 
         let tolerance = cx.config.pause_tolerance;
+
+        // The copy may be restarting or paused, and must then stay silent for as long as a death takes.
         self.rejoin_at = cx.now + cx.restart_grace().max(tolerance) + tolerance;
         Some(self.rejoin_at)
     }
@@ -180,7 +185,8 @@ impl Conflict {
         self.notify_rival(cx, prober);
     }
 
-    /// Pings the rival at its generation. Only a concurrently running process can send such a ping.
+    /// Pings the rival under the name that both share. Unlike a gossiped record, which may be old, such a ping proves
+    /// to the rival that this process is running now.
     fn notify_rival(&mut self, cx: &mut Context, prober: &mut Prober) {
         let Some(rival) = self.rival else {
             return;

@@ -1,8 +1,9 @@
 //! Removes a stopped member from the whole cluster.
 //!
-//! A dead or left member is forgotten at once. An active member or a [stored peer](super) is probed first, and
-//! removed only if it stays silent. The tombstone outranks every incarnation of its generation. A later generation is
-//! a new member, or a forgotten one that was still running.
+//! A dead or left member is forgotten at once. An active member is probed first, and so is a [stored peer](super),
+//! which is known only from an earlier run. Either is removed only if it stays silent. Its record is replaced by a
+//! *tombstone*, which outranks every incarnation of its generation. A later generation is a new member, or a forgotten
+//! one that was still running.
 //!
 //! A record is *listed* until its retention ends. After that, the table keeps it only to reject older records.
 //! The tombstone is sent to every *awaited* member: each active one that is not switched off for maintenance. Their
@@ -29,19 +30,22 @@ use crate::time::Instant;
 use crate::util::sorted::SortedMap;
 use confirmation::{Confirmations, Unconfirmed};
 
-/// The maximum number of removals tracked at once.
+/// The maximum number of removals tracked at once. It is a generous bound on memory.
 pub const REMOVALS_MAX: usize = 4096;
-/// The maximum number of those whose member is being probed.
+/// The maximum number of those whose member is being probed. This bounds the traffic, because those probes bypass the
+/// probe budget.
 pub const LIVENESS_CHECKS_MAX: usize = 64;
 /// The time that the member gets to answer, in addition to the pause tolerance.
 const ANSWER_MARGIN: Duration = Duration::from_secs(1);
-/// The interval between liveness probes.
+/// The interval between liveness probes. A check thus makes about a dozen attempts, so that packet loss does not remove
+/// a running member.
 const PROBE_INTERVAL: Duration = Duration::from_millis(500);
 /// The number of relays for each liveness probe.
 const PROBE_RELAYS: usize = 3;
 /// The time for which an answer blocks another liveness check.
 const ANSWER_VALID_FOR: Duration = Duration::from_secs(60);
-/// The time after which this node stops collecting acks for a tombstone.
+/// The time after which this node stops collecting acks for a tombstone. It is generous, and gossip still spreads the
+/// tombstone afterwards.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(600);
 /// Stands in for the generation of a member that left before this run, of which only the name was saved.
 const UNKNOWN_GENERATION: Generation = Generation(0);
@@ -60,6 +64,7 @@ enum Stage {
     /// The tombstone is sent to each member until it acknowledges.
     Confirming {
         generation: Generation,
+        /// The tombstone's number in the order of this node's removals, by which members acknowledge it.
         serial: u64,
         since: Instant,
     },
@@ -176,7 +181,7 @@ impl Removals {
     }
 
     /// The progress of forgetting a member for which there is no record, and so no tombstone to spread. Only a forced
-    /// removal applies, on a lone node whose last view says that the member has left.
+    /// removal applies, on a node without peers whose previous run saw the member leave.
     fn progress_without_record(
         &self,
         cx: &Context,
@@ -541,6 +546,7 @@ fn is_former_peer_of_lone_node(cx: &Context, rejoin: &Rejoin, member: NameHash) 
 /// Whether this node may be the one that is unreachable, so that a member's silence proves nothing.
 /// The silence of an only peer does count, as in failure detection.
 fn is_cut_off(cx: &Context, view: ClusterView) -> bool {
+    // A node without active members counts as cut off for as long as it is searching for its cluster or is isolated.
     match cx.table.active().len() {
         0 => view != ClusterView::Whole,
         1 => false,

@@ -1,13 +1,14 @@
 //! Takes a later generation without a restart.
 //!
-//! An incarnation refutes a suspicion or a death. A tombstone, a leave or the record of a later run
-//! outranks every incarnation, so a running node answers those with a *raise*: a new generation. It needs
-//! nobody's consent if the claim names no running process. Otherwise a member must first have probed that
-//! process. A node that was reverted to a snapshot also needs a raise, for its events.
+//! An incarnation refutes a suspicion or a death. A tombstone, a leave or the record of a later run outranks every
+//! incarnation, so a running node answers those with a *raise*: a new generation. The node raises on its own if that
+//! record describes no running process. Otherwise it asks to join again, and the admitting member first probes that
+//! process. A node that was reverted to a snapshot also raises, because it may have used the numbers of its user events
+//! before.
 //!
-//! A copy of the data directory can also spread its later generation without such a probe, for
-//! example when members join through it. An original that has not been away then supersedes it.
-//! Raises back off, so that two processes cannot outbid each other at full speed.
+//! A *copy*, which is a process that started from a copy of the data directory, can also spread its later generation
+//! without such a probe, for example when members join through it. An original that has not been away then supersedes
+//! it. Raises back off, so that two processes cannot outbid each other at full speed.
 
 use std::time::Duration;
 
@@ -54,7 +55,7 @@ fn is_recent(cx: &Context, at: Instant) -> bool {
     cx.now.since(at) <= cx.config.pause_tolerance + cx.config.probe_period
 }
 
-/// The backoff between raises.
+/// The backoff between raises, which starts at one probe period and doubles.
 #[derive(Clone, Debug, Default)]
 struct RaiseBackoff {
     count: u32,
@@ -136,6 +137,7 @@ impl Generations {
         membership: &mut Membership,
         past: Generation,
     ) -> bool {
+        // A departing node needs no new generation, and peers would refuse one that is far ahead of the clock.
         if cx.run_state == RunState::Leaving || cx.wall.is_ahead(cx.now, past) {
             return false;
         }
@@ -178,6 +180,8 @@ impl Generations {
 
         events.renumber(cx, next);
         cx.emit(Event::GenerationRaised(generation));
+
+        // An eviction for packet loss applied only to the old generation.
         membership.cancel_quarantine();
         if cx.run_state == RunState::Ready {
             gossip.flush_local(cx);

@@ -1,5 +1,7 @@
 //! Sends join requests to seeds and to known members, follows redirects, and retries.
 //!
+//! A *seed* is an address from the join list.
+//!
 //! An answer is a table, a refusal, or a redirect to other members. Failed joins are retried on the schedule of
 //! [`seeds`](super::seeds).
 //!
@@ -35,7 +37,7 @@ use refused_clock::RefusedClock;
 /// The join is still tried, because the address may lead to another member.
 const OWN_ADDRESS_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The shortest pause before a seed whose member was lost is tried again.
+/// The shortest pause before a seed whose member was lost is tried again. It applies if `join_retry` is shorter.
 const LOST_SEED_PAUSE_MIN: Duration = Duration::from_secs(1);
 
 /// The addresses of one join request.
@@ -51,11 +53,14 @@ pub struct JoinRoute {
 #[derive(Clone, Debug)]
 pub struct Joins {
     seeds: Seeds,
+    /// Whether the cluster refuses this node because its clock is ahead.
     pub clock: RefusedClock,
+    /// The requests of other nodes that wait until this node has tried its own seeds.
     pub held: HeldJoins,
     /// Whether a member has admitted this node.
     admitted: bool,
-    /// Whether this node will skip the events that its seed already has, as of the last command.
+    /// Whether this node is joining for the first time, as of the last command. It then skips the user events that were
+    /// published before, and says so in its join request.
     is_new_member: bool,
     /// The earliest time of the next join through a member.
     next_member_join_at: Instant,
@@ -89,8 +94,8 @@ impl Joins {
 
     /// Whether the cluster may be refusing this node's clock. Only a join request can find that out.
     pub(super) fn doubts_clock(&self, cx: &Context) -> bool {
-        // A seed may never send a join of its own, so it receives no refusal. If its joiners reject its generation,
-        // its only sign of that is that none of them probes it.
+        // If this node is the others' seed, it may never send a join of its own, and so receives no refusal. If its
+        // joiners reject its generation, the only sign is that none of them probes it.
         let is_ignored = !self.was_accepted() && self.clock.is_probe_overdue(cx);
         self.clock.has_recent_refusal(cx) || is_ignored
     }
@@ -147,6 +152,8 @@ impl Joins {
 
     /// Adds `addresses` as seeds and tries them.
     pub fn add_seeds(&mut self, cx: &mut Context, rejoin: &Rejoin, addresses: &[SocketAddr]) {
+        // At the start, the addresses are alternatives, of which one is enough. An address that is added later is
+        // contacted even if the table already lists a member there.
         let origin = match cx.run_state {
             RunState::Joining => Origin::Listed,
             RunState::Ready | RunState::Silent | RunState::Leaving => Origin::Requested,
@@ -163,7 +170,8 @@ impl Joins {
         self.try_seeds(cx, rejoin);
     }
 
-    /// Drops the seeds that are not among `addresses`.
+    /// Drops the seeds that are not among `addresses`, the complete result of resolving the join list. If the rest all
+    /// lead to this node, it founds the cluster.
     pub fn retain_seeds(
         &mut self,
         cx: &mut Context,
@@ -280,8 +288,8 @@ impl Joins {
         self.seeds.postpone_retries(until);
     }
 
-    /// Retries the seeds whose member is no longer active, since the cluster may return there. Also retries the
-    /// load balancers that are due for a recheck.
+    /// Retries the seeds whose member is no longer active, since the cluster may return there. Also retries the seeds
+    /// that may be load balancers from time to time, because they may lead to another group of nodes.
     pub fn retry_lost_seeds(&mut self, cx: &mut Context, rejoin: &Rejoin) {
         while let Some(address) = self.next_lost_seed(cx) {
             let pause = cx.config.join_retry.max(LOST_SEED_PAUSE_MIN);
@@ -449,6 +457,7 @@ impl Joins {
         address: SocketAddr,
         reason: RefusalReason,
     ) {
+        // A refusal of the clock counts against this node only if it has peers, and none has accepted its generation.
         let has_peers = rejoin.search.is_active() || !cx.table.active().is_empty();
         let is_unproven = has_peers && !self.was_accepted();
         self.clock.on_refused(cx, address, reason, is_unproven);

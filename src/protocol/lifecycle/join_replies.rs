@@ -1,5 +1,6 @@
-//! Handles the answers to a join that concern more than the seed: an admission, a refusal that names another process or
-//! a tombstone, and the demand for a later generation.
+//! Handles the answers to this node's join request that affect more than the retries of that join address, the *seed*.
+//! These are an admission, the demand for a later generation, and a refusal that names a *holder*: the record that the
+//! cluster has under this node's name.
 //!
 //! This module has no state. It updates the [`conflict`](super::conflict) and the [`generation`](super::generation),
 //! and leaves the retries to [`join`](super::join).
@@ -50,7 +51,8 @@ impl Lifecycle {
     ) {
         let JoinRoute { seed, asked } = route;
 
-        // Only a later generation outranks a tombstone.
+        // The cluster has forgotten this node, and only a later generation outranks that tombstone. A running member
+        // first treats it like a gossiped one, which also tells the application that it was forgotten.
         if refused.reason == RefusalCode::FORGOTTEN
             && let Some(tombstone) = refused.holder.iter().next()
         {
@@ -70,7 +72,7 @@ impl Lifecycle {
             if !has_refused_itself && self.address.has_moved(cx) {
                 return self.retry_after_move(cx, route);
             }
-            // A redirect has led here, not the seed's own address.
+            // The seed has redirected this node to itself. That says nothing about the seed, so the attempt only fails.
             if asked != seed {
                 return self
                     .joins
@@ -85,6 +87,7 @@ impl Lifecycle {
         let reason = match refused.reason {
             RefusalCode::CLUSTER => RefusalReason::Cluster,
             RefusalCode::NAME_CONFLICT => {
+                // This node does not yield to a clone of its own disk that it is about to supersede.
                 let must_yield_to = |holder: &&RecordUpdate| {
                     holder.record.name.hash() == cx.local.hash
                         && cx.check_record(&holder.record).is_ok()
@@ -139,7 +142,8 @@ impl Lifecycle {
         generation: Generation,
     ) {
         if !self.joins.is_admitted() {
-            // The seed is trusted over the local clock.
+            // This node's clock may be behind, and would then reject the generation as being from the future. Before
+            // its first admission, the node trusts the seed instead.
             cx.wall.trust(cx.now, generation);
         }
 

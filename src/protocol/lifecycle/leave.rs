@@ -1,8 +1,9 @@
 //! Leaves gracefully or announces a restart: notifies every member and waits for its ack.
 //!
-//! The node waits for all alive and suspect members, except those that are down for maintenance. Those may merely
-//! be cut off, so the node still offers them its events, and a leave waits for them if no other member stays. The
-//! node waits for a restarting or exited member only until a member that stays has answered.
+//! The node waits for all alive and suspect members, except those that probably cannot answer. A restart skips members
+//! that have exited or are down for maintenance. A leave skips those and restarting members too, but only once a member
+//! that stays has acknowledged it, and so can tell them later. Members in maintenance may merely be cut off, so the
+//! node still offers them its events.
 //!
 //! Once a member in maintenance has been suspect for the pause tolerance, convergence, `forget --wait`, leaves and
 //! restarts no longer wait for its ack. Changes of the keyring still need its answer.
@@ -28,11 +29,12 @@ use crate::util::sorted::SortedSet;
 use crate::wire::{Extension, Sender, Target};
 use handover::Handover;
 
-/// The interval between retries to members that have not acknowledged.
+/// The interval between retries to members that have not acknowledged. It is short, because the shutdown waits for the
+/// acks.
 const ROUND: Duration = Duration::from_millis(100);
 /// The time to wait for the first join, whose answer names the members to notify.
 const ADMISSION_WAIT: Duration = Duration::from_secs(1);
-/// The maximum number of members contacted per round.
+/// The maximum number of members contacted per round. This bounds the burst in a large cluster.
 const ROUND_MEMBERS_MAX: usize = 200;
 
 /// The reason why a node is about to stop.
@@ -142,7 +144,8 @@ impl Leave {
 
         cx.run_state = RunState::Leaving;
         if departure == Departure::Restart {
-            // An unreachable member must not use up the grace period that the others have granted.
+            // An unreachable member must not use up the grace period, during which the others keep this node alive
+            // while it restarts.
             timeout = timeout.min(cx.restart_grace() / 4);
         } else if !notifies_nobody {
             let claim = cx.own_claim().with_status(Status::Left);
@@ -162,8 +165,8 @@ impl Leave {
         true
     }
 
-    /// Pings the members that have not acknowledged. The ping carries the announcement, so its ack
-    /// proves the delivery.
+    /// Pings the members that have not acknowledged. The ping carries the announcement, so its ack proves the delivery.
+    /// Completes the departure once all have acknowledged, or the time is up.
     pub(super) fn run_round(
         &mut self,
         cx: &mut Context,

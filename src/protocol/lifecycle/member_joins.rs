@@ -1,7 +1,9 @@
 //! Decides when a node joins through a member instead of a seed, because the seeds may be down or gone.
 //!
-//! This module has no state. [`rejoin`](super::rejoin) says whether the node needs a table, and
-//! [`join`](super::join) sends the request. A node that has yielded its name first pauses for as long as the
+//! A *seed* is an address from the join list. A join both asks for admission and fetches the whole member table.
+//!
+//! This module has no state. [`rejoin`](super::rejoin) says whether the node needs a table, and [`join`](super::join)
+//! sends the request. A node that has yielded its name to another process first pauses for as long as the
 //! [`conflict`](super::conflict) demands.
 
 use std::net::SocketAddr;
@@ -16,9 +18,9 @@ use crate::util::situation;
 use crate::wire::Ping;
 
 impl Lifecycle {
-    /// Joins through the sender of a ping for this name, if the node needs a table or the cluster
-    /// lists a later run at its address. Only a joining node resorts to the source address, which
-    /// can be forged.
+    /// Joins through the sender of a ping for this name, if the node needs a table or the cluster lists a later run at
+    /// its address. A member uses the sender's advertised address. Only a joining node, which may not know that yet,
+    /// resorts to the source address, which can be forged.
     pub fn join_through(&mut self, cx: &mut Context, from: SocketAddr, ping: &Ping) {
         let is_superseded = ping.target.generation > cx.local.generation;
         if is_for_own_name(cx, ping) && (is_superseded || self.rejoin.needs_table(cx)) {
@@ -74,7 +76,8 @@ impl Lifecycle {
         }
     }
 
-    /// Joins through the cached address of `member`, at which a known member has answered.
+    /// Joins through `address`, the last known address of the former member `member`, because a known member has
+    /// answered a ping there.
     pub fn on_cached_peer_reply(
         &mut self,
         cx: &mut Context,

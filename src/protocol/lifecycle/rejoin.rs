@@ -62,7 +62,8 @@ use scale_down::ScaleDowns;
 use search::{RETURN_TIMEOUT, Search};
 use time_limits::TimeLimits;
 
-/// The time for which input is discarded after a long suspension, to drain stale queues.
+/// The time for which input is discarded after a long suspension, to drain stale queues. Messages from before the
+/// suspension could bring back members that the cluster has since forgotten.
 const DISCARD_FOR: Duration = Duration::from_secs(1);
 
 /// What this node knows of its former cluster, and its search for it.
@@ -108,6 +109,8 @@ impl Rejoin {
         }
 
         self.start_search(cx, &view.names(PeerRole::Awaited));
+
+        // After this node's own leave, a missing peer has probably left too, unless it announced a restart.
         if saved.last_run.has_left {
             self.limits.await_announced_restarts_only();
         }
@@ -154,7 +157,8 @@ impl Rejoin {
         self.search
             .expect_peers(cx, &mut self.history, &peers, awaited);
 
-        // The expected peers were active until the end, and so were those that left at the same time as this node.
+        // A node id reveals a renamed peer only if it was unique among the peers that were active until the end. Those
+        // are the expected peers, and the ones that left at the same time as this node.
         let expected = peers
             .iter()
             .filter(|peer| self.search.expects(peer.name.hash()));
@@ -279,7 +283,8 @@ impl Rejoin {
         events: &mut UserEvents,
         is_outsider: bool,
     ) {
-        // A departing node is no longer ready. It keeps `has_table`, so that it does not give up its ring keys.
+        // A departing node is no longer ready. It keeps `has_table`, so that it still answers lookups, such as who owns
+        // a key, until it exits.
         if cx.run_state != RunState::Leaving {
             self.search
                 .track_contact(cx, membership, &self.history, &self.limits);

@@ -18,13 +18,13 @@ use crate::member::NameHash;
 use crate::time::{Instant, doubled};
 use crate::util::sorted::SortedMap;
 
-/// The maximum number of seeds.
+/// The maximum number of seeds. It is a generous bound on what a DNS name may resolve to.
 pub const JOIN_ADDRESSES_MAX: usize = 256;
-/// The maximum retry interval at first.
+/// The maximum retry interval at first. It is short, because a seed that is just starting should be found soon.
 const PAUSE_MAX: Duration = Duration::from_secs(5);
 /// The maximum retry interval after [`SLOW_RETRIES_AFTER`].
 const PAUSE_MAX_LATER: Duration = Duration::from_secs(30);
-/// The age of a seed from which it is retried less often.
+/// The age of a seed from which it is retried less often. Such a seed is probably gone.
 const SLOW_RETRIES_AFTER: Duration = Duration::from_secs(600);
 /// The range of the random factor by which each retry interval is multiplied.
 const RETRY_JITTER: Range<f64> = 0.75..1.25;
@@ -33,7 +33,8 @@ const RETRY_JITTER: Range<f64> = 0.75..1.25;
 const DISCOVERED_MAX: usize = 4;
 
 /// The number of times in a row that a seed must lead to this node before it counts as leading nowhere else. This
-/// applies to any address but the node's own, because it may be a balancer that picks another backend next time.
+/// applies to any address but the node's own, because it may be a balancer that picks another backend next time. With
+/// two backends, eight such answers happen by chance once in 256 times.
 const SELF_ANSWERS: u8 = 8;
 /// The number of times that a node joins through an address that may be a balancer, at intervals of up to
 /// [`ADMISSION_JITTER`]. With a single join, four nodes that start together could form two pairs and stay apart. The
@@ -44,7 +45,8 @@ const ADMISSION_JITTER: Duration = Duration::from_millis(100);
 /// The shortest pause before a balancer is rechecked.
 const RECHECK_MIN: Duration = Duration::from_secs(60);
 
-/// The maximum number of redirects followed before the seed itself is retried.
+/// The maximum number of redirects followed before the seed itself is retried. Busy members could otherwise pass a
+/// joiner around forever.
 const REDIRECTS_MAX: u8 = 16;
 
 /// The number of seeds tried at once.
@@ -368,6 +370,8 @@ impl Seeds {
 
         seed.self_answers = seed.self_answers.saturating_add(1);
         let answers = seed.self_answers;
+
+        // The first attempts follow each other at once, because the node cannot found a cluster until they have ended.
         if answers < SELF_ANSWERS {
             self.repeat(address, now);
         } else {
@@ -446,7 +450,7 @@ impl Seeds {
         others.peek().is_some() && others.all(|seed| seed.has_refused)
     }
 
-    /// Whether any configured seed is still being tried. Its address may lead to any process.
+    /// Whether any configured seed is still being tried. This node would then join whichever process answers there.
     pub fn is_trying_any(&self) -> bool {
         self.addresses.values().any(|seed| {
             !seed.is_discovered

@@ -1,9 +1,8 @@
 //! Repairs corrupted copies of a member's metadata.
 //!
-//! Table fingerprints cover the metadata version but not its content, so anti-entropy cannot
-//! find a copy that was damaged on its way. Only the owner knows the true content.
-//! It republishes that under a higher version whenever it sees a wrong copy, and a member that sees
-//! two different copies sends both to the owner.
+//! Table fingerprints cover the metadata version but not its content, so anti-entropy cannot find a copy that was
+//! damaged on its way. Only the member itself, the *owner*, knows the true content. It republishes that under a higher
+//! version whenever it sees a wrong copy, and a member that sees two different copies sends both to the owner.
 
 use crate::member::{Metadata, Record};
 use crate::protocol::context::{Context, RunState};
@@ -28,7 +27,8 @@ pub fn correct_record(cx: &mut Context, gossip: &mut Disseminator, record: &Reco
     }
 }
 
-/// Republishes the local metadata if `announcement` describes a wrong copy of it.
+/// Republishes the local metadata if `announcement`, which has only a digest of large metadata, describes a wrong copy
+/// of it.
 pub fn correct_announcement(
     cx: &mut Context,
     gossip: &mut Disseminator,

@@ -1,4 +1,7 @@
 //! Completes metadata of which a record holds only an [excerpt](crate::wire::packing).
+//!
+//! Metadata that exceeds the limits of a record is cut down to an *excerpt*. The whole content is then fetched over
+//! TCP, in parts, from a *holder*: a member that has it.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +13,8 @@ use crate::wire::{Announcement, RecordUpdate, packing};
 
 /// The announcement that a record amounts to, if it holds an excerpt. Its holder is the owner.
 ///
-/// Nothing is fetched for an incompatible member, because an announcement would list it as alive.
+/// Turns a record that holds an excerpt into an announcement, which makes this node fetch the whole metadata from the
+/// member itself.
 pub fn announce_excerpt(update: &RecordUpdate) -> Option<Announcement> {
     let record = &update.record;
     let excerpt = record
@@ -68,7 +72,8 @@ pub(super) fn complete(
         return Some(update.clone());
     };
     let Some(content) = content else {
-        // The holder has only the excerpt. Nobody may have more of a member that is gone.
+        // The holder has only the excerpt. That is accepted for a dead or departed member, because the whole metadata
+        // may no longer exist anywhere.
         return (!update.record.claim.status.is_active()).then(|| update.clone());
     };
     let whole = packing::complete(excerpt, &content);

@@ -1,4 +1,8 @@
 //! Fetches announced metadata over TCP.
+//!
+//! Metadata that is too large for a datagram is gossiped as an *announcement*: a record with only a digest of it. The
+//! announcement names a *holder*, a member that has the metadata. A fetch sends a `Pull` to one holder after another,
+//! and is *overdue* if none has delivered after a whole probe period.
 
 use std::time::Duration;
 
@@ -12,9 +16,10 @@ use crate::util::situation;
 use crate::wire;
 use crate::wire::{Announcement, Message, Pull, RecordUpdate, Update};
 
-/// The maximum number of concurrent fetches.
+/// The maximum number of concurrent fetches. Further ones wait, so that a burst of changes does not open a stream for
+/// each.
 const PULLS_MAX: usize = 8;
-/// The timeout of a fetch.
+/// The timeout of a fetch. The next holder is asked then.
 const PULL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Abandons all pending fetches.
@@ -24,6 +29,7 @@ pub fn reset(cx: &mut Context) {
 
 /// Retries the overdue fetches of active members, and abandons the others. Runs once per period.
 pub fn sweep_fetches(cx: &mut Context, gossip: &mut Disseminator) {
+    // The table that a join is downloading brings the same records.
     if cx.is_downloading() {
         return;
     }
@@ -32,12 +38,15 @@ pub fn sweep_fetches(cx: &mut Context, gossip: &mut Disseminator) {
         let listed = cx.table.get(member).map(|entry| entry.record.claim);
         listed.is_some_and(|claim| claim.process() == process && claim.status.is_active())
     });
+
+    // Readers can see whether a member's metadata is overdue, so they need a new revision.
     if overdue.iter().any(|&member| cx.lacks_metadata(member)) {
         cx.table.note_seen_change();
     }
     for member in cx.announced.take_retries(RETRIES_PER_PERIOD) {
         super::fragments::request(cx, member);
-        // Peers need the address to confirm a failure, and anti-entropy does not carry it.
+        // Only the announcement has this member's address, and anti-entropy does not carry announcements. It is
+        // gossiped again, because peers need the address to confirm a failure.
         if is_only_announced(cx, member) {
             situation::note("active-member-lacks-metadata");
             gossip.publish(cx, member, Form::Record, Urgency::Normal);
@@ -73,7 +82,7 @@ pub fn accept_announcement(
     let record = Record {
         name: incoming.name.clone(),
         claim: incoming.claim,
-        // Only the address reveals a copy of this process.
+        // A record under this node's own name keeps its address, because only that tells a clone from this process.
         metadata: own.then(|| bare_metadata(incoming).into()),
     };
     let refused = if is_advertisable(incoming.address) {

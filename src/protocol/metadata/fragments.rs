@@ -1,7 +1,8 @@
 //! Fetches metadata from its owner over UDP, after a fetch over TCP has become overdue.
 //!
-//! A member whose TCP is blocked stays alive, so its health must keep arriving. Patches are not
-//! enough: after one is lost or too large, none of the later ones applies.
+//! The record is split into *fragments* of one datagram each. A member whose TCP is blocked stays alive, so the health
+//! of its services must keep arriving. The gossiped patches are not enough: after one is lost or too large, none of the
+//! later ones applies.
 //!
 //! If TCP is blocked, up to 28 kB arrive this way, a few seconds later.
 
@@ -16,7 +17,8 @@ use crate::util::situation;
 use crate::util::sorted::SortedMap;
 use crate::wire::{Extension, Fragment, Message, News, RecordUpdate};
 
-/// The bytes per second that a node sends as fragments, and their burst.
+/// The bytes per second that a node sends as fragments, and their burst. This is enough for the largest record once a
+/// second.
 const SEND_RATE: u32 = 32 * 1024;
 
 /// The fragments being received, and the budget for sending them.
@@ -63,13 +65,15 @@ impl Fragments {
             && let Some(to) = cx.address_of(member)
             && let Some(own) = cx.table.get(cx.local.hash)
         {
-            // Without the heartbeat, a retry has the same bytes and fills the holes of the last one.
+            // The heartbeat version is left out. A retry then has the same bytes, so the receiver can combine the
+            // fragments of several attempts.
             let (record, content) = cx.pack(RecordUpdate {
                 version: Version::default(),
                 ..cx.unpacked_update(own)
             });
             let fragments = Fragment::split(&record, &content);
-            // Finding out that the record is too large costs as much as a burst.
+            // A record that is too large has no fragments. Packing it was expensive all the same, so it is charged a
+            // whole burst.
             let bytes = fragments
                 .iter()
                 .map(|fragment| fragment.bytes.len())
@@ -92,10 +96,14 @@ impl Fragments {
 
         self.received
             .retain(|&owner, _| cx.announced.is_overdue(owner));
+
+        // This bounds the memory at the requests of four periods. Dropped fragments are requested again.
         if self.received.len() >= 4 * RETRIES_PER_PERIOD && !self.received.contains_key(&member) {
             self.received.clear();
         }
         let held = self.received.get_or_insert_with(member, Vec::new);
+
+        // Fragments with another checksum belong to another version of the record.
         held.retain(|other| other.checksum == fragment.checksum && other.index != fragment.index);
         held.insert(
             held.partition_point(|other| other.index < fragment.index),

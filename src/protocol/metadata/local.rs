@@ -1,7 +1,7 @@
 //! Changes the tags, attributes, services and maintenance window of this node.
 //!
 //! Each change publishes a new version of the whole metadata. Its [`Pace`] decides how soon that is *released* to the
-//! peers, so that a burst of changes can share one update.
+//! peers, so that a burst of changes can share one update. An *attribute* is a reserved tag that rumord sets itself.
 
 use std::time::Duration;
 
@@ -128,7 +128,8 @@ pub fn withdraw_services(cx: &mut Context, gossip: &mut Disseminator) {
     gossip.flush_local(cx);
 }
 
-/// Changes can wait if they concern only instances that peers have not been told about.
+/// The pace for `changes`, given the services that were last `released`. They can wait if they concern only instances
+/// that peers have not been told about, because no peer sends traffic to those.
 fn pace_of(changes: &[ServiceChange], released: &ServiceSet) -> Pace {
     let can_wait = |change: &ServiceChange| match change {
         ServiceChange::NodeChecks(checks) => checks == released.node_checks(),
@@ -175,7 +176,8 @@ fn publish_tags(
     Ok(MetadataOutcome::Changed)
 }
 
-/// Publishes `metadata` as the next version of the local metadata and returns that version.
+/// Publishes `metadata` as the next version of the local metadata and returns that version. `window_left` is the
+/// remaining time of the maintenance window.
 pub fn replace_local(
     cx: &mut Context,
     gossip: &mut Disseminator,

@@ -1,4 +1,8 @@
 //! Applies the patches that accompany announcements.
+//!
+//! An *announcement* is a record with only a digest of metadata that is too large for a datagram. Its *attachment* may
+//! hold a patch from the previous version, which saves fetching the whole. A patch is *faulty* if its result is invalid
+//! or does not match the digest.
 
 use crate::member::Record;
 use crate::protocol::context::Context;
@@ -7,7 +11,8 @@ use crate::protocol::stats::Rejection;
 use crate::time::TokenBucket;
 use crate::wire::{Announcement, Attachment, Attachments, Extension, Gossip, RecordUpdate};
 
-/// The faulty patches tried per second. Finding the fault can take milliseconds.
+/// The faulty patches tried per second. Finding the fault can take milliseconds, so a peer could otherwise keep this
+/// node busy. Beyond this rate, all patches are ignored, and the metadata is fetched.
 pub const FAULTY_PATCHES_PER_SECOND: u32 = 10;
 
 /// The attachments in a message. Malformed ones are counted, and leave plain announcements.

@@ -27,8 +27,8 @@ impl MetadataServer {
         }
     }
 
-    /// Answers a request for a member's metadata. The answer is empty if this node lacks that
-    /// version or is over its budget; the requester then asks another holder.
+    /// Answers a request for a member's metadata. The answer is empty if this node lacks that version or is over its
+    /// budget; the requester then asks another member that has the metadata.
     pub fn on_pull(&mut self, cx: &mut Context, stream: StreamId, pull: &Pull) {
         cx.observe_sender(&pull.sender);
         let has_budget = self.serve_budget.wait(cx.now).is_zero();

@@ -6,6 +6,9 @@
 //!
 //! The requester of an indirect probe also pays for the relay's ping. Mean load per node is
 //! therefore bounded whatever the size of the cluster and the number of failures.
+//!
+//! The *back-off factor* is 1 normally, and doubles while late acks show congestion. It multiplies the cost of probes.
+//! A *round* is the set of probes that a suspicion sends together.
 
 use std::time::Duration;
 
@@ -13,14 +16,15 @@ use crate::protocol::config::Config;
 use crate::protocol::stats::{ProbeKind, ProbeLoad};
 use crate::time::{Instant, LeakyBucket};
 
-/// The drain rate in pings per second, or per probe period if that is shorter.
+/// The drain rate in pings per second, or per probe period if that is shorter. A healthy node needs about one, so
+/// nearly all of it is left for failures.
 const RATE: u32 = 32;
-/// The capacity of the bucket in pings.
+/// The capacity of the bucket in pings. It lets a node that was idle confirm many failures at once.
 pub const BURST: u32 = 704;
-/// The probes that verdicts need keep their cost up to this back-off factor, which mere distance
-/// can cause.
+/// The probes that verdicts need cost no more up to this back-off factor, which mere distance can cause. Above it,
+/// their cost is multiplied by the back-off factor divided by this value.
 const TOLERATED_BACKOFF: u32 = 4;
-/// The limit of the factor on their cost.
+/// The limit of that multiplier. At least four such pings a second remain possible, so detection never stops.
 const ESSENTIAL_BACKOFF_MAX: u32 = 8;
 
 /// The importance of a probe, lowest first.
@@ -42,7 +46,9 @@ pub enum Priority {
 }
 
 impl Priority {
-    /// The fill level in pings up to which a probe is admitted.
+    /// The fill level in pings up to which a probe is admitted. Redundant probes pass only while the bucket is almost
+    /// empty. The other levels keep room for each higher priority, and the last step holds one round at the highest
+    /// cost.
     fn limit(self) -> u32 {
         match self {
             Priority::Redundant => 20,
@@ -57,9 +63,12 @@ impl Priority {
 /// The state of the bucket.
 #[derive(Clone, Debug)]
 pub struct Budget {
+    /// The time in which one ping drains. The bucket measures its level in time.
     interval: Duration,
     bucket: LeakyBucket,
+    /// The number of refusals.
     shed: u64,
+    /// The number of probes sent outside the budget.
     exempt: u64,
 }
 

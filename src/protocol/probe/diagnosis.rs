@@ -1,7 +1,8 @@
-//! Runs an on-demand diagnosis of every transport in both directions.
+//! Tests on request, as for `rumord doctor`, whether UDP and TCP work in both directions between this node and the
+//! members.
 //!
-//! Each probe answers one [`Inquiry`]. The reverse direction is tested by a *call-back*: this node sends a ping-req
-//! that names itself as the target, and the member pings it over UDP or TCP.
+//! Each probe answers one [`Inquiry`]. The reverse direction is tested by a *call-back*: this node sends a request for
+//! an indirect probe, a *ping-req*, that names this node itself as the target, and the member pings it over UDP or TCP.
 
 pub(super) mod findings;
 pub(super) mod shared_settings;
@@ -23,7 +24,8 @@ use crate::wire::{
     Ack, EXTENSIONS_MAX, Extension, Gossip, Message, Nack, Ping, PingReq, ProbeSeq, RelayedAck,
 };
 
-/// The filler of a large TCP ping. It exceeds a jumbo frame.
+/// The bytes of filler in a large TCP ping. They exceed a jumbo frame, so the ping needs full-size segments, and fails
+/// on a path that drops those.
 const SEGMENTS_BYTES: usize = 10_000;
 
 impl Prober {
@@ -133,6 +135,7 @@ impl Prober {
             }
             Inquiry::Stream => findings.stream = Some(round_trip),
             Inquiry::FullStream => findings.full_stream = true,
+            // A call-back is confirmed by a relayed ack, in `on_call_back_ack`.
             Inquiry::Back | Inquiry::BackByStream => {}
         }
     }
@@ -157,6 +160,7 @@ impl Prober {
         if let Some(findings) = self.diagnosis.of(ack.sender.member) {
             match asked {
                 Inquiry::BackByStream => {
+                    // Only the extension proves that the member used TCP. One that does not know it pings over UDP.
                     findings.back_by_stream |= ack.extensions.has(Extension::BY_STREAM)
                 }
                 _ => findings.back = true,
@@ -322,7 +326,7 @@ pub fn complete_stream_ack(cx: &Context, ping: &Ping, answer: &mut Message) {
     append(&mut ack.gossip, filling.cloned());
 }
 
-/// Adds as many of `extensions` as there are places for.
+/// Adds `extensions`, up to the number that one message can hold.
 fn append(gossip: &mut Gossip, extensions: impl IntoIterator<Item = Extension>) {
     let places = EXTENSIONS_MAX - gossip.extensions.len();
     for extension in extensions.into_iter().take(places) {

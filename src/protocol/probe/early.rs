@@ -1,4 +1,5 @@
-//! Limits the early probes that application traffic can trigger.
+//! Limits *early* probes: those sent ahead of the schedule, because the application has reported a failed request to a
+//! member.
 
 use std::collections::VecDeque;
 

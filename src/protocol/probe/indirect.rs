@@ -164,6 +164,7 @@ impl Prober {
             return;
         };
 
+        // The request may be forged, so the ping is no larger than it unless the requester's address is verified.
         let budget = cx.reply_budget(&request.sender, from, bytes);
         let ping = build_ping(cx, piggyback, seq, target, purpose, budget);
         cx.send(to, &Message::Ping(ping));
@@ -211,7 +212,8 @@ pub(super) fn build_nack(cx: &Context, seq: ProbeSeq, member: NameHash, miss_rat
         Some(at) => Centiseconds::from_duration(cx.now.since(at)),
         None => Centiseconds::UNKNOWN,
     };
-    // The requester treats a missing report like one of no stalls. Omitting that saves bytes under heavy loss.
+    // The nack passes on the longest stall that the member has reported, so that the requester allows for it. If there
+    // was none, the extension is omitted, which means the same and saves bytes under heavy loss.
     let stall = if cx.is_stalling(member) {
         cx.stall_of(member)
     } else {

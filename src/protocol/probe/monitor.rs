@@ -2,6 +2,9 @@
 //!
 //! A path is blocked if probes keep failing on it while the member answers in another way. [`paths`] keeps that
 //! evidence. This module feeds it, sends the probes that it asks for, and gossips its findings.
+//!
+//! A miss is *validated* once the member proves to have been alive at the time. Its weight is its *phi*: -log10 of the
+//! general miss rate.
 
 pub(super) mod paths;
 
@@ -21,12 +24,13 @@ use crate::util::situation;
 use crate::wire;
 use crate::wire::{Ack, Age, EXTENSIONS_MAX, Extension, List, Message, Unreached, Ways};
 
-/// The maximum number of path probes per period.
+/// The maximum number of path probes per period. This keeps the cost constant however many paths are broken.
 const PROBES_PER_PERIOD: usize = 2;
 /// The minimum assumed miss rate. The estimate lags by dozens of probes, and a sudden rise in
 /// general loss must not look like a blocked path.
 const LOSS_MIN: f64 = 0.2;
-/// The time for which a member is probed after it reports this node as unreachable.
+/// The time for which a member is probed after it reports this node as unreachable. It equals the lifetime of that
+/// report.
 const WANTED: Duration = Duration::from_secs(100);
 /// The validated UDP misses in a row after which an ack over TCP shows that the member needs TCP. A mistake
 /// costs only a few streams, so this takes less evidence than the report of a blocked path.
@@ -43,7 +47,7 @@ impl Prober {
         self.paths.misses(member, Way::Streams) > 0
     }
 
-    /// Records a probe that timed out while this node was on time.
+    /// Records a probe that timed out, unless this node's own delay may be the cause.
     pub(super) fn record_path_miss(
         &mut self,
         cx: &mut Context,
@@ -70,6 +74,7 @@ impl Prober {
             // An ack over UDP distinguishes blocked TCP from a dead member.
             self.ping(cx, piggyback, member, Purpose::Path { large: false });
         } else if way == Way::Datagrams && self.paths.misses(member, way) > 0 {
+            // A ping with much gossip is large, so its loss may be due to the path's MTU.
             self.paths.want_large(cx.now, member);
         }
     }
@@ -130,7 +135,7 @@ impl Prober {
         }
     }
 
-    /// Schedules an MTU check, because a sync uses full-size datagrams.
+    /// Schedules an MTU check after an anti-entropy exchange has failed, because those use full-size datagrams.
     pub fn on_sync_failed(&mut self, cx: &Context, member: NameHash) {
         if cx.table.is_active(member) {
             self.paths.want_large(cx.now, member);
@@ -246,8 +251,8 @@ impl Prober {
     }
 }
 
-/// Whether the probed generation is still active. Infection-style spreading allows no follow-up
-/// probes.
+/// Whether the probed generation is still active. [`Spreading::Infection`] allows no follow-up probes, because they
+/// would carry extra gossip.
 fn is_monitored(cx: &Context, probe: &Probe) -> bool {
     let member = probe.target.member;
     cx.target(member) == Some(probe.target)
@@ -255,8 +260,8 @@ fn is_monitored(cx: &Context, probe: &Probe) -> bool {
         && cx.config.spreading != Spreading::Infection
 }
 
-/// A different relay for every second probe. The others use TCP, which may work where all
-/// relays fail.
+/// The relay through which to check that `member` is alive, for the path probe with this `number`. Even numbers take
+/// the relays in turn. Odd ones get `None` and use TCP, which may work where all relays fail.
 fn control_relay(cx: &Context, member: NameHash, number: u32) -> Option<NameHash> {
     let active = cx.table.active();
     let index = number as usize / 2 % active.len().max(1);
@@ -275,12 +280,15 @@ pub(super) fn pad_ping(cx: &Context, ping: &mut wire::Ping) {
 pub(super) fn pad_ack(cx: &Context, ping: &wire::Ping, ack: &mut Ack, budget: usize) {
     if ping.gossip.extensions.iter().any(Extension::is_padding) {
         let bytes = wire::encode(cx.cluster, &Message::Ack(ack.clone())).len();
+
+        // Counting the bytes beyond the budget as used keeps the padding within it.
         let spare = cx.datagram_budget() - budget.min(cx.datagram_budget());
         let extensions = std::mem::take(&mut ack.gossip.extensions);
         ack.gossip.extensions = padded(cx, extensions, bytes + spare);
     }
 }
 
+/// Adds the padding that fills a datagram of which `bytes` are used.
 fn padded(
     cx: &Context,
     extensions: List<Extension, EXTENSIONS_MAX>,

@@ -11,13 +11,13 @@ use crate::protocol::stats::{ProbeKind, Transport};
 use crate::time::Instant;
 use crate::wire::{ProbeSeq, Sender, Target};
 
-/// The maximum number of pending probes. Beyond it the oldest is dropped.
+/// The maximum number of pending probes. Beyond it the oldest is dropped. It is a generous bound on memory.
 pub const PROBES_MAX: usize = 4096;
 
 /// The reason for a probe, which determines how its result is handled.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Purpose {
-    /// The period's probe.
+    /// A regular probe for failure detection. A miss opens a suspicion.
     Scheduled,
     /// A follow-up ping during a suspicion.
     Suspicion,
@@ -48,19 +48,19 @@ pub enum Purpose {
     },
     /// A check whether a member is running, for example a dead one. A miss has no consequence.
     Contact,
-    /// A ping to a cached address.
+    /// A ping to the last known address of a former member.
     Remembered { address: SocketAddr },
-    /// A check whether the holder of a contested name is running.
+    /// A check whether a member is still running, because a joiner on this stream claims its name.
     Admission(StreamId),
     /// An early probe after a failure reported by the application.
     Early,
-    /// A fingerprint comparison.
+    /// A ping that compares the fingerprints of the two member tables.
     Check,
-    /// A direct ping of a loss test.
+    /// A direct ping that measures whether a member loses enough packets to be evicted.
     LossTest,
     /// A ping of the test of this node's own link.
     LinkTest(Transport),
-    /// Part of the recovery test after this node's eviction.
+    /// A ping that tests whether this node has recovered, after its eviction for packet loss.
     Recovery,
     /// A test of a UDP path, with a full-size datagram if `large`.
     Path { large: bool },
@@ -108,7 +108,7 @@ impl Purpose {
         }
     }
 
-    /// Whether the probe is a ping-req, which a plain ack cannot answer.
+    /// Whether the probe is a request to a relay (a ping-req), which a plain ack cannot answer.
     pub const fn is_indirect(self) -> bool {
         matches!(
             self,
@@ -116,7 +116,8 @@ impl Purpose {
         )
     }
 
-    /// Whether the ping is repeated over TCP if UDP does not reach its target.
+    /// Whether the ping is repeated over TCP if UDP does not reach its target. A miss of these pings opens no
+    /// suspicion, which would try TCP by itself.
     pub const fn falls_back_to_tcp(self) -> bool {
         matches!(
             self,
@@ -128,8 +129,8 @@ impl Purpose {
         )
     }
 
-    /// Whether the result feeds the loss estimate. Probes for others or of dead members do not,
-    /// since only their acks would count.
+    /// Whether the result feeds the loss estimate. Probes for others or of dead members do not, since a miss counts
+    /// only once its target proves to be alive, and their results would skew the estimate.
     #[must_use]
     pub const fn measures_loss(self) -> bool {
         matches!(
@@ -312,6 +313,8 @@ impl PendingProbes {
     /// The index of the probe `seq`.
     fn index(&self, seq: ProbeSeq) -> Option<usize> {
         let (first, _) = self.open.front()?;
+
+        // Sequence numbers wrap around, so they are compared by their distance from the oldest.
         let after_first = |seq: ProbeSeq| seq.0.wrapping_sub(first.0);
         let sought = after_first(seq);
         self.open

@@ -20,8 +20,8 @@ use crate::time::Instant;
 use crate::wire;
 use crate::wire::{Ack, Extension, Gossip, Message, Ping, ProbeSeq, Target, Update, WrongTarget};
 
-/// One ping in this many carries the wall clock, from which its receiver estimates clock skew. The schedule sends
-/// nine pings in eight periods, so each observed member gets its turn.
+/// One ping in this many carries the wall clock, from which its receiver estimates clock skew. The schedule repeats
+/// after nine pings, which is no multiple of this, so every member that this node regularly probes gets its turn.
 const CLOCK_PINGS: u32 = 4;
 /// The maximum size of a [`WrongTarget`] message without its record.
 const WRONG_TARGET_FIXED_BYTES: usize = 48;
@@ -203,7 +203,7 @@ pub(super) fn build_ping(
     };
     let mut gossip = piggyback.build(cx, target.member, budget, fill);
 
-    // The member that has asked for a call-back is running a diagnosis, which reports clock skew.
+    // A member that has asked to be pinged, with a call-back, is running a diagnosis, which reports clock skew.
     let calls_back = matches!(purpose, Purpose::CallBack { .. });
     if (calls_back || seq.0.is_multiple_of(CLOCK_PINGS))
         && let Some(seconds) = cx.wall.seconds(cx.now)
@@ -220,8 +220,8 @@ pub(super) fn build_ping(
     }
 }
 
-/// Builds the ack for `ping` in at most `budget` bytes. `was_quiet` is [`Context::is_quiet`] from before the ping's
-/// gossip was merged.
+/// Builds the ack for `ping` in at most `budget` bytes. `was_quiet` says whether the table had been
+/// [stable](Context::is_quiet) before the ping's gossip was merged.
 pub fn build_ack(
     cx: &mut Context,
     piggyback: &mut Piggyback,

@@ -8,8 +8,8 @@ use crate::util::sorted::SortedMap;
 
 /// The maximum number of concurrent pings for others.
 pub const RELAYING_MAX: usize = 128;
-/// The interval and burst size per requester. They allow one request per stage for the maximum
-/// number of suspicions.
+/// The interval and burst size per requester: 128 requests a second. They let a requester with the maximum of 64
+/// suspicions ask this node in every probe round of each.
 const ASKER_PAUSE: Duration = Duration::from_micros(7_812);
 pub const ASKER_BURST: u32 = 512;
 /// The interval and burst size for all requesters. When a quarter of a large cluster crashes, a

@@ -1,4 +1,7 @@
 //! Decides whom to probe and when, by the round-robin or the slotted schedule.
+//!
+//! The default, [`slots`], assigns each member a few *observers*, which probe it in turn at fixed times, their *slots*.
+//! [`round_robin`] is SWIM's original schedule, in which each node goes through all members in random order.
 
 pub(super) mod round_robin;
 pub(super) mod slots;
@@ -25,8 +28,8 @@ use crate::wire::PeriodPhase;
 /// The number of nodes per period that probe dead members, in the whole cluster: enough to heal a partition
 /// within a second.
 const CONTACTS_PER_PERIOD: f64 = 6.0;
-/// The slotted schedule adds one random ping in this many periods, to find what inconsistent rings
-/// would hide.
+/// The slotted schedule adds one random ping in this many periods, in case differing member tables leave a member
+/// without observers.
 const RANDOM_PING_PERIODS: u64 = 8;
 /// The delay before slots are recomputed, which batches membership changes.
 const SETTLE: Duration = Duration::from_millis(20);
@@ -92,6 +95,7 @@ impl Prober {
             .before
             .is_some_and(|before| before.status.is_active());
 
+        // A new process has its own timing, which is not known yet.
         if new_process {
             self.slots.heard(member, None);
         }
@@ -155,7 +159,8 @@ impl Prober {
         }
     }
 
-    /// Records the period phase that `member` reported `under_way` ago.
+    /// Records where `member` is within its probe periods, as stated in a message that was `under_way` for this long.
+    /// Its slots are timed from that.
     pub fn record_phase(
         &mut self,
         cx: &mut Context,
@@ -177,7 +182,7 @@ impl Prober {
         }
     }
 
-    /// Initialises the schedule of a preloaded table from the members' period starts.
+    /// Initialises the schedule from the members' period starts, for a simulated node that begins with a full table.
     pub fn preload_schedule(
         &mut self,
         cx: &mut Context,

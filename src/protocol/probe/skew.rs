@@ -1,18 +1,23 @@
 //! Estimates the skew of the local wall clock. Failure detection never reads a wall clock.
+//!
+//! Some pings carry their sender's wall clock. The node compares its own with the median of those, and warns if it is
+//! far off.
 
 use std::time::Duration;
 
 use crate::member::NameHash;
 use crate::time::Instant;
 
-/// The maximum number of sampled clocks.
+/// The maximum number of sampled clocks. A few are enough for a median.
 const MEMBERS_MAX: usize = 16;
 /// The lifetime of a sample.
 const HEARD_WITHIN: Duration = Duration::from_secs(120);
-/// The skews in seconds that raise and clear the warning. The gap prevents flapping.
+/// The skews in seconds that raise and clear the warning. The gap prevents flapping. Both are well above the error of a
+/// sample, which has whole seconds.
 const WRONG_FROM: i32 = 10;
 const RIGHT_BELOW: i32 = 5;
-/// The number of samples required, if the cluster has that many other members.
+/// The number of samples required, if the cluster has that many other members. One wrong peer then cannot raise the
+/// warning.
 const CLOCKS_MIN: usize = 3;
 /// A shorter stall cannot age a sample enough to raise the warning, or to keep it raised.
 const STALL_MIN: Duration = Duration::from_secs(2);
@@ -27,7 +32,7 @@ pub struct Skew {
     /// The resulting skew, cached because samples rarely change it.
     seconds: i32,
     wrong: bool,
-    /// Until then, pings may have been queued during a stall.
+    /// The time until which the pings that are read may have been queued during a stall of this node.
     backlog_until: Instant,
 }
 
@@ -91,8 +96,8 @@ impl Skew {
         self.seconds = 0;
     }
 
-    /// The seconds by which the local clock is ahead of the median of all clocks. With two middle
-    /// values the farther one counts, since either half may be right.
+    /// The seconds by which the local clock is ahead of the median of all clocks. With two middle values the farther
+    /// one counts, since either half may be right, and both should warn.
     #[must_use]
     pub fn seconds(&self) -> i32 {
         self.seconds
@@ -100,6 +105,8 @@ impl Skew {
 
     fn middle(&self) -> i32 {
         let mut ahead: Vec<i32> = self.clocks.iter().map(|clock| clock.ahead).collect();
+
+        // The local clock takes part in the median.
         ahead.push(0);
         ahead.sort_unstable();
 

@@ -4,11 +4,12 @@ use std::fmt;
 
 use crate::member::{EventRef, Generation, NodeName};
 
-/// New identities for the last at-least-once events of a local generation.
+/// New identities for the last at-least-once events of a local generation. A node that was reverted to a snapshot may
+/// have used their numbers before, so it publishes them again under an unused generation.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct Renumbering {
-    /// The first of the events. It need not exist.
+    /// The first identity that is replaced, along with all later ones of its generation. No event need have it.
     pub first: EventRef,
     /// The generation in which they are numbered from 1. The node continues in the next one.
     pub to: Generation,

@@ -1,5 +1,9 @@
 //! The evidence behind a member's status, as reported to readers.
 //!
+//! A *verdict* is the decision that a member is suspect or dead. *Phi* is the suspicion level: -log10 of the
+//! probability that a running member would be so silent. A *relay* pings the member on this node's behalf, and becomes
+//! a *witness* if it reports with a *nack* that it got no answer either. A *case* is one suspicion.
+//!
 //! Times are relative (`ago`), because evidence outlives the process whose clock measured it.
 
 use std::borrow::Cow;
@@ -30,9 +34,10 @@ pub enum AllowanceBasis {
     Steady,
     /// The member gets a multiple of its longest recent stall.
     Stalls,
-    /// This node has had no ack from the member, which gets the minimum unless a witness knows better.
+    /// This node has had no ack from the member, which gets the minimum unless a witness reports a longer stall.
     Unknown,
-    /// The application or a lost watch has also reported a failure, so the member gets the minimum.
+    /// The application has also reported a failure, or the idle connection that detects the member's exit has ended, so
+    /// the member gets the minimum.
     Reported,
     /// The member's port is closed or belongs to another process, so it gets no allowance.
     Gone,
@@ -67,7 +72,7 @@ impl Evidence {
         self.rule == Self::EXITED
     }
 
-    /// The other node that reached the verdict, if known.
+    /// The other node that reached the verdict, if known. Without a phi, `told_by` names only the sender.
     #[must_use]
     pub fn decided_by(&self) -> Option<&NodeName> {
         if self.phi > 0.0 {
@@ -173,7 +178,7 @@ pub struct ProbeReport {
 pub struct WitnessReport {
     /// The relay's name, or `None` if it is no longer listed.
     pub name: Option<NodeName>,
-    /// The phi that its nacks contributed.
+    /// The phi that its nacks contributed. One unit of phi is a factor of ten, or a decade.
     pub decades: f64,
     /// The number of nacks.
     pub answers: u32,

@@ -1,4 +1,5 @@
-//! The tests of a path diagnosis and their results.
+//! The tests and results of a path diagnosis, which checks on request that UDP and TCP work in both directions between
+//! this node and each member.
 
 use std::net::SocketAddr;
 use std::time::Duration;

@@ -1,5 +1,8 @@
 //! Proves that every awaited member has the tombstones of this node's removals.
 //!
+//! A *tombstone* is the record of a forgotten member. The *awaited* members are the active ones that are not switched
+//! off for maintenance.
+//!
 //! A ping carries the tombstones, so its ack proves their merge. All removals share the pings. They are numbered in
 //! order, and a member is sent the oldest ones that it has not acknowledged, as many as fit. One number per member
 //! therefore says which it has.
@@ -15,7 +18,7 @@ use crate::wire::Update;
 
 /// The interval between rounds of pings.
 const ROUND_INTERVAL: Duration = Duration::from_millis(200);
-/// The maximum number of members pinged in one round.
+/// The maximum number of members pinged in one round. With the interval, this limits the pings to 500 a second.
 const ROUND_MEMBERS_MAX: usize = 100;
 
 /// A tombstone that some members have not acknowledged.
@@ -52,7 +55,7 @@ impl Confirmations {
     /// Returns the serial number for a new tombstone, which the next round includes.
     pub(super) fn add(&mut self, cx: &mut Context) -> u64 {
         if cx.timers.deadline(Timer::Tombstones).is_none() {
-            // Let the push go first, so that most members only need to confirm.
+            // Let gossip push the tombstone first, so that most members only need to confirm it.
             let pause = cx.config.push_window;
             cx.timers.set(Timer::Tombstones, cx.now, pause);
         }
@@ -128,7 +131,8 @@ impl Confirmations {
         let known = tombstones.partition_point(|tombstone| tombstone.serial <= receipt.through);
         let missing = &tombstones[known..];
 
-        // A repeat is small, because the path may lose only large datagrams.
+        // After an unanswered ping, the next carries only one tombstone, because the path may lose only large
+        // datagrams.
         let count_max = if receipt.is_ping_unanswered {
             1
         } else {

@@ -1,12 +1,13 @@
 //! Keeps joiners from founding a second cluster beside a running one.
 //!
 //! Nodes that start together found their cluster by admitting each other. Two new hosts that replace members of a
-//! running cluster could do the same, before either has reached that cluster. They would then claim every key. A node
-//! that is not yet a member therefore holds join requests until it has tried all of its own seeds. It waits
-//! `join_retry` for a seed that does not answer. If a seed has said that it is probing another process with this
-//! node's name, the node waits for the result.
+//! running cluster could do the same, before either has reached that cluster. They would then act as a whole cluster,
+//! and claim every key of the hash ring. A node that is not yet a member therefore holds join requests until it has
+//! tried all of its own seeds, the addresses in its join list. It waits `join_retry` for a seed that does not answer.
+//! If a seed has said that it is probing another process with this node's name, the node waits for the result.
 //!
-//! It also waits up to 5 s for its first DNS lookups and its join command.
+//! It also waits up to 5 s for its first DNS lookups and for the command that supplies join addresses, if one is
+//! configured.
 
 use std::time::Duration;
 
@@ -98,6 +99,7 @@ impl HeldJoins {
     /// The time until which a seed may still admit this node, or `None` if joiners need wait no longer.
     fn waits_until(&self, cx: &Context, rejoin: &Rejoin, seeds: &Seeds) -> Option<Instant> {
         let until = if cx.is_downloading() {
+            // A seed is already sending its table. The deadline moves on for as long as that lasts.
             cx.now + cx.config.join_retry
         } else if self.awaits_lookup && cx.now < self.started_at + LOOKUP_WAIT {
             self.started_at + LOOKUP_WAIT

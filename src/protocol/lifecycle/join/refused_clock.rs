@@ -1,7 +1,8 @@
 //! Notices that the cluster refuses this node, because its generation comes from a clock that is ahead.
 //!
-//! A joiner simply stays outside. A seed is ready without an admission, and would accept events that its
-//! peers drop. After a refusal it therefore keeps sending join requests, and does not answer as a member until the
+//! A generation is normally the start time, and members refuse one that is over a day ahead. A refused joiner simply
+//! stays outside. A *seed*, through which the others join, is ready without an admission, and would accept events that
+//! its peers drop. After a refusal it therefore keeps sending join requests, and does not answer as a member until the
 //! refusals end.
 
 use std::net::SocketAddr;
@@ -11,11 +12,13 @@ use crate::protocol::context::{Context, RunState};
 use crate::protocol::interface::effects::RefusalReason;
 use crate::time::Instant;
 
-/// The probe periods for which a refusal counts.
+/// The probe periods for which a refusal counts. The node answers as a member again if no further one arrives in that
+/// time.
 const VALID_PERIODS: u32 = 15;
-/// The probe periods after a refusal in which this node asks only the refusing peer again.
+/// The probe periods after a refusal in which this node asks only the refusing peer again. After that, it asks random
+/// members, in case that peer has gone.
 const REPEAT_PERIODS: u32 = 5;
-/// The probe periods within which a joiner that has accepted its seed probes it.
+/// The probe periods within which a joiner probes its seed, if it has accepted the seed's generation.
 const PROBED_PERIODS: u32 = 3;
 /// The shortest probe period by which the age of a refusal is measured.
 const PERIOD_MIN: Duration = Duration::from_secs(1);
@@ -50,7 +53,8 @@ impl RefusedClock {
         self.refuser_within(cx, REPEAT_PERIODS)
     }
 
-    /// Whether the cluster refuses this node because its clock is ahead.
+    /// Whether the cluster refuses this node because its clock is ahead. A joiner goes by the answer to its latest
+    /// join. A ready node may never be admitted, so its refusals expire instead.
     pub fn is_ahead(&self, cx: &Context) -> bool {
         match cx.run_state {
             RunState::Joining => self.at_latest_join,

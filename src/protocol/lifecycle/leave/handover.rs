@@ -1,4 +1,5 @@
-//! Delays a departure until the other members have stored the local events.
+//! Delays a leave or restart until the other members have stored the user events that this node has published. This
+//! wait is the *handover*.
 //!
 //! Members ignore the events of a node that has left, so the announcement must come last. A leave also
 //! gives the last change of the metadata a probe period to spread, because nobody can fetch it from a
@@ -17,7 +18,7 @@ use crate::protocol::lifecycle::rejoin::Rejoin;
 use crate::time::Instant;
 use crate::util::situation;
 
-/// The time left for the announcement after a handover that used up the timeout.
+/// The time left for the announcement after a handover that used up the timeout. It allows three rounds of pings.
 const ANNOUNCEMENT_MIN: Duration = Duration::from_millis(300);
 
 /// A departure that has not been announced.
@@ -64,8 +65,9 @@ impl Handover {
         self.pending.is_some()
     }
 
-    /// Ends the handover if it is complete or cannot continue. Returns the departure to announce,
-    /// and the timeout of the announcement.
+    /// Ends the handover if it is complete or cannot continue. Returns the departure to announce, and the timeout of
+    /// the announcement. `is_outsider` says that this node is not a member at present, so that it does not wait for
+    /// anything to spread by gossip.
     pub fn end(
         &mut self,
         cx: &mut Context,
@@ -88,7 +90,7 @@ impl Handover {
 
         if cx.run_state != RunState::Leaving && !remaining.is_zero() && is_incomplete {
             situation::note_if("outsider-hands-over", || is_outsider);
-            // This runs after every command, but the retries are hurried only once per round.
+            // This runs after every command, but the unacknowledged events are sent again only once per `ROUND`.
             if cx.timers.deadline(Timer::Leave).is_none() {
                 cx.timers.set(Timer::Leave, cx.now, remaining.min(ROUND));
                 events.hurry_retries(cx);

@@ -1,11 +1,14 @@
 //! Keeps what this node knew of its cluster before its latest search: whether it was a member, whether its peers were
 //! running, and which of them had left.
+//!
+//! A node *searches* for its cluster after a restart or a long suspension. The *last view* is what the previous run
+//! saved about that cluster.
 
 use crate::member::{NameHash, NodeName, Remembered, Status};
 use crate::protocol::context::Context;
 use crate::protocol::interface::saved::{LastView, PeerRole, Peers};
 
-/// The maximum number of members that are saved after their leave. The latest stay.
+/// The maximum number of members that are saved after their leave. The latest stay. It only bounds the saved state.
 pub(super) const LEFT_MAX: usize = 256;
 
 /// The past of this node's membership.
@@ -28,8 +31,8 @@ impl History {
         self.forgotten = view.seen(PeerRole::Forgotten);
     }
 
-    /// The restored view, with the members that have left in this run. The next run would otherwise take them for
-    /// newcomers.
+    /// The view to save if this run has not found its cluster: the restored one, plus the members that have left in
+    /// this run. The next run would otherwise take those for newcomers.
     pub(super) fn inherited_view(&self, cx: &Context) -> Option<LastView> {
         let mut view = LastView {
             peers: self.peers?,
@@ -76,6 +79,7 @@ impl History {
 
     /// Stops counting members as having left earlier once they are back. Runs once per period.
     pub fn note_returns(&mut self, cx: &Context) {
+        // A member that has announced a restart may be a pod that is being removed, so it does not count as back.
         let is_back = |member| cx.table.is_active(member) && !cx.has_announced_restart(member);
         self.left.retain(|name| !is_back(name.hash()));
     }

@@ -21,12 +21,15 @@ impl Rejoin {
 
     /// The last view to save for the next run. `None` if this node has never been a member.
     pub fn last_view(&self, cx: &Context) -> Option<LastView> {
-        // A run that has not found its cluster passes on the view that it restored.
+        // A run that has not found its cluster knows no better than the previous one, and passes on the view that it
+        // restored.
         let mut known = if self.search.has_table() {
             Some(self.departed_members(cx))
         } else {
             self.history.inherited_view(cx)
         };
+
+        // Either view says that peers were running, if any is active now and not switched off for maintenance.
         if cx.awaited_members().next().is_some() {
             known.get_or_insert_default().peers = Peers::Running;
         }
@@ -60,7 +63,8 @@ impl Rejoin {
         view
     }
 
-    /// The members that have left or may have been scaled down, the latest first.
+    /// The members that have left, the latest first. They include those that have announced a restart, where that may
+    /// mean a removal by a [scale-down](super::scale_down).
     fn left_to_save(&self, cx: &Context) -> Vec<NodeName> {
         let shown = cx
             .table
@@ -81,7 +85,7 @@ impl Rejoin {
         in_this_run.chain(in_earlier_runs).take(LEFT_MAX).collect()
     }
 
-    /// The forgotten members that are still cached as hidden peers, in case they were only cut off.
+    /// The forgotten members whose addresses this node still pings, in case they were only cut off.
     fn forgotten_to_save(&self, cx: &Context) -> Vec<Remembered> {
         let forgotten = self.cache.iter(cx.now).filter(|(member, peer)| {
             let entry = cx.table.get(*member);
@@ -91,7 +95,7 @@ impl Rejoin {
         forgotten.map(|(_, peer)| peer).collect()
     }
 
-    /// The missing peers that the next run must expect too.
+    /// The peers that this run is still searching for, so that the next run waits for them too.
     fn awaited_to_save(&self, cx: &Context) -> Vec<NodeName> {
         if !self.search.is_active() || self.history.peers() != Peers::Running {
             return Vec::new();

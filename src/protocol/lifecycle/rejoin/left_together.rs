@@ -1,7 +1,7 @@
-//! Brings together nodes that left at the same time, and start again without their seed.
+//! Brings together nodes that left at the same time, and start again while no *seed*, or join address, answers.
 //!
 //! Each of them has seen the others leave, so none has saved another as a member. They save each other in a role of
-//! their own instead, and these peers are not cached.
+//! their own instead, and these peers stay out of the [`peer_cache`](super::peer_cache), which would ping them.
 //!
 //! A node must not simply ping such a peer. The host may have moved to another cluster, with its name, node id and
 //! address. A ping would make it join the sender, and would merge the two clusters. A node therefore only announces
@@ -22,8 +22,10 @@ use crate::wire::Message;
 
 /// The maximum number of these peers that are saved. Those that left last stay.
 pub const LEFT_TOGETHER_MAX: usize = 256;
-/// A peer that left more than this time before this node cannot have seen this node leave.
+/// A peer that left more than this time before this node cannot have seen this node leave. It is a generous bound on
+/// the length of a leave.
 const LEFT_WITHIN: Duration = Duration::from_secs(30);
+/// The number of peers contacted per probe period, which spreads a long list over time.
 const ANNOUNCEMENTS_PER_PERIOD: usize = 16;
 /// The longest pause between two passes over the peers. A peer that starts later announces its own return.
 const PAUSE_MAX: Duration = Duration::from_secs(30);

@@ -20,9 +20,10 @@ use crate::wire::{Extension, Fingerprint, Flags, Gossip, Target};
 
 /// The maximum number of hidden peers. The most recently seen stay.
 pub const ADDRESSES_MAX: usize = 256;
-/// The number of cached addresses probed per period by the whole cluster.
+/// The number of cached addresses probed per period by the whole cluster. Each node takes its share, so the traffic
+/// does not grow with the cluster.
 const CONTACTS_PER_PERIOD: f64 = 6.0;
-/// The silence after which an address is probed less often.
+/// The silence after which an address is probed less often. By then it is unlikely to be a restart or a short cut.
 const SLOW_PROBES_AFTER: Duration = Duration::from_secs(600);
 /// The probe interval for such an address.
 const SILENT_PAUSE: Duration = Duration::from_secs(30);
@@ -146,6 +147,7 @@ impl PeerCache {
         is_replaced: impl Fn(NameHash, bool) -> bool,
     ) -> usize {
         self.peers.retain(|&member, cached| {
+            // A forgotten peer is dropped after the retention. Any other is only hidden then, and still probed.
             let has_expired = cached.was_forgotten && cached.silence(now) >= retention;
             !has_expired && !is_replaced(member, cached.member.stored)
         });
@@ -248,6 +250,7 @@ impl PeerCache {
     /// of a partition. If both sides forgot each other and kept no address, neither would ping the other after the
     /// repair.
     pub fn before_forgetting(&mut self, cx: &Context, member: NameHash) {
+        // The table's entries include the dead and departed members, whereas its size counts only the active ones.
         let is_half_gone = cx.table.iter().count() >= 2 * cx.table.size();
         if is_half_gone {
             self.cache_dead_member(cx, member);
@@ -330,8 +333,9 @@ impl PeerCache {
             flags: Flags { quiet: false },
             ..Gossip::default()
         };
-        // The mark tells a new process at a forgotten member's address not to wait for this cluster. A node that
-        // is still trying a seed omits it, because that process may be the rebuilt seed, which this node will join.
+        // A ping normally makes a lone process wait for the sender's cluster. This extension tells a new process at a
+        // forgotten member's address not to. A node that is still trying a join address omits it, because that process
+        // may be the rebuilt seed, which this node will join.
         if !self.is_acquainted(cx, member) && !seeds.is_trying_any() {
             let mark = Extension::mark(Extension::TARGET_FORGOTTEN);
             gossip.extensions.push(mark);

@@ -39,6 +39,8 @@ impl ScaleDowns {
         };
 
         let dead = cx.table.dead().iter().copied();
+
+        // A member that the previous run already saved as having left need not wait again.
         dead.filter(|&member| self.may_include(cx, member))
             .filter(|&member| is_long_dead(member) || history.has_left_earlier(member))
             .collect()

@@ -50,9 +50,11 @@ const SEARCH_TIME: Duration = Duration::from_secs(10);
 pub(super) const RETURN_TIMEOUT: Duration = Duration::from_secs(30);
 /// The time for which a minority waits for the rest. An uplink that starts after its hosts needs a minute or two.
 const MINORITY_TIME: Duration = Duration::from_mins(3);
-/// The probe periods for which a node that has a usable table still waits for its missing peers.
+/// The probe periods for which a node that has a usable table still waits for its missing peers. Saved peers are pinged
+/// in one round per period, so this allows one more round and its replies.
 const SETTLE_PERIODS: f64 = 1.5;
-/// The probe periods after which a node in a minority asks for a table again.
+/// The probe periods after which a node in a minority asks for a table again. The pause keeps it from downloading the
+/// same partial table continuously.
 const MINORITY_PAUSE_PERIODS: u32 = 3;
 /// Peers last seen within this time of each other were lost together.
 const LOST_TOGETHER: Duration = Duration::from_secs(1);
@@ -287,7 +289,8 @@ impl Search {
         search: &Progress,
     ) -> bool {
         // The reply to a join only announces large metadata, which this node then fetches. If the search ended before
-        // that had arrived, the node would find none of those members' services, and would claim their keys.
+        // that had arrived, the node would find none of those members' services, and would claim their keys on the hash
+        // ring.
         let has_settled = search.settles_at.is_some_and(|at| search.now >= at)
             && !cx
                 .announced

@@ -6,8 +6,9 @@
 //! is absent. Nodes that join through A do the same. Their agents return an error instead of an empty result, and
 //! refuse to list all services. A node that had left awaits only the restarts that were announced.
 //!
-//! An ephemeral peer is not expected to return. It is dropped after its retention, as it would have been
-//! without the restart. A node that reaches nobody drops none, because it may be the one that is cut off.
+//! An *ephemeral* peer has asked to be forgotten soon after it stops, and is not expected to return. It is dropped
+//! after its retention, as it would have been without the restart. A node that reaches nobody drops none, because it
+//! may be the one that is cut off.
 //!
 //! A peer that was down for maintenance keeps its window, so that its absence raises no alert.
 //!
@@ -172,6 +173,8 @@ impl TimeLimits {
                 && !cache.was_renamed(member)
                 && (is_missing(cx, member) || cx.lacks_metadata(member))
         };
+
+        // This runs after every command, so it checks only the end of the list.
         let restarting = &mut self.restarting;
         while restarting.last().is_some_and(|&member| !is_awaited(member)) {
             restarting.pop();

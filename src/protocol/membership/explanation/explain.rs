@@ -1,4 +1,8 @@
 //! Builds explanations of a member's status from the ledger.
+//!
+//! The [ledger](super::ledger) holds the recorded evidence. A *rule* is the word that tells readers why a member has
+//! its status, such as `own` for this node's verdict or `told` for a received one. The
+//! [`membership`](crate::protocol::membership) module defines phi, witnesses and the thresholds.
 
 use std::borrow::Cow;
 use std::time::Duration;
@@ -22,7 +26,8 @@ use crate::protocol::table::Entry;
 use crate::time::Instant;
 use crate::util::sorted::SortedSet;
 
-/// The number of latest probes in a suspicion report.
+/// The number of latest probes in a suspicion report. Like the next limit, it keeps the report short, because verdicts
+/// and their events carry it.
 const REPORTED_PROBES_MAX: usize = 16;
 /// The number of witnesses in a suspicion report, by descending phi.
 const REPORTED_WITNESSES_MAX: usize = 12;
@@ -101,7 +106,8 @@ impl Membership {
         })
     }
 
-    /// The rule behind the status of `member`, when it applied, and who reported it.
+    /// The rule behind the status of `member`, when it applied, and who reported it. The first source that accounts for
+    /// the shown status wins: this node's verdict, its isolation, an ack, and finally gossip.
     fn reason(
         &self,
         cx: &Context,
@@ -154,6 +160,7 @@ impl Membership {
         let awake = cx.health.awake(now);
         let (phase, since) = match suspicion.phase {
             Phase::Open => (CasePhase::Open, None),
+            // Loss is ruled out, but the member is not suspect while a stall could explain its silence.
             _ if !suspicion.is_announced => (CasePhase::Open, None),
             Phase::Suspect { since } => (CasePhase::Suspect, Some(since)),
             Phase::Final { since, .. } => (CasePhase::Final, Some(since)),
@@ -233,15 +240,15 @@ impl Membership {
     }
 }
 
-/// The phi from this node's own misses and the phi from nacks.
+/// The phi from this node's own missed pings, and the phi from the nacks of relays.
 pub(super) fn phi_by_source(cx: &Context, member: NameHash, suspicion: &Suspicion) -> (f64, f64) {
     let mut own = 0.0;
     let mut witnessed = 0.0;
-    for (observer, decades) in suspicion.tallies() {
+    for (observer, phi) in suspicion.tallies() {
         if observer == cx.local.hash {
-            own += decades;
+            own += phi;
         } else if observer != member {
-            witnessed += decades;
+            witnessed += phi;
         }
     }
     (own, witnessed)
@@ -265,7 +272,7 @@ fn witnesses_of(
         .iter()
         .map(|note| WitnessReport {
             name: cx.name_of(note.witness),
-            decades: counted(note).map_or(0.0, |(_, decades)| decades),
+            decades: counted(note).map_or(0.0, |(_, phi)| phi),
             answers: note.answers,
             miss_rate: note.miss_rate,
             ago: now.since(note.at),

@@ -4,7 +4,8 @@
 //! under suspicion gets its own ledger. Reports are computed only on request.
 //!
 //! A node keeps evidence for 256 members, its last 64 verdicts and the last 256 changes from peers. Forgetting a member
-//! drops its evidence.
+//! drops its evidence. Nothing here influences a status, so the sizes only trade memory against the detail of an
+//! explanation.
 
 mod notes;
 pub mod traffic;
@@ -36,7 +37,7 @@ const REMOTE_VERDICTS_MAX: usize = 256;
 pub const PROBES_MAX: usize = 32;
 /// Samples of phi kept for each member.
 pub const PHI_SAMPLES_MAX: usize = 16;
-/// Accusations kept for each member.
+/// Accusations kept for each member. An accusation is a received claim that the member is suspect or dead.
 pub const ACCUSATIONS_MAX: usize = 8;
 /// The number of senders kept per accusation. The earliest stay.
 const SENDERS_MAX: usize = 3;
@@ -99,7 +100,7 @@ pub struct RemoteVerdict {
     pub at: Instant,
     /// The resulting member state.
     pub claim: StatusClaim,
-    /// Whether the change was an eviction.
+    /// Whether the member was declared dead for heavy packet loss.
     evicted: bool,
     revision: u64,
 }
@@ -145,7 +146,7 @@ struct Routine {
     revision: u64,
 }
 
-/// All ledgers of a node.
+/// All ledgers of a node. Each entry has a revision, by which a reader finds the members whose explanation has changed.
 #[derive(Clone, Debug, Default)]
 pub struct Ledgers {
     routine: Ring<Routine, ROUTINE_MAX>,
@@ -339,7 +340,7 @@ impl Ledgers {
         let own = self.get(member).map(|ledger| ledger.probes.iter());
         let mut notes: Vec<ProbeNote> = routine.chain(own.into_iter().flatten().copied()).collect();
 
-        // Probes are recorded in order of completion.
+        // Probes are recorded in order of completion, and in two buffers.
         notes.sort_by_key(|note| note.sent_at);
         let surplus = notes.len().saturating_sub(PROBES_MAX);
         notes.split_off(surplus)
@@ -352,6 +353,7 @@ impl Ledgers {
         let kept = history.map(|history| history.accusations.iter());
         let mut notes: Vec<AccusationNote> = kept.into_iter().flatten().copied().collect();
 
+        // A claim that changed the status is also among the remote verdicts, even if the member had no ledger then.
         let received = self.remote_verdict.iter();
         for incoming in received.filter(|incoming| incoming.member == member) {
             let note = AccusationNote::of(incoming.by, incoming.claim, incoming.at);
@@ -457,6 +459,7 @@ impl Ledgers {
             .map(|(member, _)| member)
     }
 
+    /// The ledger of `member` for writing, which is created if necessary. Call [`Self::make_room`] afterwards.
     fn ledger(&mut self, member: NameHash) -> &mut Ledger {
         self.revision += 1;
         let ledger = self.members.get_or_insert_with(member, Default::default);
@@ -468,6 +471,7 @@ impl Ledgers {
         self.ledger(member).history.get_or_insert_default()
     }
 
+    /// Evicts the least recently written ledger, if there are too many.
     fn make_room(&mut self) {
         if self.members.len() <= LEDGERS_MAX {
             return;

@@ -1,4 +1,6 @@
-//! Records which node reached each verdict, so that every node can explain it.
+//! Records which node reached each verdict, so that every node can explain it. This *origin* of a suspect or dead
+//! status names the deciding node, its phi and its witnesses, and whether it saw the process exit. It is gossiped along
+//! with the status.
 //!
 //! A node that learned the status from a join or from anti-entropy may know only which peer sent it.
 
@@ -52,6 +54,7 @@ pub fn record_own(
     adopt(cx, gossip, member, claim, origin);
 }
 
+/// Stores `origin`, unless the claim has one already. Only an origin that reports an exit replaces another.
 fn adopt(
     cx: &mut Context,
     gossip: &mut Disseminator,
@@ -59,7 +62,8 @@ fn adopt(
     claim: StatusClaim,
     origin: VerdictOrigin,
 ) {
-    // If the member was suspect already, no table change follows that would push the exit.
+    // An exit is news even if the member was suspect already. The table does not change then, so nothing else would
+    // gossip it.
     if cx.store_origin(member, claim, origin) && cx.is_suspect(member) && cx.has_exited(member) {
         gossip.publish(cx, member, Form::Status, Urgency::Verdict);
     }
@@ -81,6 +85,8 @@ pub(super) fn attribute(cx: &Context, member: NameHash, mut evidence: Evidence) 
 /// The origin of the current status of `name`, with names resolved.
 pub fn decision(cx: &Context, name: &NodeName) -> Option<Decision> {
     let origin = cx.verdict_origin(name.hash())?;
+
+    // An origin names its witnesses by only half of their name hash.
     let resolve = |half| {
         let mut members = cx.table.iter().map(|(member, _)| member);
         cx.name_of(members.find(|&member| NameHashHigh::of(member) == half)?)

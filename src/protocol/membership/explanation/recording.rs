@@ -1,4 +1,5 @@
-//! Writes evidence to the ledger.
+//! Writes probe results, phi samples, verdicts and refutations to the [ledger](super::ledger), from which a member's
+//! status is explained later. The [`membership`](crate::protocol::membership) module defines the terms.
 
 use std::time::Duration;
 
@@ -14,7 +15,8 @@ use crate::protocol::stats::ProbeOutcome;
 use crate::protocol::table::Change;
 
 impl Membership {
-    /// Counts a finished probe and records it.
+    /// Records a finished probe in the ledger, and also counts it in the metrics and for the judgement of this node's
+    /// own link.
     pub fn count_probe(&mut self, cx: &mut Context, probe: &Probe, outcome: ProbeOutcome) {
         cx.stats.probes.add((probe_kind(probe.purpose), outcome), 1);
         self.link.on_probe(cx, probe, outcome);
@@ -47,6 +49,8 @@ impl Membership {
         }
 
         let answered = !matches!(outcome, ProbeOutcome::Missed | ProbeOutcome::Void);
+
+        // Zero stands for no answer, so an answer takes at least a microsecond.
         let round_trip = if answered {
             cx.now.since(probe.sent_at).as_micros().max(1)
         } else {
@@ -148,6 +152,7 @@ impl Membership {
         change: &Change,
     ) -> Evidence {
         if change.before != Some(change.after) {
+            // A death that adds a strike is an eviction for packet loss.
             let evicted = change.after.status == Status::Dead
                 && change
                     .before
@@ -177,6 +182,8 @@ impl Membership {
         let Some(entry) = cx.table.get(member) else {
             return;
         };
+
+        // There is something to refute only if this node has shown the member as dead or suspect.
         let lifted = match self.suspicions.get(&member) {
             _ if entry.isolated_verdict => Status::Dead,
             Some(suspicion) if suspicion.is_announced => Status::Suspect,
@@ -186,6 +193,7 @@ impl Membership {
         let incarnation = entry.record.claim.incarnation;
         let last = self.ledgers.last_probe(member);
         let (how, by) = match last.map(|note| (note.way, note.outcome, note.other)) {
+            // A nack clears the member if it says that the relay had an ack after the suspicion began.
             Some((ProbeWay::Relayed, ProbeOutcome::Nacked, relay)) => {
                 (Refutation::Witnessed, Some(relay))
             }
@@ -193,6 +201,7 @@ impl Membership {
                 (Refutation::Relayed, Some(relay))
             }
             Some((_, ProbeOutcome::Acked | ProbeOutcome::Late, _)) => (Refutation::Answered, None),
+            // No probe of the member was answered, so it must have replied as a relay for another probe.
             _ => (Refutation::Relaying, None),
         };
 

@@ -1,11 +1,13 @@
-//! The phi shown to readers, which agrees with the member's status.
+//! The phi shown to readers, which agrees with the member's status. Phi is the suspicion level: -log10 of the
+//! probability that a running member would be so silent.
 //!
 //! Only a few observers probe a given member. While one of them holds a suspicion, it shows the
 //! phi that it has accrued. All other nodes have only forwarded heartbeats, which are weak
 //! evidence, and the observers' verdict, which carries their phi or at least proves a threshold.
 //!
-//! The phi of an alive member stays below `phi_suspect` during its allowance. Missing heartbeats alone raise it to
-//! at most half of `phi_suspect`.
+//! The phi of an alive member stays below `phi_suspect` during its
+//! [allowance](crate::protocol::membership::status::allowance), the silence that a stall could explain. Missing
+//! heartbeats alone raise it to at most half of `phi_suspect`.
 //!
 //! | Status | Phi on every node |
 //! |---|---|
@@ -24,7 +26,8 @@ use crate::protocol::membership::status::detector::death_threshold;
 use crate::protocol::table::Entry;
 use crate::time::Instant;
 
-/// Heartbeats per period that come from random pings and their acks rather than by forwarding.
+/// Heartbeats per period that come from random pings and their acks rather than by forwarding. The schedule sends one
+/// random ping in eight periods, and both the ping and its ack carry a heartbeat.
 const DIRECT_HEARTBEATS: f64 = 0.25;
 
 impl Membership {
@@ -49,7 +52,8 @@ impl Membership {
         let floor = decided.max(threshold);
 
         let phi = match self.suspicions.get(&member) {
-            // Loss may be ruled out while a stall could still explain the silence.
+            // Packet loss may be ruled out while a stall could still explain the silence. The likelier cause counts,
+            // which is the one with the lower phi.
             Some(suspicion) if status == Status::Alive => suspicion
                 .phi()
                 .min(self.stall_phi(cx, member, suspicion, now)),
@@ -78,5 +82,7 @@ pub(super) fn silence_phi(cx: &Context, entry: &Entry<ArrivalWindow>, now: Insta
     let periods = (members / sent * libm::log(members)).max(1.0) / (1.0 - cx.loss.share());
     let (interval, _) = entry.arrivals.intervals();
     let mean_age = (periods * cx.config.probe_period.as_secs_f64()).max(interval.as_secs_f64());
+
+    // With an exponential tail, P(age > t) = exp(-t / mean), so phi = log10(e) * t / mean.
     (LOG10_E * now.since(entry.counted_at).as_secs_f64() / mean_age).min(PHI_MAX)
 }

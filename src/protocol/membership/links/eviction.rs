@@ -1,11 +1,12 @@
 //! Evicts members with heavy packet loss, and quarantines this node when it is evicted.
 //!
-//! An *eviction* is a death with one more *strike*, which no ordinary refutation undoes. It follows a
-//! [loss test](member_loss). The evicted member waits out a [quarantine](super::quarantine), and returns once its
-//! probes are answered.
+//! An *eviction* is a death that also raises the member's count of *strikes*, so that no ordinary refutation undoes it.
+//! It follows a [loss test](member_loss). The evicted member waits out a [quarantine](super::quarantine), and returns
+//! once its probes are answered.
 //!
-//! An eviction needs three witnesses, and one peer that reaches the member reliably prevents it. Two agents on one bad
-//! host can therefore protect each other.
+//! The test pings the member through other members, the *relays*. An eviction needs three relays that report failures,
+//! and one peer that reaches the member reliably prevents it. Two agents on one bad host can therefore protect each
+//! other.
 
 use rand::seq::IndexedRandom;
 
@@ -26,13 +27,14 @@ use crate::time::Instant;
 use crate::util::situation;
 use crate::wire::{Nack, RelayedAck};
 
-/// The maximum number of concurrent loss tests. A skipped one starts at its next trigger.
+/// The maximum number of concurrent loss tests. A skipped one starts at its next trigger. The limit is low, because
+/// each test sends dozens of probes per round.
 const LOSS_TESTS_MAX: usize = 4;
 /// The rule by which a lossy member is declared dead.
 pub const RULE: &str = ledger::DEGRADED;
 
 impl Membership {
-    /// Keeps the statistics of a suspicion that an ack has closed.
+    /// Keeps the statistics of a suspicion that an ack has closed, and starts a loss test if they show too many misses.
     pub(in crate::protocol::membership) fn record_closed(
         &mut self,
         cx: &mut Context,
@@ -117,6 +119,8 @@ impl Membership {
             if test.is_answering(cx.now) {
                 test.panel.on_nack(nack.sender.member);
             }
+
+            // A relay that loses many packets itself says little about the member.
             if misses < RELAY_MISSES_MAX {
                 test.failed(nack.seq, nack.sender.member, cx.now);
             }
@@ -181,6 +185,8 @@ impl Membership {
         let Some(test) = self.loss_tests.get_mut(&member) else {
             return;
         };
+
+        // This node has stalled, so the recent results may reflect its own delay.
         if punctuality == Punctuality::Late {
             test.excuse();
         }
@@ -204,7 +210,8 @@ impl Membership {
             Finding::Cleared => self.drop_loss_test(cx, member),
             // Members in maintenance are not evicted.
             Finding::Lossy if cx.in_maintenance(member) => self.drop_loss_test(cx, member),
-            // A neighbour has appeared since the test began. The next test asks it.
+            // A member of the same zone or region has appeared since the test began. It may show that only the link
+            // between sites is lossy, so the decision is left to the next test, which asks it.
             Finding::Lossy
                 if !test.panel.has_neighbours()
                     && !neighbours(cx, &self.deferred, member).is_empty() =>
@@ -258,6 +265,8 @@ impl Membership {
         claim: StatusClaim,
     ) {
         self.quarantine = Some(Quarantine::new(claim.strikes, cx.now));
+
+        // This node's own packet loss explains the probes that it has missed.
         self.suspicions.clear();
         self.publish_own_claim(cx, gossip, claim);
     }

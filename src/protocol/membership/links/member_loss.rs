@@ -4,6 +4,10 @@
 //! suspicion. A node that suspects it, or sees more misses than the network explains, therefore
 //! probes it repeatedly through a [`Panel`] of relays. Failures count only between nearby acks, so a pause is not
 //! mistaken for loss.
+//!
+//! A *relay* pings the member for this node, and replies with an ack or, if it gets no answer, a *nack*. The *miss
+//! rate* is the share of a node's probes that time out. *Phi* is -log10 of the probability that a result is due to
+//! chance.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -16,25 +20,30 @@ use crate::wire::{ProbeSeq, Target};
 
 /// The interval between probe rounds.
 pub const ROUND: Duration = Duration::from_millis(200);
-/// Relays asked in a round while the member is silent.
+/// The relays asked in a round while the member is silent. Few are enough to notice when it answers again.
 const RELAYS_OF_SILENT: usize = 2;
 /// The delay before a result counts, which allows for late acks. A result also needs a timely ack
 /// within this time both before and after it.
 pub const MATURITY: Duration = Duration::from_millis(1500);
-/// The timeout of an inconclusive test.
+/// The timeout of an inconclusive test. A member whose loss is close to the threshold needs hundreds of results, which
+/// take about 10 s.
 const LENGTH_MAX: Duration = Duration::from_secs(30);
-/// The miss rate from which a relay's nacks are ignored.
+/// The miss rate from which a relay's nacks are ignored. Its own loss could explain them.
 pub const RELAY_MISSES_MAX: f64 = 0.3;
-/// The ack rate below which a member is lossy: in absolute terms, and relative to this node's.
+/// The ack rate below which a member is lossy: in absolute terms, and relative to this node's. The first lies below the
+/// 49 % of round trips that succeed at 30 % packet loss, which must evict nobody. The second applies where the whole
+/// network is worse still.
 const LOSSY_SHARE: f64 = 0.42;
 const LOSSY_OF_USUAL: f64 = 0.6;
-/// The phi with which a higher ack rate must be ruled out.
+/// The phi with which a higher ack rate must be ruled out. It is about as strict as the threshold for an ordinary
+/// death.
 const EVICTION_PHI: f64 = 9.0;
-/// Distinct relays that must have failed to get an answer.
+/// Distinct relays that must have failed to get an answer. One bad path must not evict a member.
 pub const WITNESSES: usize = 3;
 /// The number of results needed to clear the member.
 const RESULTS_MIN: usize = 8;
-/// The phi of a closed suspicion's ack rate that starts a test.
+/// The phi of a closed suspicion's ack rate that starts a test. Chance reaches it about once in 300 times, and a
+/// needless test costs only a few probes.
 const START_PHI: f64 = 2.5;
 /// The maximum number of results waiting to count. A test produces fewer.
 const PENDING_MAX: usize = 512;
@@ -92,8 +101,8 @@ impl LossTest {
         }
     }
 
-    /// The number of relays for this round. For a silent member, an `open` suspicion already asks
-    /// enough.
+    /// The number of relays for this round. A silent member needs none if a suspicion of it is `open`, because that
+    /// already asks enough.
     #[must_use]
     pub fn relays(&self, now: Instant, open: bool) -> usize {
         match self.is_answering(now) {
@@ -169,7 +178,7 @@ impl LossTest {
             .iter()
             .filter(|outcome| outcome.failed.is_none());
         let share = (self.answers + waiting.count()) as f64 / results.max(1) as f64;
-        // The threshold lies a little below the midpoint between the two ack rates.
+        // The threshold lies a little below the midpoint between the lossy and the usual ack rate.
         let answers_well = results >= RESULTS_MIN && share > 0.45 * (lossy + usual);
 
         situation::note_if("one-relay-clears-a-member", || {
@@ -212,6 +221,7 @@ impl LossTest {
             }
         }
 
+        // An ack is kept for as long as a pending failure could be near it, with a margin.
         let is_old = |&at: &Instant| now.since(at) > 3 * MATURITY;
         while self.answered.front().is_some_and(is_old) {
             self.answered.pop_front();
@@ -289,17 +299,22 @@ impl ClosedSuspicion {
 /// -log10 of the probability of at most `answers` successes in `results` trials with success rate
 /// `share`.
 pub fn binomial_phi(results: usize, answers: usize, share: f64) -> f64 {
+    // The logarithms below need a rate that is neither 0 nor 1.
     let share = share.clamp(1e-6, 1.0 - 1e-6);
     let (n, k) = (results as f64, answers as f64);
+
+    // A result at or above the mean is no evidence of loss.
     if k >= n * share {
         return 0.0;
     }
 
+    // This is the logarithm of the probability of exactly k successes.
     let ln_term = libm::lgamma(n + 1.0) - libm::lgamma(k + 1.0) - libm::lgamma(n - k + 1.0)
         + k * libm::log(share)
         + (n - k) * libm::log1p(-share);
 
-    // Downwards each term is the one above times k / (n - k + 1) * (1 - share) / share < 1.
+    // Sum the terms for k, k - 1, ..., 0, relative to the first. Each is the previous one times k / (n - k + 1) * (1 -
+    // share) / share, which is below 1, so nothing overflows.
     let mut sum = 1.0;
     let mut term = 1.0;
     for answers in (1..=answers).rev() {

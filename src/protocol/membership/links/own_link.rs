@@ -1,8 +1,8 @@
 //! Finds out whether this node's own link is faulty, and marks the node if so.
 //!
 //! A link is faulty if it fails a [link test](diagnosis), which [lost probes](probe_log) to two peers start, or if it
-//! has repeated [`outages`]. The [`mark`] is [`Attribute::LinkFault`]. Lookups prefer the instances of other members,
-//! but no status changes. Loss that proves no fault is only [`report`]ed.
+//! has repeated [`outages`]. The node then publishes a [`mark`] in its metadata, [`Attribute::LinkFault`]. Lookups
+//! prefer the instances of other members, but no status changes. Loss that proves no fault is only [`report`]ed.
 //!
 //! Only the node itself can compare all its paths, so no other member sets or questions a mark. A link that
 //! is bad enough for an [`eviction`](super::eviction) may not even carry the mark.
@@ -10,16 +10,16 @@
 //! A test takes 2 to 40 s, and an overloaded node starts none. A node is usually marked after 15 s at 50 % loss,
 //! and after 30 s at 15 %. With `mark_faulty_link` off, it still tests its link and reports the fault.
 //!
-//! Stalls, suspends and one or two cuts cause no mark. Neither does any fault of a node that has only one peer on
-//! another host, or whose peers are all in one other tagged site.
+//! Stalls, suspends and one or two complete interruptions cause no mark. Neither does any fault of a node that has only
+//! one peer on another host, or whose peers are all in one other tagged site.
 //!
 //! A member tests its link when it loses probes to two peers. After a test that proves no fault, it waits 15 s to 4
 //! minutes, the longer the more it has sent. With 30 % loss between two sites, members therefore send under 12 packets
 //! a second, averaged over a minute.
 //!
-//! There is no mark if the loss affects only UDP, if several members share it, or if the member has only one peer on
-//! another host. An agent may list `packet-loss` without a mark, also when its own link is healthy and most of its
-//! peers are lossy. The only host of a site can mistake a lossy link between sites for its own.
+//! There is no mark if the loss affects only UDP, or if several members share it. An agent may list `packet-loss`
+//! without a mark, also when its own link is healthy and most of its peers are lossy. The only host of a site can
+//! mistake a lossy link between sites for its own.
 
 mod diagnosis;
 mod mark;
@@ -52,13 +52,14 @@ use probe_log::{Fate, ProbeLog};
 #[cfg(test)]
 pub use probe_log::SAMPLES_MAX;
 
-/// The maximum number of peers in a test.
+/// The maximum number of peers in a test. Each must be probed several times, so this bounds the test's cost.
 const PEERS_MAX: usize = 24;
 /// The probe periods for which a lost probe can start a test.
 const LOSS_PERIODS: u32 = 60;
 /// The miss rate from which a test is worthwhile. Slight loss on an ordinary network starts few.
 const MISS_RATE_MIN: f64 = 0.07;
-/// The rest after a test, per datagram that it has cost. It doubles with each test that proves no fault.
+/// The rest after a test, per datagram that it has cost. It doubles with each test that proves no fault. Tests thus
+/// average at most four datagrams a second, unless the longest rest cuts that short.
 const REST_PER_DATAGRAM: Duration = Duration::from_millis(250);
 const REST_MIN: Duration = Duration::from_secs(15);
 const REST_MAX: Duration = Duration::from_secs(240);
@@ -66,7 +67,7 @@ const REST_MAX: Duration = Duration::from_secs(240);
 /// The loss measurements, the running test and the fault mark of this node's network link.
 #[derive(Clone, Debug, Default)]
 pub struct Link {
-    /// The effect of the mark, if a fault is published as one.
+    /// What a mark does to lookups. With `None`, a fault is only reported locally.
     pub(crate) marking: Option<MarkEffect>,
     probes: ProbeLog,
     outages: Outages,
@@ -89,7 +90,8 @@ impl Link {
         self.test = None;
     }
 
-    /// Drops the answered probes. They affect only the report, and so must not affect the state hash.
+    /// Drops the measurements that affect only the report, and so must not affect the hash by which tests compare the
+    /// states of nodes.
     pub fn clear_report(&mut self) {
         self.probes.forget_answers();
     }
@@ -112,7 +114,8 @@ impl Link {
         }
     }
 
-    /// Records a silent relay in a `suspicion` since whose start no member has replied.
+    /// Records that a relay has not replied about `suspicion`. No other member has replied since it began either, so
+    /// this node's link may be down.
     pub fn on_silent_relay(&mut self, cx: &Context, suspicion: &Suspicion) {
         self.outages.on_silent_relay(cx, suspicion);
     }
@@ -135,6 +138,7 @@ impl Link {
         prober: &Prober,
         may_test: bool,
     ) {
+        // Outages prove a fault only if there are enough independent peers to compare with.
         if self.outages.has_recurred(cx) && !nearest_peers(cx, prober).is_empty() {
             situation::note("link-keeps-dropping-out");
             self.proved_loss = cx.loss.share();
@@ -173,11 +177,15 @@ impl Link {
 
     fn start_test(&mut self, cx: &mut Context, prober: &Prober) {
         self.explained_until = cx.now;
+
+        // After a long time without a test, the rests start at their shortest again.
         if cx.now.since(self.rests_until) > REST_MAX {
             self.negative_tests = 0;
         }
 
-        // Neighbours come first, because a lossy link between sites then ends the test soonest.
+        // The first two peers become the witnesses, which the test asks to ping each other. Healthy peers come first,
+        // then near ones, because a lossy link between sites then ends the test soonest. Among equals, those to which
+        // probes were lost come first.
         let mut peers = nearest_peers(cx, prober);
         peers.shuffle(&mut cx.rngs.link);
         let own_site = cx.site_of(cx.local.hash);
@@ -188,8 +196,9 @@ impl Link {
         let lossy = self.lossy_peers(cx, prober, Instant::ORIGIN);
         peers.sort_by_key(|peer| (rank(peer), !lossy.contains(peer)));
 
-        // Only one witness should be lossy. Two behind the same lossy link would suggest a fault of this node's own,
-        // which is costly to rule out. With one on each side, their nacks end the test.
+        // Only one witness should be lossy, so the second is swapped with the last peer of its rank. Two behind the
+        // same lossy link would suggest a fault of this node's own, which is costly to rule out. With one on each side,
+        // their nacks end the test.
         if let Some(second) = peers.get(1).map(rank) {
             let last_equal = peers.partition_point(|peer| rank(peer) <= second) - 1;
             peers.swap(1, last_equal);
@@ -264,6 +273,8 @@ fn nearest_peers(cx: &Context, prober: &Prober) -> Vec<NameHash> {
         return Vec::new();
     };
     let own_site = cx.site_of(cx.local.hash);
+
+    // If all peers are in one other site, the link to that site carries every probe.
     let is_in_site_of_first = |&peer: &NameHash| {
         let site = cx.site_of(peer);
         site.distance(cx.site_of(first)) < site.distance(own_site)

@@ -1,8 +1,11 @@
 //! The relays of a loss test, which tell a lossy host from a lossy link between sites.
 //!
-//! A lossy host fails from everywhere, so one relay that reaches it reliably clears it. That relay is
-//! probably behind the same bad link, and its reports are the last to arrive. An eviction therefore waits
-//! for every relay that has been successful or silent. If tags name the member's *neighbours*, they are
+//! A [loss test](super::member_loss) asks other members, the *relays*, to ping its subject. Each replies with an ack,
+//! or with a *nack* if it got no answer. The test either *clears* the subject or evicts it.
+//!
+//! A lossy host fails from everywhere, so one relay that reaches it reliably clears it. That relay is probably behind
+//! the same bad link, and its reports are the last to arrive. An eviction therefore waits for every relay that has been
+//! successful or silent. The member's *neighbours* are those that tags put into its zone, or else its region. They are
 //! asked first, and nobody can outvote them.
 //!
 //! A panel has at most [`RELAYS`] members. In a larger cluster without tags, it may have none from a small site.
@@ -16,21 +19,24 @@ use crate::protocol::probe;
 
 /// The maximum number of other members in a panel.
 pub const RELAYS: usize = 32;
-/// The nacks of neighbours that an eviction needs.
+/// The nacks of neighbours that an eviction needs. Only they can show that the member is lossy within its own site too.
 const NEIGHBOUR_NACKS: u32 = 6;
-/// A relay's score rises by one with an ack, and falls by this much with a nack.
+/// A relay's score rises by one with an ack, and falls by this much with a nack. The score therefore rises only if more
+/// than three quarters of the pings succeed.
 const NACK_PENALTY: i32 = 3;
 /// The score that clears the member. A relay that gets 40 % of its acks reaches it once in about 10^4.
 const RELIABLE_SCORE: i32 = 10;
 /// Maximum unanswered requests before a relay is skipped.
 const UNANSWERED_MAX: u32 = 32;
-/// The requests per round to each relay that the test waits for.
+/// The requests per round to each relay that the test waits for. Those relays are few, so asking each several times
+/// ends the test sooner.
 const REPEATS: usize = 4;
 
 /// The relays of one test, and their results.
 #[derive(Clone, Debug, Default)]
 pub struct Panel {
     relays: Vec<Relay>,
+    /// The number of nacks from neighbours that an eviction still needs.
     missing_neighbour_nacks: u32,
 }
 
@@ -44,6 +50,7 @@ struct Relay {
 }
 
 impl Relay {
+    /// Whether the relay may still clear the member: its score is positive, or its first report is still awaited.
     fn may_be_reliable(&self) -> bool {
         self.score
             .map_or(self.requests < UNANSWERED_MAX, |score| score > 0)
@@ -66,7 +73,7 @@ impl Panel {
             return None;
         }
 
-        // Observers come first, as for other indirect probes.
+        // The members that regularly probe the subject come first, as for other indirect probes.
         let observers = probe::observers(subject, cx.table.active());
         let mut draw = |members: Vec<NameHash>, count| {
             let (mut chosen, rest): (Vec<_>, Vec<_>) = members

@@ -8,10 +8,12 @@ use std::time::Duration;
 
 use crate::time::{Instant, doubled};
 
-/// The lengths of the first and of the longest quarantine.
+/// The lengths of the first and of the longest quarantine. The doubling keeps a member with a lasting fault from
+/// flapping.
 const SHORTEST: Duration = Duration::from_secs(60);
 const LONGEST: Duration = Duration::from_mins(32);
-/// The probes of one recovery test: the total, the batch size and the acks required.
+/// The probes of one recovery test: the total, the batch size and the acks required. Two thirds must be answered, well
+/// above the 42 % below which a member is evicted, so that one which returns is not evicted again at once.
 const PROBES: usize = 40;
 const PROBES_AT_ONCE: usize = 4;
 const ANSWERS_MIN: usize = 27;
@@ -22,6 +24,7 @@ const PATIENCE: Duration = Duration::from_secs(2);
 #[derive(Clone, Debug)]
 pub struct Quarantine {
     ends: Instant,
+    /// The probes sent and answered in the current recovery test.
     asked: usize,
     answered: usize,
     last_asked: Instant,
@@ -81,6 +84,7 @@ impl Quarantine {
             return Step::Return;
         }
 
+        // The test has failed, so the next one starts.
         self.asked = 0;
         self.answered = 0;
         Step::Wait

@@ -1,11 +1,11 @@
 //! Withholds the refutations of a node that no probe reaches.
 //!
-//! Behind NAT, a node can send and get replies although its advertised address leads nowhere. It learns of
-//! each verdict from those replies, and by refuting them it would stay in discovery and on the ring.
-//! A withheld refutation need not be stored, because the next ping carries the verdict again.
+//! Behind NAT, a node can send and get replies although its advertised address leads nowhere. Those replies tell it
+//! that it is suspect or dead. By refuting each such *verdict*, it would stay in discovery and keep its keys on the
+//! hash ring. A withheld refutation need not be stored, because the next ping carries the verdict again.
 //!
-//! The node still lists itself as alive, because its own clients reach its services. It sets
-//! [`Attribute::Unreachable`] instead, which takes it off its own ring.
+//! The node still lists itself as alive, because its own clients reach its services. It sets [`Attribute::Unreachable`]
+//! instead, so that it no longer considers itself the owner of any key.
 //!
 //! Its keys have no owner from the first unrefuted suspicion until the verdict, like those of a crashed host.
 //!
@@ -23,7 +23,7 @@ use crate::protocol::gossip::Disseminator;
 use crate::protocol::metadata;
 use crate::time::Instant;
 
-/// The refutations that a node sends from one address without receiving a ping.
+/// The refutations that a node sends from one address without receiving a ping. A single suspicion may be bad luck.
 const REFUTATIONS_MAX: u32 = 2;
 
 /// The refutations since the latest incoming ping or published event.
@@ -46,7 +46,8 @@ impl Unprobed {
         self.awaits_fetch = false;
     }
 
-    /// Resumes the refutations, because peers ignore the retries of a dead member's event.
+    /// Resumes the refutations after this node has published an event. Peers would ignore the event while they list the
+    /// node as dead.
     pub fn on_event(&mut self, now: Instant, needs_fetch: bool) {
         self.since = now;
         self.refutations = 0;
@@ -66,7 +67,7 @@ impl Unprobed {
         self.has_withheld = true;
     }
 
-    /// Brings the attribute up to date. A node without peers owns all keys.
+    /// Sets or removes [`Attribute::Unreachable`]. A node without peers never has it, because it must own all keys.
     pub fn publish(&mut self, cx: &mut Context, gossip: &mut Disseminator) {
         self.has_withheld &= self.is_withholding(cx);
 
@@ -77,7 +78,8 @@ impl Unprobed {
     }
 
     pub fn is_withholding(&self, cx: &Context) -> bool {
-        // Packet loss can cause several suspicions between two pings.
+        // The count alone is not enough, because packet loss can cause several suspicions between two pings. A new
+        // address gets a new chance.
         self.refutations >= REFUTATIONS_MAX
             && !self.awaits_fetch
             && cx.now.since(self.since) > cx.config.pause_tolerance

@@ -1,5 +1,8 @@
 //! Delays a suspicion until a stall no longer explains the silence.
 //!
+//! A *stall* is a short pause of a running member, as on a busy virtual machine. The
+//! [`membership`](crate::protocol::membership) module defines phi, nacks and witnesses.
+//!
 //! A running member can be silent for two reasons:
 //!
 //! ```text
@@ -10,8 +13,8 @@
 //! stall silences all witnesses together. Stalls are taken to have an exponential tail, so their phi grows
 //! in proportion to the silence. The *allowance* is the silence at which it reaches `phi_suspect`.
 //!
-//! Only the announcement waits for that. The pause tolerance, loss tests and the probes of other members
-//! start as soon as loss is ruled out.
+//! Only the *announcement*, which gives the member the status suspect, waits for that. The pause tolerance, loss tests
+//! and the probes of other members start as soon as loss is ruled out.
 //!
 //! A member has the minimum allowance if it reports no stall, if an embedding program reports it as failed, or if a
 //! watcher's connection to it has closed or broken. It has none if it has exited, has begun to refuse TCP pings, or
@@ -33,13 +36,15 @@ use crate::protocol::stats::SuspicionOutcome;
 use crate::time::Instant;
 use crate::util::situation;
 
-/// The phi of a silence that is as long as the member's longest recent stall.
+/// The phi of a silence that is as long as the member's longest recent stall. One stall in a hundred is assumed to be
+/// longer. With the default `phi_suspect` of 4, the allowance is thus twice that stall.
 const PHI_OF_LONGEST_STALL: f64 = 2.0;
 
 impl Membership {
     /// The silence that `member` is allowed before this node announces a suspicion.
     pub fn allowance(&self, cx: &Context, member: NameHash) -> Allowance {
-        // This node's own report may be old or missing, but the first witnesses are the member's regular observers.
+        // Members report their stalls in their acks. The report that this node has may be old or missing, but the first
+        // witnesses probe the member regularly, and pass on theirs.
         let suspicion = self.suspicions.get(&member);
         let witnessed = suspicion.and_then(|suspicion| suspicion.witnessed_stall);
         let stall = cx.stall_of(member).max(witnessed);
@@ -133,6 +138,8 @@ impl Membership {
         }
 
         situation::note("suspicion-waits-for-the-allowance");
+
+        // The timer first fires one ack timeout before the end, for a last ping, and then at the end itself.
         let last_ping = probe::ack_timeout(cx, member);
         let wait = if left > last_ping {
             left - last_ping

@@ -1,5 +1,8 @@
 //! Verdicts from across a partition or a bad link, deferred so that their subjects can refute them.
 //!
+//! A *verdict* is the claim that a member, its *subject*, is suspect or dead. A member *returns* when it is in contact
+//! with this node again.
+//!
 //! After a partition each side considers the other dead. Dead beats alive at equal incarnation, so
 //! a plain merge would make each side declare its own members dead. Such a verdict is therefore
 //! kept out of the table and sent directly to its subject. It is applied only if no refutation
@@ -12,11 +15,13 @@ use std::time::Duration;
 use crate::member::{NameHash, StatusClaim};
 use crate::time::Instant;
 
-/// The time for which a returned member counts as being from the other side.
+/// The time for which a returned member counts as being from the other side. It allows the verdicts that it reached
+/// meanwhile to arrive.
 const RETURNING: Duration = Duration::from_secs(10);
 /// The time for which a return is remembered, and within which the rest of its site should follow.
 pub const RETURN_MEMORY: Duration = Duration::from_secs(60);
-/// The maximum number of deferred verdicts. The next sync repeats any that are dropped.
+/// The maximum number of deferred verdicts. The next sync repeats any that are dropped. Like the next limit, it is a
+/// generous bound on memory.
 pub const KEPT_MAX: usize = 16_384;
 /// The maximum number of tracked returns. Further members count as being from this side.
 const RETURNED_MAX: usize = 65_536;
@@ -44,7 +49,9 @@ pub struct Deferred {
     pub decided: Instant,
     /// The time that the subject gets to refute it.
     patience: Duration,
+    /// The time at which the verdict is applied, unless it has been refuted.
     until: Instant,
+    /// The time at which it is next sent to its subject.
     ask_at: Instant,
 }
 
@@ -106,6 +113,8 @@ impl DeferredVerdicts {
         now: Instant,
     ) -> bool {
         if let Some(held) = self.kept.get_mut(&member) {
+            // A stronger claim, such as a death after a suspicion, restarts the wait only if it is due a longer one. Of
+            // equal claims, the earliest decision dates the verdict.
             if claim > held.claim {
                 held.claim = claim;
                 held.decided = decided;

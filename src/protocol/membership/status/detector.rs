@@ -24,11 +24,12 @@ use crate::time::Instant;
 use crate::util::situation;
 use crate::wire::{Extension, Nack};
 
-/// The maximum number of open suspicions. Further misses are ignored until the next probe.
+/// The maximum number of open suspicions. Further misses are ignored until the next probe. Each sends probes of its
+/// own, so this bounds the work during a mass failure.
 pub const SUSPICIONS_MAX: usize = 64;
 /// A separate limit for members in maintenance, so that planned absences cannot block detection.
 pub const MAINTENANCE_SUSPICIONS_MAX: usize = 1024;
-/// Counting reachable members stops here.
+/// Counting reachable members stops here, because no verdict needs more witnesses.
 const REACHABLE_ENOUGH: usize = 3;
 /// An ack slower than this may have been in flight since before the member failed.
 const STALE_PROOF: Duration = Duration::from_secs(1);
@@ -37,7 +38,7 @@ const STALE_PROOF: Duration = Duration::from_secs(1);
 const SECONDS_PER_YEAR: f64 = 3.15e7;
 
 impl Membership {
-    /// Handles a probe that was missed or void.
+    /// Handles a probe that has timed out. It is *missed* if the timer fired on time, and otherwise *void*.
     pub fn on_probe_timeout(
         &mut self,
         cx: &mut Context,
@@ -63,6 +64,7 @@ impl Membership {
                 self.record_silent_relay(cx, probe);
                 self.ping_silent_relay(cx, piggyback, prober, probe);
             }
+            // A miss of any other probe is no evidence against its target.
             _ => self.record_probe(cx, probe, outcome),
         }
     }
@@ -102,6 +104,8 @@ impl Membership {
                 self.contact_at,
                 &conditions,
             );
+
+            // An early probe was prompted by another sign of failure, such as the application's report.
             suspicion.is_reported |= probe.purpose == Purpose::Early;
         }
 
@@ -148,7 +152,8 @@ impl Membership {
             return false;
         }
 
-        // The extra probes would carry updates, and so distort the infection model.
+        // The extra probes would carry updates, and so distort this mode, which only measures how gossip spreads by
+        // piggybacking.
         if cx.config.spreading == Spreading::Infection {
             return false;
         }
@@ -195,6 +200,8 @@ impl Membership {
         member: NameHash,
     ) -> Conditions {
         let cluster = cx.table.size();
+
+        // A member counts as reachable if it has answered within this time. Other suspects do not count.
         let recent = cx.config.pause_tolerance / 2 + cx.config.probe_period;
         let answering = cx.contacts.iter().filter(|&(other, contact)| {
             let answered = contact.answered_at;
@@ -241,7 +248,8 @@ impl Membership {
         let member = probe.target.member;
         self.sample_nack(cx, prober, member, nack);
 
-        // The nack may have been delayed, but it was written after the request was sent.
+        // The nack says how long ago the member last answered the relay. Counting back from the request gives the
+        // earliest time that this can mean, however long the nack was delayed.
         let answered_at = nack
             .answered
             .duration()
@@ -376,7 +384,8 @@ impl Membership {
             // New evidence may have changed the allowance.
             Verdict::Undecided => self.announce_when_due(cx, piggyback, prober, member),
             Verdict::Suspect => self.rule_out_loss(cx, piggyback, prober, member),
-            // A member in maintenance is never declared dead. Its window was announced after the last round began.
+            // A member in maintenance is never declared dead. This arm is reached only if its maintenance window was
+            // announced after the last round began.
             Verdict::Dead if cx.in_maintenance(member) => {}
             Verdict::Dead => self.declare_dead(cx, piggyback, prober, member),
         }
@@ -396,13 +405,15 @@ impl Membership {
         }
         self.announce_when_due(cx, piggyback, prober, member);
 
-        // One witness can be enough before any TCP ping has shown that only UDP is blocked.
+        // The evidence can suffice before the round that sends the first TCP ping. Send that ping now, because only UDP
+        // may be blocked.
         let lacks_tcp_ping =
             |suspicion: &Suspicion| suspicion.stages < STREAM_STAGE && !suspicion.is_announced;
         if self.suspicions.get(&member).is_some_and(lacks_tcp_ping) {
             prober.ping_over_tcp(cx, piggyback, member, Priority::Reserved);
         }
 
+        // Only the first node to suspect the member does this follow-up work.
         if is_first {
             self.start_loss_test(cx, prober, member);
             self.probe_observed_by(cx, piggyback, prober, member);
@@ -422,6 +433,8 @@ impl Membership {
         suspect: NameHash,
     ) {
         let active = cx.table.active();
+
+        // Only the slotted schedule assigns members to observers, and in a small cluster everybody observes everybody.
         if cx.config.schedule != Schedule::Slots || active.len() <= usize::from(RINGS) {
             return;
         }
@@ -462,9 +475,9 @@ impl Membership {
         }
     }
 
-    /// Declares members dead that have been silent beyond the staleness limit. An isolated node
-    /// that kept them alive for longer would resurrect them once their tombstones have expired
-    /// elsewhere. Returns those that were declared dead only because this node is isolated.
+    /// Declares members dead that have been silent for half of `dead_retention`, whatever the evidence. An isolated
+    /// node that kept them alive for longer would resurrect them once their tombstones have expired elsewhere. Returns
+    /// those that were declared dead only because this node is isolated.
     pub fn force_overdue_verdicts(
         &mut self,
         cx: &mut Context,
@@ -476,6 +489,7 @@ impl Membership {
         let is_cut_off = cx.now.since(contact_at) > limit;
         let is_isolated = self.isolated || (is_cut_off && cx.table.size() > 2);
 
+        // A node that is cut off gives up on all members. Any other gives up only on its old suspicions.
         let mut overdue: Vec<NameHash> = if is_cut_off {
             cx.table.active().to_vec()
         } else {
@@ -582,9 +596,10 @@ impl Membership {
         let period = cx.config.probe_period;
         let tolerance = self.tolerance(cx, member);
         if cx.has_exited(member) {
-            // An exit is rarely refuted, so there is no hurry.
+            // An exit is rarely refuted, so there is no hurry. The probes are spread over a whole pause tolerance.
             tolerance.mul_f64(1.0 + jitter) + 2 * period
         } else {
+            // The nodes that raised the suspicion get the pause tolerance, and 1.5 to 2 periods for their final probes.
             tolerance + period.mul_f64(2.0 - jitter / 2.0)
         }
     }

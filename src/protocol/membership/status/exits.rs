@@ -1,9 +1,9 @@
 //! Verifies that a watched member's process has exited.
 //!
-//! A closed watch opens an ordinary suspicion without waiting for a missed probe. Socket events add
-//! no phi, because firewalls and proxies produce them too. If the suspicion reaches the status
-//! suspect and the member's port refuses connections, the verdict is marked as an exit. Any ack
-//! closes the suspicion, and a death needs the same evidence as always.
+//! A *watch* is an idle TCP connection to a member, which its kernel closes when the process exits. A closed watch
+//! opens an ordinary suspicion without waiting for a missed probe. Socket events add no phi, because firewalls and
+//! proxies produce them too. If the suspicion reaches the status suspect and the member's port refuses connections, the
+//! verdict is marked as an exit. Any ack closes the suspicion, and a death needs the same evidence as always.
 //!
 //! If a proxy dies while the member is paused, the watchers wrongly report an exit. Once the member has refuted it,
 //! a closed watch on that member does not count as an exit for ten minutes.
@@ -27,7 +27,8 @@ use crate::util::sorted::SortedMap;
 
 /// The time for which closed watches are distrusted after a member has refuted an exit.
 const DISTRUST: Duration = Duration::from_secs(600);
-/// The bounds on the relays asked in addition to a suspicion's first stage.
+/// The bounds on the relays asked in addition to a suspicion's first round. The lower is the number of witnesses that
+/// the status suspect needs, and the upper limits the burst on a lossy network.
 const EXTRA_RELAYS_MIN: usize = 2;
 const EXTRA_RELAYS_MAX: usize = 6;
 
@@ -36,7 +37,7 @@ const EXTRA_RELAYS_MAX: usize = 6;
 pub struct Exits {
     signals: SortedMap<NameHash, Signal>,
     distrusted_until: SortedMap<NameHash, Instant>,
-    /// The time since which all watches have been closed by their members.
+    /// The time since which every member that this node watches has closed its watch.
     watches_closed_at: Option<Instant>,
 }
 
@@ -44,6 +45,7 @@ pub struct Exits {
 #[derive(Clone, Copy, Debug)]
 struct Signal {
     suspicion_began: Instant,
+    /// Whether the member's port has refused a new connection since.
     refused: bool,
 }
 
@@ -76,8 +78,8 @@ impl Membership {
         let Some(suspicion) = self.suspicions.get_mut(&member) else {
             return;
         };
-        // The closed watch alone shortens the allowance, because no refusal follows if a proxy accepts the next
-        // connection.
+        // The closed watch alone shortens the allowance, the time for which a stall could explain the silence. This
+        // cannot wait for a refused connection, because none follows if a proxy accepts the next one.
         suspicion.is_reported = true;
         let signal = Signal {
             suspicion_began: suspicion.began,
@@ -144,7 +146,8 @@ impl Membership {
             return false;
         }
 
-        // A watch moves on to another member only after a verdict.
+        // A watch moves on to another member only after a verdict, so a later exit finds no watch to close. The closed
+        // watches vouch for it if this node lost its last contact at most two pause tolerances after them.
         let is_recent = |at| self.contact_at.since(at) <= 2 * cx.config.pause_tolerance;
         let signal = self.exits.signals.get(&member);
         let is_exit = signal.is_some_and(|signal| signal.suspicion_began == suspicion.began)

@@ -12,12 +12,12 @@ use crate::util::sorted::SortedMap;
 
 /// The time for which a false death counts.
 const REMEMBERED: Duration = Duration::from_secs(600);
-/// The maximum number of tracked members.
+/// The maximum number of tracked members. It is a generous bound on memory.
 const MEMBERS_MAX: usize = 1024;
-/// Returns within this time form a group if there are several and they exceed this share of the
-/// cluster.
-const CROWD_WITHIN: Duration = Duration::from_secs(10);
-const CROWD_SHARE: usize = 8;
+/// Members that return within this time of each other may form a group.
+const GROUP_WITHIN: Duration = Duration::from_secs(10);
+/// They do if there are several, and they are more than one in this many members of the cluster.
+const GROUP_ONE_IN: usize = 8;
 
 /// The false deaths of one member.
 #[derive(Clone, Copy, Debug)]
@@ -57,7 +57,7 @@ impl FlapHistory {
         self.survivors.remove(&member);
     }
 
-    /// The multiplier for the pause tolerance of `member` in a cluster of size `cluster`.
+    /// The multiplier for the pause tolerance of `member` in a cluster of size `cluster`. The caller caps it.
     #[must_use]
     pub fn factor(&self, member: NameHash, now: Instant, cluster: usize) -> u32 {
         let Some(survivor) = self.survivors.get(&member) else {
@@ -67,11 +67,11 @@ impl FlapHistory {
         let returned_together = |other: &&Survivor| {
             let earlier = other.back_at.min(survivor.back_at);
             let later = other.back_at.max(survivor.back_at);
-            later.since(earlier) < CROWD_WITHIN
+            later.since(earlier) < GROUP_WITHIN
         };
-        let crowd = self.survivors.values().filter(returned_together).count();
+        let group = self.survivors.values().filter(returned_together).count();
         let forgotten = now.since(survivor.back_at) >= REMEMBERED;
-        if forgotten || crowd > (cluster / CROWD_SHARE).max(1) {
+        if forgotten || group > (cluster / GROUP_ONE_IN).max(1) {
             return 1;
         }
         1_u32.checked_shl(survivor.deaths).unwrap_or(u32::MAX)

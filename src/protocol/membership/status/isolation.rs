@@ -1,13 +1,13 @@
 //! Handles the loss of contact with all members.
 //!
-//! A node that reaches nobody cannot tell their failure from its own, so it keeps its verdicts to
-//! itself. After half of the dead retention they become ordinary ones, so that it cannot bring back
-//! members that the cluster has forgotten. Only a member that is known to have stopped is declared
+//! A node that reaches nobody cannot tell their failure from its own, so it keeps its verdicts to itself: it shows the
+//! members as dead, but does not gossip that. After half of the dead retention they become ordinary ones, so that it
+//! cannot bring back members that the cluster has forgotten. Only a member that is known to have stopped is declared
 //! dead without witnesses.
 //!
-//! An exit is known if the watch connection has closed and the member's host refuses new ones. A refusal
-//! alone could come from a firewall. The node first waits for witnesses, so such a verdict comes up to half the
-//! pause tolerance and one probe period later than usual.
+//! An exit is known if the *watch*, an idle TCP connection to the member, has closed and the member's host refuses new
+//! ones. A refusal alone could come from a firewall. The node first waits for witnesses, so such a verdict comes up to
+//! half the pause tolerance and one probe period later than usual.
 
 use super::deferred::Absence;
 use super::suspicion::Suspicion;
@@ -22,9 +22,10 @@ use crate::time::Instant;
 use crate::util::situation;
 
 impl Membership {
-    /// Whether the silence of `member` is explained without witnesses: it has exited, or it has not
-    /// returned from an announced restart. A successor could be running behind this node's broken
-    /// link, so the latter counts only if no other member's silence suggests that.
+    /// Whether the silence of `member` is explained without witnesses: it has exited, or it has not returned from an
+    /// announced restart. In the second case, its new process could be running behind this node's broken link. That
+    /// case therefore counts only if all active members have announced a restart, so that no silence is left
+    /// unexplained.
     pub(super) fn has_stopped(&self, cx: &Context, member: NameHash) -> bool {
         let has_announced = |&other: &NameHash| cx.has_announced_restart(other);
         self.is_refused_after_exit(cx, member)
@@ -39,6 +40,7 @@ impl Membership {
             return;
         };
 
+        // Twice the pause tolerance leaves time for an ordinary verdict, if any witness can be found.
         let age = cx.health.awake(cx.now).since(suspicion.opened);
         let is_old = age >= 2 * cx.config.pause_tolerance;
         // With a witness, or in a cluster of two, the ordinary rule reaches a verdict.
@@ -48,7 +50,8 @@ impl Membership {
         self.declare_unreachable(cx, member);
     }
 
-    /// Isolates an evicted node that nobody answers. It has no suspicions that would show this.
+    /// Isolates this node if it was evicted for packet loss and nobody answers it. An evicted node opens no suspicions,
+    /// so it would not notice otherwise.
     pub(in crate::protocol::membership) fn check_contact_in_quarantine(
         &mut self,
         cx: &mut Context,
@@ -86,12 +89,14 @@ impl Membership {
         for member in members {
             self.record_cleared(cx, member);
             cx.table.set_isolated_verdict(member, false);
+
+            // The member may have declared others dead meanwhile, and those verdicts must not be believed at once.
             self.deferred.note_return(member, Absence::Long, cx.now);
         }
         self.isolated_verdicts.clear();
     }
 
-    /// Pings a silent relay directly if that may end a stalemate:
+    /// Pings a relay that has not replied to the indirect `probe`, if that may end a stalemate:
     ///
     /// - Relays serve only members they know, and an isolated node whose clock was years behind may
     ///   know none yet still be reachable.

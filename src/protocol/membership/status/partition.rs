@@ -1,9 +1,12 @@
 //! Keeps a partition or a bad link from harming the members on one side of it.
 //!
-//! An accusation goes to its subject before it is applied, if its sender may not have been able to reach
-//! the subject although this node can. Either the sender was out of contact with this node, or tags put
-//! the subject nearer to this node than the sender. Accusations within one site pass at once, so a real
-//! failure is delayed only where it enters the site.
+//! An *accusation* is a received claim that a member, its *subject*, is suspect or dead. It is
+//! [deferred](super::deferred), and first sent to the subject for a refutation, if its sender may not have been able to
+//! reach the subject although this node can. Either the sender was out of contact with this node, or tags put the
+//! subject nearer to this node than the sender. Accusations within one site pass at once, so a real failure is delayed
+//! only where it enters the site.
+//!
+//! This module also corrects peers that date a death later than this node does.
 
 use std::time::Duration;
 
@@ -19,14 +22,16 @@ use crate::protocol::{gossip, probe};
 use crate::util::situation;
 use crate::wire::{Age, Extension, News, RecordUpdate, StatusUpdate, Update};
 
-/// The maximum number of age corrections per message. Each takes less than 28 bytes.
+/// The maximum number of age corrections per message. Each takes less than 28 bytes, so all fit into one datagram.
 const CORRECTED_MAX: usize = 32;
-/// The fraction of the ack timeout that a neighbour gets to refute. The whole is sized for remote sites.
+/// The fraction of the ack timeout that a member of this node's site gets to refute. The whole timeout is sized for
+/// remote sites.
 const NEIGHBOUR_SHARE: f64 = 0.25;
 
 impl Membership {
-    /// The time that `member` gets to refute the current sender's accusation, unless that is believed. A
-    /// real failure is suspected first, so a claim that `skips_suspicion` can wait longer.
+    /// The time that `member` gets to refute the current sender's accusation, or `None` if that is believed at once. A
+    /// real failure is suspected before it is a death. A claim that `skips_suspicion` is therefore more doubtful, and
+    /// can wait longer without delaying the usual detection.
     fn time_to_refute(
         &self,
         cx: &Context,
@@ -44,6 +49,7 @@ impl Membership {
         } else if cx.is_suspect(sender)
             || self.deferred.is_returning(sender, Absence::Brief, cx.now)
         {
+            // The sender was briefly out of contact itself, so the silence that it saw may have been its own.
             probe::ack_timeout(cx, member)
         } else {
             return None;
@@ -101,7 +107,8 @@ impl Membership {
         let held = entry.record.claim;
         let claim = incoming.record.claim;
         let is_accusation = matches!(claim.status, Status::Suspect | Status::Dead);
-        // An eviction is accepted by its subject, so there is nothing to wait for.
+        // A death with more strikes is an eviction for packet loss. Its subject accepts that, so there is nothing to
+        // wait for.
         let is_refutable = claim.forgotten || (is_accusation && claim.strikes == held.strikes);
         let is_news = held.status.is_active() && claim.process() == held.process() && claim > held;
         if !is_refutable || !is_news {
@@ -270,7 +277,7 @@ fn ask_for_refutation(cx: &mut Context, prober: &mut Prober, member: NameHash, v
 /// Sends the refutation to a member that waits for it. Gossip might take it through another site, and
 /// arrive late or not at all.
 pub fn answer_accuser(cx: &mut Context, news: &News) {
-    // Without an update, the request would be smaller than the answer.
+    // A request without an update would be smaller than the answer, and so could be used for amplification.
     if news.gossip.extensions.has(Extension::REFUTATION_WANTED)
         && !news.gossip.updates.is_empty()
         && !cx.is_silent()
@@ -280,8 +287,8 @@ pub fn answer_accuser(cx: &mut Context, news: &News) {
     }
 }
 
-/// Tells a member of its death, if a join has shown it `running` but its expired record rejects that.
-/// Expired records are not gossiped, so the member would not learn of it otherwise.
+/// Tells a member of its death, if a join has shown it `running`, but this node's expired record of that death still
+/// outranks the news. Expired records are not gossiped, so the member would not learn of it otherwise.
 pub fn invite_refutation(cx: &mut Context, running: &Record) {
     let member = running.name.hash();
     let claim = running.claim;

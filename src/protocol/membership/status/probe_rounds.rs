@@ -4,7 +4,8 @@
 //! therefore delays a verdict and does not lower its thresholds.
 //!
 //! Each [`Phase`] of a suspicion has its own kind of round. Those of the open phase are called *stages*, and ask more
-//! and more relays.
+//! and more relays. The [`membership`](crate::protocol::membership) module defines phi, relays, witnesses and the pause
+//! tolerance.
 
 use std::time::Duration;
 
@@ -22,32 +23,38 @@ use crate::protocol::{context, probe};
 use crate::time::Instant;
 use crate::util::situation;
 
-/// The relays per stage, in sixths of `Config::relays`. The number grows until loss cannot explain
-/// the silence. At low loss most first misses are harmless, so the first stage is smaller.
+/// The relays per stage, in sixths of `Config::relays`. The number grows until loss cannot explain the silence. At low
+/// loss most first misses are harmless, so the first stage is smaller. With the default of three relays, the stages ask
+/// 3, 6, 12, 24 and 24, or else 1, 3, 9, 24 and 24.
 const STAGES: [usize; 5] = [6, 12, 24, 48, 48];
 const LOW_LOSS_STAGES: [usize; 5] = [2, 6, 18, 48, 48];
 /// The miss rate below which the smaller stages apply. It corresponds to 13 % packet loss.
 const LOW_MISS_RATE: f64 = 0.25;
 /// The relays for each later stage, one per period, in the same unit.
 const LATER_STAGE: usize = 24;
+/// The number of those units that make up `Config::relays`.
 const STAGE_UNIT: usize = 6;
-/// Small clusters have few relays, so each is asked sooner and more often.
+/// Small clusters have few relays, so each is asked sooner and more often. The gap just exceeds the 100 ms after which
+/// a relay's nack counts again. After this many stages, the pace drops to one per period.
 const SMALL_CLUSTER_GAP: Duration = Duration::from_millis(110);
 const SMALL_CLUSTER_STAGES: usize = 40;
-/// The round interval during the pause tolerance, and a shorter one for very small clusters.
+/// The round interval during the pause tolerance, and a shorter one for very small clusters. Both equal the interval at
+/// which one observer's results count.
 const ROUND: Duration = Duration::from_millis(500);
 const TINY_CLUSTER_ROUND: Duration = Duration::from_millis(250);
 /// The ping interval during maintenance, which may last long.
 const MAINTENANCE_ROUND: Duration = Duration::from_secs(10);
-/// The relays per round during the pause tolerance.
+/// The relays per round during the pause tolerance. Few are needed, because these rounds only look for a sign of life.
 const ROUND_RELAYS: usize = 2;
 /// The stage of the first TCP ping, and the rounds between later ones, in case only UDP is blocked.
 pub(super) const STREAM_STAGE: usize = 2;
 const STREAM_ROUNDS: u32 = 4;
-/// The number of quick rounds after the pause tolerance, and the maximum relays per round.
+/// The number of quick rounds after the pause tolerance, and the maximum relays per round. The quick rounds follow each
+/// other at once, and usually reach the verdict.
 const QUICK_FINAL_ROUNDS: u32 = 3;
 const FINAL_RELAYS_MAX: usize = 32;
-/// The candidates sampled per wanted relay, and the minimum sample size.
+/// The candidates sampled per wanted relay, and the minimum sample size. The surplus leaves a choice of zones and of
+/// unasked relays, without scanning a large cluster.
 const CANDIDATES_PER_RELAY: usize = 3;
 const CANDIDATES_MIN: usize = 32;
 /// The largest cluster in which missing heartbeats count as evidence, and their maximum phi.
@@ -82,6 +89,7 @@ impl Membership {
         let phase = suspicion.phase;
         match phase {
             Phase::Open => self.escalate(cx, piggyback, prober, member),
+            // `escalate` checks the budget itself, at a lower priority.
             _ if !self.admits_round(cx, prober, Priority::Detection) => {
                 self.postpone_round(cx, member)
             }
@@ -148,6 +156,7 @@ impl Membership {
         self.ask_relays(cx, piggyback, prober, member, relays, Priority::Reserved);
         ping_in_round(cx, piggyback, prober, member);
 
+        // Most first misses are harmless, so TCP waits for a later stage unless UDP is known to be blocked.
         let first_tcp_stage = if prober.is_udp_blocked(member) {
             1
         } else {
@@ -219,6 +228,7 @@ impl Membership {
         prober: &mut Prober,
         member: NameHash,
     ) {
+        // A death after the maintenance window needs fresh evidence.
         if let Some(suspicion) = self.suspicions.get_mut(&member) {
             suspicion.discard_late_window();
         }
@@ -265,9 +275,9 @@ impl Membership {
         cx.timers.set(Timer::Suspicion(member), cx.now, gap);
     }
 
-    /// Probes `member` through the `wanted` most suitable relays. Those beyond the witnesses that
-    /// a verdict needs are at most auxiliary, as are all of them while nobody answers this node.
-    /// An isolated node still asks one per round, because that is how it finds other survivors.
+    /// Probes `member` through the `wanted` most suitable relays. Only as many as a verdict needs get `priority` in the
+    /// probe budget. The rest get at most [`Priority::Auxiliary`], as do all of them while nobody answers this node. An
+    /// isolated node still asks one per round, because that is how it finds other survivors.
     pub(super) fn ask_relays(
         &mut self,
         cx: &mut Context,

@@ -1,4 +1,4 @@
-//! Chooses the relays for indirect probes.
+//! Chooses the *relays*: the members that this node asks to ping a suspect on its behalf.
 
 use crate::member::{NameHash, Site};
 use crate::util::sorted::SortedMap;
@@ -9,7 +9,7 @@ pub struct Candidate<'a> {
     pub member: NameHash,
     /// Whether it was already asked during this suspicion.
     pub asked: bool,
-    /// Whether it observes the suspect, and so can report a recent ack.
+    /// Whether it regularly probes the suspect, and so can report a recent ack.
     pub observer: bool,
     pub(super) site: Site<'a>,
 }
@@ -21,6 +21,8 @@ pub struct Candidate<'a> {
 pub fn choose(mut candidates: Vec<Candidate<'_>>, wanted: usize) -> Vec<NameHash> {
     candidates.sort_by_key(|candidate| (candidate.asked, !candidate.observer));
 
+    // Number the candidates within each zone. Sorting by that number takes the first of every zone, then the second,
+    // and so on. The sort is stable, so the order above decides ties.
     let mut turns = SortedMap::<(bool, Site<'_>), usize>::new();
     let mut ranked: Vec<(bool, usize, NameHash)> = candidates
         .iter()

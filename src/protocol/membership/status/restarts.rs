@@ -1,8 +1,8 @@
 //! Keeps a member's record unchanged while it carries out an announced restart.
 //!
-//! During the grace period this node neither suspects the member nor acts as a witness against it.
-//! The latter also restrains nodes that missed the announcement or do not understand it. If the
-//! member does not return, its next missed probe opens an ordinary suspicion.
+//! The announcement starts a *grace period*. During it, this node does not suspect the member, and does not confirm the
+//! member's silence to others. Nodes that missed the announcement, or do not understand it, thus lack the witnesses for
+//! a verdict. If the member does not return, its next missed probe opens an ordinary suspicion.
 
 use crate::member::{NameHash, Record, Status};
 use crate::protocol::context::{Context, restated};
@@ -33,7 +33,8 @@ impl Membership {
         }
     }
 
-    /// Declares that `member` has left, because it was not meant to return from its restart.
+    /// Declares that `member` has left, because it has not returned from its restart in a cluster where that means a
+    /// scale-down.
     pub fn declare_left(
         &mut self,
         cx: &mut Context,

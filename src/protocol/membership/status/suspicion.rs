@@ -27,9 +27,10 @@ use crate::util::sorted::{SortedMap, SortedSet};
 pub const WITNESSES_FOR_DEATH: usize = 3;
 /// The witnesses required for the status suspect, if that many are reachable.
 const WITNESSES_FOR_SUSPICION: usize = 2;
-/// The late phi required in a cluster of two, which has no witnesses.
+/// The late phi required in a cluster of two, which has no witnesses. One missed ping reaches it, as long as the miss
+/// rate is below about 20 %.
 const LATE_PHI_OF_TWO: f64 = 0.7;
-/// The lower bound of the cap on one observer's phi.
+/// The lower bound of the cap on one observer's phi. It lies between the default thresholds for suspect and dead.
 const OBSERVER_CAP_MIN: f64 = 6.0;
 /// The factor by which the caps of all observers together exceed the threshold for a death, at least.
 const OBSERVER_CAP_MARGIN: f64 = 1.1;
@@ -37,10 +38,10 @@ const OBSERVER_CAP_MARGIN: f64 = 1.1;
 pub const SMALL_CLUSTER: usize = 9;
 /// Up to this cluster size, that applies to later phases too.
 pub const TINY_CLUSTER: usize = 5;
-/// The number of relays needed to estimate loss from their silence.
+/// The number of requests to relays that are needed to estimate loss from their silence. Fewer would be mostly chance.
 const RELAYS_FOR_SHARE: usize = 6;
-/// The maximum age of a miss that a reply can validate. Contact now says nothing about the distant
-/// past.
+/// The maximum age of a miss that a reply from another member can *validate*, by showing that the local link worked.
+/// Contact now says nothing about the distant past.
 const VALIDATED_WITHIN: Duration = Duration::from_secs(1);
 /// The longest time without a reply that casts no doubt on the local link.
 const CONTACT_GAP_MAX: Duration = Duration::from_secs(1);
@@ -130,7 +131,7 @@ pub struct Suspicion {
     pub is_refused: bool,
     /// Whether the member's port is closed, or another process answers there.
     pub is_gone: bool,
-    /// Whether the application or a lost watch has also reported a failure.
+    /// Whether the application has also reported a failure, or the connection that detects the member's exit has ended.
     pub is_reported: bool,
     /// The member's longest recent stall, according to the witnesses that know it.
     pub witnessed_stall: Option<Duration>,
@@ -451,6 +452,8 @@ impl Suspicion {
         // The bounds keep the quotients finite when almost every probe is lost.
         let nacks = lacking / weight.max(0.05);
         let relays = nacks / (1.0 - miss.min(0.9));
+
+        // One relay is added as a margin.
         (relays.ceil() as usize + 1).clamp(WITNESSES_FOR_DEATH, max)
     }
 }

@@ -1,5 +1,8 @@
 //! Collects evidence over TCP when the witnesses that a verdict needs cannot be asked over UDP.
 //!
+//! A *witness* is a member that pings the suspect for this node, as a *relay*, and reports that it got no answer
+//! either. Each such failure adds to the suspicion level, *phi*, and adds less the more packets the network loses.
+//!
 //! Behind a firewall that passes only TCP, missed datagrams and silent relays look like heavy packet loss,
 //! and add almost no phi. Probes over TCP are therefore weighted by the loss on paths that are not blocked.
 
@@ -15,8 +18,8 @@ use crate::protocol::{context, probe};
 use crate::util::situation;
 use crate::wire::Nack;
 
-/// The relay timeouts for which a suspicion relies on UDP witnesses. A running member answers its TCP ping
-/// within them.
+/// The relay timeouts for which a suspicion relies on UDP witnesses. The suspicion sends one TCP ping early on, and a
+/// running member answers that within this time.
 const UDP_STAGES: u32 = 4;
 
 impl Membership {
@@ -43,6 +46,7 @@ impl Membership {
         }
         prober.ping_over_tcp(cx, piggyback, member, Priority::Reserved);
 
+        // The relays that answered most recently are the likeliest to be running.
         relays.sort_by_key(|&relay| Reverse(cx.answered_at(relay)));
         for relay in relays.into_iter().take(WITNESSES_FOR_DEATH) {
             prober.ping_through_tcp(cx, piggyback, relay, member);
@@ -112,7 +116,8 @@ impl Membership {
         }
     }
 
-    /// A TCP probe takes seconds to fail, so it may belong to an earlier suspicion.
+    /// Whether `probe` is evidence in a suspicion that relies on TCP. A TCP probe takes seconds to fail, so it may
+    /// belong to an earlier suspicion.
     fn counts_tcp_probe(&self, probe: &Probe) -> bool {
         let suspicion = self.suspicions.get(&probe.target.member);
         suspicion.is_some_and(|suspicion| {

@@ -1,8 +1,8 @@
 //! Uses the application's own traffic as a hint.
 //!
-//! An application notices first that a member does not respond. Other members cannot verify that,
-//! so a failure only brings the next probe forward and shortens the allowance. Successes are recorded
-//! for readers and change nothing.
+//! An application notices first that a member does not respond. Other members cannot verify that, so a failure only
+//! brings the next probe forward and shortens the [allowance](super::allowance), the time for which a stall may explain
+//! the silence. Successes are recorded for readers and change nothing.
 
 use crate::member::{NameHash, Status};
 use crate::protocol::context::{Context, RunState};
@@ -35,7 +35,8 @@ impl Membership {
         }
     }
 
-    /// Brings the next probe of `member` forward, after a hint that it may have failed.
+    /// Brings the next probe of `member` forward, after a hint that it may have failed. A member that is already under
+    /// suspicion is being probed anyway, so the hint only shortens its allowance.
     pub fn probe_early(
         &mut self,
         cx: &mut Context,

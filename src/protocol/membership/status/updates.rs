@@ -1,6 +1,8 @@
 //! Applies status changes, whether decided here or received, and refutes claims about this node.
 //!
-//! It also forgets ephemeral members soon after they have died or left.
+//! A *claim* is a member's status together with the generation and incarnation to which it applies. A *tombstone* is
+//! the record of a member that is gone. This module also forgets *ephemeral* members, which have asked for that, soon
+//! after they have died or left.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,7 +22,8 @@ use crate::protocol::table::Change;
 use crate::util::situation;
 use crate::wire::{RecordUpdate, StatusUpdate, Update};
 
-/// The minimum interval between replies with a tombstone.
+/// The minimum interval between replies with a tombstone. It limits the replies when a stale peer sends many forgotten
+/// members at once.
 const TOMBSTONE_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The source of a record, which determines whether it is gossiped on.
@@ -49,7 +52,8 @@ impl Membership {
             return None;
         }
 
-        // A repeated death or leave still goes on to the merge, because its age may be a correction.
+        // A repeated death or leave still goes on to the merge, because it may date the event earlier than this node
+        // does. A claim about this node goes on too, so that it can be answered.
         let nothing_new = claim < held || (claim == held && held.status.is_active());
         if nothing_new && incoming.member != cx.local.hash {
             self.record_accusation(cx, incoming.member, claim);
@@ -85,6 +89,9 @@ impl Membership {
         }
 
         self.record_accusation(cx, member, incoming.record.claim);
+
+        // These records are not merged: an active member that could never be probed, a suspicion during an announced
+        // restart, and a doubtful verdict, whose subject first gets time to refute it.
         if cx.lacks_address(&incoming.record)
             || restarts::interrupts_restart(cx, &incoming.record)
             || self.defer_verdict(cx, member, incoming)
@@ -120,8 +127,8 @@ impl Membership {
 
     /// Declares the process in `incoming` dead if the table lists it as active. Returns whether it did.
     ///
-    /// That process was admitted on an announcement, which has no wire version. Its tombstone gets the
-    /// metadata, by which this node recognizes and refuses the refutation.
+    /// That process was listed from a digest of its metadata, which does not show the wire version. Its tombstone gets
+    /// the metadata, by which this node recognizes and refuses the refutation.
     fn expel_incompatible(
         &mut self,
         cx: &mut Context,
@@ -161,6 +168,8 @@ impl Membership {
 
         let held = cx.datagram_update(owner, entry);
         gossip::send_update(cx, owner, held);
+
+        // The received copy is sent only if it fits into a datagram.
         if let Some(metadata) = &received.record.metadata
             && !metadata.is_large()
         {

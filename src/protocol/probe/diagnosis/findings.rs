@@ -17,12 +17,12 @@ use crate::util::sorted::SortedMap;
 pub const DIAGNOSED_MAX: usize = 64;
 /// The maximum number of concurrent TCP call-backs.
 pub const CALL_BACKS_MAX: usize = 16;
-/// The minimum interval between diagnoses.
+/// The minimum interval between diagnoses. It limits the traffic that repeated requests can cause.
 const PACE: Duration = Duration::from_secs(1);
 /// The interval and number of rounds. Retries keep one lost datagram from looking like a fault.
 pub const ROUND: Duration = Duration::from_millis(400);
 const ROUNDS: u32 = 5;
-/// The timeout of a diagnosis.
+/// The timeout of a diagnosis. The rounds take under two seconds, and the rest lets the last TCP ping time out.
 const LENGTH: Duration = Duration::from_secs(4);
 /// The sizes to try if a full-size datagram fails. Anything smaller would leave no room for gossip.
 const SIZES: [u16; 4] = [1280, 1024, 768, 512];
@@ -30,11 +30,13 @@ const SIZES: [u16; 4] = [1280, 1024, 768, 512];
 /// The results for one member so far.
 #[derive(Clone, Debug, Default)]
 pub struct Findings {
-    /// See [`PathReport`](crate::protocol::interface::effects::PathReport), as for the rest.
+    /// The round trip of a small datagram. [`PathReport`](crate::protocol::interface::effects::PathReport) describes
+    /// this and most other fields.
     pub datagram: Option<Duration>,
     pub largest_bytes: usize,
     pub largest_answered: bool,
     pub stream: Option<Duration>,
+    /// Whether the large TCP ping was answered.
     pub full_stream: bool,
     pub back: bool,
     pub back_by_stream: bool,
@@ -55,7 +57,9 @@ struct Running {
 #[derive(Clone, Debug, Default)]
 pub struct Diagnosis {
     running: Option<Running>,
+    /// The earliest start of the next diagnosis.
     next_begins: Option<Instant>,
+    /// The member after which the next diagnosis continues.
     last: Option<NameHash>,
     /// The members for which only the large TCP ping of the last diagnosis failed.
     pub lost_segments: Vec<NodeName>,
@@ -92,6 +96,8 @@ impl Findings {
             .filter_map(|(is_needed, inquiry)| is_needed.then_some(inquiry))
             .collect();
 
+        // The full-size exchange has failed, so find the largest ping that arrives. These get small acks, which is why
+        // the full size is tried again too.
         if round > 0 && !self.largest_answered {
             let sizes = [largest].into_iter().chain(SIZES);
             let open =

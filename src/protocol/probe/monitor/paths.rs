@@ -1,8 +1,9 @@
 //! Tracks per member whether UDP, full-size datagrams and TCP get through.
 //!
-//! A miss says nothing about the path while the member may be dead or paused. It counts once
-//! another path proves that the member was alive at the time. A path is blocked after a run of such
-//! misses that chance cannot explain, and one ack unblocks it. Only paths with misses are stored.
+//! A miss says nothing about the path while the member may be dead or paused. It is *validated*, and counts, once a
+//! *proof* shows that the member was alive at the time: any other answer or datagram from it. A path with validated
+//! misses is *doubtful*. It is *blocked* after a run of them that chance cannot explain, and one ack unblocks it. Only
+//! paths with misses are stored.
 
 use std::time::Duration;
 
@@ -10,7 +11,7 @@ use crate::member::NameHash;
 use crate::time::Instant;
 use crate::util::sorted::SortedMap;
 
-/// The initial loss estimate, and the weight of one probe.
+/// The initial loss estimate, and the weight of one probe in that moving average.
 const LOSS_PRIOR: f64 = 0.02;
 const LOSS_WEIGHT: f64 = 1.0 / 64.0;
 /// The maximum number of consecutive losses that one eventual ack adds to the estimate.
@@ -18,9 +19,10 @@ const COUNTED_LOSSES_MAX: u32 = 64;
 
 /// The maximum number of tracked members. Further misses are ignored.
 const TRACKED_MAX: usize = 64;
-/// The minimum number of misses in a run.
+/// The minimum number of misses in a run. It applies however low the miss rate is.
 const RUN_MISSES_MIN: u32 = 3;
-/// The minimum phi of a run, given the general miss rate.
+/// The minimum phi of a run, which is -log10 of its probability at the general miss rate. Chance reaches it once in a
+/// million times.
 const RUN_PHI_MIN: f64 = 6.0;
 /// Misses closer together count as one, since a loss burst hits them all.
 const MISS_GAP_MIN: Duration = Duration::from_millis(500);
@@ -30,15 +32,17 @@ const RUN_LENGTH_MIN: Duration = Duration::from_secs(2);
 const PROOF_WINDOW: Duration = Duration::from_secs(1);
 /// A slower proof may come from a member that was paused in between.
 const PROOF_DELAY_MAX: Duration = Duration::from_secs(1);
-/// The probe intervals for doubtful paths and for blocked ones.
+/// The probe intervals for doubtful paths and for blocked ones. A TCP ping takes two seconds to time out, and a blocked
+/// path is probed only to notice its repair.
 const PACE_DATAGRAMS: Duration = Duration::from_secs(1);
 const PACE_STREAMS: Duration = Duration::from_secs(3);
 const PACE_BLOCKED: Duration = Duration::from_secs(10);
-/// The reverse direction works if a datagram from the member arrived within this time.
+/// The reverse direction works if a datagram from the member arrived within this time. It spans two of the probes that
+/// the member sends on a blocked path.
 const HEARD_WITHIN: Duration = Duration::from_secs(25);
 /// The time without a miss after which an unblocked path is dropped.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
-/// One in this many TCP checks also sends a full-size datagram.
+/// One in this many TCP checks also sends a full-size datagram. The checks run once a minute.
 const LARGE_TURNS: u32 = 5;
 /// The minimum interval between MTU probes on paths that have not lost one.
 const MTU_PROBE_INTERVAL: Duration = Duration::from_secs(180);
@@ -131,7 +135,8 @@ struct Path {
     heard: Option<Instant>,
     /// The end of the probing caused by the member's report about this node.
     wanted_until: Instant,
-    /// Whether the largest datagram is to be tried. Only an ack ends that, because a miss may be void.
+    /// Whether the largest datagram is to be tried. Only an ack ends that, because a miss is not recorded if this node
+    /// was running late.
     large_wanted: bool,
     /// The time of the latest miss, or of the latest reason to probe.
     changed: Instant,
@@ -268,6 +273,7 @@ impl Paths {
     /// doubtful paths.
     #[must_use]
     pub fn loss(&self) -> f64 {
+        // A moving average with weight w varies like the mean of about 2 / w samples.
         let samples = 2.0 / LOSS_WEIGHT;
         self.loss + 2.0 * (self.loss * (1.0 - self.loss) / samples).sqrt()
     }
@@ -354,6 +360,8 @@ impl Paths {
                 && !path.large_wanted
                 && path.wanted_until <= now;
             let idle = quiet || now.since(path.changed) > IDLE_TIMEOUT;
+
+            // A path that has just changed stays too, because a proof may still validate its miss.
             active(member) && (blocked || !idle || now.since(path.changed) < PROOF_WINDOW)
         });
     }
@@ -375,7 +383,7 @@ impl Paths {
 
         let path = self.tracked.get_mut(&member)?;
         let run = &mut path.runs[way as usize];
-        // A miss will bring the next probe forward.
+        // A path without misses gets the slow pace too. If this probe is missed, `missed` brings the next one forward.
         let doubtful = run.blocked.is_none() && run.misses > 0;
         run.next = now + if doubtful { pace(way) } else { PACE_BLOCKED };
 
@@ -428,8 +436,8 @@ const fn pace(way: Way) -> Duration {
     }
 }
 
-/// Whether a probe is due. A path is probed periodically while it has misses or a probe is wanted.
-/// Small datagrams need two consecutive misses.
+/// Whether a probe is due. A path is probed periodically while it has misses or a probe is wanted. Small datagrams need
+/// two consecutive misses, because single ones are common.
 fn is_due(path: &Path, way: Way, now: Instant) -> bool {
     let run = &path.runs[way as usize];
     let wanted = path.wanted_until > now;

@@ -4,10 +4,10 @@
 //! of one period and a 99.9th percentile of seven. Evenly spaced probes reach the optimal mean of
 //! half a period, because constant spacing minimises the mean residual of a renewal process.
 //!
-//! Members are ordered on [`RINGS`] pseudo-random rings. Observer r of a member is its nearest
-//! active predecessor on ring r. It probes at the start of each of the *member's* periods whose
-//! number is r modulo the number of rings. Every ping and ack carries its sender's phase, so no
-//! common clock is needed. If views differ, a member merely gets no probe or two in some period.
+//! Members are ordered on [`RINGS`] pseudo-random rings. Observer r of a member is its nearest active predecessor on
+//! ring r. It probes at the start of each of the *member's* periods whose number is r modulo the number of rings. Each
+//! such time is a *slot*. Every ping and ack carries its sender's *phase*, the position within its periods, so no
+//! common clock is needed. If member tables differ, a member merely gets two probes in some period, or none.
 //!
 //! While an observer is suspect, and for a few periods afterwards, its predecessor on that ring
 //! covers its slots.
@@ -23,10 +23,12 @@ use crate::protocol::context::PeriodStart;
 use crate::time::{Instant, nanos};
 use crate::util::sorted::SortedMap;
 
-/// Rings, and so observers of a member. Fewer leave a member unobserved when observers die.
+/// Rings, and so observers of a member. Fewer leave a member unobserved when observers die. Each ring takes one of the
+/// eight bytes of the name hash as its most significant.
 pub const RINGS: u16 = 8;
 
-/// The maximum number of consecutive members observed on one ring when covering for suspects.
+/// The maximum number of consecutive members observed on one ring when covering for suspects. It bounds this node's
+/// probes when many members are suspect.
 const STAND_IN_MAX: usize = 9;
 
 /// An assignment to probe a member in every `turns`-th of its periods.
@@ -59,7 +61,9 @@ pub struct Slots {
     slots: Vec<Slot>,
     /// The members not relied on as observers, and until when.
     distrusted: SortedMap<NameHash, Instant>,
+    /// Whether the assignments must be recomputed.
     stale: bool,
+    /// The time up to which all due slots have been taken.
     done_until: Instant,
 }
 
@@ -159,6 +163,7 @@ impl Slots {
             return None;
         };
 
+        // A member can have several slots here, and one probe serves all that are due.
         for slot in &mut self.slots {
             if slot.duty.member == first {
                 slot.done = Some(now);
@@ -206,10 +211,14 @@ impl Slot {
             return self.done.map_or(done_until, |at| later(at, period));
         };
 
+        // The phase shifts a little with each message, so a slot within half a period of the last probe is the same
+        // slot.
         let spared = self.done.map_or(done_until, |at| later(at, period / 2));
         let after = spared.max(done_until);
 
         let Duty { turn, turns, .. } = self.duty;
+
+        // The number of periods from the member's reported one to the next that is this node's turn.
         let wait = (turn + turns - start.number % turns) % turns;
         let first = later(start.at, period.saturating_mul(u64::from(wait)));
         if first > after {
@@ -233,6 +242,8 @@ fn everybody(
     ring.sort_by_key(|&member| distance(local, member, 0));
     let turns = u16::try_from(ring.len()).unwrap_or(RINGS);
 
+    // This node's own turn for a member is that member's distance on the ring. It also takes the preceding turn of each
+    // distrusted observer that directly follows it.
     let mut duties = Vec::new();
     for (own, &member) in (0..).zip(&ring) {
         let after = ring.iter().filter(|&&other| other != member);

@@ -14,7 +14,9 @@ const PERIOD: Duration = Duration::from_secs(60);
 /// The rotation of TCP checks, and the results of outgoing streams.
 #[derive(Clone, Debug)]
 pub struct TcpCheck {
+    /// The time of the next check.
     next: Instant,
+    /// The member that was checked last. The checks go round in the order of name hashes.
     asked: NameHash,
     /// The open streams that have received a reply.
     answered: SortedSet<ExchangeId>,

@@ -16,13 +16,15 @@ use crate::util::situation;
 use crate::util::sorted::SortedMap;
 use crate::wire::{Message, Ping};
 
-/// The pause after an unanswered repeat, during which its member gets no other.
+/// The pause after an unanswered repeat, during which its member gets no other. It is twice the ping's timeout, so a
+/// member has at most one such connection at a time.
 const PAUSE: Duration = STREAM_PING_TIMEOUT.saturating_mul(2);
 /// The number of unanswered repeats at which dead and former members are skipped. A connection to a
 /// failed host holds one of the driver's stream slots until it times out.
 const ABSENT_MAX: usize = 8;
-/// One in this many pings of an absent member uses TCP instead, if no transport is known for it. A node
-/// that has restarted may know only paths with UDP. The number is prime, so that all members get a turn.
+/// One in this many pings of dead and former members uses TCP instead of UDP, if no transport is known for the member.
+/// After a restart, this node does not remember which members need TCP, and would otherwise never find them. The number
+/// is prime, so that the trials do not keep falling on the same members.
 const TRIAL_PINGS: u32 = 31;
 
 #[derive(Clone, Debug, Default)]
@@ -76,6 +78,7 @@ impl Prober {
             if cx.needs_tcp(member) {
                 self.repeat_over_tcp(cx, to, &ping, purpose);
             } else if self.tcp_fallback.is_trial_due(cx, member) {
+                // The probe was opened with the timeout for UDP, which is too short for a connection.
                 let timer = Timer::Probe(ping.seq);
                 cx.timers.set(timer, cx.now, STREAM_PING_TIMEOUT);
                 return send_over_tcp(cx, to, ping);

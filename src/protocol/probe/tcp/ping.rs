@@ -15,7 +15,7 @@ use crate::wire::Message;
 
 /// The number of open streams at which TCP pings are skipped. Other streams have their own limits.
 pub const STREAMS_MAX: usize = 512;
-/// The timeout of a TCP ping.
+/// The timeout of a TCP ping. It allows for one retransmission of the SYN, which follows after a second.
 pub const STREAM_PING_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Prober {
@@ -34,7 +34,7 @@ impl Prober {
         self.open_tcp_ping(cx, piggyback, member, purpose, priority);
     }
 
-    /// Like [`Self::ping_over_tcp`], for another `purpose`.
+    /// Like [`Self::ping_over_tcp`], for another `purpose` and at its priority.
     pub fn ping_over_tcp_for(
         &mut self,
         cx: &mut Context,
@@ -48,7 +48,7 @@ impl Prober {
         self.open_tcp_ping(cx, piggyback, member, purpose, purpose.priority());
     }
 
-    /// Pings the holder of a contested name over TCP. A host without the process refuses the
+    /// Pings `member` over TCP, because the joiner on `stream` claims its name. A host without the process refuses the
     /// connection at once, whereas a paused process stays silent.
     pub fn ping_name_holder(
         &mut self,
@@ -106,6 +106,8 @@ impl Prober {
         complete_stream_ping(&mut ping, purpose);
 
         let until = cx.now + STREAM_PING_TIMEOUT;
+
+        // The check of a name has an exchange of its own kind, because a refused connection shortens the joiner's wait.
         let exchange = match purpose {
             Purpose::Admission(stream) => Exchange::AskHolder { stream, until },
             _ => Exchange::Ping,

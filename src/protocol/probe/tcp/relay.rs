@@ -1,5 +1,8 @@
 //! Indirect probes over TCP, as the requester and as the relay.
 //!
+//! The *requester* asks a *relay* to ping a target for it. The relay replies with an ack, or with a *nack* if the
+//! target stays silent.
+//!
 //! A relay that gets no UDP from the requester may get none from the target either. It therefore pings the
 //! target over both transports, and nacks only when the TCP ping has timed out.
 
@@ -82,6 +85,7 @@ impl Prober {
         };
         let member = probe.target.member;
 
+        // An answer over either transport counts.
         let reply = if cx.answered_at(member) >= Some(probe.sent_at) {
             Some(Message::RelayedAck(build_relayed_ack(cx, seq)))
         } else if punctuality == Punctuality::Late || cx.is_restarting(member) {

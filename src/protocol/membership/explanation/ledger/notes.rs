@@ -1,4 +1,5 @@
-//! The entries of the ledger.
+//! The entries of the [ledger](super), which keeps the evidence that explains a member's status. The
+//! [`membership`](crate::protocol::membership) module defines phi, nacks and witnesses.
 
 use crate::member::{Incarnation, NameHash, Status, StatusClaim};
 use crate::time::Instant;
@@ -30,9 +31,9 @@ pub struct PhiNote {
     pub witnessed: f64,
     /// The phi accrued after the pause tolerance.
     pub late_phi: f64,
-    /// phi of the heartbeats alone.
+    /// The phi of the missing heartbeats alone, whether or not the suspicion counts it.
     pub heartbeat_phi: f64,
-    /// Distinct witnesses.
+    /// The number of distinct relays that sent a nack.
     pub witnesses: u32,
 }
 

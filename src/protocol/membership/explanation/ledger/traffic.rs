@@ -1,4 +1,5 @@
-//! Counts the traffic that the application reports.
+//! Counts the successes and failures of the application's own requests to each member, as the application reports them.
+//! They appear in explanations, and never change a status.
 
 use crate::member::NameHash;
 use crate::time::Instant;
@@ -14,7 +15,7 @@ pub struct TrafficNote {
     pub failed: u64,
     pub answered_at: Option<Instant>,
     pub failed_at: Option<Instant>,
-    /// The ledger revision of the latest report.
+    /// The value of the ledger's write counter at the latest report. The lowest one marks the member to evict.
     pub(super) revision: u64,
 }
 

@@ -1,7 +1,8 @@
 //! A test of whether this node's own link loses packets.
 //!
-//! The node asks two *witnesses* to ping each other. A missing reply was lost on the node's side, and a nack
-//! reports a loss between the witnesses. The link is faulty if all of these hold:
+//! The node asks two peers, the *witnesses*, to ping each other, and to reply with an ack or a *nack*. A missing reply
+//! was lost on the node's side, and a nack reports a loss between the witnesses. The link is faulty if all of these
+//! hold:
 //!
 //! | Condition | Rules out |
 //! |---|---|
@@ -11,8 +12,9 @@
 //! | The other peers mostly reach the witnesses | A bad switch under most hosts |
 //! | TCP pings wait for retransmissions | A limit on UDP, and a full socket buffer |
 //!
-//! A test sends one probe per round until its results suggest a fault. It therefore costs little on a
-//! network that is lossy everywhere, where all members run it.
+//! A *cut* is a time in which nothing gets through. A *cross-check* asks another peer to ping a witness. *Phi* is
+//! -log10 of the probability that a result is due to chance. A test sends one probe per round until its results suggest
+//! a fault. It therefore costs little on a network that is lossy everywhere, where all members run it.
 //!
 //! # Limits
 //! A node that loses about nine round trips in ten spends its probe budget on suspicions, and proves nothing.
@@ -29,19 +31,22 @@ use crate::protocol::probe::{Priority, Probe, Prober, Purpose};
 use crate::protocol::stats::{ProbeOutcome, Transport};
 use crate::time::Instant;
 
-/// The rounds after which an inconclusive test ends.
+/// The rounds after which an inconclusive test ends, which take 40 s.
 const ROUNDS_MAX: usize = 200;
-/// The probes of each kind per round, once the results suggest a fault.
+/// The probes of each kind per round, once the results suggest a fault. More would end the test sooner, but in a larger
+/// burst.
 const WITNESS_PROBES: usize = 3;
 const CROSS_CHECKS: usize = 2;
 const PINGS: usize = 6;
-/// The share of missing replies that proves a fault, and the share that keeps a test going.
+/// The share of missing replies that proves a fault, and the share that keeps a test going. The second is lower,
+/// because the first few results may understate the loss.
 const FAULTY_SHARE: f64 = 0.1;
 const SUGGESTIVE_SHARE: f64 = 0.07;
 /// The factors by which that share must exceed the share of nacks, from the witnesses and from the others.
 const WITNESS_CONTRAST: f64 = 4.0;
 const OTHERS_CONTRAST: f64 = 2.0;
-/// The phi with which each witness must rule out that the two shares are equal.
+/// The phi with which each witness must rule out that the two shares are equal. It is high, because a healthy host on a
+/// lossy network runs many tests.
 const WITNESS_PHI: f64 = 5.0;
 /// The phi that settles a question about the other peers.
 const OTHERS_PHI: f64 = 3.0;
@@ -51,7 +56,7 @@ const AFFECTED_PART: f64 = 0.75;
 const RUNS_PART_MIN: f64 = 0.5;
 /// The number of losses, nacks or slow TCP pings that is not put down to chance.
 const SEVERAL: usize = 3;
-/// The number of probes of one kind within which several must fail.
+/// The number of probes of one kind within which several must fail. At the faulty share, four of them are expected to.
 const TRIES: usize = 40;
 
 const UDP_PING: Kind = Kind::Ping(Transport::Datagram);
@@ -127,6 +132,7 @@ impl LinkTest {
 
     /// Discards the rounds that a stall of this node may have spoiled.
     pub fn note_lateness(&mut self, lateness: Duration, now: Instant) {
+        // A shorter stall cannot make a TCP ping look as if it had been retransmitted.
         if lateness < RETRANSMISSION_DELAY / 2 {
             return;
         }

@@ -1,4 +1,5 @@
-//! The lifetime of the mark of a faulty link.
+//! The lifetime of the *mark* that a node publishes when its own network link has proved faulty. Lookups prefer the
+//! instances of unmarked members.
 //!
 //! A fault that is proved again renews its mark. One that returns after its mark has ended is a *relapse*, and
 //! doubles the length.
@@ -9,7 +10,8 @@ use std::time::Duration;
 
 use crate::time::{Instant, doubled};
 
-/// The lengths of the first and of the longest mark.
+/// The lengths of the first and of the longest mark. A mark ends only by expiring, so a short one ends soon after a
+/// repair, and a long one keeps an intermittent fault from flapping.
 const SHORTEST: Duration = Duration::from_mins(2);
 const LONGEST: Duration = Duration::from_mins(32);
 /// The time before its end from which a mark is renewed. It allows for a test that has to be repeated.
@@ -19,7 +21,9 @@ const MEMORY: Duration = Duration::from_hours(1);
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Fault {
+    /// The link has failed a test for packet loss.
     Loss,
+    /// The link has repeatedly dropped out altogether.
     Outages,
 }
 

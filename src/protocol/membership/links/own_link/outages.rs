@@ -1,10 +1,11 @@
 //! Counts the outages of this node's link.
 //!
-//! An outage begins with a missed probe about which no relay replies, and ends with the next reply from any
-//! member. A bad link to another site causes none, because the node's neighbours keep answering.
+//! An outage begins with a missed probe about which no relay replies. Relays are the members that this node asks to
+//! repeat a missed probe. The outage ends with the next reply from any member. A bad link to another site causes none,
+//! because the node's neighbours keep answering.
 //!
-//! It counts only if this node was suspected for it. A suspicion needs witnesses, which shows that the peers
-//! reached each other meanwhile.
+//! An outage counts only if the peers suspected this node during it. They need each other's confirmation for that,
+//! which shows that their own links worked meanwhile.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -13,16 +14,18 @@ use crate::protocol::context::Context;
 use crate::protocol::membership::status::suspicion::Suspicion;
 use crate::time::Instant;
 
-/// The silent relays that show an outage, unless the cluster has fewer.
+/// The silent relays that show an outage, unless the cluster has fewer. So many are unlikely to be silent through
+/// ordinary packet loss.
 const SILENT_RELAYS: usize = 12;
-/// The number of outages that prove a fault, and the time within which they must end.
+/// The number of outages that prove a fault, and the time within which they must end. One or two may be a single
+/// incident, such as replugging a cable.
 const OUTAGES_MIN: usize = 3;
 const WINDOW: Duration = Duration::from_secs(180);
 
 #[derive(Clone, Copy, Debug)]
 struct Start {
     at: Instant,
-    /// The same time by the awake clock.
+    /// The same time by the awake clock, which stops while this node is stalled.
     awake: Instant,
 }
 
@@ -31,6 +34,7 @@ pub(super) struct Outages {
     current: Option<Start>,
     /// The start and the end of the latest outage, until it counts.
     latest: Option<(Instant, Instant)>,
+    /// The time at which this node last refuted a verdict, which shows that it was suspected.
     refuted_at: Option<Instant>,
     /// The ends of the latest outages that count, oldest first.
     counted: VecDeque<Instant>,
@@ -52,8 +56,11 @@ impl Outages {
             return;
         };
 
-        // A stall is no outage. The awake clock omits one only once the overdue timers have fired.
+        // A stall of this node is no outage. The awake clock learns of a stall only when the overdue timers fire, which
+        // may be after this reply, so the time beyond the next deadline is left out.
         let end = cx.health.awake(cx.now.min(cx.next_deadline()));
+
+        // A silence that any member's short stall could explain is too brief to count.
         if end.since(start.awake) > 2 * cx.assumed_stall() {
             self.latest = Some((start.at, cx.now));
         }
@@ -66,6 +73,7 @@ impl Outages {
     /// Counts the latest outage if it has led to a suspicion. Returns whether that proves a fault.
     pub fn has_recurred(&mut self, cx: &Context) -> bool {
         let was_suspected = |&mut (start, end): &mut (Instant, Instant)| {
+            // The node learns of a suspicion only after the outage, so its refutation may come a few periods later.
             let aftermath = start..=end + 3 * cx.config.probe_period;
             self.refuted_at.is_some_and(|at| aftermath.contains(&at))
         };

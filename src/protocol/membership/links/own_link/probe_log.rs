@@ -15,7 +15,8 @@ use crate::wire::Target;
 
 /// The number of probes kept, which the schedule sends in about 120 periods.
 pub const SAMPLES_MAX: usize = 136;
-/// The probe periods within which a member must be heard for a miss to count as a loss.
+/// The probe periods within which a member must be heard for a miss to count as a loss. After a longer silence, the
+/// member itself may have been down.
 const PROOF_PERIODS: u32 = 5;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -23,6 +24,7 @@ pub(super) enum Fate {
     Answered,
     /// No ack has come, and the member may have failed.
     Missed,
+    /// No ack has come, although the member has since proved to be running.
     Lost,
 }
 
@@ -87,7 +89,7 @@ impl ProbeLog {
             .filter(move |sample| sample.fate != Fate::Missed && window.contains(&sample.sent_at))
     }
 
-    /// Drops the answered probes, which only the report reads.
+    /// Drops the answered probes. Only the [report](super::report) to operators reads them, so no decision changes.
     pub fn forget_answers(&mut self) {
         self.0.retain(|sample| sample.fate != Fate::Answered);
     }

@@ -1,4 +1,7 @@
 //! The probes of a [link test](super::diagnosis), and the statistics of their results.
+//!
+//! The two *witnesses* are the peers that the test asks to ping each other. A *nack* is their reply that the ping
+//! failed. A *cut* is a time in which nothing gets through this node's link.
 
 use std::time::Duration;
 
@@ -7,9 +10,10 @@ use crate::protocol::membership::links::member_loss::binomial_phi;
 use crate::protocol::stats::{ProbeOutcome, Transport};
 use crate::time::Instant;
 
-/// The delay that shows a TCP retransmission, whose timeout is at least 200 ms.
+/// The delay that shows a TCP retransmission, whose timeout is at least 200 ms. The value is lower, to leave a margin.
 pub(super) const RETRANSMISSION_DELAY: Duration = Duration::from_millis(150);
-/// The rounds in a row without a reply from a witness that count as a cut.
+/// The rounds in a row without a reply from a witness that count as a cut. They last a second, and random loss rarely
+/// silences so many.
 const CUT_ROUNDS: usize = 5;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -18,6 +22,7 @@ pub(super) enum Kind {
     Witness,
     /// An indirect probe of a witness through another peer.
     CrossCheck,
+    /// A direct ping.
     Ping(Transport),
 }
 
@@ -140,8 +145,8 @@ impl Tally {
 
     /// The phi against this series starting to fail no more often than the `other`.
     ///
-    /// The failures of one burst are not independent, so each run counts once. A run can start after any
-    /// success, so at equal rates the runs would be divided in proportion to the successes.
+    /// The evidence that this series fails more often than the `other`, as -log10 of the probability that chance
+    /// explains the difference.
     pub fn phi_of_exceeding(self, other: Tally) -> f64 {
         let successes = self.successes() + other.successes();
         let other_part = other.successes() as f64 / successes.max(1) as f64;
@@ -213,10 +218,13 @@ impl<'a> Results<'a> {
         let fastest = indirect.filter_map(|sample| sample.round_trip).min();
 
         Tally::of(self.0.iter().flat_map(|round| {
+            // If the round's datagrams were all lost, the fastest indirect probe of the test stands in for them.
             let usual = round.slowest_datagram().max(fastest).unwrap_or_default();
             let limit = 2 * usual + RETRANSMISSION_DELAY;
             let age = now.since(round.sent_at);
             let pings = round.samples.iter().filter(|sample| sample.is_tcp());
+
+            // A ping without a reply is slow once it has waited for longer than the limit.
             pings.map(move |ping| ping.round_trip.unwrap_or(age) > limit)
         }))
     }
