@@ -12,17 +12,11 @@ use crate::store::outbox::Target;
 /// A unit of work in a transaction.
 pub(crate) enum Task {
     /// Logs a local event that the node offers.
-    Accept {
-        draft: Draft,
-        place: Place,
-    },
+    Accept { draft: Draft, place: Place },
     /// Logs a client's event, and stores the response under its idempotency key, if it has one.
     Post(Post),
     /// Claims an idempotency key for the time `lease`.
-    Begin {
-        keyed: Keyed,
-        lease: Duration,
-    },
+    Begin { keyed: Keyed, lease: Duration },
     /// Stores the response under a claimed key.
     Complete {
         keyed: Keyed,
@@ -30,10 +24,7 @@ pub(crate) enum Task {
         answer: Answer,
     },
     /// Releases a claimed key without a response.
-    Abandon {
-        keyed: Keyed,
-        token: Token,
-    },
+    Abandon { keyed: Keyed, token: Token },
     /// Runs other SQL, such as that of the outbox.
     Job(Job),
     /// A job without a caller.

@@ -43,8 +43,13 @@ pub(super) enum Instruction {
 /// The guard's only message. It means that no process of the command is left.
 #[derive(Serialize, Deserialize)]
 pub(super) enum Report {
-    Exited { code: u8 },
-    NotStarted { code: u8, reason: String },
+    Exited {
+        code: u8,
+    },
+    NotStarted {
+        code: u8,
+        reason: String,
+    },
     /// The guard has stopped the command, because the lease was ending.
     Stopped,
 }
