@@ -121,8 +121,8 @@ async fn connect_to_any(addresses: Vec<SocketAddr>) -> io::Result<TcpStream> {
     let mut last_error = io::Error::other("the host has no address");
     loop {
         if let Some(address) = addresses.next() {
-            // If two attempts are running, the newer one makes way. The oldest continues, so a host takes two sockets
-            // at most.
+            // A host may take two sockets at most. If two attempts are running, the newer one is aborted to make room,
+            // and the older one continues.
             if let Some(newest) = newest
                 && attempts.len() > 1
             {
@@ -130,7 +130,7 @@ async fn connect_to_any(addresses: Vec<SocketAddr>) -> io::Result<TcpStream> {
             }
             newest = Some(attempts.spawn(TcpStream::connect(address)));
         }
-        let next = async {
+        let next_finished = async {
             loop {
                 // A `JoinError` comes from an attempt that was aborted above, and is skipped.
                 if let Ok(attempt) = attempts.join_next().await? {
@@ -138,9 +138,10 @@ async fn connect_to_any(addresses: Vec<SocketAddr>) -> io::Result<TcpStream> {
                 }
             }
         };
-        match timeout(ATTEMPT_DELAY, next).await {
+        match timeout(ATTEMPT_DELAY, next_finished).await {
             Ok(Some(Ok(stream))) => return Ok(stream),
             Ok(Some(Err(error))) => last_error = error,
+            // No attempt is running, and no address was left to start one.
             Ok(None) => return Err(last_error),
             Err(_still_waiting) => {}
         }

@@ -119,6 +119,7 @@ pub(super) fn escape(text: &str) -> String {
     shown
 }
 
+/// Whether `character` is one of Unicode's bidirectional controls, which change the order in which text is displayed.
 const fn reorders(character: char) -> bool {
     matches!(
         character,

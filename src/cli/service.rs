@@ -131,7 +131,7 @@ impl InstanceArguments {
             .unwrap_or_default()
     }
 
-    /// Sends a request for the instance's path, and prints that it is `done`.
+    /// Calls `request` with the instance's API path, and confirms the change with the word `done`, such as "removed".
     fn change(
         &self,
         done: &str,
@@ -140,6 +140,7 @@ impl InstanceArguments {
         let client = self.target.client()?;
         let answer = request(&client, &path(self.id()))?;
         if answer.status == NOT_FOUND {
+            // The user may have given a service name, or the ID of an instance on another member.
             return Err(Namesakes::find(&client, self.id()).failure(&answer));
         }
         answer.done()?;
@@ -150,7 +151,11 @@ impl InstanceArguments {
     }
 }
 
-/// Takes the argument as a check ID, or else as an instance ID.
+/// Sets the state of a TTL check. For the argument `web`, it tries in turn:
+///
+/// 1. The check with the ID `web`.
+/// 2. The check `service:web`, which is the default ID for a check of the instance `web`.
+/// 3. The only TTL check of the instance `web`. This search comes last, because it needs read access.
 fn report(arguments: &ReportArguments) -> Result<(), Failure> {
     let client = arguments.target.client()?;
     let status = arguments.status;
@@ -164,7 +169,6 @@ fn report(arguments: &ReportArguments) -> Result<(), Failure> {
     let answer = put(&check)?;
     if answer.status == NOT_FOUND {
         let given = arguments.check.as_str();
-        // The instance's default check ID is tried before a search for its check, because the search needs read access.
         check = format!("{CHECK_PREFIX}{given}");
         let second = put(&check)?;
         if second.status == NOT_FOUND {

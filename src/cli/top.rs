@@ -63,7 +63,7 @@ enum Message {
     Update(model::Update),
     /// SIGINT or SIGTERM.
     Interrupted,
-    /// A background thread exited unexpectedly.
+    /// A background thread exited unexpectedly. The text names what it was reading.
     Ended(&'static str),
 }
 
@@ -75,7 +75,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
         return Err(Failure::new(EXIT_FAILED, message));
     }
     let client = arguments.target.as_admin().rereading_client()?;
-    // Report an unreachable agent before switching to the alternate screen.
+    // The first read, which does not block, reports an unreachable agent before the switch to the alternate screen.
     let table = client.table(0, Duration::ZERO)?;
     let mut model = Model::new(client.address(), arguments.sort, arguments.filter.clone());
     let started = Instant::now();
@@ -102,6 +102,7 @@ fn now(started: Instant) -> Now {
     }
 }
 
+/// Draws a frame and applies the pending messages, until the user quits.
 fn show(
     screen: &mut Screen,
     model: &mut Model,
@@ -125,6 +126,7 @@ fn show(
                 }
             }
         }
+        // The messages may have changed the member whose status is explained, which the feed has to poll.
         feed.explain(model.wanted_explanation());
     }
 }

@@ -55,7 +55,7 @@ impl Error {
     }
 }
 
-/// hyper's own messages omit the IO error.
+/// The message of `error`, followed by those of its causes. hyper's own messages omit the I/O error.
 fn with_causes(error: &(dyn StdError + Send + Sync)) -> String {
     let causes = iter::successors(error.source(), |&cause| cause.source());
     causes.fold(error.to_string(), |text, cause| format!("{text}: {cause}"))

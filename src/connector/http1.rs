@@ -27,7 +27,7 @@ const BUFFER_BYTES_MAX: usize = 64 * 1024;
 #[derive(Debug)]
 pub(crate) struct Connection {
     sender: SendRequest<Full<Bytes>>,
-    /// Dropping the set closes the connection.
+    /// The task that performs the connection's I/O. Dropping the set aborts it, which closes the socket.
     _driver: JoinSet<hyper::Result<()>>,
 }
 
@@ -91,12 +91,14 @@ impl Connection {
 /// Delays reads until the request has been sent whole.
 ///
 /// Health responders that run under xinetd or `nc -l`, such as Percona's `clustercheck`, respond without reading.
-/// hyper rejects a response that precedes its request, and dropping a response would cut off the request's body.
+/// hyper rejects a response that it reads before the request has begun. A response that it reads during the request is
+/// harmful too: the caller may then drop the connection, which cuts off the request's body.
 struct RequestFirst {
     stream: Box<dyn Stream>,
     request: Progress,
 }
 
+/// How far the request has been written. A flush after a write marks its end.
 #[derive(PartialEq, Eq)]
 enum Progress {
     Unsent,
@@ -131,7 +133,8 @@ impl AsyncWrite for RequestFirst {
         ready!(Pin::new(&mut self.stream).poll_flush(cx))?;
         if self.request == Progress::Sending {
             self.request = Progress::Sent;
-            // The same task reads, and its delayed read registered no waker.
+            // `poll_read` returned `Pending` without registering a waker. One task both reads and writes, so waking
+            // the writer makes it read again.
             cx.waker().wake_by_ref();
         }
         Poll::Ready(Ok(()))

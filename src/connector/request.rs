@@ -25,11 +25,12 @@ pub(crate) struct Response {
     pub(crate) status: StatusCode,
     pub(crate) headers: HeaderMap,
     body: Incoming,
+    /// Keeps the socket open while the body is read.
     _connection: Connection,
 }
 
 impl Request {
-    /// Sends the request with those of `defaults` that it does not set. A redirect is returned like
+    /// Sends the request. `defaults` are headers that apply unless the request sets them. A redirect is returned like
     /// any other response. `tls` applies if the URL's scheme is `https`.
     pub(crate) async fn send(
         &self,
@@ -70,13 +71,13 @@ impl Request {
 }
 
 impl Response {
-    /// Appends the body to `start` until it ends or `start` has at least `length` bytes. After an
-    /// error or a cancellation, `start` has what arrived.
-    pub(crate) async fn read(mut self, start: &mut Vec<u8>, length: usize) -> Result<(), Error> {
-        while start.len() < length
+    /// Appends the body to `buffer` until the body ends or `buffer` has at least `length` bytes. After an
+    /// error or a cancellation, `buffer` has what arrived.
+    pub(crate) async fn read(mut self, buffer: &mut Vec<u8>, length: usize) -> Result<(), Error> {
+        while buffer.len() < length
             && let Some(chunk) = self.chunk().await?
         {
-            start.extend_from_slice(&chunk);
+            buffer.extend_from_slice(&chunk);
         }
         Ok(())
     }
@@ -84,6 +85,7 @@ impl Response {
     /// The next part of the body, or `None` at its end. Cancelling this loses nothing.
     pub(crate) async fn chunk(&mut self) -> Result<Option<Bytes>, Error> {
         let frame = self.body.frame().await.transpose()?;
+        // A frame of trailers has no data, and gives an empty part.
         Ok(frame.map(|frame| frame.into_data().unwrap_or_default()))
     }
 }

@@ -1,6 +1,7 @@
 //! TLS for outgoing connections.
 //!
-//! The path length constraint of a peer's intermediate CA certificate may be at most 255.
+//! The `webpki` crate reads the path length constraint of a CA certificate as one byte. A server is therefore rejected
+//! if an intermediate certificate in its chain has a constraint above 255.
 
 pub(crate) mod issuer;
 #[cfg(feature = "daemon")]
@@ -43,7 +44,7 @@ pub(crate) fn client(
         .with_custom_certificate_verifier(verifier))
 }
 
-/// A plain configuration offers no ALPN protocol, so the server assumes HTTP/1.1.
+/// This implementation ignores the ALPN name. A server that is offered none assumes HTTP/1.1.
 impl Encryption for Arc<ClientConfig> {
     fn handshake<'a>(&'a self, stream: TcpStream, host: &'a str, _: &'a str) -> Handshake<'a> {
         Box::pin(async move { connect(Arc::clone(self), server_name(host)?, stream).await })

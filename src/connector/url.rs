@@ -18,7 +18,8 @@ use super::Endpoint;
 
 /// Bytes that are percent-encoded for the request, besides those above ASCII.
 const UNSENDABLE: &AsciiSet = &CONTROLS.add(b' ').add(b'"').add(b'<').add(b'>').add(b'`');
-/// The characters that `join` escapes to hide them from the resolver, which needs only `/`, `.` and `?`.
+/// The characters that `join` escapes to hide them from `fluent_uri`, which needs only `/`, `.` and `?` to resolve a
+/// relative reference.
 const OPAQUE: &AsciiSet = &NON_ALPHANUMERIC.remove(b'/').remove(b'.').remove(b'?');
 
 /// An absolute URL. It displays without its credentials and query.
@@ -51,13 +52,14 @@ impl Url {
     /// Resolves the value of a `Location` header against this URL.
     pub(crate) fn join(&self, location: &[u8]) -> Option<Self> {
         // `fluent_uri` rejects characters that servers accept, so it gets escaped text without a fragment, and its
-        // result is unescaped. A colon is restored only if it ends a scheme.
+        // result is unescaped. Only a colon that ends a scheme stays visible, because it makes a reference absolute.
+        // For example, `http://host:81/a[1]#top` becomes `http://host%3A81/a%5B1%5D`.
         let escape = |text: &str| {
             let text = text.split_once('#').map_or(text, |(rest, _)| rest);
             let is_scheme = |prefix: &str| prefix.bytes().all(|byte| byte.is_ascii_alphabetic());
-            let colons = usize::from(text.split(':').next().is_some_and(is_scheme));
+            let scheme_colons = usize::from(text.split(':').next().is_some_and(is_scheme));
             let escaped = utf8_percent_encode(text, OPAQUE).to_string();
-            escaped.replacen("%3A", ":", colons)
+            escaped.replacen("%3A", ":", scheme_colons)
         };
         let base = fluent_uri::Uri::parse(escape(&self.uri.to_string())).ok()?;
         let reference = escape(&Self::escape(location));
@@ -113,6 +115,7 @@ impl Url {
     pub(crate) fn basic_auth(&self) -> Option<String> {
         let userinfo = self.userinfo.as_ref()?;
         let mut credentials: Vec<u8> = percent_decode_str(userinfo).collect();
+        // Basic authentication needs the colon even without a password.
         if !userinfo.contains(':') {
             credentials.push(b':');
         }
@@ -138,6 +141,7 @@ fn default_port(uri: &Uri) -> Option<u16> {
 impl Endpoint {
     /// Parses `HOST:PORT`.
     pub(crate) fn parse(text: &str) -> Option<Self> {
+        // `Authority` would accept credentials, which an endpoint cannot have.
         if text.contains('@') {
             return None;
         }
@@ -147,7 +151,7 @@ impl Endpoint {
     /// Returns `None` if the port is invalid, or is missing and has no default.
     fn of(authority: &Authority, default_port: Option<u16>) -> Option<Self> {
         let host = authority.host();
-        // `Authority` reports an invalid port as a missing one.
+        // `Authority` reports an invalid port as a missing one. It is really missing only if nothing follows the host.
         let port = match authority.port_u16() {
             None if authority.as_str().ends_with(host) => default_port,
             port => port,

@@ -60,11 +60,12 @@ pub(crate) async fn run(
     descriptors::raise_limit();
     let supervisor = Arc::new(Supervisor::of_environment());
 
-    let writes = startup::decide_writes(&settings)?;
+    let http_writes = startup::decide_writes(&settings)?;
     let credentials = startup::load_credentials(&settings)?;
-    let certificates = Certificates::load(&settings.check_tls, settings.name.as_str())?;
+    let check_certificates = Certificates::load(&settings.check_tls, settings.name.as_str())?;
     let store = startup::open_store(&settings)?;
     let (restored, metadata) = startup::restore_services(&settings, &store)?;
+    // Trial runs on loopback reuse names and ports, so the members that such a run has saved are forgotten.
     startup::end_experiment(&settings, &store, &restored);
     let keyring = startup::load_keys(&settings, &store)?;
     let listeners = Listeners::bind(&settings)?;
@@ -73,23 +74,27 @@ pub(crate) async fn run(
     // The node starts to gossip here, and the services that depend on it follow.
     let (telemetry, metrics) = start_telemetry(&store)?;
     let node = start_node(&settings, &store, metadata, &restored, keyring, telemetry).await?;
+    // From now on, the event log names the tags and services that each update changes.
     node.log_changed_keys().await;
+    // This keeps the node's join list equal to `join` plus the output of `join_command`.
     let seeds = seeds::Follower::start(&node, &settings);
     let (callers, records) = start_handlers(&node, &settings, &store);
     dedicate(&node).await;
 
-    let registry = registry(restored, certificates, node.clone());
+    // `registry` has this node's services and runs their checks. `views` has those of the whole cluster, for lookups.
+    let registry = registry(restored, check_certificates, node.clone());
     let views = Arc::new(Views::new(settings.keep_suspects, &node));
     let locks = super::locks::Service::start(&node, &settings, &metrics).await;
 
+    // `running` can test whether the agent would start again with its present files. Restarts and reloads use it.
     let running = Running::new(reread, &settings, node.snapshot().node.bound, &bound);
-    let (restarter, restarts) = Restarter::new(running.clone(), registry.clone());
+    let (restarter, restart_requests) = Restarter::new(running.clone(), registry.clone());
     let (inbox, reloads) = Inbox::new(requests.reloads(), &settings);
     let mut reloading = serve_sockets(&settings, &bound, (&reloads, &credentials));
 
     let (history, _background) = start_background(&node, &views, &store, &metrics, &credentials);
-    let (names, unresolved) = serve_dns(listeners.dns, &bound, &node, &views, &metrics, &settings);
-    // The HTTP API needs all of the above. `next` reports whether the agent could start again with its present files.
+    let (dns_server, unresolved) = serve_dns(listeners.dns, &bound, &node, &views, &metrics, &settings);
+    // The HTTP API needs all of the above. `next` reports a problem if the agent could not start again.
     let next = NextStart::new(&running, &settings, &node);
     let subsystems = router::Subsystems {
         node: node.clone(),
@@ -100,11 +105,11 @@ pub(crate) async fn run(
         registry: registry.clone(),
         views: Arc::clone(&views),
         locks: locks.gateway(),
-        restarts,
+        restarts: restart_requests,
         reloads,
         dns: bound.dns.borrow().first().copied(),
         connections: settings.http_connections,
-        writes,
+        writes: http_writes,
         credentials: Arc::clone(&credentials),
         access: http::Rules::of(&settings),
     };
@@ -128,7 +133,7 @@ pub(crate) async fn run(
 
     let serving = Serving {
         server: (!settings.http.is_off()).then(|| Server::start(api)),
-        names,
+        names: dns_server,
         views,
         registry,
         restarter,
@@ -143,8 +148,9 @@ pub(crate) async fn run(
     outcome
 }
 
-/// Tells the node that it belongs to this process alone. It then refreshes phi and round-trip times only while a client
-/// wants them, and keeps its last table usable for lookups after it has left.
+/// Tells the node that it runs in an agent, and is not embedded in another program. It then refreshes the failure
+/// detector's phi values and the round-trip times only while a client wants them. After it has left the cluster, it
+/// keeps its last table usable for lookups until the process exits.
 async fn dedicate(node: &Node) {
     node.sample_on_demand().await;
     node.last_until_exit().await;
@@ -152,6 +158,8 @@ async fn dedicate(node: &Node) {
 
 /// Starts the event handlers and webhooks. The caller does this right after the node starts, so that the first queries
 /// find their handlers.
+///
+/// Returns the delivery tasks, and the records of which problems each target has been told about. Alerts share those.
 fn start_handlers(
     node: &Node,
     settings: &AgentConfig,
@@ -164,6 +172,8 @@ fn start_handlers(
     (callers, records)
 }
 
+/// Collects the parts of the agent that report problems of their own through the API. `unresolved` has the DNS
+/// server's failed lookups.
 fn problem_sources(
     seeds: &seeds::Follower,
     history: &History,
@@ -187,7 +197,7 @@ impl http::ProblemSource for dns::Unresolved {
     }
 }
 
-/// Serves local commands until the set is dropped.
+/// Serves the Unix sockets on which local commands request a reload or the admin token, until the set is dropped.
 fn serve_sockets(
     settings: &AgentConfig,
     bound: &Addresses,
@@ -326,7 +336,8 @@ async fn start_node(
     keyring: Option<Keyring>,
     observer: Arc<Telemetry>,
 ) -> Result<Node, StartError> {
-    // These settings reach the other members as reserved tags.
+    // Two settings reach the other members as reserved tags: how long to remember this member after it has gone, and
+    // which of its handlers and webhooks receive alerts.
     if let Some(retention) = settings.ephemeral {
         let key = Attribute::Ephemeral.key().into();
         metadata.tags.insert(key, retention.as_secs().to_string());
@@ -355,10 +366,12 @@ async fn start_node(
         mark_faulty_link: settings.mark_faulty_link != LinkMarking::Off,
         omit_when_marked: settings.mark_faulty_link == LinkMarking::Omit,
         doubt_timeout: settings.doubt_timeout,
+        // With this setting, a member that is stopped for good announces a restart too, and then never returns.
         expects_scale_downs: settings.restart_on_sigterm,
         dedicated_thread: true,
         maintenance: restored.window(),
         join_command: settings.join_command.clone(),
+        // Only tests replace the system's network with a virtual host.
         host: None,
     };
 
@@ -368,6 +381,7 @@ async fn start_node(
     config.start().await
 }
 
+/// Starts the registry of this node's services, which passes each change to the node for gossip.
 fn registry(restored: Restored, certificates: Certificates, node: Node) -> Registry {
     Registry::start(restored, certificates, move |changes, expected| {
         let node = node.clone();

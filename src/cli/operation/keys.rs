@@ -1,4 +1,6 @@
 //! `rumord keys` and `rumord keygen`: gossip encryption keys.
+//!
+//! `rumord keys` connects `as_admin`: it prefers the admin token, which a local agent gives to root and its own user.
 
 use std::io::Read;
 use std::time::Duration;
@@ -90,7 +92,7 @@ pub(crate) struct RemoveArguments {
 
 /// Applies the change, if any, and prints the keyring.
 pub(crate) fn run(command: &Command) -> Result<(), Failure> {
-    let (ring, format) = match command {
+    let (body, format) = match command {
         Command::List(ListArguments { target, format }) => {
             let client = target.as_admin().client()?;
             (client.get_blocking(PATH, &[], WAIT)?, *format)
@@ -107,8 +109,8 @@ pub(crate) fn run(command: &Command) -> Result<(), Failure> {
             (change_named(named, "remove", *force)?, named.format)
         }
     };
-    let keyring: Keys = read(&ring)?;
-    show(format, &ring, |_| text(&keyring))?;
+    let keyring: Keys = read(&body)?;
+    show(format, &body, |_| text(&keyring))?;
 
     if let Some(warning) = &keyring.warning {
         print_stderr(&format!("warning: {}", escape(warning)));
@@ -151,6 +153,7 @@ pub(crate) fn generate() -> Result<(), Failure> {
     print(&format!("{}\n", *key_text(&key)))
 }
 
+/// Applies `op` to a key that is already installed.
 fn change_named(arguments: &NameArguments, op: &str, force: bool) -> Result<Value, Failure> {
     let key = read_argument(&arguments.key)?;
     // Send only the ID, never the secret.
@@ -163,6 +166,7 @@ fn change_named(arguments: &NameArguments, op: &str, force: bool) -> Result<Valu
     )
 }
 
+/// Requests the operation `op`, and returns the resulting keyring. `force` is the `--force` of `rumord keys remove`.
 fn change(client: &Client, op: &str, key: &str, force: bool) -> Result<Value, Failure> {
     let mut body = json!({ "op": op, "key": key });
     if force {

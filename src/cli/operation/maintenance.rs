@@ -67,8 +67,9 @@ pub(crate) fn run(command: &Command) -> Result<(), Failure> {
             let answer = client.send(Request::post(PATH, &body, WAIT))?.done()?;
             // The operator may power off as soon as this returns, so wait for the update to spread.
             let progress = Progress::start("waiting for members to confirm");
-            // The first request gets the table's present index, and the second waits until all members have reached it.
-            let known = client
+            // The first request gets the present index of the agent's member table, which includes the maintenance. The
+            // second waits until all members have caught up with that index.
+            let agreement = client
                 .agreement(Duration::ZERO, None)
                 .and_then(|now| client.agreement(CONVERGENCE_WAIT, Some(now.index)))
                 .map_err(unconfirmed)?;
@@ -76,8 +77,8 @@ pub(crate) fn run(command: &Command) -> Result<(), Failure> {
             let window: Option<Maintenance<'_>> = read(&answer.body)?;
             show(arguments.format, &answer.body, |_| {
                 let until = window.map_or("unknown".into(), |window| escape(&window.until));
-                let agree = known.confirmed();
-                let alive = known.alive;
+                let agree = agreement.confirmed();
+                let alive = agreement.alive;
                 format!("maintenance until {until}; confirmed by {agree} of {alive} members\n")
             })
         }

@@ -65,8 +65,8 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     })
 }
 
-/// Waits until the agent is ready with a generation above `previous`, which shows that it is a new run. It may return
-/// with another address, token or certificate.
+/// Waits until a new run of the agent is ready. Each run has a higher generation, and `previous` is that of the
+/// old run.
 fn await_return(
     target: &Target,
     mut client: Client,
@@ -80,6 +80,8 @@ fn await_return(
             Ok(info) if info.readiness == "ready" => return Ok(()),
             Ok(info) => format!("its state is {}", escape(&info.readiness)),
             Err(failure) => {
+                // The agent may return with another address, token or certificate. If those cannot be read, that
+                // error is reported in place of the failed request.
                 relocate(target, &mut client)
                     .err()
                     .unwrap_or(failure)
@@ -96,9 +98,11 @@ fn await_return(
 
 /// Points `client` to the address and credentials that `target` has now.
 ///
-/// While the agent is down, the address can come only from its files. Those may be invalid, or lead to another agent
-/// because a flag overrides them. The files therefore never overrule an address that the running agent has confirmed.
+/// An address is *confirmed* if the running agent reported it. While the agent is down, an address can come only from
+/// its configuration files. Those may be invalid, or lead to another agent because a flag overrides them. A confirmed
+/// address is therefore replaced only by another confirmed one.
 fn relocate(target: &Target, client: &mut Client) -> Result<(), Failure> {
+    // A token or a configuration that came through a pipe can be read only once.
     if !target.can_reread() {
         return Ok(());
     }

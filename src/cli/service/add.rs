@@ -147,11 +147,12 @@ pub(in crate::cli) fn with_flag_name(failure: Failure) -> Failure {
 }
 
 impl InstanceOptions {
-    /// The body of a registration. It omits unused fields, so that the agent keeps the instance's checks and
-    /// derives its meta from the tags.
+    /// The body of a registration. It omits unused fields, because their absence has a meaning. Without `checks`, a
+    /// replaced instance keeps the checks that it has. Without `meta`, the agent derives the metadata from the tags.
     pub(in crate::cli) fn body(&self, name: &str, port: u16) -> Result<Value, Failure> {
-        // Tags are sent as a map if every key is one that gossip allows. `input::tags` then rejects an empty or
-        // repeated key. Otherwise they are sent as a list of free text, which the agent keeps as written.
+        // Tags are sent as a map if every key is one that gossip allows. Otherwise they are sent as a list of free
+        // text, which the agent keeps as written. An empty key counts as allowed here, so that `input::tags` sees
+        // and rejects it, as it does a repeated key.
         let mut keys = self.tag.iter().map(|tag| split_tag(tag).0);
         let tags = if keys.all(|key| key.is_empty() || is_wire_key(key)) {
             json!(input::tags(&self.tag)?)

@@ -36,6 +36,7 @@ pub(in crate::cli) enum Lookup {
 /// The position in a series of lookups with the same selection.
 #[derive(Default)]
 pub(in crate::cli) struct Cursor {
+    /// The agent's index of the previous result, which a blocking query waits to change. It is 0 if there is none.
     index: u64,
 }
 
@@ -51,6 +52,7 @@ impl Cursor {
         selection: &Selection,
         wait: Duration,
     ) -> Result<Lookup, Failure> {
+        // `passing` selects the instances that receive traffic.
         let mut query = vec![("passing", true.to_string())];
         query.extend_from_slice(selection);
         // The index is stored again only after a success, so the call that follows a failure does not block.

@@ -1,7 +1,8 @@
 //! Instances grouped by service, with the number that receive traffic.
 //!
-//! A *last resort* is an instance on a member that the agent has lost together with most of its cluster. It counts as
-//! failed, but may still be running, so discovery returns it if the service has nothing better.
+//! An agent that loses most of its cluster at once may itself be the one that is cut off. The instances on the lost
+//! members count as failed, but may still be running. If a service has nothing better, discovery returns them as a
+//! *last resort*.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -39,7 +40,7 @@ impl Status {
 pub(in crate::cli) struct Group {
     pub(in crate::cli) name: String,
     pub(in crate::cli) status: Status,
-    /// The number of healthy instances that discovery returns.
+    /// The number of instances that are healthy enough to receive traffic. That can include those with a warning.
     pub(in crate::cli) healthy: usize,
     /// The number of instances that discovery returns because none is healthy.
     #[serde(skip_serializing_if = "is_zero")]
@@ -77,7 +78,7 @@ impl Group {
         }
     }
 
-    /// Sets the status and the reason, once all instances have been counted.
+    /// Sets the status and the reason, once all instances have been counted. Returns `None` for an empty group.
     fn finish(mut self) -> Option<Self> {
         self.instances
             .sort_by_cached_key(|instance| Reverse(urgency(instance)));
@@ -93,6 +94,7 @@ impl Group {
         Some(self)
     }
 
+    /// The group's row in a table with the columns of `HEADING`.
     pub(in crate::cli) fn cells(&self) -> [String; 5] {
         let reason = match self.instances.first() {
             Some(worst) if !self.reason.is_empty() => {
@@ -119,6 +121,7 @@ pub(super) struct Summary {
 impl Summary {
     pub(super) fn add(&mut self, instance: Instance) {
         let kept = self.count(&instance);
+        // `None` is less than any `Some`, so the first instance is always kept.
         if kept.first().map(urgency) < Some(urgency(&instance)) {
             kept.clear();
             kept.push(instance);
@@ -144,7 +147,7 @@ impl Summary {
 }
 
 /// Ranks an instance by how well it explains its service's state. A last resort comes first, because it gets the
-/// traffic, and then the least healthy one.
+/// traffic. Then the agent's `rank` decides, which rises from passing through drained and warning to failing.
 fn urgency(instance: &Instance) -> (bool, u8) {
     (instance.last_resort, instance.rank)
 }

@@ -59,6 +59,7 @@ impl Nearby {
 pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let mut query = vec![("failing", arguments.failing.to_string())];
     query.extend(arguments.name.clone().map(|name| ("service", name)));
+    // In the API, `name` is that of the member.
     query.extend(arguments.member.clone().map(|name| ("name", name)));
     query.extend(arguments.nearby.parameter());
     let client = arguments.target.client()?;
@@ -92,6 +93,7 @@ fn json(client: &Client, query: &[(&str, String)]) -> Result<String, Failure> {
         if !text.is_empty() {
             text.push(',');
         }
+        // An instance is two levels deep in the response, so each of its lines is indented by four spaces.
         text += &format!("\n{instance:#}").replace('\n', "\n    ");
     })?;
     if !text.is_empty() {
@@ -125,7 +127,8 @@ fn warn_of_down_services(arguments: &Arguments, groups: &[Group]) {
         ));
     }
 
-    // An agent that has lost most of its cluster still offers the instances there that accept connections.
+    // An agent that has lost most of its cluster may itself be cut off. Its lookups therefore still offer instances on
+    // the lost members, if those accept connections.
     let served = groups.iter().filter(|group| group.last_resort > 0);
     let served = Vec::from_iter(served.map(|group| group.name.clone()));
     if !served.is_empty() {
@@ -154,6 +157,7 @@ impl Instance {
     /// The service, ID, member, address, health and reason.
     pub(in crate::cli) fn cells(&self) -> [String; 6] {
         let address = match (&self.address, self.port) {
+            // Port 0 stands for an instance without a port.
             (host, 0) => host.clone(),
             (host, port) if host.parse::<std::net::Ipv6Addr>().is_ok() => {
                 format!("[{host}]:{port}")
@@ -161,7 +165,8 @@ impl Instance {
             (host, port) => format!("{host}:{port}"),
         };
         let reason = match &self.drain_note {
-            // The health column already says "drained".
+            // An operator has taken the instance out of discovery. The health column already says "drained", so the
+            // operator's note is enough.
             Some(note) if self.drained => String::from(note),
             _ => self.brief_reason(),
         };

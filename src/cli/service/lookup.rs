@@ -17,7 +17,9 @@ const NAMES_MAX: usize = 5;
 /// The cluster's instances with a given ID or service name.
 #[derive(Default)]
 pub(super) struct Namesakes {
+    /// The text that the user gave as an ID.
     id: String,
+    /// The matching instances on this node.
     local: Vec<Instance>,
     /// The members that run such an instance, unless this node does.
     remote: BTreeSet<String>,
@@ -49,6 +51,7 @@ impl Namesakes {
         };
 
         let own: AgentInfo = client.get("/v1/self")?;
+        // The parameter `name` selects the instances of one member.
         let local = matching(&[("name", own.name)])?;
 
         // The agent has no filter for an ID, so the search of other members reads every instance. It is done only if
@@ -75,7 +78,7 @@ impl Namesakes {
             return Ok(None);
         };
 
-        // The list includes the checks of the node, which have no instance.
+        // An instance also lists the checks of its whole node. Their `instance` is `None`, and they are left out here.
         let checks = instance.checks.iter();
         let checks = checks.filter(|check| check.kind == "ttl" && check.instance.is_some());
         let mut checks: Vec<_> = checks.map(|check| check.id.to_string()).collect();

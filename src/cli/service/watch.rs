@@ -1,4 +1,7 @@
 //! `rumord service watch`: prints the instances that receive traffic, or passes them to a command.
+//!
+//! The agent marks a list as not `complete` while it may not know the whole cluster, as just after its start. Such a
+//! list may lack instances that are running.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -65,24 +68,29 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
 fn follow(client: &Client, selection: &Selection, updates: &Updates) -> Result<!, Failure> {
     let mut cursor = Cursor::default();
     let mut reconnect = Reconnect::default();
+    // The last list that was printed or passed to the command.
     let mut sent: Option<ServiceInstances<'static>> = None;
     // The reason that was last printed, so that it is not repeated.
     let mut refusal = None;
+    // Whether the agent has been unreachable since its last list, which suggests that it has restarted.
     let mut has_lost_agent = false;
     let mut hold = Hold::default();
 
     loop {
+        // A list that is held back needs the short wait too, so that it is released soon after `HOLD`.
         let wait = match &sent {
             Some(list) if !list.complete || hold.since.is_some() => INCOMPLETE_WAIT,
             _ => READ_WAIT,
         };
+        // This is `None` while the agent is unreachable.
         let lookup = reconnect.take(cursor.next(client, selection, wait))?;
         match &lookup {
             None => has_lost_agent = true,
             Some(Lookup::Found(..)) => has_lost_agent = false,
-            // An agent that refuses without having restarted has lost its network. Marking the last list as incomplete
-            // makes the next one count as a change even if it is the same. A proxy such as nginx needs that, because it
-            // avoids the servers that failed meanwhile until it is reloaded.
+            // An agent that refuses without having restarted has lost its network. A proxy on its host, such as nginx,
+            // then fails to reach the instances too, and avoids them until it is reloaded. The command must therefore
+            // run again after the outage, even for an unchanged list. Marking the last list as incomplete achieves
+            // that, because `is_change` then counts the next complete one.
             Some(Lookup::Refused(_)) => {
                 if !has_lost_agent && let Some(sent) = &mut sent {
                     sent.complete = false;
@@ -149,7 +157,8 @@ impl Hold {
     }
 }
 
-/// A list that becomes complete is a change too, so that a command may skip incomplete ones.
+/// Whether `new` must be passed on. A list that becomes complete is a change too,
+/// so that a command may skip incomplete ones.
 fn is_change(old: &ServiceInstances<'static>, new: &ServiceInstances<'static>) -> bool {
     let before = old.instances.iter().map(routing);
     (new.complete && !old.complete) || before.ne(new.instances.iter().map(routing))

@@ -16,7 +16,7 @@ pub(super) enum Action {
     Select(Move),
     /// Sort by this order, or reverse it if it is already active.
     Sort(Order),
-    /// Show or hide the details of the selected row.
+    /// Show or hide the explanation, a panel with the details of the selected row. On a service, list its instances.
     Explain,
     /// Scroll the explanation by this many lines.
     Scroll(i16),

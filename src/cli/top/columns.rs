@@ -1,4 +1,6 @@
 //! Layout and contents of the member table's columns.
+//!
+//! Phi is the failure detector's suspicion level of a member, and RTT the round-trip time to it.
 
 use std::time::{Duration, SystemTime};
 
@@ -29,8 +31,10 @@ pub(super) enum Column {
     Status,
     Phi,
     Rtt,
+    /// The time since the member's status last changed.
     Since,
     Address,
+    /// A sparkline of recent values, as is `RttBars`.
     PhiBars,
     RttBars,
     Tags,
@@ -100,6 +104,7 @@ impl Column {
         format!("{}{mark}", self.title())
     }
 
+    /// The width that the column needs in a terminal that is `terminal` characters wide.
     fn width(self, members: &[Member], terminal: u16) -> u16 {
         // The width of the longest cell, up to `limit`. The title and its sort mark always fit.
         let longest = |length: &dyn Fn(&Member) -> usize, limit: usize| {
@@ -196,8 +201,10 @@ fn status(member: &Member) -> String {
     escape(&member.status) + suffix
 }
 
+/// The text of the tags column: the maintenance, the critical services, the other services and the tags, in this order.
 fn labels(member: &Member, services: &Services) -> String {
-    // The status column already explains the instances of a member that is not running.
+    // The instances of a member that is dead or in maintenance are critical for that reason, which the status column
+    // already shows.
     let is_running = member.status != "dead" && member.maintenance.is_none();
     let critical = services.critical_on(&member.name).filter(|_| is_running);
     let critical = critical.map(|service| format!("{service}:critical"));

@@ -9,7 +9,7 @@ use crate::cli::output::escape;
 #[derive(Debug)]
 pub(super) enum Event {
     Logged {
-        /// The time of day in UTC, and the kind.
+        /// The time of day in UTC, and the event's kind, padded so that the names line up.
         head: String,
         /// The member and the instance, if the event has them.
         names: Vec<String>,
@@ -22,6 +22,7 @@ pub(super) enum Event {
 }
 
 impl Event {
+    /// Returns `None` for an entry that would repeat another, or whose time is malformed.
     pub(super) fn new(entry: &Entry) -> Option<Self> {
         if repeats_health(entry) {
             return None;
@@ -43,11 +44,13 @@ impl Event {
     }
 }
 
-/// Whether `entry` is an update of nothing but health, which `service-health` events describe.
+/// Whether `entry` says only that the health of a member's instances has changed. A `service-health` event already
+/// describes that.
 fn repeats_health(entry: &Entry) -> bool {
     let Some(EventFields::Member(event)) = &entry.fields else {
         return false;
     };
+    // `from` and `to` are the member's status. `keys` names what else has changed, such as `health:web`.
     event.from.as_ref() == Some(&event.to)
         && !event.keys.is_empty()
         && event.keys.iter().all(|key| key.starts_with("health:"))

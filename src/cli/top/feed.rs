@@ -1,4 +1,8 @@
-//! Background threads that poll the agent.
+//! Background threads that poll the agent: one each for the members, events, services and problems, and one for the
+//! *explanation* of the selected member's status.
+//!
+//! A blocking query passes the index of the previous response, and returns when the data changes or its wait time ends.
+//! Index 0 returns at once.
 
 use std::cell::RefCell;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
@@ -28,8 +32,8 @@ const TABLE_PAUSE: Duration = Duration::from_millis(100);
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
 /// Wait time of each blocking query for events.
 const EVENTS_WAIT: Duration = Duration::from_secs(20);
-/// Wait time of each blocking query for services. It also bounds how late a change of `complete` is seen, because that
-/// alone does not end the query.
+/// Wait time of each blocking query for services. It also bounds how late top sees that the agent no longer knows the
+/// whole cluster (`complete` is false), because that alone does not end the query.
 const SERVICES_WAIT: Duration = Duration::from_secs(10);
 /// Extends the pause between service updates, so that a large catalog costs a bounded share of the
 /// agent's time: 5,000 instances are read at most every 2 s.
@@ -47,7 +51,7 @@ pub(super) struct Feed {
     explained: RefCell<Option<String>>,
 }
 
-/// Reports a thread's exit, even after a panic.
+/// Reports the exit of the thread with this name, even after a panic.
 struct ExitGuard(Sender<Message>, &'static str);
 
 impl Drop for ExitGuard {
@@ -210,8 +214,10 @@ fn follow_services(client: &Client, sender: &Sender<Message>) {
 
 /// Sends recent events, then follows new ones.
 fn follow_events(client: &Client, sender: &Sender<Message>) {
+    // The position in the event log up to which events have been read. It is `None` until the first read succeeds.
     let mut after = None;
     let mut has_shown_refusal = false;
+    // Events carry shortened member names, which this expands.
     let mut names = FullNames::default();
     loop {
         let read = match after {
@@ -233,6 +239,8 @@ fn follow_events(client: &Client, sender: &Sender<Message>) {
             }
         };
 
+        // `reset` says that the log could not continue from `after`. That is no gap on the first read, since no earlier
+        // event is on the screen.
         let missed = (after.is_some() && page.reset.is_some()).then_some(Event::Missed);
         let entries = page.events.iter().filter_map(|json| Entry::read(json).ok());
         let events =
@@ -247,7 +255,9 @@ fn follow_events(client: &Client, sender: &Sender<Message>) {
     }
 }
 
+/// Reads the latest `EVENTS_AT_START` events.
 fn last_events(client: &Client) -> Result<watch::Page, Failure> {
+    // A request for zero events still returns `head`, the position of the newest one.
     let head = watch::read(client, &[], 0, 0, Duration::ZERO)?.head;
     let after = head.saturating_sub(EVENTS_AT_START);
     watch::read(client, &[], after, PAGE, Duration::ZERO)

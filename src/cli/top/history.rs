@@ -23,6 +23,7 @@ const BARS: [char; 8] = ['▁', '▂', '▃', '▄', '▅', '▆', '▇', '█']
 #[derive(Clone, Debug, Default)]
 struct Samples {
     phi: VecDeque<f64>,
+    /// In milliseconds. `None` means that there was no measurement, and is drawn as a blank.
     rtt: VecDeque<Option<f64>>,
 }
 
@@ -30,6 +31,7 @@ struct Samples {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Histories {
     all: BTreeMap<String, Samples>,
+    /// When the last sample was taken, measured from the start of the program.
     taken: Option<Duration>,
 }
 

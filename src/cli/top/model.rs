@@ -67,7 +67,7 @@ pub(super) enum Step {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(super) struct Open {
     pub(super) help: bool,
-    /// The explanation of the selected member or instance.
+    /// The explanation, which says why the selected member or instance has its status.
     pub(super) explanation: bool,
     /// The services, in place of the members.
     pub(super) services: bool,
@@ -78,6 +78,7 @@ pub(super) struct Open {
 /// A lost connection to the agent.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Lost {
+    /// When the first request failed, measured as `Now::elapsed` is.
     pub(super) since: Duration,
     pub(super) reason: String,
 }
@@ -198,10 +199,11 @@ impl Model {
                 self.services.select(to, &self.filter);
                 self.scroll = 0;
             }
+            // In the list of services, this key opens the selected service to show its instances.
             Action::Explain if self.open.services && self.services.opened.is_none() => {
                 self.services.open(&self.filter);
             }
-            // The services have a fixed order, and the hidden members must keep theirs.
+            // The services have a fixed order, and a sort key must not reorder the member list while that is hidden.
             Action::Sort(_) if self.open.services => {}
             Action::Select(to) => self.select(to),
             Action::Sort(order) if order == self.sorting.order => {
@@ -285,7 +287,8 @@ impl Model {
         self.selected.as_deref()
     }
 
-    /// The member whose explanation should be fetched.
+    /// The member whose explanation should be fetched. An instance's explanation needs no request, because its details
+    /// come with the services.
     pub(super) fn wanted_explanation(&self) -> Option<&str> {
         let is_shown = self.open.explanation && !self.open.services;
         if is_shown { self.selected() } else { None }

@@ -26,7 +26,8 @@ Example: rumord top --http http://10.0.0.7:7481 --sort phi";
 /// The screen area of each panel.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Panels {
-    /// The cluster and the agent's node; one line, or three and more for services and problems.
+    /// The state of the cluster and the agent. It has one line on a short screen. Otherwise it has three, plus extra
+    /// lines for services and problems.
     pub(super) header: Rect,
     pub(super) members: Option<Rect>,
     /// The latest events.
@@ -51,12 +52,12 @@ impl Panels {
         } else {
             3 + (area.height / 4).min(extra.try_into().unwrap_or(u16::MAX))
         };
-        let keys = u16::from(area.height >= HEIGHT_OF_KEYS || typing);
-        let middle = area.height - header - keys;
+        let keys_height = u16::from(area.height >= HEIGHT_OF_KEYS || typing);
+        let middle = area.height - header - keys_height;
 
-        let roomy = area.height >= HEIGHT_OF_EVENTS;
+        let fits_two_panels = area.height >= HEIGHT_OF_EVENTS;
         // The lower panel shares the middle with the members. On a short screen, an explanation takes all of it.
-        let below = match (explaining, roomy) {
+        let below = match (explaining, fits_two_panels) {
             (true, true) => middle / 2,
             (true, false) => middle,
             (false, true) => (middle / 3).min(EVENTS_MAX),
@@ -80,7 +81,7 @@ impl Panels {
             members: panel(header, middle - below),
             events,
             explanation,
-            keys: panel(header + middle, keys),
+            keys: panel(header + middle, keys_height),
         })
     }
 }

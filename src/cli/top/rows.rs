@@ -1,4 +1,4 @@
-//! Filtering and sorting of members.
+//! Filtering and sorting of members. Phi, one of the sort keys, is the failure detector's suspicion level.
 
 use std::cmp::Ordering;
 

@@ -16,7 +16,8 @@ use crate::cli::{EXIT_FAILED, Failure};
 /// The terminal in full-screen mode. It is restored on drop, and before a panic is printed.
 pub(super) struct Screen(DefaultTerminal);
 
-/// Restoring twice would move the cursor back, so that later output overwrites earlier output.
+/// Whether the terminal has been restored. Restoring it twice would move the cursor back, so that later output
+/// overwrites earlier output.
 static RESTORED: AtomicBool = AtomicBool::new(false);
 
 impl Screen {
@@ -29,7 +30,8 @@ impl Screen {
             ratatui::restore();
             unusable(&error)
         })?;
-        // Ratatui's panic hook restores the terminal, and can run on any thread.
+        // `try_init` has installed a panic hook that restores the terminal, and can run on any thread. The wrapper
+        // records that, so that the main thread neither draws nor restores afterwards.
         let restore = panic::take_hook();
         panic::set_hook(Box::new(move |panic| {
             RESTORED.store(true, Ordering::SeqCst);
@@ -77,6 +79,7 @@ pub(super) fn read_keys(sender: &Sender<Message>) -> Result<(), Failure> {
         while let Ok(event) = event::read() {
             let update = match event {
                 Event::Key(key) => Update::Key(key),
+                // Any other event, such as a resize, only causes a redraw.
                 _ => Update::Tick,
             };
             if sender.send(Message::Update(update)).is_err() {

@@ -22,6 +22,7 @@ impl Catalog {
     pub(super) fn new(mut instances: Vec<Instance>, complete: bool) -> Self {
         let mut critical = BTreeMap::<_, BTreeSet<_>>::new();
         for instance in &mut instances {
+            // A row already shows the instance's ID, so the reason need not repeat it.
             instance.reason = short_reason(&instance.reason, &instance.id).to_owned();
             if instance.severity() == Health::Critical {
                 let services = critical.entry(instance.member.to_string()).or_default();
@@ -36,6 +37,7 @@ impl Catalog {
     }
 }
 
+/// The latest catalog, and the user's position in it.
 #[derive(Debug, Default)]
 pub(super) struct Services {
     /// The latest successful response.
@@ -123,7 +125,8 @@ impl Services {
 
     /// Lists the instances of the selected service.
     pub(super) fn open(&mut self, filter: &str) {
-        // A move by zero rows stores the highlighted service, which is unset while the first row is only the default.
+        // Until the user moves the selection, the first row is highlighted but `self.service` is `None`. A move by zero
+        // rows sets it to the highlighted service.
         self.select(Move::By(0), filter);
         self.opened.clone_from(&self.service);
         self.instance = None;

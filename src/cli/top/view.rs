@@ -77,6 +77,7 @@ fn draw_too_small(frame: &mut Frame<'_>, area: Rect) {
     frame.render_widget(Paragraph::new(text).wrap(Wrap { trim: true }), area);
 }
 
+/// The frame of a panel: a top border with its title.
 fn titled(title: String, palette: Palette) -> Block<'static> {
     Block::new()
         .borders(Borders::TOP)
@@ -100,6 +101,7 @@ fn draw_members(frame: &mut Frame<'_>, area: Rect, model: &Model, palette: Palet
         return frame.render_widget(Paragraph::new(message).block(block), area);
     }
 
+    // Widths and abbreviations depend on all members, so that they do not change with scrolling or the filter.
     let members = model.table.as_ref().map_or(&[][..], |table| &table.members);
     let columns = fitting(area.width, members);
     let name_column = columns.iter().find(|(column, _)| *column == Column::Name);
@@ -183,12 +185,14 @@ fn clipped(text: &str, width: u16) -> String {
     let mut used = 0;
     let kept = text.chars().take_while(|character| {
         used += character.width().unwrap_or(0);
+        // The last column is left for the ellipsis.
         used < width
     });
     kept.chain(['…']).collect()
 }
 
 fn draw_events(frame: &mut Frame<'_>, area: Rect, model: &Model, palette: Palette) {
+    // The title takes one line.
     let room = usize::from(area.height.saturating_sub(1));
     let first = model.events.len().saturating_sub(room);
     let lines: Vec<Line<'_>> = events::lines(model.events.range(first..), area.width.into())
@@ -204,8 +208,10 @@ fn draw_events(frame: &mut Frame<'_>, area: Rect, model: &Model, palette: Palett
     frame.render_widget(Paragraph::new(text).block(block), area);
 }
 
+/// Draws the details of the selected instance, or in the member list the agent's explanation of a member's status.
 fn draw_explanation(frame: &mut Frame<'_>, area: Rect, model: &Model, palette: Palette) {
     let block = titled("explanation ([ and ] scroll, Esc closes)".into(), palette);
+    // The outer option is `None` in the member list, and the inner one if no instance is selected.
     let details = model.open.services.then(|| {
         let (rows, selected) = model.services.instance_rows(&model.filter);
         rows.get(selected).map(|row| services::details(row))
@@ -260,7 +266,7 @@ fn draw_help(frame: &mut Frame<'_>, area: Rect, palette: Palette) {
         .map(Line::from),
     );
 
-    // The longest line fits in this width, with the border.
+    // The longest line fits in 74 columns, with the border. The border also adds two lines.
     let width = area.width.min(74);
     let height = area.height.min(lines.len() as u16 + 2);
     let position = Rect {

@@ -17,13 +17,15 @@ const EXTENSIONS: Tag = Tag::ContextSpecific {
     number: TagNumber(3),
 };
 
-/// Whether a trusted certificate also vouches for those that it has signed. The `webpki` crate assumes that of every
-/// trust anchor, so a server's own certificate must not be made one.
+/// Whether a trusted certificate is that of a CA, and so also vouches for the certificates that it has signed.
+///
+/// The `webpki` crate treats every trust anchor as a CA. If a server's own certificate were made an anchor, that server
+/// could issue accepted certificates for any name.
 pub(crate) fn may_issue(der: &CertificateDer<'_>) -> bool {
     is_marked_as_ca(der).unwrap_or(false)
 }
 
-/// Returns `None` if the relevant fields are malformed.
+/// Returns `None` if the relevant fields are missing or malformed.
 fn is_marked_as_ca(der: &[u8]) -> Option<bool> {
     // These are the fields of `tbsCertificate`, which is the first element of a certificate.
     let fields = children(*children(AnyRef::from_der(der).ok()?)?.first()?)?;
@@ -37,7 +39,8 @@ fn is_marked_as_ca(der: &[u8]) -> Option<bool> {
     let extensions = fields.iter().find(|field| field.tag() == EXTENSIONS)?;
     let extensions = children(AnyRef::from_der(extensions.value()).ok()?)?;
     let constraints = values_of(&extensions, ID_CE_BASIC_CONSTRAINTS)?;
-    // The basic constraints decide, by their first field `cA`. Without them, the key usage does.
+    // The basic constraints decide, by their first field `cA`, which is left out if it is false. Without them, the key
+    // usage decides. A certificate that has neither extension, or repeats the deciding one, is no CA.
     match (
         &constraints[..],
         &values_of(&extensions, ID_CE_KEY_USAGE)?[..],
@@ -56,6 +59,7 @@ fn is_marked_as_ca(der: &[u8]) -> Option<bool> {
 fn values_of<'a>(extensions: &[AnyRef<'a>], id: ObjectIdentifier) -> Option<Vec<AnyRef<'a>>> {
     let mut values = Vec::new();
     for &extension in extensions {
+        // An extension consists of its ID, an optional flag `critical`, and its value as a string of DER bytes.
         let parts = children(extension)?;
         if parts.first()?.value() == id.as_bytes() {
             values.push(AnyRef::from_der(parts.last()?.value()).ok()?);
@@ -64,6 +68,7 @@ fn values_of<'a>(extensions: &[AnyRef<'a>], id: ObjectIdentifier) -> Option<Vec<
     Some(values)
 }
 
+/// The elements of a DER sequence.
 fn children(sequence: AnyRef<'_>) -> Option<Vec<AnyRef<'_>>> {
     let mut reader = SliceReader::new(sequence.value()).ok()?;
     let mut found = Vec::new();

@@ -22,6 +22,7 @@ const ROOTS_LIFETIME: Duration = Duration::from_secs(60);
 pub(crate) struct Tls {
     /// The name to expect in the certificate, if it is not the host.
     pub(crate) server_name: Option<ServerName<'static>>,
+    /// Whether to accept any server, whatever its certificate.
     pub(crate) skip_verify: bool,
 }
 
@@ -57,6 +58,7 @@ impl Tls {
             Some(name) => name.clone(),
             None => server_name(host)?,
         };
+        // `config` may come from another caller than `handshake`, with a verifier of its own.
         if self.skip_verify {
             config
                 .dangerous()
@@ -86,7 +88,8 @@ fn system_roots() -> io::Result<Arc<TrustStore>> {
     Ok(Arc::clone(roots))
 }
 
-/// Accepts any server. Its signature would prove nothing, so any type of key will do.
+/// Accepts any server. A handshake signature only proves that the server holds the key of its certificate, which is not
+/// verified here. Signatures are therefore not checked either, and any type of key will do.
 #[derive(Debug)]
 struct AnyServer;
 

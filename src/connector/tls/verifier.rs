@@ -4,11 +4,11 @@
 //! as a CA, may have no alternative names, and may be of version 1. A certificate that is itself in
 //! the trust store therefore needs only to be current and to name the server.
 //!
-//! Unless such a certificate says `CA:FALSE`, which one of version 1 cannot, the certificates that
-//! it signs are trusted too.
+//! If a certificate in the trust store is marked as a CA, the certificates that it signs are trusted too. Version 1 has
+//! no such mark, so a certificate of that version counts as a CA if it is self-issued.
 //!
-//! This verifier rejects RSA keys below 2,048 bits, and P-521 and Ed448 keys. `tls_skip_verify` bypasses it, which
-//! allows the short RSA keys and, over TLS 1.3, the other two.
+//! This verifier rejects RSA keys below 2,048 bits, and P-521 and Ed448 keys. The setting `tls_skip_verify` bypasses
+//! it. Short RSA keys then work, and so do P-521 and Ed448 keys if the server speaks TLS 1.3.
 
 use std::collections::BTreeSet;
 
@@ -27,7 +27,7 @@ use x509_cert::{Certificate, Version};
 
 use super::issuer::may_issue;
 
-/// An RSA key with a shorter encoding has under 2,048 bits, because such a modulus alone takes this many bytes.
+/// The size of a 2,048-bit modulus. An RSA key whose whole encoding is shorter must have fewer bits.
 const RSA_KEY_BYTES_MIN: usize = 256;
 
 /// Accepts the certificates in a trust store, and those that its CAs have issued.
@@ -46,6 +46,7 @@ pub(crate) struct TrustStore {
 
 impl TrustStore {
     pub(crate) fn new(mut certificates: Vec<CertificateDer<'_>>) -> Self {
+        // Certificates that cannot be parsed are ignored.
         certificates.retain(|der| webpki::anchor_from_trusted_cert(der).is_ok());
         let mut store = TrustStore {
             roots: RootCertStore::empty(),
@@ -60,7 +61,8 @@ impl TrustStore {
         store
     }
 
-    /// Also accepts a server that has the key of `pinned`, or a valid certificate for its name.
+    /// Also accepts a server that has the key of `pinned`, or a valid certificate for the first DNS name in `pinned`.
+    /// A command uses this to trust the local agent by the agent's own certificate file.
     pub(crate) fn pinning(self, pinned: Option<CertificateDer<'static>>) -> Self {
         let other_name = pinned.as_ref().and_then(first_name);
         TrustStore {
@@ -93,12 +95,16 @@ impl ServerCertVerifier for TrustStore {
         {
             return Ok(ServerCertVerified::assertion());
         }
+
+        // The server presents a certificate that is itself in the trust store.
         if self.fingerprints.contains(&fingerprint(der))
             && let Ok(certificate) = Certificate::from_der(der)
         {
             verify_trusted(&certificate, der, name, now)?;
             return Ok(ServerCertVerified::assertion());
         }
+
+        // Any other certificate needs a chain to a trusted CA, and must be for `name` or `other_name`.
         let roots = &self.roots;
         let all = self.algorithms.all;
         let chained = ParsedCertificate::try_from(der).and_then(|leaf| {
@@ -118,6 +124,7 @@ impl ServerCertVerifier for TrustStore {
         der: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
+        // Signatures are verified with the bare key, because rustls's usual functions refuse certificates of version 1.
         let key = public_key(der)?;
         let key = RawPublicKeyEntity::try_from(&key).map_err(|_| CertificateError::BadEncoding)?;
         // In TLS 1.2, a scheme does not determine the curve, so each of its algorithms is tried.
@@ -194,6 +201,7 @@ fn verify_trusted(
         .map(String::from)
         .unwrap_or_default();
     let name = name.to_str();
+    // For `db.example.com`, the common name may also be `*.example.com`.
     let wildcard = name
         .split_once('.')
         .map(|(_, parent)| format!("*.{parent}"));
@@ -249,6 +257,8 @@ fn explain_chain(error: &Error, der: &CertificateDer<'_>) -> Option<String> {
     ))
 }
 
+/// The error for a handshake signature that does not verify. A short RSA key fails in the same way as a wrong
+/// signature, so the key's size tells them apart.
 fn explain_signature(der: &CertificateDer<'_>, signed: &DigitallySignedStruct) -> Error {
     let is_weak = Certificate::from_der(der).is_ok_and(|certificate| {
         let key = certificate.tbs_certificate().subject_public_key_info();

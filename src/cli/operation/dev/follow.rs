@@ -1,4 +1,4 @@
-//! Watches the member table of the first running node.
+//! Watches the member table of the first running node, so that `rumord dev` can print its changes.
 
 use std::collections::BTreeMap;
 use std::sync::mpsc::Sender;
@@ -17,6 +17,7 @@ const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 /// Handle to the polling thread, which exits when no node is left.
 pub(super) struct Follower {
+    /// The clients of the running nodes, by node number.
     clients: Arc<Mutex<BTreeMap<usize, Client>>>,
 }
 
@@ -41,11 +42,11 @@ impl Follower {
     }
 
     /// Stops asking a node that has exited.
-    pub(super) fn forget(&self, child: usize) {
+    pub(super) fn forget(&self, number: usize) {
         self.clients
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
-            .remove(&child);
+            .remove(&number);
     }
 }
 
@@ -57,7 +58,8 @@ fn first(clients: &Mutex<BTreeMap<usize, Client>>) -> Option<(usize, Client)> {
 }
 
 fn follow(clients: &Mutex<BTreeMap<usize, Client>>, services: bool, sender: &Sender<Message>) {
-    // Indexes are local to a node, so start from 0 after switching nodes.
+    // A blocking query waits until the table's index differs from `after`. Indexes are local to a node, so the first
+    // query to another node passes 0, which returns at once.
     let mut seen_node = 0;
     let mut seen_index = 0;
     while let Some((number, client)) = first(clients) {
@@ -70,7 +72,7 @@ fn follow(clients: &Mutex<BTreeMap<usize, Client>>, services: bool, sender: &Sen
                 }
                 seen_node = number;
                 seen_index = index;
-                // After a failed read, the next table causes another attempt.
+                // A summary that cannot be read is skipped, because the next iteration asks again.
                 if services && let Ok(summary) = samples::summary(&client) {
                     let _ = sender.send(Message::Services(summary));
                 }

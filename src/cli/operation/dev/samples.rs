@@ -30,7 +30,7 @@ pub(super) struct Samples {
 struct Instance {
     service: &'static str,
     id: String,
-    /// The number of the node that checks it.
+    /// The number of the node that registers and checks it. Node 0 is named `n1`.
     node: usize,
     address: SocketAddr,
 }
@@ -59,6 +59,7 @@ impl Samples {
                 });
             }
         }
+        // The listeners run while this thread drives their runtime, which it does until `stop` is dropped.
         let (stop, stopped) = oneshot::channel();
         thread::Builder::new()
             .name("samples".into())
@@ -114,8 +115,8 @@ impl Instance {
     }
 }
 
-/// Spreads `count` instances over the last nodes, so that killing the last one, as the
-/// introduction suggests, affects every service.
+/// The node for instance `number` of `count`. The instances go to the last nodes, so that killing the very last one, as
+/// `rumord dev` suggests, affects every service. Of five nodes, three instances get the nodes 2, 3 and 4.
 fn node_of(number: usize, count: usize, nodes: usize) -> usize {
     nodes - 1 - (count - 1 - number) % nodes
 }

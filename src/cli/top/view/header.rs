@@ -45,6 +45,7 @@ pub(super) fn of(model: &Model, palette: Palette, area: Rect) -> Paragraph<'stat
         lines.push(services_line(model, palette));
     }
 
+    // The most urgent problems come first, and those that do not fit are cut off.
     let problems = model.problems.iter().flatten().take(area.height.into());
     lines.extend(problems.map(|problem| {
         Line::styled(
@@ -67,7 +68,7 @@ fn compact_line(model: &Model, palette: Palette) -> Line<'static> {
 
 fn lost_line(lost: &Lost, model: &Model, palette: Palette) -> Line<'static> {
     let ago = short(model.now.elapsed.saturating_sub(lost.since));
-    // Omit the remedy, because top retries by itself.
+    // An error reads "cause; remedy". The remedy is omitted, because top retries by itself.
     let reason = lost.reason.split(';').next().unwrap_or_default();
     let text = format!("DISCONNECTED for {ago}, retrying: {}", escape(reason));
     Line::styled(text, palette.alarm())
@@ -149,7 +150,7 @@ fn services_line(model: &Model, palette: Palette) -> Line<'static> {
     Line::from(parts)
 }
 
-/// `in sync ████████░░ 4 of 5, waiting for n3`
+/// `in sync ████████░░ 4 of 5, waiting for n3`: how many of the alive members have the same member table as the agent.
 fn agreement(agreement: &Agreement, palette: Palette) -> [Span<'static>; 3] {
     let Agreement { agree, alive, .. } = *agreement;
     let full = (GAUGE_WIDTH * agree).checked_div(alive).unwrap_or(0);
@@ -188,6 +189,7 @@ fn node_line(model: &Model, palette: Palette) -> Line<'static> {
             Span::styled(count(all.len(), "problem"), severity(first, palette))
         }
     };
+    // `sealing` is gossip encryption, and `primary` the ID of the key that encrypts.
     let encryption = match &own.sealing.primary {
         Some(key) => escape(&format!("{} ({key})", own.sealing.mode)),
         None => "off".to_owned(),

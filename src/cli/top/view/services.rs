@@ -75,6 +75,7 @@ fn services(area: Rect, model: &Model, palette: Palette) -> List {
 
     let mut cells = vec![Group::HEADING.map(String::from)];
     cells.extend(shown.iter().map(|group| group.cells()));
+    // The service name may take a third of the width.
     shorten(&mut cells, 0..1, area.width / 3);
 
     List {
@@ -99,11 +100,12 @@ fn instances(name: &str, area: Rect, model: &Model, palette: Palette) -> List {
         let [_service, rest @ ..] = instance.cells();
         rest
     }));
+    // The ID and the member may take a quarter of the width each.
     shorten(&mut cells, 0..2, area.width / 4);
 
     let mut text = align(&cells);
     let heading = text.lines().next().unwrap_or_default();
-    // The reason is the last column, so the rest of the heading is as wide as all the others.
+    // The reason is the last column, so the heading without that word is as wide as the other columns together.
     let width_needed = heading.len() - "REASON".len() + REASON_MIN;
     if width_needed > area.width.into() {
         let narrow = cells
@@ -123,6 +125,7 @@ fn instances(name: &str, area: Rect, model: &Model, palette: Palette) -> List {
         styles: shown
             .iter()
             .map(|instance| {
+                // An operator has taken it out of discovery, so its critical health is no cause for alarm.
                 if instance.drained {
                     palette.dim()
                 } else {

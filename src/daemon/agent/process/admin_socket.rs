@@ -1,16 +1,17 @@
-//! Gives the admin token to root and to the agent's user, whatever flags and files the agent has. The agent makes this
-//! token at its start, and it allows reads and changes of keys and voters.
+//! Gives the admin token to commands that root or the agent's user runs, so that they need not know the agent's flags
+//! and files. The agent makes this token at its start. It allows reads, and changes of gossip keys and of voters, the
+//! agents that grant locks.
 //!
 //! Each HTTP address has a Unix socket that is named after it. The agent writes the token and closes the connection.
 //! A command asks only the socket of the address that it will send the token to.
 //!
-//! On Linux, the names are abstract. They need no writable directory, and have the same scope as the addresses. They
-//! have no permissions either, so both sides check their peer:
+//! On Linux, the names are abstract. They need no writable directory, and belong to a network namespace, as the HTTP
+//! addresses do. They have no file permissions, so both sides check their peer:
 //!
-//! - The agent also refuses the processes of other PID namespaces. Otherwise root in any container with host networking
-//!   would count as root.
-//! - Any user can take a name while the agent is down, so a command trusts only root and itself. Root also trusts the
-//!   user who listens on the HTTP address.
+//! - The agent checks the user, and also refuses the processes of other PID namespaces. Otherwise root in any container
+//!   with host networking would count as root.
+//! - Any user can take a name while the agent is down, so a command trusts only root and its own user. A command of
+//!   root also trusts the user who listens on the HTTP address, since the agent may run as any user.
 //!
 //! The [socket for reloads](super::socket) gives the token too. It has permissions, so it also works if this name is taken,
 //! or if `/proc` hides the processes of other users.
@@ -85,6 +86,7 @@ fn path_of(address: SocketAddr) -> Option<PathBuf> {
     // Rebuilding the address drops the scope of a link-local one, so that the agent and a command derive the same name.
     let address = SocketAddr::new(address.ip(), address.port());
     if cfg!(target_os = "linux") {
+        // The leading zero byte makes the name abstract.
         Some(format!("\0rumord/admin/{address}").into())
     } else {
         Some(socket::private_directory()?.join(address.to_string()))
@@ -98,7 +100,8 @@ async fn serve(listener: Listener, credentials: Arc<Credentials>) {
         if let Some(token) = credentials.admin.as_ref()
             && is_admin(&stream)
         {
-            // The token fits the socket's buffer, and the client may have gone.
+            // The token fits the socket's buffer, so a client that does not read cannot stall this loop. An error only
+            // means that the client has gone.
             let _ = stream.write_all(token.reveal().as_bytes()).await;
         }
     }

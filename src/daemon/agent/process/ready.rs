@@ -41,7 +41,8 @@ impl fmt::Display for Ready {
     }
 }
 
-/// The field that follows the ready line if the server `name` has several addresses.
+/// The field that is appended to the ready line if the server `name` has several addresses, such as
+/// ` http_also=[::1]:7481`. It lists all but the first.
 pub(crate) fn further_addresses(name: &str, all: &[SocketAddr]) -> String {
     let further = all.get(1..).and_then(list);
     further.map_or(String::new(), |list| format!(" {name}_also={list}"))

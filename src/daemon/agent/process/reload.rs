@@ -1,7 +1,10 @@
 //! Reloads the configuration and the files that it names, on SIGHUP or on request.
 //!
-//! An invalid configuration aborts the whole reload. Token, certificate and key files are then
+//! An invalid configuration aborts the whole reload. After a valid one, the token, certificate and key files are
 //! reloaded independently of each other.
+//!
+//! Throughout, `settings` is the configuration in effect, and `read` the one that was just read. A setting is copied
+//! from `read` only when it is applied, so one that fails or needs a restart still differs at the next reload.
 
 mod keys;
 mod metadata;
@@ -100,6 +103,7 @@ impl Reloader {
                 () = inbox.hangups.notified() => None,
                 Some(reply) = inbox.requests.recv() => Some(reply),
             };
+            // The supervisor is the service manager, such as systemd.
             self.supervisor.reloading();
             let result = self.reload(&mut settings).await;
             self.metrics.reloaded(result.errors.is_empty());
@@ -141,8 +145,11 @@ impl Reloader {
     }
 
     /// Reads the configuration, and refuses the edits that look like typing errors, because they could remove a running
-    /// service. These are a new unknown key in a linked file of Consul, a newly unusable definition, and a new check
-    /// for an unknown instance.
+    /// service. In the order of the checks, these are:
+    ///
+    /// - A new unknown key in one of the Consul files that `consul_config` names.
+    /// - A service or check definition that has become unusable.
+    /// - A new check for an instance that neither a file defines nor a client has registered.
     async fn read_checked(&self, settings: &mut AgentConfig) -> Result<AgentConfig, String> {
         let read = self.read().await?;
         // The list of unusable definitions is updated on a copy, so that a refusal changes nothing.
@@ -167,7 +174,8 @@ impl Reloader {
         for warning in &read.warnings {
             report.warn(warning.clone());
         }
-        // The link names the files of Consul from which services come. Its changes take effect with the services below.
+        // `link` stands for the Consul files that `consul_config` names. Their services are applied below. Edits of
+        // their other options have no effect, and cause this warning.
         if let Some(warning) = settings.link.reload(&read.link) {
             report.warn(warning);
         }
@@ -176,10 +184,10 @@ impl Reloader {
         let (mut changed, restart): (Vec<&str>, Vec<&str>) = differing
             .into_iter()
             .partition(|key| RELOADABLE.contains(key));
-        let targets = settings.recipients != read.recipients;
+        let have_recipients_changed = settings.recipients != read.recipients;
         tracing::info!(
             changed = changed.join(" "),
-            handlers_and_webhooks_changed = targets,
+            handlers_and_webhooks_changed = have_recipients_changed,
             "reloaded the configuration"
         );
         if !restart.is_empty() {
@@ -187,7 +195,9 @@ impl Reloader {
             tracing::warn!(settings, "these settings have changed and need a restart");
         }
         report.0.needs_restart = restart.into_iter().map(String::from).collect();
-        if targets {
+
+        // The recipients are the handlers and webhooks. The store queues their deliveries, and `callers` makes them.
+        if have_recipients_changed {
             self.store.tell(Recipient::targets(&read.recipients));
             self.callers.replace(&read.recipients);
             self.alerts.replace(&read.recipients);
@@ -197,7 +207,7 @@ impl Reloader {
         settings.join.clone_from(&read.join);
         settings.join_command.clone_from(&read.join_command);
 
-        // Unchanged services are applied too, which restores those that were deregistered.
+        // The services are applied even if unchanged, which restores the configured ones that a client deregistered.
         if !changed.contains(&"service") {
             changed.push("service");
         }
@@ -209,6 +219,7 @@ impl Reloader {
                 "service" => metadata::apply_services(&self.registry, settings, &read).await,
                 // This is the mode of gossip encryption.
                 "sealing" => self.apply_sealing(settings, &read).await,
+                // Only `log_level` is left of `RELOADABLE`.
                 _ => self.apply_log_level(settings, &read),
             };
             if let Err(error) = result {
@@ -265,6 +276,8 @@ async fn read_files<T: Send + 'static>(
     }
 }
 
+/// What the API shows about the configuration: the last reload, the definitions that were skipped as unusable, and the
+/// *external* instances, which have checks in a file but must be registered by a client.
 fn config_state(settings: &AgentConfig, last_reload: Option<api::Reload>) -> ConfigState {
     let skipped = settings.skipped.messages().map(without_value).collect();
     let external = settings.definitions.external_notes();

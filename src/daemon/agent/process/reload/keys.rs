@@ -59,9 +59,11 @@ fn warn_of_absent_members(node: &Node, report: &mut Report) {
     }
 }
 
+/// Reports how the keys `given` in the file differ from `ring`, the replicated keyring that has superseded it.
 fn report_differences(path: &Path, given: &Keyring, ring: &Keyring, report: &mut Report) {
     if let Some(mismatch) = mismatch(path, given, ring) {
-        // The agent would not start again with a file that is unrelated to its keyring, so that is an error.
+        // A file is unrelated if the keyring has none of its keys, and has never had its primary one. The agent would
+        // not start again with such a file, so that is an error.
         if !is_related(ring, given) {
             return report.fail(mismatch.message);
         }
