@@ -1,7 +1,10 @@
 //! Loads the agent's settings from flags, environment variables and files.
 //!
-//! Flags override environment variables, which override files, which override the defaults. The profile is always
-//! applied before the individual protocol settings, whichever source they come from.
+//! Flags override environment variables, which override files, which override the defaults. The *profile*, a preset
+//! of protocol settings such as `lan` or `wan`, is always applied before the individual ones, whatever their source.
+//!
+//! Each source yields `RawSettings`, which are texts with the places that they came from. These are merged, and `apply`
+//! turns the result into an `AgentConfig`. `with_key_variable` then adds a gossip key that is given in the environment.
 //!
 //! There are three ways to load them. `load` is for the agent itself, `load_for_client` for a command that only has to
 //! reach the agent, and `check` for `rumord config check`, which may run on another host.
@@ -43,7 +46,8 @@ impl AgentConfig {
         let paths = overrides.all("config").iter().map(|path| &path.text);
         let raw = read_files(paths.clone(), phase, &overrides)?;
         let mut config = raw.apply()?.with_default_data_dir(&env);
-        // Commands find the agent's local socket by its files, and also by its port if the files do not decide that.
+        // Commands identify this agent's local socket by the paths of its configuration files. If a flag or a variable
+        // sets `http`, the files do not determine the port, so commands need that too.
         config.origin = Origin {
             paths: paths.flat_map(std::path::absolute).collect(),
             overrides_http: overrides.last("http").is_some(),

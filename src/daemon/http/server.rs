@@ -39,7 +39,6 @@ use crate::util::task::SpawnBoxed;
 
 /// Maximum size of a request's headers. Also limits each connection's buffers.
 const HEAD_BYTES_MAX: usize = 32 * 1024;
-/// The TLS handshake timeout.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The encrypted bytes that a connection may hold for a slow reader.
 const TLS_BUFFER_BYTES: usize = 32 * 1024;
@@ -143,7 +142,7 @@ impl Server {
         });
         let mut served = pin!(
             http1::Builder::new()
-                // hyper's timeout would also close idle connections, so `Connection` limits the time for a head.
+                // hyper's timeout would also close idle connections, so `Connection` times the headers instead.
                 .header_read_timeout(None)
                 .max_header_size(HEAD_BYTES_MAX)
                 .max_buf_size(HEAD_BYTES_MAX)
@@ -161,7 +160,7 @@ impl Server {
         let _ = served.await;
     }
 
-    /// Performs the TLS handshake, and records the principal of the client's certificate.
+    /// Performs the TLS handshake, and records the principal (the client's name) from its certificate, if it has one.
     async fn handshake(
         &self,
         acceptor: TlsAcceptor,
@@ -171,8 +170,8 @@ impl Server {
         match timeout(HANDSHAKE_TIMEOUT, acceptor.accept(connection)).await {
             Ok(Ok(mut stream)) => {
                 let (connection, tls) = stream.get_mut();
-                // The handshake has ended, so its timer must stop. The first request may have arrived with its last
-                // bytes.
+                // `Connection` sees only bytes, so it takes the handshake for an unfinished request and would time it
+                // out. It is told that this has ended, and whether a real request arrived with the last bytes.
                 let has_request_begun = !tls.wants_read();
                 connection.end_message(has_request_begun);
                 tls.set_buffer_limit(Some(TLS_BUFFER_BYTES));

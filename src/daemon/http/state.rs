@@ -1,4 +1,7 @@
-//! State shared by the handlers.
+//! State shared by the HTTP handlers.
+//!
+//! The handlers read a *snapshot*, which is an immutable copy of the member table, or a *view*, which is a snapshot
+//! with its services decoded.
 
 use std::cell::LazyCell;
 use std::net::SocketAddr;
@@ -43,6 +46,8 @@ pub(crate) struct Process {
 }
 
 impl Process {
+    /// Whether the cluster has had *voters*, the members that grant locks, but none of them is running. This is for a
+    /// metric. A process without locks knows of no voters, so it reports none as absent.
     pub(crate) async fn are_voters_absent(&self) -> bool {
         #[cfg(feature = "locks")]
         if let Some(gateway) = &self.locks {
@@ -103,11 +108,15 @@ pub(crate) struct AppParts {
     pub(crate) store: Arc<SqliteStore>,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) process: Process,
+    /// Builds and keeps the latest view.
     pub(crate) views: Arc<Views>,
+    /// The limits on memory and on concurrent requests that all clients share.
     pub(crate) budgets: Arc<Budgets>,
     /// Limits the requests that read stored events, because each holds its own copy of them in memory.
     pub(crate) store_reads: Limit,
+    /// Encodes responses within those limits.
     pub(crate) renderer: Arc<Renderer>,
+    /// Lets identical requests share one encoded response.
     pub(crate) responses: Arc<ResponseCache>,
     /// Closed when the server stops.
     pub(crate) stop: watch::Receiver<()>,
@@ -159,25 +168,32 @@ impl App {
     /// A snapshot whose measurements, such as phi and round-trip times, are current. Refreshing them costs time for
     /// every member, so only the routes that show them call this. It waits up to a second for the refresh.
     pub(crate) async fn sampled(&self) -> Arc<Snapshot> {
+        // The node keeps the measurements in its snapshots current only while such a guard exists.
         let _guard = self.node.samples().await;
         self.node.snapshot()
     }
 
     /// Renders a response with `write`, which reads the latest snapshot and returns its index. Requests with the same
     /// `key` share one rendering per snapshot.
+    ///
+    /// The *index* is for clients, and ignores changes of measurements. A response may show those, so the cache has its
+    /// own *version*, which rises with every new snapshot.
     pub(crate) async fn read_snapshot(
         &self,
         key: &str,
         write: impl Fn(&App, &mut Output<'_>) -> Result<u64, ApiError> + Send + Sync + 'static,
     ) -> Result<(u64, Response), ApiError> {
-        let version = |app: &App| app.responses.version_of(|| app.node.snapshot());
+        let current_version = |app: &App| app.responses.version_of(|| app.node.snapshot());
         let app = self.clone();
         let read = self.responses.read(key, move |output| {
-            let version = version(&app);
+            // The version is read first. If a snapshot arrives in between, new data gets an old version and is merely
+            // rendered again. In the other order, old data would pass for current.
+            let version = current_version(&app);
             let index = write(&app, output)?;
             Ok(Stamp { version, index })
         });
-        read.get(version(self)).await
+        // A cached rendering will do if it is at least as new as the snapshot at the time of this request.
+        read.get(current_version(self)).await
     }
 
     /// Like [`read_snapshot`](Self::read_snapshot), with the decoded services.

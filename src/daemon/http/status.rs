@@ -106,7 +106,8 @@ fn router<S>(
     }
 
     let budgets = Budgets::new(BLOCKED_READS_MAX, Arc::clone(metrics));
-    let views = Arc::new(Views::new(false, node));
+    let keep_suspects = false;
+    let views = Arc::new(Views::new(keep_suspects, node));
     let stop = follow(node.clone(), Arc::clone(&views));
     router.with_state(App::new(
         node.clone(),
@@ -119,8 +120,8 @@ fn router<S>(
     ))
 }
 
-/// Runs the background work of the routes: it keeps `views` current, and answers the queries that retire a lost
-/// service. The returned channel closes when the node stops.
+/// Runs the background work of the routes: it keeps `views` current, and answers other members' requests to stop
+/// reporting a removed service as down (*retirements*). The returned channel closes when the node stops.
 fn follow(node: Node, views: Arc<Views>) -> watch::Receiver<()> {
     let (sender, receiver) = watch::channel(());
     let mut changes = node.changes();
@@ -130,8 +131,9 @@ fn follow(node: Node, views: Arc<Views>) -> watch::Receiver<()> {
         tokio::select! {
             () = retirements => {}
             () = views.follow(node) => {}
+            // `changed` fails once the node has stopped.
             () = async { while changes.changed().await.is_ok() {} } => {}
-            // This task holds a handle, which keeps the node running, so it must end when the router is dropped.
+            // The router was dropped, with the receiver. This task must end, or it would keep the node running.
             () = sender.closed() => {}
         }
     });

@@ -48,20 +48,21 @@ impl AgentConfig {
 
         // Member names ignore case, unlike cluster names.
         let name = self.name.to_ascii_lowercase();
-        let within = PathBuf::from_iter(["rumord", component(&self.cluster), component(&name)]);
-        let mut dir = user_state_dir().map(|state| state.join(&within));
+        let relative = PathBuf::from_iter(["rumord", component(&self.cluster), component(&name)]);
+        let mut dir = user_state_dir().map(|state| state.join(&relative));
         // `sudo -E` keeps the caller's `HOME`. Private directories that root created there would lock that user out of
         // `~/.local`, so root's own home is used instead.
         if own_user() == ROOT && dir.as_deref().is_some_and(is_new_in_foreign_home) {
             dir = home_of(ROOT)
                 .and_then(state_dir_in)
-                .map(|state| state.join(&within));
+                .map(|state| state.join(&relative));
         }
         let dir = dir.ok_or_else(|| SettingsError::no_home("this user has no home directory"))?;
 
-        // A disk that fails later must not fail a reload.
+        // Access is checked only at startup, because a disk that fails later must not fail a reload.
+        let may_be_locked = true;
         if phase == Phase::Startup
-            && let Err(error) = SqliteStore::check_access(&dir, true)
+            && let Err(error) = SqliteStore::check_access(&dir, may_be_locked)
         {
             let path = match &error {
                 StoreError::Access { path, .. } => path,

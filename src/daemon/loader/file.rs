@@ -1,7 +1,7 @@
 //! Settings from files and directories of them.
 //!
-//! The agent warns of a directory's entries that have another extension than `.toml`, `.json` or `.hcl`, unless they
-//! are hidden.
+//! TOML files hold rumord's settings. JSON and HCL files hold *definitions* of services and checks in Consul's format.
+//! The agent warns of a directory's entries that have any other extension, unless they are hidden.
 
 pub(super) mod services;
 
@@ -78,7 +78,7 @@ fn merge(path: &Path, phase: Phase, raw: &mut RawSettings) -> Result<(), Setting
     File::new(path, text).merge_into(raw)
 }
 
-/// Adds the usable services and checks in `files`, and warns about the others.
+/// Adds the usable services and checks in the HCL `files` that were found in a directory, and warns about the others.
 fn merge_optional(files: &[PathBuf], phase: Phase, raw: &mut RawSettings) {
     let mut entries = Vec::new();
     for path in files {
@@ -164,7 +164,7 @@ pub(crate) fn unreadable(path: &Path, error: &io::Error) -> SettingsError {
     SettingsError::unreadable(path.into(), error)
 }
 
-/// Decodes a file, and checks that its text is safe to parse.
+/// Decodes a file, and refuses a text whose parsing would take too much memory.
 pub(super) fn decode<'a>(path: &Path, bytes: &'a [u8]) -> Result<Cow<'a, str>, SettingsError> {
     let text = text::decode(bytes).map_err(|Malformed(text)| {
         let line = text::malformed_lines(&text)
@@ -246,7 +246,8 @@ impl<'a> File<'a> {
         entries.sort_by_key(|(name, _)| name.span().start);
 
         for (name, value) in entries {
-            // An import writes this key to keep the agent from starting until the operator has decided something.
+            // The import from Serf or Consul writes this key for an option that it cannot convert safely. It keeps the
+            // agent from starting until the operator has decided what replaces that option.
             if name.get_ref() == undecided::KEY {
                 let problem = undecided::problem(value.get_ref());
                 return Err(SettingsError::at(&self.place(name.span()), problem));
@@ -320,6 +321,7 @@ impl<'a> File<'a> {
             (Kind::List(_), DeValue::Table(table)) if key.takes_pairs() => {
                 self.pairs(key, "", table)
             }
+            // Such a setting is one comma-separated value, but a file may write it as an array.
             (_, DeValue::Array(items)) if key.takes_addresses() => {
                 let texts = items.iter().map(|item| Ok(self.scalar(key, item)?.text));
                 let texts = texts.collect::<Result<Vec<_>, SettingsError>>()?;
@@ -339,6 +341,7 @@ impl<'a> File<'a> {
             (DeValue::Float(number), Kind::Number) => number.as_str().into(),
             (DeValue::Integer(_) | DeValue::Float(_), Kind::Text) => self.literal(value),
             (DeValue::Boolean(_), Kind::Choice(_)) => self.literal(value),
+            // `dns = false` disables a listener, like `dns = "off"`.
             (DeValue::Boolean(false), _) if key.takes_addresses() => "off".into(),
             _ => return Err(self.wrong_type(key, value)),
         };

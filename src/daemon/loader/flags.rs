@@ -1,4 +1,4 @@
-//! Settings from the command line: the table of keys as clap arguments.
+//! Settings from the command line: every setting (a `Key`) becomes a clap argument.
 
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
@@ -71,7 +71,7 @@ impl FromArgMatches for Flags {
         for key in keys::all() {
             if let Some(texts) = matches.get_many::<String>(key.name) {
                 let mut texts = Vec::from_iter(texts.cloned());
-                // Such a setting is one comma-separated value, but its flag may be repeated.
+                // A setting with listen addresses is one comma-separated value, but its flag may be repeated.
                 if key.takes_addresses() {
                     texts = vec![texts.join(",")];
                 }
@@ -84,6 +84,7 @@ impl FromArgMatches for Flags {
 
 fn arg(key: &'static Key) -> Arg {
     let action = match key.kind {
+        // `OutsideFiles` is the kind of `--config`, which may be repeated too.
         Kind::List(_) | Kind::OutsideFiles => ArgAction::Append,
         _ if key.takes_addresses() => ArgAction::Append,
         _ => ArgAction::Set,

@@ -1,4 +1,7 @@
 //! Converts the configuration of Serf or Consul to a rumord configuration file.
+//!
+//! An `Import` collects the converted settings, which are *the result*, and notes for the operator. Where a guess would
+//! be unsafe, it *refuses* an option: the result then does not start until the operator has decided the matter.
 
 mod definitions;
 mod duplicates;

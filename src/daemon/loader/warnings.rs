@@ -70,13 +70,16 @@ fn refuses_local_writes(config: &AgentConfig) -> bool {
         && !is_listed(Ipv6Addr::LOCALHOST.into())
 }
 
-/// Warns if the files spell out the defaults of the profile `other`, and thereby override the selected profile.
+/// Warns if the files spell out the defaults of the profile `other`, and thereby override the selected profile. A
+/// profile is a preset of protocol settings.
 ///
-/// Any such LAN default is reported, since it was probably uncommented in the default file. A single value that matches
-/// another profile is ordinary tuning, so that profile is reported only if all of its values are there.
+/// The sample file shows the LAN defaults. An operator who uncomments its lines and selects `wan` still gets LAN
+/// values, so even one such value is reported. A single value that matches another profile is ordinary tuning, so that
+/// profile is reported only if all of its values are there.
 fn overridden_profile(config: &AgentConfig, raw: &RawSettings, other: Profile) -> Option<String> {
     let differs = |key: &Key, profile| key.default_text(other) != key.default_text(profile);
-    // A value that `other` shares with the LAN profile is no sign of `other`.
+    // These are the settings in which `other` differs from the selected profile. Unless `other` is LAN, they must
+    // differ from LAN too, because a value that both share is no sign of `other`.
     let distinctive = Vec::from_iter(
         keys::all()
             .filter(|key| key.name != "profile" && differs(key, config.profile))

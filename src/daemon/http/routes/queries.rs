@@ -1,4 +1,6 @@
 //! `POST /v1/queries`: sends a query and streams the replies.
+//!
+//! A *query*, as in Serf, asks the selected members to run a handler and send back its output.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -43,8 +45,8 @@ const PATTERN_BYTES_MAX: usize = 1024;
 const COMPILED_BYTES_MAX: usize = 1 << 20;
 /// A reply up to this size is sent even if memory is short.
 const SMALL_REPLY_BYTES: usize = 1024;
-/// The maximum timeout with an idempotency key. The claim on a key lapses after a minute, and a
-/// retry would then repeat the query.
+/// The maximum timeout with an `Idempotency-Key` header. A running request reserves its key for only a minute, so a
+/// retry after that would send the query a second time.
 const KEYED_TIMEOUT_MAX: Duration = Duration::from_secs(50);
 
 /// The text around the replies in one response format.
@@ -102,14 +104,17 @@ pub(crate) async fn send(
     headers: HeaderMap,
     RequiredBody(body): RequiredBody<QueryBody>,
 ) -> Result<Response, ApiError> {
-    // This internal query retires a service. Its own route needs the admin scope, which a client could bypass here.
+    // `DELETE /v1/services/NAME` works by sending this query. That route needs the admin scope, which a client could
+    // bypass by sending the query from here.
     if body.name == retirement::QUERY {
         let detail = "this query name is reserved; use DELETE /v1/services/NAME";
         return Err(ApiError::new(StatusCode::BAD_REQUEST, detail));
     }
 
-    let (mut query, patterns) = body.into_query(key_of(&headers)?.is_some())?;
+    let has_idempotency_key = key_of(&headers)?.is_some();
+    let (mut query, patterns) = body.into_query(has_idempotency_key)?;
     if !patterns.is_empty() {
+        // A client's regular expressions may be slow, so they run in a queue of their own, with limited processor time.
         let owner = app.clone();
         let job = move |meter: &Meter| matching(&owner.node.snapshot().members, &patterns, meter);
         let matched = app
@@ -120,7 +125,7 @@ pub(crate) async fn send(
         query = query.with_filter(move |member| matched.contains(&member.name.hash()));
     }
 
-    // The request counts as a blocking query until its last reply is written.
+    // The request counts against the limit on long-running reads until its last reply is written.
     let permit = app.budgets.hold(&app.budgets.blocked)?;
     let replies = app.node.query(query).await.map_err(refusal)?;
     let framing = if accepts(&headers, LINES.media_type) {
@@ -157,6 +162,7 @@ pub(crate) fn send_doc() -> Operation {
         .error(503, "This node is not ready. Nothing was sent.")
 }
 
+/// Sends the replies to `chunks` as they arrive. Fails if the client has gone.
 async fn write(
     mut replies: QueryReplies,
     framing: &Framing,
@@ -205,11 +211,11 @@ fn encode(reply: QueryReply, separator: &str, budgets: &Budgets) -> Bytes {
 
 impl QueryBody {
     /// The query, and the tag patterns that [`matching`] has yet to apply.
-    pub(crate) fn into_query(self, is_keyed: bool) -> Result<(Query, Tags), ApiError> {
+    pub(crate) fn into_query(self, has_idempotency_key: bool) -> Result<(Query, Tags), ApiError> {
         let query = Query::new(self.name).with_payload(payload(self.payload, self.payload_base64)?);
         let mut query = self.nodes.into_iter().fold(query, Query::with_node);
         if let Some(text) = self.timeout {
-            query = query.with_timeout(parse_timeout(&text, is_keyed)?);
+            query = query.with_timeout(parse_timeout(&text, has_idempotency_key)?);
         }
         if let Some(service) = self.service {
             query = query.with_selection(Selection::all().with_service(service));
@@ -223,9 +229,9 @@ impl QueryBody {
     }
 }
 
-fn parse_timeout(text: &str, is_keyed: bool) -> Result<Duration, ApiError> {
+fn parse_timeout(text: &str, has_idempotency_key: bool) -> Result<Duration, ApiError> {
     match value::duration(text) {
-        Ok(timeout) if is_keyed && timeout > KEYED_TIMEOUT_MAX => Err(invalid(format!(
+        Ok(timeout) if has_idempotency_key && timeout > KEYED_TIMEOUT_MAX => Err(invalid(format!(
             "with an idempotency key, the timeout may be at most {KEYED_TIMEOUT_MAX:?}"
         ))),
         Ok(timeout) => Ok(timeout),

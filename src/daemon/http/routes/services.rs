@@ -1,7 +1,11 @@
 //! `GET /v1/services`: the service instances of the cluster, with filters and blocking.
 //!
-//! A blocking request returns at once if the agent's own site or any instance of the service, even
-//! one that the filters exclude, has changed since the response that gave its index.
+//! A *blocking* request sends back the *index* of its last response, and waits until the selected instances change. It
+//! does not wait at all if the agent's own zone or region or any instance of the service, even one that the filters
+//! exclude, has changed since that response.
+//!
+//! A *lookup* chooses the instances that should receive traffic, as DNS does, and *offers* those. The parameter
+//! `passing` lists only what a lookup offers. Without it, each instance shows how a lookup would treat it.
 //!
 //! While this agent leaves, its instances are *withdrawn*: lookups offer them only if their service has no other. An
 //! agent whose table is incomplete may not *deny* that an instance exists, so it returns an error instead of an empty
@@ -138,6 +142,7 @@ async fn block(
     wait: Duration,
 ) -> Result<(), ApiError> {
     let app = &caller.app;
+    // A topic is a part of the catalog with its own index, so changes of other services do not wake this request.
     let topic = selection
         .filter
         .service()
@@ -154,8 +159,9 @@ async fn block(
             Ok(Stamp::at(view.index(topic)))
         });
 
-    // `read` caches the instances without the index, so it is not the cache entry that the client's response came from.
-    // It can stand in for that response only if the service is still unchanged once `read` has been rendered.
+    // A change is detected by comparing renderings of `read`. The client's own response cannot be the baseline, because
+    // it contains the index, so `peek` renders one now. That baseline shows what the client has only if the service has
+    // not changed since `after`. Otherwise the client is answered at once.
     let version = app.view().index(topic);
     read.peek(Cause::Request, version).await?;
     if after < app.view().index(topic) {
@@ -167,9 +173,9 @@ async fn block(
         read: &read,
         topic,
     };
-    // `known` is the index at which the selected instances last changed. A client with that or a later one waits.
-    let patience = |known| {
-        (known..=latest_index(&app.view()))
+    // A client waits if its index is no older than the last change of the selected instances.
+    let patience = |last_change| {
+        (last_change..=latest_index(&app.view()))
             .contains(&after)
             .then_some(wait)
     };
@@ -197,8 +203,11 @@ pub(crate) fn nearby_of(query: &Parameters) -> Result<Option<Nearby>, ApiError> 
 struct Selection {
     filter: Filter,
     instance_tags: Vec<String>,
+    /// Only the instances that a lookup offers. They may include some whose health is not `Passing`.
     passing: bool,
+    /// Only the instances whose health is not `Passing`.
     failing: bool,
+    /// Adds the fields that a client needs to do its own lookups.
     details: bool,
     nearby: Option<Nearby>,
 }
@@ -253,7 +262,8 @@ impl Selection {
         Ok(())
     }
 
-    /// Writes the field `known_members` and a comma, if the response has that field.
+    /// Writes the field `known_members` and a comma, if the client wants details and the result may be incomplete. The
+    /// field names the members whose instances are up to date all the same.
     fn write_known_members(&self, view: &View, output: &mut Output<'_>) -> Result<(), ApiError> {
         if !self.details || self.is_complete(view) {
             return Ok(());
@@ -326,6 +336,7 @@ impl Selection {
             }
 
             let has_instances = if self.passing {
+                // The tier is the class of instances that the lookup offers. It is `None` if there are none.
                 look_up(name).tier.is_some()
             } else {
                 matching(name).next().is_some()
@@ -335,6 +346,7 @@ impl Selection {
             } else if self.passing
                 && matching(name).any(|instance| instance.is_hidden_by_isolation())
             {
+                // The service seems to be down only because this node is cut off from its instances.
                 return Err(isolated());
             }
         }
@@ -373,13 +385,13 @@ fn with_traffic<'a>(
     // The treatment of some instances depends on the service's other ones: those of a suspect or otherwise unconfirmed
     // member, of a member that is marked for a faulty link, and of a lock's holder. The whole service is read only for
     // them, because it may be far larger than the list.
-    let has_rivals = |instance: &Instance<'_>| {
+    let depends_on_others = |instance: &Instance<'_>| {
         instance.is_marked()
             || instance.lease().is_some()
             || instance.availability() == Availability::Fallback
             || instance.tier().is_some_and(|tier| tier != Tier::Confirmed)
     };
-    let compared = if listed.iter().any(has_rivals) {
+    let compared = if listed.iter().any(depends_on_others) {
         table.instances(name).collect()
     } else {
         listed.clone()

@@ -1,4 +1,7 @@
 //! `/v1/voters`: shows, forms and changes the group that grants locks.
+//!
+//! The *voters* are the three or five members that decide by majority who holds a lock. Each grant has a fencing
+//! *token*, a number that only grows. The *gateway* is the part of every agent that talks to the voters.
 
 use std::collections::BTreeSet;
 
@@ -18,7 +21,7 @@ use crate::daemon::http::route::Route;
 use crate::daemon::locks::{GroupId, Overview};
 use crate::member::NodeName;
 
-/// Leaves room below 2^53, above which JSON numbers lose precision.
+/// The largest `token_floor`. It leaves tokens room to grow below 2^53, above which JSON numbers lose precision.
 const TOKEN_FLOOR_MAX: u64 = 8_000_000_000_000_000;
 
 pub(crate) fn routes() -> Vec<Route> {

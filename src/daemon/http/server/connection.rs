@@ -1,5 +1,8 @@
 //! The listener's limits, and connections that time out when their client pauses in a message.
 //!
+//! A client can pause within the *head* of a request (its request line and headers), or stop reading a response. Both
+//! are reported to `ConnectionState`, because a paused connection may be evicted to make room for another.
+//!
 //! On Linux, a connection is also closed if its client does not acknowledge sent data for 40 s, as when its host has
 //! vanished. An idle client is probed after 20 s. If the request line and headers exceed 8 KiB, the agent closes the
 //! connection after responding.
@@ -32,9 +35,10 @@ const TLS_CONNECTIONS_MAX: usize = 2304;
 const RESERVED_SHARE: usize = 9;
 /// The time allowed for the rest of a request's headers, and for reading any part of a response.
 const PAUSE_TIMEOUT: Duration = Duration::from_secs(30);
-/// The silence after which TCP probes a client, and after which it gives up. With such a timeout, Linux ignores the
-/// count of probes, so their interval is set for four to fit in between.
+/// The silence after which TCP begins to probe a client.
 const KEEPALIVE_TIME: Duration = Duration::from_secs(20);
+/// The silence after which TCP gives up (`TCP_USER_TIMEOUT`). Linux then ignores the configured count of probes, so
+/// their interval is chosen for four to fit before this timeout.
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(40);
 /// The time a client may go without reading a response while others lack the memory for theirs.
 const STALL_TIMEOUT: Duration = Duration::from_secs(2);
@@ -53,8 +57,9 @@ pub(crate) fn connections_max(wanted: Option<usize>, has_tls: bool) -> usize {
 
 /// TCP listeners with shared connection limits.
 pub(crate) struct Listener {
+    /// Each socket comes with the `Host` headers that requests to it may have.
     pub(crate) sockets: Vec<(TcpListener, Hosts)>,
-    /// Further sockets, for addresses that have appeared.
+    /// Further sockets, for configured addresses that this host has gained since the start.
     pub(crate) arriving: UnboundedReceiver<TcpListener>,
     pub(crate) connections_max: usize,
     pub(crate) pause_timeout: Duration,
@@ -67,7 +72,7 @@ pub(crate) struct Connection {
     state: Arc<ConnectionState>,
     app: App,
     pause_timeout: Duration,
-    /// Whether anything has been read since the last write.
+    /// Whether anything has been read since the last write, which means that a new request has begun.
     has_read: bool,
     /// Runs while the head of a request is incomplete. Bytes that trickle in do not restart it.
     head_timer: Option<Pin<Box<Sleep>>>,
@@ -144,8 +149,8 @@ impl Listener {
     }
 }
 
-/// Sets the options of an accepted socket. Those of a listener would miss the clients that connected
-/// while the agent was starting.
+/// Sets the options of an accepted socket. If they were set on the listener to be inherited, they would miss the
+/// clients that had already connected while the agent was starting.
 fn configure(stream: &TcpStream) {
     // Responses are written in large pieces, so Nagle's algorithm would only delay them.
     let _ = stream.set_nodelay(true);
@@ -196,7 +201,8 @@ impl Connection {
             timer: Box::pin(sleep(STALL_TIMEOUT.min(self.pause_timeout))),
             shortages,
         });
-        // A shortage wakes nobody, so it is polled for after the first `STALL_TIMEOUT`.
+        // Nothing wakes this task when another request lacks memory. After the first `STALL_TIMEOUT`, the timer
+        // therefore repeats at short intervals to compare the counter.
         while stall.timer.as_mut().poll(context).is_ready() {
             if stall.shortages != shortages || stall.since.elapsed() >= self.pause_timeout {
                 self.app.metrics.counter(Refusal::Slow).increment(1);

@@ -1,4 +1,7 @@
 //! One request and its response, charged to the memory budgets whatever their route.
+//!
+//! A *budget* is a number of bytes that all clients share. A *permit* holds some of them until it is dropped, and a
+//! `Charge` collects the permits of one request. The *head* of a request is its request line and headers.
 
 use std::io;
 use std::pin::Pin;
@@ -24,9 +27,9 @@ use crate::daemon::http::render::SMALL_BYTES;
 use crate::telemetry::counters::Refusal;
 use crate::util::mutex::locked;
 
-/// The budget for the memory of all requests, and the part of it that only bodies may use. Blocking queries hold their
-/// heads (the request line and headers) for long, and must not crowd out writes.
+/// The budget that the heads and bodies of all requests share.
 const REQUEST_BYTES_MAX: usize = 12 << 20;
+/// Further room that only bodies may use. Blocking queries hold their heads for minutes, and must not crowd out writes.
 const RESERVED_BYTES: usize = 6 << 20;
 const NO_REQUEST_MEMORY: Shortage = Shortage(
     Refusal::Memory,
@@ -39,7 +42,7 @@ const FREE_BODY_BYTES: usize = 16 * 1024;
 const COPIES: usize = 3;
 /// The cost of a query parameter, a header or a piece of a body, besides its text.
 const ITEM_BYTES: usize = 96;
-/// The cost of a head from which it may have enlarged the connection's buffer.
+/// A head that costs more than this may have enlarged the connection's read buffer, which starts at 8 KiB.
 const LARGE_HEAD_BYTES: usize = COPIES * 8 * 1024;
 
 /// Passes requests to the router.
@@ -58,7 +61,7 @@ impl Exchanges {
         }
     }
 
-    /// The connection is busy from this call until the end of the response.
+    /// Answers a request. The connection is *busy*, which protects it from eviction, until the response is dropped.
     pub(super) fn answer(
         &self,
         request: Request<Incoming>,
@@ -78,7 +81,7 @@ impl Exchanges {
             let is_last = response.is_none() || head > LARGE_HEAD_BYTES;
             let mut response = response.unwrap_or_else(|| refuse(NO_REQUEST_MEMORY));
 
-            // Rendered responses and streams have no exact size, and are charged where they are made.
+            // A body that is produced in pieces has no exact size. Its producer charges it, so it counts as 0 here.
             let size = response.body().size_hint().exact().unwrap_or(0) as usize;
             let mut permit = None;
             if size > SMALL_BYTES {
@@ -148,6 +151,7 @@ impl Exchanges {
     }
 }
 
+/// Estimates the memory that a head takes once it is parsed.
 fn head_cost(request: &Request<Incoming>) -> usize {
     let target = request
         .uri()
@@ -180,6 +184,7 @@ struct Upload {
 }
 
 impl Upload {
+    /// Charges a piece of the body and returns a copy of it. If there is no room, the unread rest moves to `refused`.
     fn pay(&mut self, data: &Bytes) -> io::Result<Bytes> {
         let owed = cost(data.len()).saturating_sub(self.free);
         self.free = self.free.saturating_sub(cost(data.len()));

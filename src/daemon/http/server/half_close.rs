@@ -2,8 +2,8 @@
 //!
 //! Neither value of hyper's `half_close` option will do. Without it, hyper abandons such a request. With it, hyper
 //! reads nothing until it has responded, so a client that disconnects while it waits for a lock would still get the
-//! lock. This stream reports the end of the input to the request, which stops waiting, and to hyper only once the
-//! response has been sent.
+//! lock. This stream therefore reports the end of the input twice. The request's handler learns of it at once, through
+//! `hang_up`, and stops waiting. hyper learns of it only once the response has been sent.
 
 use std::io::{self, IoSlice};
 use std::pin::{Pin, pin};
@@ -14,7 +14,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 
 use super::slots::ConnectionState;
 
-/// One less than hyper's initial buffer. A read that fills that would enlarge it for the life of the connection.
+/// One less than hyper's initial buffer. After a read that fills it, hyper would enlarge it for the whole connection.
 const READ_BYTES_MAX: u64 = 8 * 1024 - 1;
 
 pub(super) struct HalfClose<S> {
@@ -22,6 +22,7 @@ pub(super) struct HalfClose<S> {
     state: Arc<ConnectionState>,
     /// Whether the client's input has ended.
     has_ended: bool,
+    /// Whether all that hyper has written has also been flushed.
     is_flushed: bool,
     /// Wakes the read from which the end is withheld.
     reader: Option<Waker>,
@@ -53,6 +54,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for HalfClose<S> {
         if !self.has_ended {
             let filled = buffer.filled().len();
             match ready!(pin!((&mut self.stream).take(READ_BYTES_MAX)).poll_read(context, buffer)) {
+                // A read of no bytes is the end of the input.
                 Ok(()) if buffer.filled().len() == filled => {}
                 // A TLS client has closed without `close_notify`.
                 Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => {}

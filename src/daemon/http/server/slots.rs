@@ -27,7 +27,7 @@ use crate::telemetry::counters::Refusal;
 
 /// A remote source may hold one in this many slots.
 const SHARE: usize = 2;
-/// Maximum incomplete connections, which bounds the memory of their buffers. It is a ninth of the default slots.
+/// Maximum incomplete connections, which bounds the memory of their buffers. It is a ninth of the 5,184 default slots.
 const INCOMPLETE_MAX: usize = 576;
 /// Ample time for an evicted connection to close.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -77,12 +77,13 @@ pub(crate) struct ConnectionState {
     is_busy: AtomicBool,
     /// Whether the client has closed its sending side.
     pub(super) has_hung_up: watch::Sender<bool>,
-    /// The position in the waiting order. Changed only under the lock in [`ConnectionSlots`].
+    /// The position in the waiting order, or `NONE`. Changed only under the lock in [`ConnectionSlots`].
     ticket: AtomicU64,
     /// Whether the connection was evicted or closed.
     is_gone: AtomicBool,
     /// Wakes the connection's task on eviction.
     eviction: Notify,
+    /// The client's name according to its TLS certificate.
     principal: OnceLock<String>,
 }
 
@@ -137,7 +138,7 @@ impl ConnectionSlots {
     fn make_room(&self, source: IpAddr) -> Room {
         let mut held = self.lock();
         let count = held.sources.get(&source).map_or(0, |source| source.count);
-        // Such a source displaces only its own connections, so they get no grace period.
+        // A remote source that has its full share displaces only its own connections, so they get no grace period.
         if !source.is_loopback() && count >= self.share() {
             return if held.evict(source) {
                 Room::Evicted
@@ -149,6 +150,7 @@ impl ConnectionSlots {
             return Room::Free;
         }
         let Some((since, source)) = held.most_waiting() else {
+            // All connections are busy. One that begins to wait now becomes evictable after the grace period.
             return Room::Later(self.grace);
         };
         match self.grace.checked_sub(since.elapsed()) {
@@ -238,7 +240,7 @@ impl Occupancy {
         most.map(|(_, found)| found)
     }
 
-    /// Evicts the longest-waiting connection of `source`.
+    /// Evicts the longest-waiting connection of `source`. Returns `false` if none is waiting.
     fn evict(&mut self, source: IpAddr) -> bool {
         let waiting = self.sources.get(&source).map(|source| &source.waiting);
         let Some((_, (_, state))) = waiting.and_then(BTreeMap::first_key_value) else {
@@ -298,7 +300,7 @@ impl ConnectionState {
         self.resume();
     }
 
-    /// Ends any pause, and files the connection by its present state. A busy one stops waiting, unless its client has
+    /// Ends any pause, so the connection is no longer incomplete. A busy one also stops waiting, unless its client has
     /// hung up. Any other begins a new wait.
     pub(crate) fn resume(self: &Arc<Self>) {
         if self.is_busy() && !*self.has_hung_up.borrow() {
@@ -314,12 +316,14 @@ impl ConnectionState {
         let held = &mut *self.slots.lock();
         let ticket = self.ticket.load(Ordering::Relaxed);
         let source = held.sources.get(&self.source);
-        if self.is_gone() || source.is_some_and(|source| source.incomplete.contains(&ticket)) {
+        let is_already_paused = source.is_some_and(|source| source.incomplete.contains(&ticket));
+        if self.is_gone() || is_already_paused {
             return;
         }
         if let Some(victim) = held.excess_incomplete() {
             held.close(&victim);
         }
+        // This gives the connection a new ticket, which is then `held.ticket`.
         held.wait(self);
         let source = held.sources.entry(self.source).or_default();
         source.incomplete.insert(held.ticket);
@@ -355,7 +359,7 @@ impl Drop for Busy {
     }
 }
 
-/// Groups peers by IPv4 address or IPv6 /64 prefix.
+/// Groups peers by IPv4 address or IPv6 /64 prefix, because one IPv6 host can usually use any address of its /64.
 fn source_of(peer: IpAddr) -> IpAddr {
     match peer.to_canonical() {
         IpAddr::V6(address) if !address.is_loopback() => {

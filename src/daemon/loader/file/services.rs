@@ -1,4 +1,7 @@
 //! Parses `[[service]]` and `[[check]]` tables, and combines them with the `services` list.
+//!
+//! That list is the file's form of `--service`, and has no checks. A top-level `[[check]]` is a *node check*, which belongs
+//! to the whole member instead of one service instance.
 
 use std::ops::Range;
 
@@ -69,6 +72,7 @@ pub(crate) fn read(
             let check = spec
                 .validate_allowing_commands()
                 .map_err(|error| invalid(error.to_string()))?;
+            // `None` says that the check belongs to no instance.
             raw.definitions.checks.push((None, check));
             raw.last_definition = Some(place(table.span()));
         }

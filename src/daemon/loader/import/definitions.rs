@@ -1,4 +1,7 @@
 //! Converts Consul's definitions to `[[service]]` and `[[check]]` tables, or links to them.
+//!
+//! A *definition* is a service or a check. The methods of `Import` name the source option first: `set` writes a
+//! setting, `note` and `skip` tell the operator, and `refuse` keeps the result from starting without a decision.
 
 use std::path::{self, PathBuf};
 
@@ -26,12 +29,14 @@ impl Import {
             self.set("--link", "consul_config", &absolute.to_string_lossy());
         }
 
-        // Only definitions are linked. The fingerprints let the agent notice later edits of the other options.
+        // Only definitions are linked. The other options were converted once, and their hashes (fingerprints) let the
+        // agent notice later edits of them.
         for item in Fingerprints::of(&files.options).items() {
             self.set("--link", "consul_imported", &item);
         }
 
-        // Consul starts with script checks only if they are allowed. If the files do not say so, a flag must have.
+        // Consul refuses to start with script checks unless they are allowed. If the files have such checks and no
+        // option about them, Consul must have been started with a flag that allows them.
         let permission = options::allows_commands(&files.options);
         let assumes_flag = files.has_commands() && permission.is_none();
         if assumes_flag {
@@ -45,6 +50,7 @@ impl Import {
         }
 
         let mut raw = RawSettings::default();
+        // This is a trial of what the agent will do at every start. Only its warnings are kept.
         files.link_into(&mut raw, assumes_flag);
         self.notes.append(&mut raw.warnings);
         self.notes.extend(raw.definition_notes());
@@ -81,14 +87,15 @@ impl Import {
             let checks = checks_of(service, all);
             let ServiceInstance { id, name, port, .. } = &service.instance;
 
-            // Consul's IDs are case-sensitive and ours are not. If `Web` came before `web`, the latter is now
-            // `web-PORT`.
+            // Consul's IDs are case-sensitive and ours are not. If `Web` came before `web`, the latter has been renamed
+            // to `web-PORT`, which the operator should know.
             let differs_in_case = |other: &Definition| other.instance.id != *name;
             if *id == format!("{name}-{port}") && all.service(name).is_some_and(differs_in_case) {
                 let note = format!("its ID is {id}, because IDs ignore case and {name} is taken");
                 self.note(&format!("service {name}"), &note);
             }
 
+            // The service had checks, but none of them could be converted.
             if checks.is_empty() && all.with_skipped_checks.contains(&id.to_ascii_lowercase()) {
                 self.skip(
                     &format!("service {id}"),
@@ -149,6 +156,7 @@ fn service_table(instance: &ServiceInstance, checks: Vec<Table>) -> Table {
         set("address", address.into());
     }
     set("port", Value::Integer(instance.port.into()));
+    // Port 0 is refused as a mistake unless `portless` confirms it.
     if instance.port == 0 {
         set("portless", true.into());
     }
@@ -163,7 +171,7 @@ fn service_table(instance: &ServiceInstance, checks: Vec<Table>) -> Table {
     if !instance.tags.is_empty() {
         set("tags", instance.tags.clone().into());
     }
-    // Without this table, the tags would become the meta.
+    // A service without `meta` gets a copy of its tags as its meta. Even an empty table prevents that.
     if !instance.meta.is_empty() || !instance.tags.is_empty() {
         set("meta", instance.meta.clone().into());
     }

@@ -36,6 +36,7 @@ pub(super) fn keep_last<'a>(
         if let (Some(old), Some(new)) = (checks_in(earlier), checks_in(&mut entry)) {
             // The inherited checks come first.
             new.splice(..0, mem::take(old));
+            // `checks_of` names the instance that should have checks. It becomes critical if none of them is usable.
             entry.checks_of = entry.checks_of.or(earlier.checks_of.take());
         }
         *earlier_path = path;
@@ -44,7 +45,8 @@ pub(super) fn keep_last<'a>(
     kept
 }
 
-/// Gives the checks inside services explicit IDs, and removes those whose ID is used again.
+/// Removes the checks inside services whose ID is used again later. The others get explicit IDs, because a default ID
+/// depends on the number of checks, which changes here.
 fn remove_replaced_checks(entries: &mut [(&Path, Entry)], notes: &mut Vec<String>) {
     // The walk goes backwards, so this holds the file of the winning definition of each ID seen so far.
     let mut later = BTreeMap::new();
@@ -68,8 +70,8 @@ fn remove_replaced_checks(entries: &mut [(&Path, Entry)], notes: &mut Vec<String
             }
         }
         service.checks.reverse();
-        // `checks_of` would make the service critical for lacking its checks. But later definitions have replaced them
-        // all, so it has none in Consul either.
+        // Later definitions have replaced all of its checks, so it has none in Consul either. It must not become
+        // critical for lacking them, as it would with `checks_of`.
         if had_checks && service.checks.is_empty() {
             entry.checks_of = None;
         }

@@ -54,12 +54,14 @@ impl Files {
         // The product is known only now, so the files that it would not read are dropped afterwards.
         files.retain(|(path, contents)| {
             let name = name_of(path);
+            // The operator has named this file itself, not only its directory.
             let is_named = paths.contains(path);
-            // Editors and macOS leave such files, which are not configuration.
+            // Editors (`.#`) and macOS (`._`) leave such files. One that cannot be parsed is not configuration.
             let is_stray = contents.is_err() && (name.starts_with(".#") || name.starts_with("._"));
             match product {
                 Product::Serf if has_hcl_name(path) => false,
                 Product::Serf => is_named || !is_stray,
+                // `files_in` ignores the case of the extension, but Consul reads only lower-case ones.
                 Product::Consul => is_named || (has_suffix(&name) && !is_stray),
             }
         });
@@ -80,6 +82,7 @@ impl Files {
         match product {
             // For Serf, an empty value does not replace an earlier one.
             Product::Serf => options.retain(|(_, value)| value != ""),
+            // An option in a section gets a dotted name, such as `ports.dns`.
             Product::Consul => options = options::flatten(options),
         }
         Ok(Files {
@@ -126,6 +129,7 @@ impl Files {
                     .push(format!("{}: ignored {label}: {reason}", path.display()));
                 continue;
             }
+            // A forbidden check inside a service becomes an unusable entry of its own, so the service itself remains.
             if !allows_commands {
                 let refused = entry.refuse_commands(NO_SCRIPTS);
                 entries.extend(refused.into_iter().map(|part| (path, part)));

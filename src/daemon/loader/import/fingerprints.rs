@@ -17,8 +17,9 @@ use crate::store::digest;
 
 impl Fingerprints {
     pub fn of(options: &Options) -> Self {
-        // The result must depend only on the files, and not on Consul's stored keyring or this host's addresses. A
-        // `data_dir` that is no path keeps the conversion from looking for that keyring.
+        // The result must depend only on the files, and not on Consul's stored keyring or this host's addresses. The
+        // conversion looks for that keyring in `data_dir`, so that option is replaced by a value that is not a path.
+        // Whatever it is converted to is removed again below.
         let mut options = options.clone();
         options.insert("data_dir".into(), true.into());
         let mut import = Import::new(Product::Consul);
@@ -57,7 +58,7 @@ fn decision_item(option: &str, options: &Options) -> String {
     format!("={:08x}", hash(&parts.into()))
 }
 
-/// The order of a list does not count.
+/// Hashes a string, or a list of them. The hashes of a list's items are added, so their order does not matter.
 fn hash(value: &Value) -> u32 {
     match value {
         Value::Array(items) => items.iter().map(hash).fold(0, u32::wrapping_add),

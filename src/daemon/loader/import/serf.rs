@@ -1,4 +1,7 @@
 //! Converts Serf's options.
+//!
+//! `set` takes Serf's option, rumord's setting and the value. `skip` leaves an option out with a note, and `refuse`
+//! keeps the imported file from starting until the operator has decided what replaces the option.
 
 use serde_json::Value;
 
@@ -73,10 +76,13 @@ impl Import {
                 );
             }
             ("encrypt_key" | "keyring_file", _) => self.require_key(option),
-            ("rpc_auth", _) => self.require_token(option, true),
+            ("rpc_auth", _) => {
+                let for_reads = true;
+                self.require_token(option, for_reads)
+            }
             // Skipping these could make the agent listen on more addresses than Serf did.
             ("bind" | "interface", _) => self.refuse(option, WRONG_TYPE),
-            // The file may be Consul's after all, and skipping its restriction would open the agent.
+            // The file may be Consul's after all. Skipping an option such as `acl` or `tls` would open the agent.
             _ if options::is_restriction(option) => {
                 self.refuse(
                     option,

@@ -1,4 +1,7 @@
 //! `DELETE /v1/members/{name}`: removes a member from the whole cluster.
+//!
+//! A removal has up to two stages. While it is *asking*, this node probes a member that may still be running. While it
+//! is *spreading*, the member is gone here, and `known` of the `alive` members are known to have removed it too.
 
 use axum::Json;
 use axum::extract::rejection::PathRejection;
@@ -30,7 +33,8 @@ pub(crate) async fn forget(
     Ok((StatusCode::ACCEPTED, Json(result?)).into_response())
 }
 
-/// Asks the node to forget a member. Returns the node's answer, and the response or refusal that describes it.
+/// Asks the node to forget the member with the `given` name. Returns the node's answer, and the response or refusal
+/// that describes it. Consul's `force-leave` route needs both, because it treats some refusals as success.
 pub(crate) async fn remove(
     app: &App,
     audit: &Audit,
@@ -88,7 +92,7 @@ pub(crate) fn forget_doc() -> Operation {
 
 /// The response for a removal that is under way, or `None` if there is no such removal.
 fn answer(name: &str, progress: Forgetting) -> Option<api::Forgetting> {
-    let nothing = api::Forgetting {
+    let base = api::Forgetting {
         name: name.into(),
         state: "spreading".into(),
         known: None,
@@ -101,18 +105,18 @@ fn answer(name: &str, progress: Forgetting) -> Option<api::Forgetting> {
             known: Some(known),
             alive: Some(alive),
             complete: Some(known >= alive),
-            ..nothing
+            ..base
         }),
         Forgetting::Asking { left } => Some(api::Forgetting {
             state: "asking".into(),
             answer_within_ms: Some(millis(left)),
-            ..nothing
+            ..base
         }),
         _ => None,
     }
 }
 
-/// The error for a refused removal, or `None` if the member is unknown.
+/// The error for a refused removal. `None` if the member is unknown, or if the removal is under way.
 fn refuse(name: &str, progress: Forgetting) -> Option<ApiError> {
     let (status, detail) = match progress {
         Forgetting::Itself => (

@@ -1,4 +1,7 @@
 //! `GET /v1/members` and `GET /v1/members/{name}`: the member table, with filters and blocking.
+//!
+//! A *snapshot* is an immutable copy of the table, and its *index* identifies the table's content. A *blocking query*
+//! sends back the index of its last response, and is answered once the table has another index or `wait` has passed.
 
 use std::time::Duration;
 
@@ -42,29 +45,29 @@ pub(crate) async fn list(
     let filter = Filter::from_query(&query)?;
     let after = query.integer("index")?.unwrap_or(0);
     let wait = wait_of(&query)?;
-    let held = conditions(headers);
+    let if_none_match = copy_if_none_match(headers);
 
     wait_for_change(&caller, after, wait).await?;
 
     let app = caller.app;
     let filter_hash = filter.hash();
     let index = app.sampled().await.index;
-    let (index, response) = if is_not_modified(&held, &entity_tag(index, filter_hash)) {
+    let (index, response) = if is_not_modified(&if_none_match, &entity_tag(index, filter_hash)) {
         (index, StatusCode::NOT_MODIFIED.into_response())
     } else {
         table(&app, filter).await?
     };
 
     let head = [
-        (header::ETAG, text(&entity_tag(index, filter_hash))),
+        (header::ETAG, etag_value(&entity_tag(index, filter_hash))),
         (header::CACHE_CONTROL, HeaderValue::from_static("no-cache")),
         (INDEX_HEADER, HeaderValue::from(index)),
     ];
     Ok((head, response).into_response())
 }
 
-/// Copies `If-None-Match`. The original headers would keep the connection's read buffer alive.
-fn conditions(headers: HeaderMap) -> HeaderMap {
+/// The original headers would keep the connection's read buffer alive for as long as the query blocks.
+fn copy_if_none_match(headers: HeaderMap) -> HeaderMap {
     let values = headers.get_all(header::IF_NONE_MATCH).iter();
     let copies = values.filter_map(|value| HeaderValue::from_bytes(value.as_bytes()).ok());
     copies.map(|copy| (header::IF_NONE_MATCH, copy)).collect()
@@ -75,7 +78,7 @@ async fn table(app: &App, filter: Filter) -> Result<(u64, Response), ApiError> {
     let key = format!("members {filter:?}");
     let cache = app.views.cache.clone();
 
-    // Only a service filter needs the index of services that a view has. Other requests avoid building it.
+    // A view is a snapshot with its services decoded. Only a service filter needs one, so others avoid that work.
     if filter.service().is_some() {
         let read = app.read_view(&key, move |view, output| {
             let members = filter.select(view).map(|(member, ..)| member);
@@ -216,24 +219,25 @@ async fn wait_for_change(caller: &Caller, after: u64, wait: Duration) -> Result<
     let app = &caller.app;
     if after > 0 && app.node.snapshot().index == after {
         let mut changes = app.node.changes();
-        let grown = async {
+        let changed = async {
             while app.node.snapshot().index == after {
                 if changes.changed().await.is_err() {
-                    // The node has stopped. If the agent is about to exit, its server ends the query.
+                    // The node has stopped. If the agent is about to exit, this waits until the server ends the query.
+                    // A client that was answered at once would repeat its query in a busy loop.
                     return Views::outlast(&app.node).await;
                 }
             }
         };
-        caller.block(tokio::time::timeout(wait, grown)).await?;
+        caller.block(tokio::time::timeout(wait, changed)).await?;
     }
     Ok(())
 }
 
-/// A weak ETag, because phi and round-trip times change without changing it.
+/// The ETag is weak (`W/`), because phi and round-trip times in the body change while the index stays the same.
 fn entity_tag(index: u64, filter_hash: u64) -> String {
     format!("W/\"{index:x}-{filter_hash:x}\"")
 }
 
-fn text(tag: &str) -> HeaderValue {
+fn etag_value(tag: &str) -> HeaderValue {
     HeaderValue::from_str(tag).unwrap_or(HeaderValue::from_static("W/\"\""))
 }

@@ -27,7 +27,7 @@ use crate::member::ring::{Ring, ZONE_TAG};
 use crate::member::{NameHash, NodeName};
 use crate::node::{Selection, Snapshot};
 
-/// The default for `n`.
+/// The default for the parameter `n`, the number of owners to return.
 const OWNERS_DEFAULT: u64 = 3;
 /// The upper limit for `n`.
 const OWNERS_MAX: u64 = 1000;
@@ -56,6 +56,7 @@ pub(crate) async fn show(
 
     let view = app.view();
     let snapshot = &view.snapshot;
+    // A node that does not know its peers yet would claim every key for itself.
     if !snapshot.knows_owners() {
         return Err(not_ready(snapshot).with_retry_after(1));
     }

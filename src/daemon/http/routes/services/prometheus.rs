@@ -1,8 +1,15 @@
 //! `GET /v1/sd/prometheus`: targets for Prometheus HTTP service discovery.
 //!
-//! Prometheus keeps its targets after an error but drops any that a response omits, so this route
-//! refuses a list from which an isolation or a restart of peers has removed targets. An agent that has itself restarted
-//! without its cluster lists what it knows, because a Prometheus on its host has no targets to keep after a reboot.
+//! Prometheus keeps its targets after an error, but drops any that a response omits. Besides a node that is not ready,
+//! four cases therefore get an error instead of a list that lacks targets:
+//!
+//! 1. Only healthy instances are wanted, and one seems unhealthy only because this node is cut off from its member.
+//! 2. The list is empty, and this node's member table may be incomplete.
+//! 3. All services are wanted, and the table lacks a peer that may be restarting.
+//! 4. This agent is leaving, and the list would lose the last instances of a service with it.
+//!
+//! An incomplete table alone is no reason to refuse. An agent that has restarted without its cluster lists what it
+//! knows, because a Prometheus on its host has no targets to keep after a reboot.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -40,6 +47,7 @@ struct Group {
 /// The instances that are targets.
 #[derive(Clone, Copy, Debug)]
 enum Selection {
+    /// Those that count as healthy.
     Routable,
     /// Those of any health, so that Prometheus can report them as down.
     All,
@@ -118,10 +126,12 @@ fn write(
     output: &mut Output<'_>,
 ) -> Result<(), ApiError> {
     let catalog = Catalog::of(view).ok_or_else(|| not_ready(&view.snapshot))?;
+    // An instance that was registered without a port has port 0, and cannot be scraped.
     let wanted = |instance: &Instance<'_>| {
         instance.service().port != 0 && filter.matches_member(instance.host.member)
     };
-    let providers = filter.providers(*catalog, false, output.meter)?;
+    let only_unhealthy = false;
+    let providers = filter.providers(*catalog, only_unhealthy, output.meter)?;
     let table = catalog.narrowed(providers.as_ref());
 
     let mut targets = Vec::new();
@@ -132,6 +142,7 @@ fn write(
         let candidates = || table.instances(name).filter(wanted);
         match selection {
             Selection::All => targets.extend(without_replaced(candidates().collect())),
+            // Case 1 of the module's header.
             Selection::Routable
                 if candidates().any(|instance| instance.is_hidden_by_isolation()) =>
             {
@@ -140,13 +151,15 @@ fn write(
             Selection::Routable => targets.extend(routable(candidates())),
         }
     }
-    // An incomplete table must not yield an empty list. While a peer may be restarting, it must not yield a list of all
-    // services either, because that would lack the peer's.
-    let omits_services = view.snapshot.authority.awaits_restarts && filter.service().is_none();
-    if (targets.is_empty() || omits_services) && !catalog.may_deny() {
+
+    // Cases 2 and 3. The message of `isolated` covers every cause of an incomplete table, including restarts.
+    let may_be_incomplete = !catalog.may_deny();
+    let omits_restarting_peer = view.snapshot.authority.awaits_restarts && filter.service().is_none();
+    if may_be_incomplete && (targets.is_empty() || omits_restarting_peer) {
         return Err(isolated());
     }
-    // This agent is leaving, and the list would lose the last instances of a service with it.
+
+    // Case 4. A leaving agent has *withdrawn* its own instances, so they are not among the targets.
     let is_target = |instance: &Instance<'_>| {
         filter.matches_service(instance.indexed.name()) && wanted(instance)
     };

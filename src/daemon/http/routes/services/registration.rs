@@ -1,4 +1,7 @@
 //! `/v1/self/services` and `/v1/self/checks`: this node's service instances and health checks.
+//!
+//! A client may GET an instance, edit the JSON and PUT it back. That must preserve whatever it has not edited, even if
+//! the instance came through the Consul-compatible routes, which accept more names, addresses and tags than these do.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -85,6 +88,7 @@ pub(crate) struct ServiceBody {
 #[derive(Default)]
 struct CheckList {
     specs: Vec<CheckSpec>,
+    /// The number of checks in the request, including those that `specs` omits.
     count: usize,
 }
 
@@ -325,7 +329,7 @@ impl ServiceBody {
         id: String,
         current: Option<&ServiceInstance>,
     ) -> Result<Definition, ApiError> {
-        // IDs ignore case. A body that repeats the current spelling keeps it, however the path spells it.
+        // IDs ignore case. If the instance is `Web` and the body says `Web` too, a PUT to `/web` does not rename it.
         let spelling = self.id.as_ref().or(self.name.as_ref());
         let id = current
             .filter(|current| spelling == Some(&current.id))
@@ -336,6 +340,7 @@ impl ServiceBody {
             )));
         }
 
+        // An unchanged name is not validated again. A name that is absent or only respells the ID becomes the ID.
         let name = match self.name {
             Some(name) if current.is_some_and(|current| current.name == name) => name,
             name => {
@@ -351,7 +356,8 @@ impl ServiceBody {
         let checks = self.checks.unwrap_or_default();
         Definition::validate_count(checks.count).map_err(RegistryError::from)?;
 
-        // Consul's routes accept addresses that this one does not, and a GET shows them.
+        // An unchanged address bypasses the validation and is put back afterwards. It may be one that only Consul's
+        // routes accept, such as `http://localhost`.
         let is_kept = self.address.as_deref() == current.and_then(address::of_local);
         let (kept_address, new_address) = if is_kept {
             (self.address, None)
@@ -374,9 +380,9 @@ impl ServiceBody {
         let mut definition = spec.validate(CheckSpec::validate).map_err(bad_request)?;
         definition.instance.enable_tag_override = self.enable_tag_override;
 
+        // Such an address is stored in the meta under `META_KEY`, while the address field holds `PLACEHOLDER`. A client
+        // that changes the address in the body of a GET sends that entry back, although it no longer applies.
         if definition.instance.address.as_deref() != Some(address::PLACEHOLDER) {
-            // An unusual address is stored in the meta. A client that edits the body of a GET sends the old one back
-            // there.
             definition.instance.meta.remove(address::META_KEY);
         }
         if let Some(text) = kept_address {
@@ -418,7 +424,8 @@ impl<'a> api::LocalService<'a> {
         let pairs = instance
             .tag_pairs()
             .map(|(key, value)| (key.into(), value.into()));
-        let is_exact = tag_list(&pairs.collect(), &[]).is_ok_and(|tags| tags == instance.tags);
+        // Pairs lose the order and spelling of the tags. `tag_list` is shown only if a PUT could not restore those.
+        let pairs_suffice = tag_list(&pairs.collect(), &[]).is_ok_and(|tags| tags == instance.tags);
 
         api::LocalService {
             name: &instance.name,
@@ -429,7 +436,7 @@ impl<'a> api::LocalService<'a> {
             warning_weight: Some(instance.warning_weight).filter(|&weight| weight != 1),
             enable_tag_override: instance.enable_tag_override.then_some(true),
             tags: instance.tag_pairs().collect(),
-            tag_list: (!is_exact).then_some(&instance.tags),
+            tag_list: (!pairs_suffice).then_some(&instance.tags),
             meta: Some(&instance.meta).filter(|meta| **meta != default_meta),
         }
     }

@@ -67,8 +67,9 @@ impl Filter {
             })
     }
 
-    /// Narrows a search for instances to the members that can match, by service. `None` means that the filter excludes
-    /// no member. With `only_unhealthy`, the result may omit members whose instances are all passing.
+    /// The members that can match, grouped by the services that they provide, so that a search for instances need not
+    /// read the others. `None` means that the search must read all members. With `only_unhealthy`, the result may omit
+    /// members whose instances are all passing.
     pub(crate) fn providers(
         &self,
         table: ServiceTable<'_>,
@@ -100,7 +101,8 @@ impl Filter {
                 .tag(key)
                 .is_some_and(|value| expected.is_none_or(|expected| expected == value))
         };
-        // `a:b` may mean the key `a` with the value `b`, or the key `a:b`. Either reading may match.
+        // `a:b` may mean the key `a` with the value `b`, or the key `a:b`. `split_tag` gives the first reading, and a
+        // split at `=` alone gives the second. Either may match.
         let has_tag = |tag: &String| {
             has(split_tag(tag))
                 || has(tag
@@ -112,7 +114,8 @@ impl Filter {
             && self.tags.iter().all(has_tag)
     }
 
-    /// The estimated cost of matching one member, for the [`Meter`] that limits a request's processor time.
+    /// The estimated cost of matching one member, for the [`Meter`] that limits a request's processor time. A step is
+    /// about 10 ns.
     pub(crate) fn steps(&self) -> usize {
         4 + 16 * self.tags.len()
     }
