@@ -55,7 +55,7 @@ pub(crate) fn document(
     let mut components = Components::default();
     let mut paths = json!({});
     for (method, path, operation) in routes {
-        // OpenAPI has no syntax for wildcards.
+        // OpenAPI has no syntax for wildcards, so `{*name}` becomes `{name}`.
         paths[path.replace('*', "")][method] = operation.finish(&examples, &mut components);
     }
     let schemas = components.referenced_by(&paths);
@@ -71,6 +71,7 @@ pub(crate) fn document(
                     "name": "Idempotency-Key",
                     "in": "header",
                     "description": IDEMPOTENCY_KEY,
+                    // A key of 255 characters must fit even if it is quoted and each character is escaped.
                     "schema": {"type": "string", "minLength": 1, "maxLength": 514},
                 },
             },

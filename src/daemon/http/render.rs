@@ -1,9 +1,12 @@
 //! Encodes responses whose size depends on the cluster, within the budgets for time and memory.
 //!
-//! A handler passes a function that writes the response to an [`Output`]. The result is buffered,
-//! so that clients can share it, and counts against [`Budgets::responses`] until the last of them
-//! has read it. If it is too large for that, the function runs again on a thread of its own, at the
-//! pace of the client.
+//! A handler passes a function that writes the response to an [`Output`]. The result is buffered, so that clients can
+//! share it, and counts against [`Budgets::responses`] until the last of them has read it. If it is *oversized*, that
+//! is, too large to buffer, the function runs again on a thread of its own, at the pace of the client.
+//!
+//! Renderings take turns on the `Workers`. The `Lane` selects the queue, which keeps those with a client's regular
+//! expression apart from the rest. The `Cause` says whether a new request is waiting, or a change has woken a blocking
+//! query. A `Meter` stops a rendering that exceeds its processor time.
 
 mod buffer;
 mod output;
@@ -80,7 +83,8 @@ impl Renderer {
         self.respond(content, &render).await
     }
 
-    /// Runs `render` into a buffer. If memory is short, waits for enough and runs it again.
+    /// Runs `render` into a buffer. The first attempt takes memory as it goes. If that runs out, the attempt only
+    /// measures the response. A second one then runs, after a wait for a reservation of that size.
     pub(crate) async fn render<T: Send + 'static>(
         &self,
         lane: Lane,
@@ -151,12 +155,13 @@ impl Renderer {
             let whole = Pieces::new(buffer, None).next().unwrap_or_default();
             return Ok((kind, Body::from(whole)).into_response());
         }
-        let writer = self.budgets.wait(&self.senders, 1).await?;
+        let sender_permit = self.budgets.wait(&self.senders, 1).await?;
         let length = [(header::CONTENT_LENGTH, HeaderValue::from(buffer.len()))];
-        let body = Body::from_stream(Pieces::new(buffer, Some(writer)));
+        let body = Body::from_stream(Pieces::new(buffer, Some(sender_permit)));
         Ok((kind, length, body).into_response())
     }
 
+    /// Renders an oversized response on a thread of its own. The channel holds one chunk, so the client sets the pace.
     async fn stream<T: 'static>(&self, render: Render<T>) -> Result<Body, ApiError> {
         let permit = self.budgets.wait(&self.oversized, 1).await?;
         let (sender, mut rest) = mpsc::channel(1);

@@ -22,15 +22,18 @@ pub(crate) struct Route {
     pub(crate) path: &'static str,
     /// `None` only for a read that never needs credentials.
     pub(crate) scope: Option<Scope>,
-    /// Set if the client's address is not enough for this route.
+    /// Set if the route needs a credential where others accept the client's address alone. That holds for `Private`
+    /// reads from beyond loopback, by default, and for `Privileged` writes from anywhere.
     pub(crate) restriction: Option<Restriction>,
     is_consul: bool,
     handler: MethodRouter<Agent>,
     /// Builds the route's OpenAPI description, which also lists the query parameters that it accepts.
     doc: fn() -> Operation,
     body_max: usize,
-    /// `None` if idempotency keys are ignored.
-    once: Option<KeyMode>,
+    /// How the key of an `Idempotency-Key` header is recorded, so that a retried write runs only once. With `Leased`,
+    /// the middleware claims it before the handler runs. With `Transacted`, the handler stores it together with its
+    /// effect. With `None`, it is ignored.
+    key_mode: Option<KeyMode>,
 }
 
 macro_rules! write_constructors {
@@ -74,7 +77,7 @@ impl Route {
             handler,
             doc,
             body_max: BODY_BYTES_MAX,
-            once: Some(KeyMode::Leased),
+            key_mode: Some(KeyMode::Leased),
         }
     }
 
@@ -97,8 +100,8 @@ impl Route {
     }
 
     /// Sets how idempotency keys are recorded. With `None`, the write is executed every time.
-    pub(crate) fn keys(self, once: Option<KeyMode>) -> Self {
-        Route { once, ..self }
+    pub(crate) fn keys(self, key_mode: Option<KeyMode>) -> Self {
+        Route { key_mode, ..self }
     }
 
     fn is_write(&self) -> bool {
@@ -113,7 +116,7 @@ impl Route {
             }
             None => (self.doc)(),
         };
-        match (self.is_write(), self.once) {
+        match (self.is_write(), self.key_mode) {
             (true, Some(_)) => operation.write().idempotent(),
             (true, None) => operation.write(),
             (false, _) => operation,
@@ -124,14 +127,16 @@ impl Route {
     /// then the check of its query. A replay therefore needs the scope too.
     pub(crate) fn into_service(self, app: &Agent) -> MethodRouter<Agent> {
         let is_read = !self.is_write();
+        // `known.guard` refuses query parameters that the route's documentation does not list.
         let known = KnownParameters::of(self.doc);
-        let mut handler = match self.once {
+        let mut handler = match self.key_mode {
             _ if self.is_consul => self.handler,
             // Such a handler checks the query itself, because it stores its refusals under the key too.
             Some(KeyMode::Transacted) => self.handler.route_layer(Extension(known)),
             Some(KeyMode::Leased) | None => known.guard(self.handler),
         };
 
+        // The setting `http_reads` decides which reads need no credentials.
         let is_open = match app.access.reads {
             HttpReads::Auto => self.restriction.is_none(),
             HttpReads::Open => true,
@@ -155,9 +160,10 @@ impl Route {
             return handler.route_layer(authorize);
         }
 
-        // Each layer wraps the earlier ones, so they are added in reverse order.
+        // Each layer wraps the earlier ones, so they are added in reverse order. A request first meets `admit_write`,
+        // which refuses disabled and cross-origin writes, then `authorize`, and then `once`, which handles its key.
         handler = handler.layer(Extension(BodyLimit(self.body_max)));
-        if let Some(mode) = self.once {
+        if let Some(mode) = self.key_mode {
             let rule = Idempotency {
                 app: app.clone(),
                 once: mode,

@@ -1,9 +1,8 @@
-//! Checks that a client has the scope of its route.
+//! Checks that a client has the scope of its route. A scope is a part of the API that a credential may use, such as
+//! `read` or `services:web`.
 //!
-//! The name of a lock is in the path and is checked here. The name of a service depends on the
-//! registry's state, so the registry checks it; see [`Scoped`].
-//!
-//! A scope is a part of the API that a credential may use, such as `read` or `services:web`.
+//! The scopes `locks` and `services` can be limited to some names. The name of a lock is in the path and is checked
+//! here. The name of a service depends on the state of the service registry, so the registry checks it; see [`Scoped`].
 
 use std::sync::Arc;
 
@@ -39,7 +38,8 @@ pub(crate) struct Requirement {
     pub(crate) scope: Scope,
     /// Whether [`Scope::Read`] suffices too.
     pub(crate) is_read: bool,
-    /// Set if the client's address is not enough for this route.
+    /// Set for a *restricted* route, which needs a credential where others accept the client's address alone. Examples
+    /// are reading events and changing keys.
     pub(crate) restriction: Option<Restriction>,
     /// Whether the query parameter `token` counts, as on Consul's routes.
     pub(crate) token_in_query: bool,
@@ -48,12 +48,14 @@ pub(crate) struct Requirement {
 /// A request's claim to its route. It can be checked again after the tokens are reloaded.
 struct Claim {
     required: Requirement,
+    /// The request's token and certificate, and the scopes that its network grants.
     proof: Proof,
     /// The name of the lock, if the route has the scope [`Scope::Locks`].
     lock: Option<String>,
 }
 
 impl Claim {
+    /// Returns the client's name and all its scopes, if they allow the route.
     fn check(&self) -> Result<(Principal, Scopes), Denial> {
         let Requirement {
             scope,
@@ -62,8 +64,8 @@ impl Claim {
             ..
         } = self.required;
         let credentials = &self.required.app.credentials;
-        // The agent's own admin token allows reads and restricted routes. The other writes follow the settings alone,
-        // so that a token file or a read-only address binds root too.
+        // The agent gives its admin token to root and to its own user. That token allows reads and restricted routes.
+        // It does not bypass the rules for other writes, so that a token file or a read-only address binds root too.
         if (is_read || restriction.is_some()) && self.proof.is_admin(credentials) {
             return Ok((Principal(AdminToken::PRINCIPAL.into()), Scopes::all()));
         }
@@ -132,7 +134,7 @@ pub(crate) async fn authorize(
 
     let metrics = required.app.metrics.clone();
     let name = path.map(|Path(name)| name).unwrap_or_default();
-    // `http_write_from` applies only to writes.
+    // The setting `http_write_from` grants scopes to whole networks, but only for writes.
     let network_scopes = if required.is_read {
         None
     } else {
@@ -161,6 +163,8 @@ impl FromRequestParts<Agent> for Scoped {
     async fn from_request_parts(parts: &mut Parts, app: &Agent) -> Result<Self, !> {
         let scopes = parts.extensions.get::<Scopes>().cloned();
         let audit = Audit::from_request_parts(parts, app).await?;
+        // The registry calls this to record each change in the history. One that names no service concerns all
+        // instances on this host.
         let author = Arc::new(move |service: Option<&str>, detail: &str| match service {
             Some(_) => audit.record_about(service, None, detail),
             None => audit.record_for_host(detail),
@@ -181,11 +185,12 @@ impl FromRequestParts<Agent> for LocalChecks {
     async fn from_request_parts(parts: &mut Parts, app: &Agent) -> Result<Self, ApiError> {
         let peer = parts.extensions.get::<Arc<Peer>>();
         let is_local = peer.is_some_and(|peer| peer.is_local());
+        let token_in_query = true;
         // `Latest` is the full output of the last run, and `Masked` the same without secrets. `Gossiped` is only what
-        // every member sees anyway.
+        // every member sees anyway. With `Authenticated`, `authorize` has already required a credential.
         let output = match app.access.reads {
             HttpReads::Open | HttpReads::Authenticated => Output::Latest,
-            HttpReads::Auto if Proof::take(parts, true, None).may_read_all(&app.credentials) => {
+            HttpReads::Auto if Proof::take(parts, token_in_query, None).may_read_all(&app.credentials) => {
                 Output::Latest
             }
             HttpReads::Auto if is_local => Output::Masked,
@@ -205,6 +210,7 @@ impl FromRequestParts<Agent> for Audit {
             .map(|principal| principal.0.clone());
         Ok(Audit {
             history: app.history.clone(),
+            // A client without credentials has an empty name.
             client: principal.filter(|name| !name.is_empty()),
         })
     }

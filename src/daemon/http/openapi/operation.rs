@@ -159,6 +159,7 @@ impl Operation {
         for add in self.schemas {
             add(components);
         }
+        // The operation's example applies to each of its successful responses.
         if let Some(example) = examples.get(self.id) {
             for (_, response) in self.responses.range_mut(..300) {
                 response["content"][JSON]["example"] = example.clone();
@@ -211,9 +212,11 @@ impl Operation {
         self.response(status, text).content(status, JSON, schema)
     }
 
-    /// Adds authentication. Any read is also allowed by the scope `read`.
+    /// Lists the alternative ways to be authorized: a token or a certificate with `scope`. Any read is also allowed by
+    /// the scope `read`.
     pub(crate) fn scope(mut self, scope: Scope, is_read: bool, allows_anonymous: bool) -> Self {
         let read = (is_read && scope != Scope::Read).then_some(Scope::Read);
+        // In OpenAPI, the empty requirement means that credentials are optional.
         let mut security = Vec::from_iter(allows_anonymous.then(|| json!({})));
         for scope in read.into_iter().chain([scope]).map(Scope::as_str) {
             security.extend([json!({"token": [scope]}), json!({"certificate": [scope]})]);

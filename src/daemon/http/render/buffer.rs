@@ -22,6 +22,7 @@ pub(crate) struct Buffer {
     len: usize,
     /// The hash of the body, if the rendering function asked for one.
     pub(crate) hash: Option<u64>,
+    /// Its share of the memory budget, which is returned when the buffer is dropped.
     permits: Vec<Permit>,
 }
 
@@ -62,7 +63,8 @@ impl<'a> Draft<'a> {
         }
     }
 
-    /// Returns whether the response is still small enough to buffer.
+    /// Adds `chunk`, and takes the memory for it from the budget. If the budget refuses, all chunks are dropped.
+    /// Returns whether the response is still small enough to buffer, even in that case.
     pub(super) fn push(&mut self, chunk: Vec<u8>) -> bool {
         self.len += chunk.len();
         self.buffer = self.buffer.take().and_then(|mut buffer| {
@@ -77,7 +79,8 @@ impl<'a> Draft<'a> {
         self.len <= BUFFER_BYTES_MAX
     }
 
-    /// Returns `None` if the response is too large, or the bytes to reserve if memory ran out.
+    /// Returns `Ok(None)` if the response is too large to buffer. If memory ran out, the error is the number of bytes
+    /// to reserve for the next attempt.
     pub(super) fn finish(self, hash: Option<u64>) -> Result<Option<Buffer>, usize> {
         let len = self.len;
         match self.buffer {
@@ -93,7 +96,7 @@ impl<'a> Draft<'a> {
     }
 }
 
-/// Yields the chunks of a buffer without copying them.
+/// Yields the chunks of a buffer without copying them. The field is the next one to yield.
 pub(super) struct Pieces(Piece);
 
 /// A chunk, with what must stay alive until it has been written to the socket.
@@ -101,15 +104,16 @@ pub(super) struct Pieces(Piece);
 struct Piece {
     buffer: Arc<Buffer>,
     position: usize,
-    _writer: Option<Arc<Permit>>,
+    /// The connection's place among the limited number that may be sending a large response.
+    _sender_permit: Option<Arc<Permit>>,
 }
 
 impl Pieces {
-    pub(super) fn new(buffer: Arc<Buffer>, writer: Option<Permit>) -> Self {
+    pub(super) fn new(buffer: Arc<Buffer>, sender_permit: Option<Permit>) -> Self {
         Pieces(Piece {
             buffer,
             position: 0,
-            _writer: writer.map(Arc::new),
+            _sender_permit: sender_permit.map(Arc::new),
         })
     }
 }

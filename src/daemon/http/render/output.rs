@@ -11,7 +11,7 @@ use crate::member::keyed_hash;
 /// The size of every chunk but the last. Small blocks keep the heap from fragmenting.
 pub(super) const CHUNK_BYTES: usize = 64 * 1024;
 const FIRST_CAPACITY: usize = 512;
-/// The cost of encoding a chunk, in steps of the [`Meter`].
+/// The cost of encoding a chunk, in the steps by which the [`Meter`] bounds a rendering's processor time.
 const CHUNK_STEPS: usize = CHUNK_BYTES / 4;
 
 /// Divides a response into chunks, and passes them to a sink until that has had enough.
@@ -20,7 +20,9 @@ pub(crate) struct Output<'a> {
     chunk: Vec<u8>,
     /// Returns whether it wants more.
     sink: &'a mut dyn FnMut(Vec<u8>) -> bool,
+    /// Whether the sink has had enough.
     is_closed: bool,
+    /// The hash of the chunks so far, if hashing is enabled.
     hash: Option<u64>,
 }
 
@@ -51,7 +53,8 @@ impl<'a> Output<'a> {
         self.hash = Some(0);
     }
 
-    /// Mixes `value` into the hash without writing it, so that its change ends a blocking query.
+    /// Mixes `value` into the hash without writing it. A blocking query waits for the hash to change, so a change of
+    /// `value` then ends it too.
     pub(crate) fn depend_on(&mut self, value: impl std::hash::Hash) {
         use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
         let hasher = BuildHasherDefault::<DefaultHasher>::new();
@@ -123,6 +126,8 @@ impl<'a> Output<'a> {
             }
             bytes = later;
         }
+        // The sink is closed or the time has run out. The error stops the serializer, and `outcome` tells the two
+        // apart.
         Err(io::ErrorKind::WriteZero.into())
     }
 

@@ -24,7 +24,8 @@ use crate::util::mutex::locked;
 
 /// The bodies are dropped when they would exceed this size. Their indexes are kept.
 const BODY_BYTES_MAX: usize = 6 << 20;
-/// The entries that were not used while this many bytes of new ones were added are dropped.
+/// A sweep runs whenever this many bytes of entries have been added. It drops those that were not requested since the
+/// last sweep, and keeps at most this many bytes of the other idle ones.
 const ENTRY_BYTES_MAX: usize = 2 << 20;
 /// The size charged for each entry in addition to its key.
 const ENTRY_BYTES: usize = 192;
@@ -81,9 +82,9 @@ impl Drop for Claim<'_> {
 /// Identifies the data that a rendering shows.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Stamp {
-    /// Increases whenever the result may have changed.
+    /// Increases whenever the result may have changed, and so decides when to render it again. Clients never see it.
     pub(crate) version: u64,
-    /// The index that clients see.
+    /// The index that clients see and block on. It may stay the same while `version` rises; see `version_of`.
     pub(crate) index: u64,
 }
 
@@ -100,10 +101,13 @@ impl Stamp {
 struct Rendered {
     /// Its index is that of the result's last change.
     stamp: Option<Stamp>,
+    /// The hash of the result, by which the next rendering is recognized as unchanged.
     hash: Option<u64>,
     body: Option<CountedBody>,
+    /// Whether a read is rendering it now.
     is_claimed: bool,
-    /// Whether a blocking query has read it. Only then is an oversized result hashed.
+    /// Whether a blocking query has read it. Only then is an oversized result, which is too large to buffer, rendered a
+    /// second time for its hash.
     is_watched: bool,
 }
 
@@ -165,6 +169,7 @@ impl ResponseCache {
     /// A version for results that show any part of the snapshot from `load`. It rises with every new snapshot, whereas
     /// the snapshot's own index ignores measurements such as round-trip times.
     pub(crate) fn version_of(&self, load: impl FnOnce() -> Arc<Snapshot>) -> u64 {
+        // The snapshot is loaded under the lock, so that an older one can never get a higher number.
         let mut latest = locked(&self.latest);
         let snapshot = load();
         if !std::ptr::eq(latest.snapshot.as_ptr(), Arc::as_ptr(&snapshot)) {
@@ -190,7 +195,8 @@ impl ResponseCache {
 }
 
 impl CachedRead<'_> {
-    /// The index of the result as of `version` or later, and its content if that is still cached.
+    /// For a blocking query: the index of the result as of `version` or later, and its content if that is still cached.
+    /// A dropped body is not rendered again just to learn the index.
     pub(crate) async fn peek(
         &self,
         cause: Cause,
@@ -236,6 +242,7 @@ impl CachedRead<'_> {
             let mut rendered = locked(&self.entry.rendered);
             match pick(&rendered) {
                 Some(found) => Some(Found::Cached(found)),
+                // If another read has the claim, this one must wait. Otherwise it takes the claim.
                 None if std::mem::replace(&mut rendered.is_claimed, true) => None,
                 None => Some(Found::Missing(Claim(&self.entry))),
             }
@@ -253,12 +260,15 @@ impl CachedRead<'_> {
                 done.await;
             }
         });
+        // A new request is refused if it waits too long. A blocking query that a change has woken waits as long as it
+        // takes.
         match cause {
             Cause::Request => Box::pin(self.cache.budgets.queue(NO_TURN, turn)).await,
             Cause::Change => Ok(turn.await),
         }
     }
 
+    /// Renders the result and caches it. It keeps its old index if its hash is unchanged.
     async fn refresh(&self, cause: Cause, _claim: Claim<'_>) -> Result<(u64, Content), ApiError> {
         // The old body is outdated, and its memory may be needed for the new one.
         locked(&self.entry.rendered).body = None;
@@ -299,8 +309,8 @@ impl CachedRead<'_> {
 }
 
 impl Rendered {
-    /// Notes a blocking query, which needs a hash to recognize an unchanged result. If there is none yet, the first
-    /// such query discards the stamp, so that the result is rendered again.
+    /// Notes a blocking query, which needs a hash to recognize an unchanged result. An oversized result has none before
+    /// the first such query. That query therefore discards the stamp, so that the result is rendered again and hashed.
     fn watch(&mut self) {
         if !std::mem::replace(&mut self.is_watched, true) && self.hash.is_none() {
             self.stamp = None;
@@ -331,7 +341,7 @@ impl Entries {
         entry
     }
 
-    /// Keeps the entries that are held, and a bounded amount of recently requested ones.
+    /// Keeps the entries that a `CachedRead` holds, and a bounded amount of those requested since the last sweep.
     fn sweep(&mut self) {
         let mut room = ENTRY_BYTES_MAX;
         self.added = 0;

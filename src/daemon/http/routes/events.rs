@@ -1,4 +1,7 @@
 //! `GET /v1/events` and `GET /v1/events/{id}`: the log, a page at a time or as a live stream.
+//!
+//! The ids of the entries increase, and the *head* is the latest. A client's *cursor* is the id after which it reads.
+//! Each page gives the cursor for the following read as `next`.
 
 pub(crate) mod filter;
 pub(crate) mod publish;
@@ -168,12 +171,13 @@ pub(crate) fn one_doc() -> Operation {
         .error(503, "The store is unavailable.")
 }
 
+/// An entry with its delivery state, which only user events have.
 async fn one_json(app: &App, entry: &LogEntry) -> api::EventDetails {
     let delivery = match &entry.what {
         Logged::User(event) => {
             let delivery = app.node.delivery(event.event_ref()).await;
-            // A stopped node has no delivery state.
             let gaps = app.node.reported_gaps().await.unwrap_or_default();
+            // An error means that the node has stopped, and so has no delivery state.
             delivery
                 .unwrap_or_default()
                 .map(|state| api::DeliveryState::new(&event.event_ref(), state, &gaps))
@@ -202,6 +206,7 @@ impl api::DeliveryState {
             range: range.into(),
         });
         api::DeliveryState {
+            // The event is still `owed` to the members that have not acknowledged it.
             complete: state.owed.is_empty() && missed.is_empty(),
             missed,
             gaps: gaps.collect(),
@@ -276,6 +281,7 @@ async fn wait_for_page(
     let grown = async {
         let mut changes = app.node.events().changes();
         while !is_ready(held.page(), limit) {
+            // The empty page must not keep its permit for database reads during the wait.
             held.release();
             let seen = held.page().next;
             // The log outlives this read, so the wait cannot fail.
@@ -284,6 +290,8 @@ async fn wait_for_page(
         }
         Ok::<(), ApiError>(())
     };
+    // `block` gives `None` if the wait is interrupted, and the timeout gives `Err`. In both cases, `held` is still the
+    // latest empty page.
     if let Some(Ok(result)) = caller.block(tokio::time::timeout(wait, grown)).await? {
         result?;
     }

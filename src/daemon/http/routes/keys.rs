@@ -134,6 +134,7 @@ fn json(app: &App, report: &KeyringReport) -> api::Keys {
         warning: None,
         sealing: mode.map(|mode| mode.as_str().into()),
         primary: primary.to_string(),
+        // `held` has the members that answered, with their keys, and `silent` those that did not.
         members: report.held.len() + report.silent.len(),
         silent: report.silent.iter().map(|name| name.to_string()).collect(),
         keys: ids.map(|id| key_json(id, id == primary, report)).collect(),

@@ -34,6 +34,7 @@ impl api::Encryption {
         // The keys are those of the key file until a command changes them. From then on they are the cluster's
         // replicated ring.
         let source = if sealing.of_file { "key-file" } else { "ring" };
+        // Strangers are the sources whose frames this node rejects.
         let strangers = sealing.strangers.iter();
         api::Encryption {
             mode: sealing.mode.map_or("off", |mode| mode.as_str()).into(),
@@ -83,7 +84,7 @@ impl api::NameConflict {
             other_address: rival.address,
             other_generation: rival.generation.0,
             other_node_id: rival.node_id.to_string(),
-            // The loser of a conflict stops gossiping.
+            // If the rival for the name prevails, this node stops gossiping.
             silent: rival.prevails,
         }
     }
@@ -277,6 +278,7 @@ pub(crate) const fn readiness_word(readiness: Readiness) -> &'static str {
     }
 }
 
+/// The message counts by direction, kind and transport. A kind that merely wraps another is added to that one.
 fn nested_messages(
     stats: &Stats,
 ) -> BTreeMap<Cow<'static, str>, BTreeMap<Cow<'static, str>, Numbers>> {
@@ -289,6 +291,7 @@ fn nested_messages(
     messages
 }
 
+/// Groups counts with two labels by the first, and then by the second.
 fn nested(
     counts: impl Iterator<Item = (&'static str, &'static str, u64)>,
 ) -> BTreeMap<Cow<'static, str>, Numbers> {

@@ -45,15 +45,15 @@ type Name = Result<Path<String>, PathRejection>;
 
 pub(crate) fn routes() -> Vec<Route> {
     const LOCK: &str = "/v1/locks/{name}";
-    // Each wait puts load on the voters, so these have a limit of their own.
+    // Each request that waits for a lock puts load on the voters, so such requests have a limit of their own.
     let waits = Limit::of_route(512, "too many blocking queries wait for locks; retry later");
     let holdings = Holdings::default();
     vec![
         Route::get("/v1/locks", list, list_doc),
         // Contenders wait for a lock by reading it, so the scope `locks` allows this read too.
         Route::new(Scope::Locks, "get", LOCK, get(read), read_doc).with(&waits),
-        // These writes ignore idempotency keys. A replayed response would extend a lease at the client but not at the
-        // voters.
+        // These writes ignore idempotency keys. A replayed response would make the client believe that its lease had
+        // been extended, although the voters have not seen the retry.
         Route::post(Scope::Locks, LOCK, acquire, acquire_doc)
             .keys(None)
             .with(&waits)
@@ -109,7 +109,7 @@ struct Holder {
     app: Agent,
     audit: Audit,
     holdings: Holdings,
-    /// The time of the request, from which the offer of its service is counted.
+    /// The time of the request. Its service is offered for a part of the TTL, counted from this moment.
     arrived: Instant,
 }
 
@@ -142,7 +142,7 @@ impl Holder {
         self.holdings.find(id, secret, self.audit.clone())
     }
 
-    /// The lease stands even if its service cannot be offered.
+    /// Offers `service` and builds the response to a grant. The lease stands even if the service cannot be offered.
     async fn grant(&self, holding: &Holding, lock: Lock, service: Option<Definition>) -> Response {
         let offered = holding.offer(&self.app, service, &lock, self.arrived).await;
         let service_error = offered.err().map(|error| error.to_string());
@@ -163,6 +163,7 @@ impl From<LockError> for ApiError {
     }
 }
 
+/// This agent's way to the voters. Fails if it has none.
 pub(super) fn gateway(locks: &Locks) -> Result<&Gateway, LockError> {
     locks.as_deref().ok_or(LockError::NoGroup)
 }
@@ -179,7 +180,8 @@ fn lock_name(path: Name) -> Result<String, ApiError> {
     lease::parse_name(&path_text(path)?).map_err(invalid)
 }
 
-/// Awaits a `request` to the voters, which counts as blocked unless `wait` is zero.
+/// Awaits a `request` to the voters. Unless `wait` is zero, it counts against the limits on waiting requests, and can
+/// be interrupted.
 async fn ask<T>(
     caller: &Caller,
     waits: &Limit,
@@ -221,6 +223,7 @@ async fn read(
     query: Parameters,
 ) -> Result<Response, ApiError> {
     let name = lock_name(path)?;
+    // The read blocks while the lock still has `token`. Without a token it returns at once, and the 0 is only a filler.
     let (token, wait) = match (query.integer("token")?, query.duration("wait")?) {
         (None, None) => (0, Duration::ZERO),
         (None, Some(_)) => return Err(ApiError::parameter("wait", "it requires token")),
@@ -270,6 +273,7 @@ async fn acquire(
         .service
         .map(ServiceBody::into_leased_definition)
         .transpose()?;
+    // A client that could not offer its service must not take the lock from one that can.
     if let Some(service) = &service {
         holder
             .app
@@ -285,7 +289,8 @@ async fn acquire(
     };
     let holding = holder.holding(&lock.name, &body.holder, lock.token);
     // A repeated acquisition only renews the lease, and gets no second note in the history.
-    if holding.confirm(&lock, service.as_ref()) {
+    let is_new = holding.confirm(&lock, service.as_ref());
+    if is_new {
         holding.note("acquired", "");
     }
     Ok(holder.grant(&holding, lock, service).await)
@@ -336,6 +341,7 @@ async fn renew(
             holding.confirm(&lock, service.as_ref());
             Ok(holder.grant(&holding, lock, service).await)
         }
+        // The lease is gone, so its instance is withdrawn and its loss noted.
         outcome => {
             holding.give_up(&holder.app).await;
             holding.end_by_loss("");
@@ -388,7 +394,7 @@ fn release_doc() -> Operation {
         .error(409, LOST)
 }
 
-/// The error for an outcome that a request has not asked for.
+/// The error for any outcome other than the success that the request expects.
 fn refusal(outcome: Outcome) -> ApiError {
     match outcome {
         Outcome::Held(lock) => {
@@ -409,7 +415,9 @@ fn refusal(outcome: Outcome) -> ApiError {
             StatusCode::TOO_MANY_REQUESTS,
             format!("the limit of {LOCKS_MAX} held locks is reached; release some"),
         ),
+        // The voters' table of locks is not open for grants.
         Outcome::Closed => LockError::Recovering.into(),
+        // The success of another kind of command says nothing about this one.
         Outcome::Granted(_) | Outcome::Done => LockError::OutcomeUnknown.into(),
     }
 }

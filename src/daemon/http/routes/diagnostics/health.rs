@@ -71,7 +71,9 @@ fn is_verbose(query: &Parameters) -> Result<bool, ApiError> {
     Ok(parse_flag("verbose", query.one("verbose")?).unwrap_or(true))
 }
 
-/// The error for a node whose view of the cluster is incomplete.
+/// The error for a lookup that this node cannot answer, because its view of the cluster is incomplete. The node may be
+/// ready all the same. The error then says that it is isolated (`Contact`), or that it still lacks the whole member
+/// table (`Cluster`).
 pub(crate) fn not_ready(snapshot: &Snapshot) -> ApiError {
     let condition = Condition::unready(snapshot).unwrap_or(match snapshot.view() {
         ClusterView::Alone => Condition::Contact,
@@ -80,6 +82,8 @@ pub(crate) fn not_ready(snapshot: &Snapshot) -> ApiError {
     ApiError::new(StatusCode::SERVICE_UNAVAILABLE, condition.message(snapshot))
 }
 
+/// Lists every check as passed (`[+]`) or failed (`[-]`). At most one of them is the reason why the node is not ready.
+/// The other failures are marked as not affecting readiness.
 fn explain(snapshot: &Snapshot, dns: Option<SocketAddr>) -> String {
     let unready = Condition::unready(snapshot);
     let mut text = String::new();
@@ -88,6 +92,7 @@ fn explain(snapshot: &Snapshot, dns: Option<SocketAddr>) -> String {
     for condition in Condition::ALL {
         let effect = match condition {
             _ if unready == Some(condition) => "",
+            // Another process claims the same name, but this node has won the conflict.
             Condition::Name => " (does not affect readiness: this node keeps the name)",
             _ => " (does not affect readiness)",
         };

@@ -29,6 +29,7 @@ const BYTES_ENOUGH: usize = 1 << 20;
 
 pub(crate) async fn list(State(app): State<App>, query: Parameters) -> Result<Response, ApiError> {
     let mut filter = Filter::from_query(&query, &app)?;
+    // The head is the id of the newest entry.
     let head = app.node.events().head();
     // A cursor beyond the head is not from this log, so the search starts at the beginning.
     let after = query
@@ -44,7 +45,9 @@ pub(crate) async fn list(State(app): State<App>, query: Parameters) -> Result<Re
         ..
     } = search(&app, &mut filter, after).await?;
 
-    // A note follows the entry whose id is its `after`. Those behind the newest entry belong to the last page.
+    // A note is shown after the entry whose id is `note.after`. The page has the entries in `after + 1..=next`, and the
+    // notes that come before each of them. The notes after the newest entry come before none, so they belong to the
+    // last page.
     let is_on_page =
         |note: &Note| (after..next).contains(&note.after) || (next, note.after) == (head, head);
     let notes = Vec::from_iter(
@@ -78,8 +81,8 @@ async fn search(app: &App, filter: &mut Filter, after: u64) -> Result<Page, ApiE
     if after > 0
         && let Some(service) = filter.service.as_mut()
     {
-        // The filter learns the service's hosts from the entries that it sees. It first sees the end of the previous
-        // page, which may name a host whose status changes on this one.
+        // The filter learns the service's hosts from the entries that it sees, and each request has a new filter. It is
+        // therefore first shown the end of the previous page, which may name a host whose status changes on this one.
         let log = app.node.events();
         let from = after.saturating_sub(CHUNK as u64);
         let earlier = app.store.read_across_gaps(log, from, CHUNK).await?;
@@ -89,7 +92,8 @@ async fn search(app: &App, filter: &mut Filter, after: u64) -> Result<Page, ApiE
     }
 
     let mut page = scan(app, filter, after).await?;
-    // Only now are all hosts known, so the status changes of other members can be dropped.
+    // The scan has kept the status changes of all members, because a later entry could reveal any of them as a host of
+    // the service. Those of the other members can be dropped now.
     if let Some(service) = &filter.service {
         page.entries.retain(|entry| service.concerns(entry));
     }
@@ -103,6 +107,7 @@ async fn scan(app: &App, filter: &mut Filter, after: u64) -> Result<Page, ApiErr
     let mut bytes = 0;
     let mut found = Page {
         entries: Vec::new(),
+        // If the entries after the cursor have expired, the scan starts with the oldest one that remains.
         next: after.max(app.store.oldest_id(log).saturating_sub(1)),
         head: after,
         reset: None,

@@ -17,6 +17,7 @@ use crate::json::thousandths;
 use crate::node::{Snapshot, is_of_this_host};
 use crate::protocol::{PathReport, PathsReport};
 
+/// Runs one test and reports its results. `limit` bounds the requests that may wait for a test at once.
 pub(crate) async fn show(
     State(app): State<App>,
     Extension(limit): Extension<Limit>,
@@ -31,6 +32,7 @@ pub(crate) async fn show(
     let snapshot = app.node.snapshot();
     let mut paths = api::Paths::new(&snapshot, &report);
     paths.rtt_max_ms = app.node.round_trip_max().await.ok().map(ms);
+    // These are the members with which small TCP messages passed, but full-sized segments did not.
     let lost = app.node.lost_segments().await.map_err(stopped)?;
     paths.segments_lost = lost.iter().map(ToString::to_string).collect();
 

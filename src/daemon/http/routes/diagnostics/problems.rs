@@ -68,6 +68,8 @@ pub(crate) async fn all(app: &App) -> Vec<Problem> {
         let group = gateway.overview().await;
         let snapshot = app.node.snapshot();
         let uptime = snapshot.node.started.elapsed().unwrap_or_default();
+        // A voter is an agent that grants locks. Its absence is excused during maintenance or a planned restart. An
+        // agent that has only just started may have missed the announcement of such a restart.
         let is_new = uptime < crate::telemetry::incidents::RESTART_TIME;
         all = problems::locks::find(&group, is_new, |name| {
             snapshot.member(name).is_some_and(|member| {
@@ -78,6 +80,7 @@ pub(crate) async fn all(app: &App) -> Vec<Problem> {
 
     let snapshot = app.sampled().await;
     all.extend(known(app, &snapshot).await);
+    // If this node has lost at least half of the cluster at once, some of the usual remedies would harm the rest.
     members::advise_smaller_side(&mut all, &snapshot);
     if let Some(isolated) = all
         .iter_mut()
@@ -107,6 +110,7 @@ pub(crate) async fn known(app: &App, snapshot: &Snapshot) -> Vec<Problem> {
     let pairs = snapshot.unreached.iter().map(api::UnreachablePair::new);
     all.extend(pairs.map(|pair| members::broken_path(&pair)));
 
+    // The losses are services that count as down although the table no longer lists them.
     let (losses, flapping) = {
         let outages = app.views.cache.outages();
         (outages.losses(), outages.flapping())
@@ -114,7 +118,8 @@ pub(crate) async fn known(app: &App, snapshot: &Snapshot) -> Vec<Problem> {
     all.extend(services::find(ServiceTable::of(&view), &recent, &losses));
     all.extend(flapping.into_iter().map(services::flapping));
 
-    // A loopback address of this node is wrong if one of its seeds is on another host.
+    // A loopback address of this node is wrong if one of its seeds, the addresses that it was told to join, is on
+    // another host.
     let own_row = snapshot.member(snapshot.local.as_str());
     let attempts = match own_row.and_then(|row| row.address) {
         Some(address) if address.ip().is_loopback() => {
@@ -149,7 +154,8 @@ pub(crate) async fn of_agent(app: &App, snapshot: &Snapshot) -> Vec<Problem> {
     all
 }
 
-/// The problems of suspect and dead members, except for those whose silence is planned.
+/// The problems of suspect and dead members, except for those whose silence is expected, as during maintenance or an
+/// announced restart.
 pub(super) async fn of_members(app: &App, snapshot: &Snapshot) -> Vec<Problem> {
     let exited = app.node.exited_members().await.unwrap_or_default();
     let failed = snapshot
@@ -158,8 +164,9 @@ pub(super) async fn of_members(app: &App, snapshot: &Snapshot) -> Vec<Problem> {
         .filter(|member| matches!(member.status, Status::Suspect | Status::Dead))
         .filter(|member| !Plans::of(member, &app.metrics.incidents()).explain(Symptom::Silence));
 
-    // A node cannot tell whether the failures that it found when it joined were exits. They suggest a
-    // partition only if they make up half of the cluster.
+    // Members that fail together suggest a partition, unless their processes were seen to exit. This node cannot tell
+    // whether the failures that it found when it joined were exits. It therefore treats them like those that it has
+    // witnessed only if they make up at least half of the cluster.
     let (mut witnessed, mut found_at_join): (Vec<_>, Vec<_>) =
         failed.partition(|member| app.metrics.incidents().has_seen_failure(&member.name));
     if 2 * found_at_join.len() >= cluster_size_at(&found_at_join, snapshot) {
@@ -183,8 +190,8 @@ pub(super) async fn of_members(app: &App, snapshot: &Snapshot) -> Vec<Problem> {
         .collect()
 }
 
-/// The size of the cluster when the last of these members `failed`. Members that have left since then still
-/// count, so that a stop cannot turn old failures into a partition.
+/// The size of the cluster at the time when the last of the `failed` members failed. Members that have left since then
+/// still count. Otherwise, stopping healthy agents could make old failures half of the cluster, and so a partition.
 fn cluster_size_at(failed: &[&MemberView], snapshot: &Snapshot) -> usize {
     let started = snapshot.node.started;
     // These members had failed before this run began, even if their status is dated later.

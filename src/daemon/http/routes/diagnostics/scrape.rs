@@ -92,6 +92,7 @@ fn down_services(problems: &[Problem]) -> impl Iterator<Item = &str> {
     down.filter_map(|problem| problem.service.as_deref())
 }
 
+/// The services that are down and have no instance left at all, not even an unhealthy one.
 fn lost_gauge(view: &View, problems: &[Problem]) -> String {
     let is_lost = |name: &&str| ServiceTable::of(view).instances(name).next().is_none();
     gauge(
@@ -186,8 +187,8 @@ impl Routable {
     }
 }
 
-/// The healthy instances of the `requested` services, and of those with the fewest, which are the ones that alerts look
-/// for.
+/// Counts the healthy instances of each `requested` service. It adds the services with the fewest, because those are
+/// the ones that alerts look for.
 fn healthy_gauge(view: &View, problems: &[Problem], requested: &[&str]) -> String {
     // By lower-case name, with the first spelling.
     let mut services = HashMap::<_, (_, Routable)>::new();
@@ -205,6 +206,7 @@ fn healthy_gauge(view: &View, problems: &[Problem], requested: &[&str]) -> Strin
     // service that is listed again is not added twice.
     let lost =
         down_services(problems).filter(|name| !services.contains_key(&name.to_ascii_lowercase()));
+    // The set sorts the pairs by count.
     let fewest = BTreeSet::from_iter(listed.chain(lost.map(|name| (0, name))))
         .into_iter()
         .take(COUNTED_SERVICES_MAX);

@@ -88,8 +88,9 @@ impl EventFilter {
             && self.name.as_ref().is_none_or(named)
     }
 
-    /// Whether the filter can match the frequent `member-updated` and `service-health` entries. The store trims those
-    /// separately, which is a gap only to a reader that wants them.
+    /// Whether the filter can match the *routine* entries `member-updated` and `service-health`. They are frequent, so
+    /// the store *trims* them: it deletes them earlier than the rest. Only a reader that wants them is told that
+    /// entries are missing there.
     fn may_match_routine(&self) -> bool {
         let updates =
             self.kinds.is_empty() || self.kinds.contains(&EventKind::MemberUpdated.as_str());
@@ -161,6 +162,8 @@ impl EventFilter {
             store.read_log_ignoring_trimmed(log, after, chunk).await?
         };
         page.entries.retain(|entry| self.matches(entry));
+        // A full page moves the cursor only to its last match, so that the next read finds the matches that were cut
+        // off.
         if page.entries.len() >= limit {
             page.entries.truncate(limit);
             page.next = page.entries.last().map_or(page.next, |last| last.id);
@@ -182,7 +185,8 @@ impl EventFilter {
                 .scan_chunk(app, found.next, limit - found.entries.len())
                 .await?;
             if page.reset.is_some() && !found.entries.is_empty() {
-                // A reset refers to the start of a page, so the next read reports it.
+                // A reset says that entries are missing before the first one of its page. This page has entries
+                // already, so it ends here, and the next read reports the reset.
                 break;
             }
             found.reset = found.reset.or(page.reset);

@@ -49,6 +49,9 @@ pub(crate) struct EventBody {
 }
 
 /// Stores the event and responds. It is gossiped afterwards.
+///
+/// `keyed` is present if the request has an idempotency key. The store records that key in the same transaction as the
+/// event. `known` lists the query parameters that the route accepts.
 pub(crate) async fn publish(
     State(app): State<App>,
     Extension(known): Extension<KnownParameters>,
@@ -63,9 +66,9 @@ pub(crate) async fn publish(
     let given = known.check(&uri).and(body);
     let draft = given.and_then(|RequiredBody(body)| draft(&app, body, keyed.as_ref()));
     let place = match &draft {
-        Ok(draft) => place(&app, draft.payload.len()),
-        // An invalid request reserves no room in the backlog. This error only fills the field: the client gets that of
-        // the draft.
+        Ok(draft) => reserve_place(&app, draft.payload.len()),
+        // An invalid request reserves no room in the backlog. `Post` needs a value all the same, but the client gets
+        // the error in `draft`, never this one.
         Err(_) => Err(not_ready()),
     };
 
@@ -94,7 +97,9 @@ pub(crate) async fn publish(
     };
 
     match &outcome {
+        // `respond` counts the other outcomes of a key, but not a first execution.
         Outcome::Done(answer) if is_keyed => app.metrics.counter(key_outcome(answer)).increment(1),
+        // Without a key, only the store's queue can be full, whereas `respond` would blame the table of keys.
         Outcome::Full if !is_keyed => return busy().into_response(),
         _ => {}
     }
@@ -124,7 +129,8 @@ pub(crate) fn publish_doc() -> Operation {
         .error(503, "This node is not ready. Nothing was stored.")
 }
 
-/// The metric label for the outcome of a request with a key.
+/// The metric label for the outcome of a request with a key. A final answer is stored for retries. After any other,
+/// such as 429, the key is abandoned, so that a retry runs again.
 fn key_outcome(answer: &Answer) -> KeyOutcome {
     if StatusCode::from_u16(answer.status).is_ok_and(is_final) {
         KeyOutcome::Executed
@@ -182,7 +188,7 @@ fn unknown_delivery(word: &str) -> ApiError {
 
 /// Reserves room in the backlog of events that wait to be sent or acknowledged, so that backpressure applies before
 /// anything is stored.
-fn place(app: &App, bytes: usize) -> Result<Place, ApiError> {
+fn reserve_place(app: &App, bytes: usize) -> Result<Place, ApiError> {
     if app.node.snapshot().node.readiness != Readiness::Ready {
         return Err(not_ready());
     }

@@ -61,6 +61,7 @@ pub(crate) fn serve(
     filter: EventFilter,
 ) -> Result<Response, ApiError> {
     let budgets = &caller.app.budgets;
+    // A stream counts against the limit on streams, and against that on all waiting requests.
     let permits = [budgets.hold(streams)?, budgets.hold(&budgets.blocked)?];
     let (chunks, body) = mpsc::channel(1);
     spawn_boxed(feed(caller, after, filter, chunks, permits));
@@ -81,7 +82,7 @@ async fn feed(
 ) {
     let app = &caller.app;
 
-    // After a failure, the client reconnects and resumes at its last id.
+    // This ends only with `None`, after a failure. The client then reconnects and resumes at its last id.
     let write = async {
         let mut changes = app.node.events().changes();
         let mut cursor = after;
@@ -90,6 +91,7 @@ async fn feed(
         loop {
             let next = next_page(app, &filter, &mut cursor, &mut changes);
             let Ok(held) = tokio::time::timeout(KEEP_ALIVE, next).await else {
+                // An empty comment serves as the keep-alive.
                 chunks.send(":\n\n".into()).await.ok()?;
                 continue;
             };

@@ -92,10 +92,12 @@ pub(crate) async fn leave(
 pub(crate) async fn leave_cluster(app: &Agent, audit: &Audit) -> Result<LeaveReport, ApiError> {
     audit.record_for_host("asked the agent to leave");
 
-    // The leave has a task of its own. Once it has been saved, it must happen even if the client disconnects.
+    // `save_leave` tells the next start that the agent has left. From then on, the leave must happen even if the client
+    // disconnects, so it runs in a task of its own.
     let agent = app.clone();
     let leave = spawn_boxed(async move {
-        // A node that has stopped for a restart refuses the leave, and keeps its state.
+        // The instances that lock holders offer are withdrawn first. Both steps are skipped if the node has already
+        // stopped, as for a restart: it then refuses the leave, and must keep its state.
         if agent.node.stop_cause().is_none() {
             agent.registry.end_leases(&agent.node).await;
             agent.registry.save_leave().await;
@@ -104,8 +106,8 @@ pub(crate) async fn leave_cluster(app: &Agent, audit: &Audit) -> Result<LeaveRep
     });
     let report = leave.await.unwrap_or(Err(Stopped)).map_err(stopped)?;
 
-    // The leave wakes blocking queries, whose clients then read again. The response waits for them, because the caller
-    // may start another agent on the same ports as soon as it has it.
+    // The leave wakes blocking queries, whose clients then read the catalog again. The response is delayed until they
+    // have had time for that, because the caller may start another agent on the same ports as soon as it arrives.
     tokio::select! {
         () = app.views.await_rereads(&app.node) => {}
         () = app.stopping() => {}
@@ -164,6 +166,7 @@ pub(crate) async fn restart(
 ) -> Result<Response, ApiError> {
     let refuse = |detail: &str| ApiError::new(StatusCode::CONFLICT, detail);
     audit.record_for_host("asked the agent to restart");
+    // The answer is the report of the announcement, or the reason why the agent refuses to restart.
     let (reply, answer) = oneshot::channel();
     agent
         .restarts
@@ -192,6 +195,8 @@ pub(crate) fn restart_doc() -> Operation {
     .error(415, "The Content-Type is not application/json.")
 }
 
+/// The response to a leave or a restart. It also counts this node's events that no other member has acknowledged (not
+/// handed over), or only some have (partly handed over), because those may be lost.
 fn announced(app: &App, report: LeaveReport) -> Response {
     let backlog = app.node.backlog();
     let answer = api::LeaveResult {

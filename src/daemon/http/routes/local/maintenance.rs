@@ -49,6 +49,7 @@ pub(crate) async fn begin(
         "began a maintenance window of {}: {}",
         body.length, window.reason
     );
+    // The window is part of the metadata with which this node describes itself to the cluster.
     describe(
         &app,
         MetadataChange::BeginMaintenance(window),
@@ -56,6 +57,7 @@ pub(crate) async fn begin(
     )
     .await?;
     audit.record_for_host(detail.trim_end_matches(": "));
+    // This fails only if the disk is full. The client must know, because a restart would then end the window.
     app.registry.save_window(&app.node).await?;
 
     let snapshot = app.node.snapshot();

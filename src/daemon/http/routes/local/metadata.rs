@@ -1,8 +1,12 @@
-//! `/v1/self/tags`, and the preconditions for changes of this node's metadata.
+//! `/v1/self/tags`, and the preconditions for changes of this node's metadata, which the routes for service instances
+//! use too.
 //!
-//! An instance's ETag changes with its definition, checks or persistence, and when the agent restarts, but not with its
-//! health or maintenance. The ETag of `GET /v1/self` covers everything that the agent gossips, which excludes the
-//! targets and intervals of checks.
+//! `If-Match` accepts two kinds of ETag:
+//!
+//! - A *digest* covers one resource: the tags, or a service instance. That of an instance changes with its definition,
+//!   checks or persistence, and when the agent restarts, but not with its health or maintenance.
+//! - A *version*, from `GET /v1/self`, covers everything that the agent gossips. That excludes the targets and
+//!   intervals of checks.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -53,7 +57,8 @@ fn respond(tags: &UserTags<'_>) -> Result<Response, ApiError> {
     Ok((etag_header(digest_text(digest(tags)?)), Json(tags)).into_response())
 }
 
-/// Identifies the tags as a client sees them, whatever the order of their escaped keys.
+/// Hashes the tags as a client sees them. Some are stored with escaped keys, which sort differently, so they are
+/// unescaped and sorted first.
 fn digest(tags: &UserTags<'_>) -> serde_json::Result<u64> {
     let sorted = BTreeMap::from_iter(unescape(tags));
     Ok(keyed_hash(0, &serde_json::to_vec(&sorted)?))
@@ -107,8 +112,9 @@ async fn replace_tags(
 ) -> Result<Described, ApiError> {
     let change = || MetadataChange::Tags(tags.clone());
     let mut last_tried = None;
-    // The node can compare only versions, so a matching digest is translated into the current version. Any other change
-    // of the metadata raises that version and makes the attempt stale, so it is repeated for each new version.
+    // The node can check only a version, not a digest. If the client's digest matches the current tags, the change is
+    // therefore made on condition of the current version. An unrelated change, such as of a service, may raise that
+    // version first and make the attempt stale. The loop then checks the digest again, and tries each version once.
     while let Some(own) = own_metadata(app)
         && let version = (MetadataVersion {
             generation: own.generation,
@@ -209,13 +215,13 @@ pub(crate) fn refusal(error: DescribeError) -> ApiError {
     ApiError::new(status, error.to_string())
 }
 
-/// Parses the precondition headers.
+/// Parses `If-Match`, or `If-None-Match: *`, which requires that the resource does not exist yet.
 pub(crate) fn precondition(headers: &HeaderMap) -> Result<Precondition, ApiError> {
-    let mut absent = headers.get_all(header::IF_NONE_MATCH).iter().peekable();
-    if absent.peek().is_none() {
+    let mut none_match = headers.get_all(header::IF_NONE_MATCH).iter().peekable();
+    if none_match.peek().is_none() {
         return matching(headers);
     }
-    if !absent.all(|value| value.as_bytes().trim_ascii() == b"*") {
+    if !none_match.all(|value| value.as_bytes().trim_ascii() == b"*") {
         let detail = "If-None-Match must be * on a write request";
         return Err(ApiError::new(StatusCode::BAD_REQUEST, detail));
     }
@@ -256,6 +262,7 @@ fn matching(headers: &HeaderMap) -> Result<Precondition, ApiError> {
             }
         }
     }
+    // If the header has only digests or weak ETags, the list of versions is empty, and no version matches.
     let expected = if given {
         Expected::OneOf(versions)
     } else {

@@ -1,8 +1,9 @@
 //! Tracks the leases that this agent's clients hold. It records their grants and losses in the history, and registers
 //! the service instance that a client may *offer* for as long as it holds the lock.
 //!
-//! An instance is offered for 80 % of the TTL from the arrival of the last request that the voters have confirmed.
-//! The voters count from a later moment, so the rest of the TTL is left for the withdrawal to spread.
+//! The *voters* are the agents that grant and renew leases. An instance is offered for 80 % of the TTL, counted from
+//! the arrival of the last request that they have confirmed. Their own count starts later, so at least 20 % of the TTL
+//! is left for the withdrawal to spread before the lease expires.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -33,14 +34,17 @@ pub(super) struct Holding {
 struct Progress {
     /// The latest end of the lease, once the voters have confirmed it to this agent.
     ends: Option<Instant>,
+    /// The name of the offered service, for the notes in the history.
     service: Option<String>,
-    /// Whether the holder has begun to release the lock. A renewal may still be under way.
+    /// Whether the holder has begun to release the lock, or a renewal was refused. A renewal that is still under way
+    /// must then not offer the instance again.
     is_given_up: bool,
     has_ended: bool,
 }
 
 impl Holdings {
-    /// The lease that a request names. It is forgotten again unless the voters confirm it.
+    /// Finds or creates the record of the lease that a request names. A task removes it when the lease ends, which for
+    /// one that the voters never confirm is after the default TTL.
     pub(super) fn find(&self, id: LeaseId, holder: &str, audit: Audit) -> Holding {
         let key = (id.clone(), holder.to_owned());
         let mut all = locked(&self.0);
@@ -88,7 +92,9 @@ impl Holding {
             app.registry.withdraw(&self.id, &app.node).await;
             return Ok(());
         };
-        let deadline = arrived + lock.grant(Duration::ZERO).lease.terminate_at();
+        // For a lease that starts at time zero, `terminate_at` is 80 % of the TTL.
+        let offered_for = lock.grant(Duration::ZERO).lease.terminate_at();
+        let deadline = arrived + offered_for;
         let progress = self.progress.subscribe();
         let is_held = move || !progress.borrow().is_given_up;
         app.registry
@@ -96,8 +102,9 @@ impl Holding {
             .await
     }
 
-    /// Withdraws the instance for good. Only the holder can do so: anybody can read the token, but a `Holding` is found
-    /// only with the holder's secret.
+    /// Withdraws the instance for good, but only if the voters have confirmed this holding. Anybody can read a lease's
+    /// token and send it with a wrong secret. That request gets a separate, unconfirmed `Holding`, which must not
+    /// withdraw the real holder's instance.
     pub(super) async fn give_up(&self, app: &Agent) {
         self.progress
             .send_modify(|progress| progress.is_given_up = true);
@@ -111,7 +118,8 @@ impl Holding {
         self.note("released", "");
     }
 
-    /// A lease that this agent has not known of may never have existed, so its loss is not noted.
+    /// Ends the lease and notes its loss once, with `cause` appended to the message. A lease that the voters have not
+    /// confirmed to this agent may never have existed, so its loss is not noted.
     pub(super) fn end_by_loss(&self, cause: &str) {
         if self.end() && self.progress.borrow().ends.is_some() {
             tracing::warn!(

@@ -39,7 +39,8 @@ pub(crate) async fn show(caller: Caller, query: Parameters) -> Result<Response, 
     let progress = converge(&caller, checkpoint, wait, pause).await?;
     let mut agreement = api::Agreement::new(&*caller.app.sampled().await);
     if checkpoint.is_some() {
-        // The agreement's laggards lack the present table. Only they can lack the earlier checkpoint too.
+        // A member that has the present table also has the earlier checkpoint. The checkpoint's laggards are therefore
+        // among those of the agreement.
         let mut laggards = agreement.laggards.clone();
         laggards.retain(|name| progress.may_lag(name));
         agreement.checkpoint = Some(api::Checkpoint {
@@ -112,7 +113,8 @@ async fn converge(
         return Ok(Progress::Unknown);
     }
 
-    // An error means that the node has stopped.
+    // Two waits race: one for convergence, and one for the checkpoint or the timeout. An error in either means that the
+    // node has stopped.
     let agreed = async {
         if let Ok(mut converged) = app.node.await_agreement(wait, pause).await
             && converged.wait_for(|converged| *converged).await.is_ok()

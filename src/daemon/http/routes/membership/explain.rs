@@ -1,4 +1,13 @@
 //! `GET /v1/members/{name}/explain`: why a member has its status.
+//!
+//! The response has three sources, each of which may be missing:
+//!
+//! - The `Explanation` is this node's own evidence. Its times are ages, counted back from the moment `at`.
+//! - The `Decision` has the reasons of the node that declared the member suspect or dead.
+//! - The `Allowance` is how long the member may be silent before it becomes suspect.
+//!
+//! *Phi* is the level of suspicion. It adds up this node's failed probes, those of other members (the *witnesses*), and
+//! overdue heartbeats.
 
 mod summary;
 
@@ -69,6 +78,7 @@ impl api::Explanation {
         decision: Option<&Decision>,
         allowance: Option<Allowance>,
     ) -> Self {
+        // Without an explanation there are no ages to convert, so the default is never used.
         let at = explained.map_or(SystemTime::UNIX_EPOCH, |explained| explained.at);
         let explanation = explained.map(|explained| &explained.what);
         // A case is an open suspicion, which exists only while this node's probes of the member are failing.
@@ -128,8 +138,9 @@ impl api::Explanation {
     }
 }
 
-/// Splits phi into its causes for a member whose probes from this node are not failing. The phi of the verdict, or else
-/// the threshold of the status, is put down to other members' failed probes. Missing heartbeats account for the rest.
+/// Splits phi into its causes while this node has no failing probes of the member, and so no measured parts. The phi at
+/// which the status was decided is put down to the witnesses. If that decision is unknown, the threshold of the status
+/// stands in for it. Overdue heartbeats account for the rest.
 fn parts_without_probes(
     member: &MemberView,
     explanation: Option<&Explanation>,
@@ -140,15 +151,15 @@ fn parts_without_probes(
         Status::Suspect => explanation.map(|explanation| explanation.thresholds.phi_suspect),
         Status::Dead => explanation.map(|explanation| explanation.thresholds.phi_dead),
     };
-    let verdict = decision
+    let witnessed = decision
         .map(|decision| decision.phi)
         .or(threshold)
         .map_or(member.phi, |phi| phi.min(member.phi));
 
     api::Parts {
         own_misses: 0.0,
-        witnesses: thousandths(verdict),
-        heartbeats: thousandths(member.phi - verdict),
+        witnesses: thousandths(witnessed),
+        heartbeats: thousandths(member.phi - witnessed),
     }
 }
 

@@ -33,6 +33,7 @@ impl Filter {
             kinds: parse_kinds(query, api::event_kinds().chain(api::NOTE_KINDS))?,
             since: parse(query, "since", moment::parse)?,
             until: parse(query, "until", moment::parse)?,
+            // A member with a very long name is logged under a shortened one.
             member: parse(query, "member", NodeName::shorten)?,
             service: query.one("service")?.map(|name| Service::find(name, app)),
         })
@@ -63,7 +64,8 @@ impl Filter {
             )
     }
 
-    /// The part of the filter that the store's index can apply.
+    /// The part of the filter that the store's index can apply. An entry matches if it has one term from each
+    /// `require_any`, and an empty list requires nothing. An entry with a `context` term is read in any case.
     pub(super) fn search(&self) -> Search {
         let mut search = Search {
             since: self.since,
@@ -97,6 +99,7 @@ impl Filter {
 
     pub(super) fn takes_note(&self, note: &Note) -> bool {
         let time = humantime::parse_rfc3339(&note.time).unwrap_or(SystemTime::UNIX_EPOCH);
+        // A note matches the `member` filter through either of the members that it names.
         let mut members = note.peer.iter().chain([&note.member]);
         // The notes on lost instances only repeat their member's death or leave, so they appear only on request.
         let is_redundant =
@@ -122,7 +125,8 @@ impl Filter {
     }
 }
 
-/// Whether `what` is an update of nothing but health, which other entries describe.
+/// Whether `what` is an update that changes neither the member's status nor anything but health. Separate entries
+/// describe changes of health, so the history omits it.
 fn repeats_health(what: &Logged) -> bool {
     let Logged::Update(update) = what else {
         return false;

@@ -59,18 +59,20 @@ impl Service {
         }
     }
 
-    /// The terms for the store's search index. An entry that changes one of the service's instances has one of them.
+    /// The terms for the store's search index. An entry that changes one of the service's instances has one of them:
+    /// the service's name, or the instance's ID if an earlier release has logged only that.
     pub(super) fn terms(&self) -> impl Iterator<Item = Term> {
         let names = self.hosts.values().flatten().chain([&self.name]);
         names.map(|name| Term::service(name))
     }
 
-    /// Learns from the next entry of the log, and returns whether it may concern the service.
+    /// Learns from the next entry of the log, and returns whether it may concern the service. Any member's status
+    /// change may, because a later entry can show that the member was a host.
     pub(super) fn examine(&mut self, LogEntry { id, what, .. }: &LogEntry) -> bool {
         let change = self.change(what);
         if let Some(change) = change {
-            let end = (change == Change::Removed).then_some(*id);
-            self.logged_hosts.insert(what.member().clone(), end);
+            let removal = (change == Change::Removed).then_some(*id);
+            self.logged_hosts.insert(what.member().clone(), removal);
         }
         change.is_some() || what.status_change().is_some()
     }
@@ -113,7 +115,7 @@ impl Service {
                     .instances
                     .iter()
                     .filter(|instance| self.is_named(&instance.service));
-                // The result is a removal only if all the changed instances were removed.
+                // `false` sorts first, so the result is a removal only if all the changed instances were removed.
                 own.map(|instance| instance.change)
                     .min_by_key(|&change| change == Change::Removed)
             }

@@ -1,7 +1,11 @@
 //! The plain-language summary of why a member has its status.
 //!
-//! It has two sources. The [`Explanation`] has this node's own probes, with times as ages before the moment `at`. The
-//! [`Decision`] has the reasons of the node that decided the status.
+//! It has two sources. The [`Explanation`] has this node's own probes, with times as ages before the moment `at`, so a
+//! larger `ago` is earlier. Its `rule` names the source of the status, and its `case` exists while this node's probes
+//! are failing. The [`Decision`] has the reasons of the node that decided the status.
+//!
+//! A *refutation* is a proof of life that lifts a suspect or dead status. *Phi* is the level of suspicion, and the
+//! *witnesses* are the peers whose probes have failed too.
 
 use std::fmt::Write;
 use std::time::{Duration, SystemTime};
@@ -28,7 +32,7 @@ pub(super) fn of(
     explained: Option<&Explained>,
     decision: Option<&Decision>,
 ) -> String {
-    let mut text = verdict(snapshot, member, explained, decision);
+    let mut text = opening(snapshot, member, explained, decision);
     if decision.is_some_and(|decision| decision.exited) {
         text.push_str(" Its process exited: its host closed a connection and refused a new one.");
     }
@@ -65,7 +69,7 @@ pub(super) fn of(
 }
 
 /// The first sentences of the summary: the status, and how this node has learnt it.
-fn verdict(
+fn opening(
     snapshot: &Snapshot,
     member: &MemberView,
     explained: Option<&Explained>,
@@ -165,7 +169,8 @@ fn received(name: &str, member: &MemberView, explanation: &Explanation, at: Syst
     }
 }
 
-/// Whether the status came from another node.
+/// Whether the status came from another node. A report that the process has exited has the rule `exited` instead of
+/// `told`, and is recognized by its sender.
 fn is_received(explanation: &Explanation) -> bool {
     explanation.rule == "told" || explanation.told_by.is_some()
 }
@@ -180,6 +185,7 @@ fn decided_elsewhere(member: &MemberView, decision: &Decision) -> String {
         .iter()
         .map(|name| name.as_str())
         .collect();
+    // A decision names at most three of its witnesses.
     let unnamed = decision.witness_count.saturating_sub(names.len());
     let witnesses = match (names.len(), unnamed) {
         (0, 0) => "no peer".to_owned(),
@@ -206,8 +212,9 @@ fn local_view(member: &MemberView, explanation: &Explanation) -> String {
     }
 }
 
-/// Describes this node's own evidence at the time it accepted a peer's report. Probes that failed more than the pause
-/// tolerance before the report are too old to mention.
+/// Describes this node's own evidence at the time it accepted a peer's report of a death. Phi is sampled during a
+/// suspicion, so a sample means that probes were failing. One that precedes the report by more than the pause
+/// tolerance, the silence that a member may keep before it is declared dead, is too old to mention.
 fn local_evidence(explanation: &Explanation) -> String {
     let received_ago = explanation.rule_ago.unwrap_or_default();
     let recent =
@@ -233,7 +240,7 @@ fn answered(name: &str, explanation: &Explanation, at: SystemTime) -> String {
     });
     let time = timestamp(before(at, explanation.rule_ago.unwrap_or_default()));
 
-    let since = match (reached_by(explanation), &explanation.case) {
+    let since = match (relayed_ack(explanation), &explanation.case) {
         (Some((relay, ago)), _) => format!(
             " Since then only indirect probes have succeeded, most recently through {relay} at {}.",
             timestamp(before(at, ago))
@@ -253,12 +260,13 @@ fn answered(name: &str, explanation: &Explanation, at: SystemTime) -> String {
 }
 
 /// The peer and age of the latest indirect probe, if it succeeded after the last direct ack.
-fn reached_by(explanation: &Explanation) -> Option<(&str, Duration)> {
+fn relayed_ack(explanation: &Explanation) -> Option<(&str, Duration)> {
     let is_relayed_result = |probe: &&ProbeReport| {
         let has_result = matches!(probe.outcome, ProbeOutcome::Acked | ProbeOutcome::Nacked);
         probe.way == ProbeWay::Relayed && has_result
     };
     let last = explanation.probes.iter().rev().find(is_relayed_result)?;
+    // The rule here is `answered`, so `rule_ago` is the age of the member's last answer to this node.
     let later = explanation.rule_ago.is_none_or(|ago| last.ago < ago);
     let relay = last.observer.as_ref()?;
     (later && last.outcome == ProbeOutcome::Acked).then_some((relay.as_str(), last.ago))
@@ -352,6 +360,7 @@ fn refuted(how: Refutation, by: Option<&str>) -> String {
 
 /// Mentions the longest recent stall of this node.
 fn local_stall(explanation: &Explanation, at: SystemTime) -> String {
+    // Each stall is a pair of its age and its length.
     let late = explanation.own.lateness.iter();
     let late = late.filter(|&&(ago, by)| ago <= STALL_AGE_MAX && by >= STALL_MIN);
     let Some(&(ago, by)) = late.max_by_key(|(_, by)| *by) else {
