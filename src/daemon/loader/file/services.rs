@@ -1,7 +1,7 @@
 //! Parses `[[service]]` and `[[check]]` tables, and combines them with the `services` list.
 //!
-//! That list is the file's form of `--service`, and has no checks. A top-level `[[check]]` is a *node check*, which belongs
-//! to the whole member instead of one service instance.
+//! That list is the file's form of `--service`, and has no checks. A top-level `[[check]]` is a *node check*, which
+//! belongs to the whole member instead of one service instance.
 
 use std::ops::Range;
 
