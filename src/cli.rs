@@ -258,7 +258,8 @@ fn add_json_flags(command: clap::Command) -> clap::Command {
         .help_heading(heading.map_or(Resettable::Reset, |text| Resettable::Value(text.into())))
         .help("Short for --format json");
 
-    // Unlike `mut_arg`, this keeps the order of the arguments.
+    // If the flag `json` is `true`, `--format` defaults to `json`. Unlike `mut_arg`, `mut_args` keeps the order of the
+    // arguments.
     let imply = |arg: Arg| {
         if *arg.get_id() == format {
             arg.default_value_if("json", "true", "json")
@@ -303,6 +304,7 @@ fn one_line(error: &clap::Error) -> String {
         .filter(|line| !line.is_empty())
         .filter(|line| !line.starts_with("Usage:") && !line.starts_with("For more information"));
     let words: Vec<&str> = lines.chain(["see --help"]).collect();
+    // A line that ends in a colon introduces the next one, so no semicolon comes between them.
     let line = words.join("; ").replace(":; ", ": ");
     printable(line.trim_start_matches("error: "))
 }

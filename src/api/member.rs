@@ -1,4 +1,8 @@
-//! Cluster members.
+//! Cluster members, as the HTTP API shows them.
+//!
+//! Followers read these types too. A follower is a program that reads the member table from an agent, instead of
+//! joining the cluster. The table's index is the change counter that a long poll waits on, so a field that changes
+//! without advancing it wakes nobody. A node is isolated if it cannot reach any peer.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -102,7 +106,8 @@ shared_with_followers! {
     }
 }
 
-/// A member's tags. The reserved ones are not written, because they appear as fields of their own.
+/// A member's tags, which serialise as their owner set them. Gossip carries rumord's own data in reserved tags, and
+/// escapes the keys that its format does not allow. `tags::unescape` omits the former and restores the latter.
 #[derive(Deserialize, Clone, Debug, Default)]
 #[serde(from = "Tags")]
 pub(crate) struct UserTags<'a>(pub(crate) Cow<'a, SharedTags>);

@@ -3,6 +3,10 @@
 //! A lookup is a request for the instances that should receive traffic. When an agent loses most of its cluster, it
 //! holds those members in *doubt*, because only their gossip may be blocked. A lookup that finds nothing better then
 //! offers their instances as a *last resort*. `docs/reference/isolation.md` has the rules.
+//!
+//! A member's *link* is its own network connection, which is faulty if it loses packets or keeps dropping out. A *node
+//! check* applies to all instances of its member. An instance can be tied to a lock, so that only the lock's holder
+//! offers it; once the lock has a *later holder*, the earlier one's instance is stale.
 
 use std::borrow::Cow;
 use std::net::IpAddr;
@@ -128,9 +132,10 @@ shared_with_followers! {
 }
 
 impl CheckState<'_> {
-    /// The `output` of a TTL check that has not been renewed in time. Registered programs rely on this text.
+    /// The `output` of a TTL check that has not been renewed in time. A program that registers itself
+    /// through the library recognises the expiry by this text.
     pub(crate) const TTL_EXPIRED: &'static str = "TTL expired";
-    /// The start of the `id` of a registered program's TTL check.
+    /// The start of the `id` of such a program's TTL check.
     pub(crate) const PROGRAM_PREFIX: &'static str = "application:";
 }
 

@@ -45,7 +45,7 @@ const BLOCKING_MARGIN: Duration = Duration::from_secs(5);
 #[derive(Clone, Debug)]
 pub(super) struct Client {
     endpoint: Arc<ArcSwap<Endpoint>>,
-    /// Set if the endpoint is read again after a failure.
+    /// Where to read the address and credentials again after a failure. `None` if they are read only once.
     source: Option<Arc<Source>>,
     patience: Patience,
 }
@@ -112,7 +112,8 @@ impl Client {
         Self::of(Endpoint::new(base, None, None))
     }
 
-    /// Like [`Client::new`], with the admin token that the agent there gives to root and to its own user.
+    /// Like [`Client::new`], with the admin token that the agent there gives to root and to its own user. That token
+    /// allows reads, and changes of the gossip keys and of the agents that grant locks.
     pub(super) fn of_admin(base: String) -> Self {
         let token = admin::find(&base).map(|(_, token)| token);
         Self::of(Endpoint::new(base, None, token))
@@ -237,7 +238,7 @@ impl Client {
             if !response.as_ref().is_ok_and(is_busy) {
                 break;
             }
-            // Only a patient client gets this far. It tells the user once why nothing is happening.
+            // From here on only the client's patience keeps it trying, so it tells the user once why it is waiting.
             if retry == BUSY_RETRIES {
                 print_stderr(&format!("{}; retrying", self.read(response)?.problem()));
             }
@@ -291,9 +292,11 @@ impl Client {
                 pass_on(pending.drain(..=end).as_slice())?;
             }
         }
+        // The last line may lack its newline.
         pass_on(&pending)
     }
 
+    /// Reads the whole response, whatever its status, and adds the hint to show if it turns out to be an error.
     fn read(&self, result: Result<Response, Failure>) -> Result<Answer, Failure> {
         let response = result?;
         let status = response.status;
@@ -309,6 +312,7 @@ impl Client {
                 .sudo_hint
                 .clone()
                 .filter(|_| endpoint.token.is_none()),
+            // Another server may have answered, because a URL without a port means 80 or 443.
             _ => url::port_hint(&endpoint.base),
         };
         Ok(Answer {

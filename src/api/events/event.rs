@@ -1,6 +1,10 @@
 //! Entries of the event log. The store and handlers use the same format.
 //!
 //! The origin of a user event is the member that sent it, and its generation identifies one run of that member.
+//! A sender can give an event an idempotency key, so that a retry is not delivered twice. If two different events use
+//! the same key, one wins. The loser is *overruled* if this log already has it, and *rejected* if it arrives later.
+//!
+//! A drain takes a service instance out of discovery without deregistering it.
 
 use std::borrow::Cow;
 use std::net::SocketAddr;
@@ -59,7 +63,9 @@ pub(crate) struct MemberEvent {
     #[schema(value_type = String)]
     pub(crate) other_address: Option<SocketAddr>,
     pub(crate) generation: u64,
+    // A counter that the member raises to refute a suspicion.
     pub(crate) incarnation: u32,
+    // `from` and `to` are the member's status before and after the change.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = schema::Status)]
     pub(crate) from: Option<Cow<'static, str>>,
@@ -171,7 +177,7 @@ pub(crate) struct HealthEvent {
     pub(crate) drain_note: Option<String>,
 }
 
-/// The kinds of all entries.
+/// The kinds of all entries. `CONFLICT_KIND` is not added, because a name conflict has the same label.
 pub(crate) fn event_kinds() -> impl Iterator<Item = &'static str> {
     labels!(protocol::EventKind).chain([USER_KIND, GAP_KIND, HEALTH_KIND])
 }

@@ -28,6 +28,7 @@ pub(crate) struct AgentInfo<'a> {
     pub(crate) cluster: String,
     #[schema(pattern = "^[0-9a-f]{16}$")]
     pub(crate) node_id: String,
+    // Increases when this node restarts.
     pub(crate) generation: u64,
     /// The address of the gossip socket.
     #[schema(value_type = String)]
@@ -66,7 +67,9 @@ pub(crate) struct AgentInfo<'a> {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub(crate) commit: Option<String>,
+    // The member table's change counter. Indexes of different nodes are not comparable.
     pub(crate) index: u64,
+    // A hash of the member table, which is equal on nodes with the same table.
     #[schema(pattern = "^[0-9a-f]{16}$")]
     pub(crate) fingerprint: String,
     pub(crate) counts: Counts,
@@ -75,8 +78,11 @@ pub(crate) struct AgentInfo<'a> {
     pub(crate) services: Vec<Service<'a>>,
     #[schema(required)]
     pub(crate) maintenance: Option<Maintenance<'a>>,
+    // How many members have the same table as this node.
     pub(crate) agreement: Agreement,
+    // The number of pairs in which one member cannot reach the other.
     pub(crate) unreached_pairs: PairCounts,
+    // The updates that gossip is still spreading.
     pub(crate) queued_updates: usize,
     pub(crate) sealing: Encryption,
     pub(crate) detection: Detection,
@@ -226,26 +232,35 @@ pub(crate) struct Counters {
     /// By direction and transport.
     #[schema(value_type = BTreeMap<String, BTreeMap<String, u64>>)]
     pub(crate) bytes: BTreeMap<Cow<'static, str>, Numbers>,
+    // Discarded input, by reason.
     #[schema(value_type = BTreeMap<String, u64>)]
     pub(crate) rejected: Numbers,
     /// By kind and outcome.
     #[schema(value_type = BTreeMap<String, BTreeMap<String, u64>>)]
     pub(crate) probes: BTreeMap<Cow<'static, str>, Numbers>,
+    // Suspicions that this node raised, by outcome.
     #[schema(value_type = BTreeMap<String, u64>)]
     pub(crate) suspicions: Numbers,
     pub(crate) refutations: u64,
     /// Outgoing TCP requests that got no reply.
     pub(crate) streams_failed: u64,
     pub(crate) exchanges: u64,
+    // Exchanges that transferred nothing, because gossip or another exchange was faster.
     pub(crate) exchanges_needless: u64,
+    // How often two different copies of a member's metadata had the same version.
     pub(crate) metadata_conflicts: u64,
+    // Items dropped at a limit, by resource.
     #[schema(value_type = BTreeMap<String, u64>)]
     pub(crate) dropped: Numbers,
 }
 
 schemas! {
     JoinProgress = one_of(["pending", "joined", "itself", "refused", "unreachable", "unresolvable"]);
+    // `clock-ahead`: every join address refused this node's generation as ahead of the clock.
+    // `conflict`: another process has this node's name.
     Readiness = one_of(["joining", "clock-ahead", "conflict", "ready", "leaving"]);
+    // The steps that enable encryption in a running cluster: `accept` still sends plain text, `send` encrypts but
+    // still accepts plain text, and `require` rejects it.
     EncryptionState = one_of(["off", "accept", "send", "require"]);
     KeySource = one_of(["key-file", "ring"]);
     RejectionReason = one_of(["key", "plain", "no-key"]);

@@ -37,20 +37,20 @@ pub(super) struct Auth {
 }
 
 impl Auth {
-    /// Reads the token from the user's file, or else takes it from `server`, which has the local agent's credentials.
+    /// Reads the token from the user's file, or else takes it from `agent`, the local agent's own credentials.
     ///
     /// # Errors
     /// The file is unreadable or contains no token.
-    pub(crate) fn token(&self, server: Option<&Login>) -> Result<Option<Secret>, Failure> {
+    pub(crate) fn token(&self, agent: Option<&Login>) -> Result<Option<Secret>, Failure> {
         let path = flag_or_variable(&self.token_file, TOKEN_VARIABLE);
         let token = path.map(|path| tokens::of_client(&path)).transpose();
         // The agent prefers a token to a certificate, so its own token is not sent if the user has chosen a
         // certificate.
-        let server = if self.is_chosen() { None } else { server };
-        let of_server = || server?.token();
+        let agent = if self.is_chosen() { None } else { agent };
+        let of_agent = || agent?.token();
         Ok(token
             .map_err(|error| config_error(&error))?
-            .or_else(of_server))
+            .or_else(of_agent))
     }
 
     /// Whether the user has chosen a token or a certificate.

@@ -21,7 +21,7 @@ use crate::daemon::credentials::secret::Secret;
 use crate::util::mutex::locked;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-/// The time allowed for a response's body. A request with a longer wait allows that instead.
+/// The time allowed for a response's body. If `Request::wait` is longer, that applies instead.
 pub(super) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 /// An older connection is not reused, because a firewall may have forgotten it.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(15);
@@ -31,6 +31,7 @@ const RESPONSE_BYTES_MAX: usize = 256 * 1024 * 1024;
 /// An agent's address, with the credentials for it.
 #[derive(Debug)]
 pub(super) struct Endpoint {
+    /// The agent's URL, without a trailing slash.
     pub(super) base: String,
     pub(super) tls: Option<Arc<ClientConfig>>,
     pub(super) token: Option<Secret>,
@@ -176,6 +177,7 @@ impl Response {
         let next = async { self.body.frame().await.transpose().map_err(Error::Protocol) };
         let frame = within(limit, next).await;
         let frame = frame.map_err(|error| self.endpoint.unreachable(&error))?;
+        // A frame with trailers has no data, and becomes an empty chunk.
         Ok(frame.map(|frame| frame.into_data().unwrap_or_default()))
     }
 

@@ -40,6 +40,7 @@ impl Client {
 
         let mut json = serde_json::Deserializer::from_reader(BufReader::new(&mut body));
         let rest = json.deserialize_map(object);
+        // `end` reads the body to its end, without which the connection could not be reused.
         let rest = rest.and_then(|rest| json.end().map(|()| rest));
         match rest {
             Ok(rest) => {
@@ -53,6 +54,7 @@ impl Client {
     }
 }
 
+/// The body of a response as a blocking reader, which is what `serde_json` needs.
 struct Body {
     response: Response,
     /// The unread part of the latest chunk.
@@ -79,7 +81,7 @@ impl Read for Body {
     }
 }
 
-/// Visits the response.
+/// Visits the response's object. It hands the list `field` to `items`, and returns the other fields.
 struct Object<'a, F, T> {
     field: &'a str,
     items: Items<F, T>,
@@ -107,7 +109,7 @@ impl<'de, F: FnMut(T), T: DeserializeOwned> Visitor<'de> for Object<'_, F, T> {
     }
 }
 
-/// Visits the list.
+/// Visits the list, and passes each item to the callback `F`.
 struct Items<F, T>(F, PhantomData<T>);
 
 impl<'de, F: FnMut(T), T: DeserializeOwned> DeserializeSeed<'de> for &mut Items<F, T> {

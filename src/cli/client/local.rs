@@ -1,10 +1,11 @@
 //! Finds the connection to the local agent. The running agent is asked first, because its settings
 //! may have been edited since it read them.
 //!
-//! The agent replies with its address, its certificate and its first token with full rights. This also lets `rumord
-//! restart` follow it to a new address. If it does not answer, the command reads all three from the files. The reply
-//! also has the admin token, which allows reads and changes of keys and voters. A command can get that token from
-//! [`crate::daemon::admin_socket`] too.
+//! The agent replies with its address, its certificate, and the first of its configured tokens that has full rights. If
+//! it does not answer, the command reads all three from the agent's files.
+//!
+//! The reply also has the admin token, which the agent makes at its start. That token allows reads, and changes of the
+//! gossip keys and of the agents that grant locks. [`crate::daemon::admin_socket`] gives it out too.
 //!
 //! The agent answers only root and its own user, on one of two Unix sockets:
 //!
@@ -61,7 +62,7 @@ impl LocalAgent {
     /// `--http`.
     pub(crate) fn read(paths: &[PathBuf], port: Option<u16>) -> Result<Self, Failure> {
         let unit = Unit::installed().unwrap_or_default();
-        let location = running(paths, port, &unit);
+        let location = locate_running(paths, port, &unit);
         let is_running = location.is_some();
         let admin_token = location
             .as_ref()
@@ -71,8 +72,9 @@ impl LocalAgent {
         let (addresses, login) = match location {
             Some(location) => (location.http, location.login),
             None => {
-                let config = described(paths, &unit)?;
+                let config = load_settings(paths, &unit)?;
                 let addresses = config.http.current().collect();
+                // The settings may name systemd's private copies of the credentials, which this process cannot see.
                 let files = unit.with_sources(config.http_security);
                 let mut needed = [&files.certificate, &files.tokens].into_iter().flatten();
                 denied_file = needed.find(|path| is_denied(path)).cloned();
@@ -82,7 +84,7 @@ impl LocalAgent {
         let message = "these settings turn the HTTP API off, or its address does not exist yet; set \
                        http in them, bring up its interface, or omit --config";
         // Loopback is preferred, and then a wildcard that covers it, because writes without a token usually need
-        // loopback.
+        // loopback. The lowest rank wins, and `false` sorts first.
         let rank =
             |address: &SocketAddr| (!address.ip().is_loopback(), !address.ip().is_unspecified());
         Ok(LocalAgent {
@@ -147,26 +149,28 @@ pub(crate) fn ask<T: DeserializeOwned>(
 }
 
 /// The location of the agent that runs with `paths`, if this user may ask for it.
-fn running(paths: &[PathBuf], port: Option<u16>, unit: &Unit) -> Option<Location> {
-    let sockets = [
+fn locate_running(paths: &[PathBuf], port: Option<u16>, unit: &Unit) -> Option<Location> {
+    // The unit's socket is tried only if the service runs with the same files.
+    let named_sockets = [
         unit.variable(socket::VARIABLE)
             .filter(|_| unit.reads(paths))
             .map(PathBuf::from),
         env::var_os(socket::VARIABLE).map(PathBuf::from),
     ];
     // The name of an agent's socket includes the port only if a flag or variable sets its `http`, so both are tried.
-    let own = [port, None].map(|port| socket::default_paths(paths, port));
+    let default_sockets = [port, None].map(|port| socket::default_paths(paths, port));
     let locate = |path: PathBuf| ask::<Location>(&path, socket::LOCATE, LOCATE_TIMEOUT).ok();
-    let mut found = sockets
+    let mut found = named_sockets
         .into_iter()
         .flatten()
-        .chain(own.into_iter().flatten())
+        .chain(default_sockets.into_iter().flatten())
         .filter_map(locate);
+    // A variable can name the socket of another agent, so the reply must list the same files.
     found.find(|location| are_same_files(&location.config, paths))
 }
 
 /// Loads the settings in `paths`. If the systemd unit reads the same files, its flags and variables apply too.
-fn described(paths: &[PathBuf], unit: &Unit) -> Result<AgentConfig, Failure> {
+fn load_settings(paths: &[PathBuf], unit: &Unit) -> Result<AgentConfig, Failure> {
     let loaded = if unit.reads(paths) {
         let variable = |name: &str| unit.variable(name).map(OsString::from);
         AgentConfig::load_for_client(&unit.flags(), variable)

@@ -68,7 +68,8 @@ impl Instance {
         }
     }
 
-    /// The reason as people read it.
+    /// The reason as people read it. An instance without a reason of its own shows the fault of its member's network
+    /// link, if any. `avoided` means that lookups leave the instance out because of that fault.
     pub(crate) fn brief_reason(&self) -> String {
         match self.link_fault.as_deref().map(link_fault) {
             Some(fault) if self.reason.is_empty() && self.avoided => {
@@ -100,7 +101,8 @@ impl Counts {
 }
 
 impl Client {
-    /// Waits up to `wait` for the table to change from index `after`. Index 0 returns immediately.
+    /// Waits up to `wait` for the member table's index, its change counter, to move on from `after`. Index 0 returns
+    /// immediately.
     ///
     /// # Errors
     /// The agent is unreachable or returned an error.
@@ -166,6 +168,7 @@ impl Client {
         on_member: impl FnMut(Member),
     ) -> Result<(), Failure> {
         let rest = self.get_items("/v1/members", filter, Duration::ZERO, "members", on_member)?;
+        // The other fields are parsed only to check that the response is a member table.
         read::<Table>(&rest).map(drop)
     }
 
@@ -195,7 +198,8 @@ impl Agreement {
                 .is_some_and(|checkpoint| checkpoint.reached)
     }
 
-    /// The members that the wait still needs.
+    /// The members that the wait still needs: those behind the checkpoint if there is one, and otherwise those not yet
+    /// known to have the agent's table.
     pub(crate) fn awaited(&self) -> &[String] {
         self.checkpoint
             .as_ref()
@@ -204,7 +208,8 @@ impl Agreement {
 
     /// The number of members that the wait no longer needs.
     pub(crate) fn confirmed(&self) -> usize {
-        (self.agree + self.laggards.len()).saturating_sub(self.awaited().len())
+        let all_members = self.agree + self.laggards.len();
+        all_members.saturating_sub(self.awaited().len())
     }
 }
 

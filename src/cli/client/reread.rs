@@ -1,7 +1,7 @@
 //! Lets a long-running command survive the renewal of certificates and tokens.
 //!
 //! `rumord lock` also follows a new address in the settings. The other commands do so only if the agent
-//! confirms it on its socket.
+//! confirms it, by reporting that address on its Unix socket.
 //!
 //! A command keeps trying while a file is unusable or its new token is not accepted yet. A watch prints each new reason
 //! for a failure.
@@ -72,6 +72,7 @@ impl Source {
 
         // Only a rejected request is sent again. A failed connection returns its error here.
         let response = response.and_then(|_| self.attempt(client, request))?;
+        // The rejection of a new token may be temporary, so it also gets the code that makes commands try again.
         if is_rejection(&response) && self.is_token_new(&client.endpoint.load()) {
             return Err(Failure::new(
                 EXIT_UNREACHABLE,
@@ -92,6 +93,7 @@ impl Source {
 
     /// Whether `endpoint` leads to the agent that this client has been using. A half-written file can yield the default
     /// address, where another agent may listen, so a new address counts only if the running agent confirms it.
+    /// Until a request has been authorized, there is no agent to stay with, and any address counts.
     fn is_same_agent(&self, endpoint: &Endpoint) -> bool {
         let accepted = self.accepted.load_full();
         endpoint.is_confirmed || accepted.is_none_or(|accepted| accepted.base == endpoint.base)

@@ -34,7 +34,7 @@ pub(in crate::cli) struct Target {
 
 impl Target {
     /// The same target, for a client that prefers the admin token. A local agent gives that token to root and to its
-    /// own user, and it allows reads and changes of keys and voters.
+    /// own user. It allows reads, and changes of the gossip keys and of the agents that grant locks.
     pub(in crate::cli) fn as_admin(&self) -> Target {
         Target {
             wants_admin: true,
@@ -49,6 +49,7 @@ impl Target {
             (None, Some(local)) => local.url(),
             _ => self.url()?,
         };
+        // The local agent's own certificate and token.
         let login = local.as_ref().map(|local| &local.login);
         // If the local agent uses TLS, its token is never sent to a plain HTTP URL.
         let login = login.filter(|login| !login.has_tls() || base.starts_with(HTTPS));
@@ -111,6 +112,7 @@ impl Target {
     /// address without `--config`, so that the local token is not sent to another agent by accident.
     fn local_agent(&self) -> Result<Option<LocalAgent>, Failure> {
         if !self.config.is_empty() {
+            // Several agents can share their files, and the port of `--http` then selects one.
             let url = self
                 .http
                 .as_ref()
@@ -139,6 +141,7 @@ impl Target {
                 EXIT_USAGE,
             ),
         };
+        // Agents read the same variable, where it can list several addresses. `client_address` takes the first.
         url::parse(client_address(&text)).map_err(|reason| {
             Failure::new(
                 code,

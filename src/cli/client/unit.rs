@@ -1,4 +1,7 @@
 //! The parts of the installed systemd unit that affect the agent's settings.
+//!
+//! A command needs them to see the settings as the service does: the unit can add flags and variables, and it can pass
+//! secret files as *credentials*, which systemd copies to a directory that only the service can read.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -40,6 +43,7 @@ impl Unit {
     fn parse(text: &str) -> Self {
         let mut unit = Unit::default();
         let lines: Vec<&str> = uncommented(text).collect();
+        // A backslash continues a directive on the next line.
         let text = lines.join("\n").replace("\\\n", " ");
         for (name, value) in text.lines().filter_map(assignment) {
             let values = unit.directives.entry(name.to_owned()).or_default();
@@ -76,6 +80,7 @@ impl Unit {
     pub(crate) fn flags(&self) -> Flags {
         let command = self.all("ExecStart").last().map(words).unwrap_or_default();
         let arguments = command.into_iter().flat_map(|word| self.substitute(word));
+        // `agent` stays as the first word, which clap takes for the name of the program.
         let arguments = arguments.skip_while(|word| word != "agent");
         let matches =
             Flags::augment_args(clap::Command::new("agent")).try_get_matches_from(arguments);
@@ -103,6 +108,7 @@ impl Unit {
 
     /// The path at which the service sees each credential, and the file that it is copied from.
     pub(crate) fn credentials(&self) -> impl Iterator<Item = (String, &Path)> {
+        // The value is `NAME:PATH`, or only `NAME`.
         let plain = self.all("LoadCredential");
         let plain = plain.map(|value| value.split_once(':').unwrap_or((value, "")));
         // These directives name no file with the plain text, so their source is an empty path.
@@ -145,14 +151,10 @@ impl Unit {
     /// The service's user, if `file` exists and that user cannot read it. Only root can find out.
     pub(crate) fn user_who_cannot_read(&self, file: &Path) -> Option<&str> {
         let user = self.all("User").last()?;
-        // The test below uses the user's own groups, so it would be wrong for a unit that sets others.
-        if !file.exists()
-            || self
-                .all("Group")
-                .chain(self.all("SupplementaryGroups"))
-                .count()
-                > 0
-        {
+        // `setpriv` runs `test -r` as that user with its own groups, which would be wrong for a unit that sets others.
+        let groups = self.all("Group").chain(self.all("SupplementaryGroups"));
+        let sets_groups = groups.count() > 0;
+        if !file.exists() || sets_groups {
             return None;
         }
         let output = Command::new("setpriv")
@@ -169,7 +171,7 @@ impl Unit {
             .stdin(Stdio::null())
             .output()
             .ok()?;
-        // Both programs exit with 1, but only `setpriv` prints a message. Silence therefore means that `test` failed.
+        // Both programs fail with 1, but only `setpriv` prints a message. Silence means that the file is unreadable.
         (output.status.code() == Some(1) && output.stderr.is_empty()).then_some(user)
     }
 }
@@ -190,7 +192,7 @@ fn assignment(text: &str) -> Option<(&str, &str)> {
     Some((name.trim(), value.trim()))
 }
 
-/// Replaces the specifiers in `value`.
+/// Replaces the specifiers in `value`. `%H` is the host name, `%l` its first label, and `%%` a percent sign.
 fn expand(value: &str) -> String {
     let host = rustix::system::uname();
     let host = host.nodename().to_string_lossy();

@@ -40,6 +40,8 @@ fn reason(error: &Error) -> String {
 }
 
 fn remedy(error: &Error, base: &str, sudo_hint: Option<&str>) -> String {
+    // A TLS server answers plain HTTP with bytes that are not HTTP. With sudo, the command could read the agent's
+    // settings and would choose TLS itself.
     if error.is_not_http() && base.starts_with(HTTP) {
         let remedy = "if it uses TLS, pass --http https://HOST:PORT";
         return sudo_hint.unwrap_or(remedy).into();
@@ -62,7 +64,8 @@ fn rustls_error(error: &Error) -> Option<&rustls::Error> {
     error.io_cause()?.get_ref()?.downcast_ref()
 }
 
-/// Whether `error` would not occur if the client could read the local agent's certificate.
+/// Whether `error` would not occur if the client could read the local agent's certificate. The client trusts that
+/// certificate's key, whatever its issuer and its names.
 fn is_untrusted(error: &Error) -> bool {
     use CertificateError::{NotValidForName, NotValidForNameContext, Other, UnknownIssuer};
 

@@ -3,9 +3,12 @@
 //! [`facts`] queries the agent. The checks in the other modules are pure functions of the result, and [`causes`] finds
 //! the failures that are only consequences of others.
 //!
-//! A run takes four seconds if a member is silent, plus a second for every 64 members beyond the first 64. These do not
-//! count as failures: degraded services, failing handlers, an outdated import, changes of the voters, overdue restarts,
-//! dead ephemeral members, broken paths that work again, and failed join addresses once the agent has joined.
+//! The result of a check is ok, a note or a failure, and only a failure makes the command exit with 1. Notes include
+//! degraded services, failing event handlers, and failed join addresses once the agent has joined. `problems::identify`
+//! decides which of the agent's problems are notes.
+//!
+//! The agent tests up to 64 members at a time, at most once a second. Such a test takes four seconds if one of its
+//! members is silent.
 
 mod address;
 mod causes;
@@ -68,6 +71,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let checks = [checks(&facts), locks::gather(&client)].concat();
     let report = Report::new(&facts.own.name, checks);
 
+    // The text merges similar failures and hides consequences, so its summary counts differently from the JSON.
     let summary = match arguments.format {
         Format::Json => {
             print(&report.json())?;

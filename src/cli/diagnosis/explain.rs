@@ -1,11 +1,14 @@
 //! `rumord explain`: why a member has its status.
 //!
-//! | Term in the full output | Meaning |
-//! |---|---|
-//! | `allowance` | The member's allowance, and the reason for it |
-//! | `phi` | The level of the missed probes. It can pass the threshold during the allowance, or lag behind another node's verdict |
-//! | `decision` | This node's own latest verdict, which may be older than another node's |
-//! | `AFTER TOLERANCE` | Evidence gathered after the pause tolerance, which rules out a short pause |
+//! - *Phi* is the suspicion level, on a logarithmic scale. It adds up this node's missed probes, those of peers (the
+//!   *witnesses*, shown as confirmations), and overdue heartbeats.
+//! - A *case* is this node's evidence while its probes of the member are failing. It is shown as `suspicion`.
+//! - A *verdict* is the decision that a member is suspect or dead. The row `decision` shows this node's own latest one,
+//!   which may be older than another node's.
+//! - The *allowance* is the silence that a stall could explain. Until it has passed, the member stays alive even if
+//!   phi is above the threshold.
+//! - The *pause tolerance* is how long a member may be silent before it can be declared dead. A part of phi must come
+//!   after it (`late_phi`, shown as `AFTER TOLERANCE`), which rules out a short pause.
 
 use clap::Args;
 use serde_json::Value;
@@ -148,6 +151,7 @@ fn describe(code: &str) -> &str {
         "own" => "own (decided by this node)",
         "told" => "told (reported by another member)",
         "exited" => "exited (its process ended)",
+        // An `asked-for` probe is one that another member has requested.
         "direct" | "asked-for" => "udp",
         "stream" => "tcp",
         "relayed" => "indirect",
@@ -176,7 +180,8 @@ fn seconds(ms: u64) -> f64 {
 
 fn current_phi(explanation: &Explanation) -> String {
     let Explanation { phi, parts, .. } = explanation;
-    // Without failing probes of its own, the agent reports the phi of a verdict in the field `witnesses`.
+    // Without a case there are no probes to add up. The agent then reuses the field `witnesses` for the phi at which
+    // the member was declared suspect or dead.
     if explanation.case.is_none() && parts.witnesses > 0.0 {
         let verdict = parts.witnesses;
         let heartbeats = parts.heartbeats;
@@ -184,8 +189,8 @@ fn current_phi(explanation: &Explanation) -> String {
     }
 
     // If another member reported the status, that member's evidence may be stronger than the phi shown here.
-    let is_local = explanation.case.is_some() && explanation.told_by.is_some();
-    let scope = if is_local {
+    let is_partial = explanation.case.is_some() && explanation.told_by.is_some();
+    let scope = if is_partial {
         " (this node's evidence only)"
     } else {
         ""
@@ -262,6 +267,7 @@ fn heading<const N: usize>(words: [&str; N]) -> Vec<[String; N]> {
     vec![words.map(str::to_owned)]
 }
 
+/// A nack is a witness's report of a failed probe, and `decades` is what that witness adds to phi.
 fn witnesses(report: &Case) -> Vec<[String; 5]> {
     let mut rows = heading(["CONFIRMED BY", "PHI", "NACKS", "PROBE LOSS", "LAST"]);
     rows.extend(report.witnessed_by.iter().map(|witness| {

@@ -64,6 +64,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     print(&text(&json))
 }
 
+/// The instances of the member `name`, grouped by service.
 fn own_services(client: &Client, name: String) -> Result<Vec<Group>, Failure> {
     let list: ServiceInstances<'_> =
         client.get_blocking(list::PATH, &[("name", name)], Duration::ZERO)?;
@@ -84,7 +85,8 @@ fn describe_health(group: &Group) -> String {
     }
 }
 
-/// The entries that the API's `services` lacks, because it omits critical instances.
+/// An entry for each service that `services` in `/v1/self` lacks, because that omits critical instances. The text adds
+/// them, so that a failing service does not seem to be gone.
 fn unlisted_services(own: &AgentInfo, groups: &[Group]) -> impl Iterator<Item = Value> {
     let is_listed = |group: &Group| {
         own.services

@@ -66,6 +66,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let mut shown = Value::Null;
     let mut reconnect = Reconnect::default();
     loop {
+        // `None` means that the connection is lost. `take` has then told the user and paused.
         let Some(body) = reconnect.take(fetch())? else {
             continue;
         };

@@ -50,7 +50,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         locations.get(&member.name)?,
         locations.get(&locations.near)?,
     ];
-    // Both ends have a coordinate, so the estimate is always present.
+    // Each member's estimate is its round trip to `near`. It is present, because both ends have a coordinate.
     let rtt = ends[0].estimated_rtt_ms.unwrap_or_default();
     let mut coordinates = ends.iter().flat_map(|end| &end.coordinate);
     // Only the round trip from a member to itself is zero, and that is exact.

@@ -55,6 +55,7 @@ pub(crate) fn natural_order(a: &str, b: &str) -> Ordering {
             (run.len() - zeros, &run[zeros..])
         })
     }
+    // The plain comparison breaks ties such as `n01` and `n1`.
     runs(a).cmp(runs(b)).then_with(|| a.cmp(b))
 }
 
@@ -73,7 +74,8 @@ pub(crate) fn list(names: &[String], limit: usize) -> String {
 /// Maps each distinct name longer than `width` to a unique label of at most `width` characters.
 ///
 /// A label normally keeps both ends of the name. Names with the same ends show the part where
-/// they differ instead, and are numbered if even that is not enough.
+/// they differ instead, and are numbered if even that is not enough. The three forms look like `web-…prod`,
+/// `…-eu-1-a…` and `…-eu-1-~2`.
 pub(crate) fn abbreviate<'a>(
     names: impl Iterator<Item = &'a str>,
     width: usize,
@@ -84,6 +86,7 @@ pub(crate) fn abbreviate<'a>(
     let mut by_ends: BTreeMap<String, Vec<&str>> = BTreeMap::new();
     let long: BTreeSet<_> = names.filter(|name| name.chars().count() > width).collect();
     for name in long {
+        // The head, the ellipsis and the tail add up to `width`.
         let head = width / 2;
         let tail = width.saturating_sub(1) / 2;
         let end = part(name, name.chars().count() - tail, tail);
@@ -115,7 +118,8 @@ pub(crate) fn abbreviate<'a>(
         }
     }
 
-    // Number the labels that are still equal.
+    // Number the labels that are still equal. The number replaces the end of a label, which could make the labels of
+    // two groups equal, so the count runs across all groups.
     let mut labels = BTreeMap::new();
     for (label, group) in by_label {
         for &name in &group {

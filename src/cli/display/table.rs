@@ -54,6 +54,7 @@ pub(crate) fn members_in_order<'a>(
         "RTT",
         "SINCE",
         "TAGS",
+        // `maintenance_column` fills in this heading if a member needs the column.
         "",
     ];
     let mut rows = vec![heading.map(str::to_owned)];

@@ -52,7 +52,7 @@ enum Keys {
     Distinct(String),
 }
 
-/// A sample of the agent's metrics.
+/// The agent's running totals of logged user events, of commits to its database, and of the time that those took.
 #[derive(Clone, Copy, Default)]
 struct Metrics {
     events: f64,
@@ -78,10 +78,10 @@ async fn load(arguments: &Arguments, client: &Client) -> Result<(), Failure> {
     let began = Instant::now();
     let end = began + Duration::from_secs(arguments.seconds);
     let tasks: Vec<_> = (0..arguments.connections)
-        .map(|number| {
+        .map(|connection| {
             let client = client.clone();
             let keys = Arc::clone(&keys);
-            tokio::spawn(async move { send(&client, &keys, number, end).await })
+            tokio::spawn(async move { send(&client, &keys, connection, end).await })
         })
         .collect();
 
@@ -128,12 +128,12 @@ impl Keys {
 }
 
 /// Sends one request after another until `end`, which keeps one connection busy.
-async fn send(client: &Client, keys: &Keys, number: u64, end: Instant) -> Tally {
+async fn send(client: &Client, keys: &Keys, connection: u64, end: Instant) -> Tally {
     let mut tally = Tally::default();
     let event = json!({"name": "charge", "payload": "{\"account\":1,\"amount\":5}"});
 
     for count in (1..).take_while(|_| Instant::now() < end) {
-        let key = keys.key(number, count);
+        let key = keys.key(connection, count);
         let request =
             Request::post("/v1/events", &event, TIMEOUT).header("Idempotency-Key", key.as_deref());
 
@@ -221,7 +221,8 @@ fn report(
     text
 }
 
-/// Checks that every request succeeded and that idempotency held.
+/// Checks that every request succeeded and that idempotency held. `events` is the number that the agent logged during
+/// the run.
 fn verify(keys: &Keys, tally: &Tally, events: f64) -> Result<(), Failure> {
     let failed = |message: String| Err(Failure::new(EXIT_FAILED, message));
     // The agent answers 201 for a new event, 200 for a repeated key, and 429 if it is overloaded.
@@ -246,6 +247,7 @@ fn verify(keys: &Keys, tally: &Tally, events: f64) -> Result<(), Failure> {
             let bodies = tally.distinct_bodies();
             failed(format!("one key produced {bodies} different responses"))
         }
+        // More logged events than accepted ones are no fault, because other clients may have sent some.
         Keys::None | Keys::Distinct(_) if (created as f64) > events => failed(format!(
             "{created} events were accepted but only {events} logged"
         )),

@@ -12,7 +12,9 @@ pub(super) struct Tally {
     pub(super) errors: u64,
     /// The cause of the first error.
     pub(super) reason: Option<String>,
+    /// The latency of each response, in microseconds.
     micros: Vec<u32>,
+    /// The hashes of the bodies. All responses to one idempotency key should have the same body.
     bodies: HashSet<u64>,
 }
 

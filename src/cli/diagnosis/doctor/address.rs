@@ -1,6 +1,7 @@
 //! Checks of the advertised addresses.
 //!
-//! The `Role` of a check says which other failures it can explain. See [`causes`](super::causes).
+//! The `Role` of a check says which other failures it can explain: those of the members, join addresses (`seeds`) or
+//! this node that it is `affecting`. The text then hides them. See [`causes`](super::causes).
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -25,6 +26,7 @@ pub(super) fn checks(facts: &Facts) -> Vec<Check> {
 fn shared_addresses(facts: &Facts) -> BTreeMap<SocketAddr, Check> {
     let mut names: BTreeMap<SocketAddr, Vec<&str>> = BTreeMap::new();
     let members = facts.table.members.iter();
+    // `should_answer` leaves out the members that have left, and failed ones that are expected to vanish.
     for member in members.filter(|member| should_answer(member)) {
         if let Some(address) = member.address {
             names.entry(address).or_default().push(&member.name);
@@ -63,10 +65,12 @@ fn own_address(facts: &Facts) -> Check {
         let remedy = "this works only if the address is forwarded to this host";
         return Check::note("address", detail, remedy);
     }
-    if facts.paths.paths.iter().any(|path| path.back) {
+    let is_reached_by_member = facts.paths.paths.iter().any(|path| path.back);
+    if is_reached_by_member {
         return Check::ok("address", detail);
     }
     let detail = format!("{detail}, not confirmed by any member");
+    // With `Fault::Alone`, this note is hidden if another failure already explains why no member has answered.
     Check::note("address", detail, "").with_role(Role::of(Fault::Alone, Subject::ThisNode))
 }
 
@@ -103,6 +107,7 @@ fn own_loopback(facts: &Facts, advertised: &SocketAddr) -> Option<Check> {
         (Fault::WrongAddress, "--advertise")
     };
     // The address explains why remote members are silent, but not a death that the cluster has reported to this node.
+    // A member that is out of sight is listed as dead only because this node has no contact with the cluster.
     let cut_off = facts.others(|member| {
         member.address.is_some_and(is_remote)
             && (member.status != "dead" || is_out_of_sight(member))

@@ -113,12 +113,13 @@ impl Check {
     pub(super) fn shown(&self) -> Option<Check> {
         match (self.follows_from, self.fault()) {
             (None, _) => Some(self.clone()),
-            // Clients notice an outage, so the operator should see it whatever its cause.
+            // Clients notice that a service or the locks are down, so the operator should see it whatever its cause.
             (Some(_), Some(Fault::Outage)) => Some(Check {
                 peer: self.peer.clone(),
                 ..Check::note(self.check, format!("as a result: {}", self.detail), "")
             }),
-            // Packet loss fails these tests at random, but a firewall or a small MTU could be present as well.
+            // Packet loss fails the tests of large datagrams and of TCP at random. A small MTU or a firewall could be
+            // present as well, so the result stays visible.
             (Some(cause), Some(Fault::Mtu | Fault::Streams))
                 if cause == ProblemKind::PacketLoss.as_str() =>
             {

@@ -12,9 +12,9 @@ use crate::cli::client::{Client, problems};
 use crate::cli::display::progress::Progress;
 
 /// Timeout of one `/v1/paths` request.
-const EXAMINATION_WAIT: Duration = Duration::from_secs(10);
+const BATCH_WAIT: Duration = Duration::from_secs(10);
 /// Maximum number of `/v1/paths` requests. Each tests a batch of members, so this is enough for a few thousand.
-const EXAMINATIONS_MAX: usize = 64;
+const BATCHES_MAX: usize = 64;
 
 /// The input to all checks.
 #[derive(Debug)]
@@ -25,13 +25,15 @@ pub(super) struct Facts {
     pub(super) own: AgentInfo,
     /// Messages rejected during the diagnosis, by reason.
     pub(super) newly_rejected: BTreeMap<String, u64>,
+    /// What the agent itself knows to be wrong.
     pub(super) problems: Vec<Problem>,
     /// The member table.
     pub(super) table: Table,
     /// Broken paths that members have reported.
     pub(super) pairs: Vec<UnreachablePair>,
-    /// The key listing or its error; `None` if encryption is off.
+    /// Which members have which gossip keys, or why that is unknown; `None` if encryption is off.
     pub(super) keys: Option<Result<Keys, Failure>>,
+    /// The results of the diagnosis.
     pub(super) paths: Paths,
 }
 
@@ -44,7 +46,7 @@ impl Facts {
         // The counters and the table are read before and after the diagnosis, to see what has changed during it.
         let before: AgentInfo = client.get("/v1/self")?;
         let earlier = client.table(0, Duration::ZERO)?;
-        let mut paths = examine(client, progress)?;
+        let mut paths = diagnose(client, progress)?;
         let table = client.table(0, Duration::ZERO)?;
         drop_stopped(&mut paths, &earlier, &table);
         let problems = problems::fetch(client)?;
@@ -103,19 +105,21 @@ impl Facts {
 }
 
 /// Repeats the diagnosis until it has covered every member, because one request tests only a batch of them.
-fn examine(client: &Client, progress: &Progress) -> Result<Paths, Failure> {
+fn diagnose(client: &Client, progress: &Progress) -> Result<Paths, Failure> {
     let mut all: BTreeMap<String, Path> = BTreeMap::new();
-    let mut examined = 0;
+    let mut batches = 0;
+    // The members with which small TCP messages pass, but full segments do not.
     let mut segments_lost = Vec::new();
     loop {
         progress.set_message(format!("probing members: {} done", all.len()));
-        let mut paths: Paths = client.get_blocking("/v1/paths", &[], EXAMINATION_WAIT)?;
-        examined += 1;
-        let asked = std::mem::take(&mut paths.paths);
-        let news = asked.len();
+        let mut paths: Paths = client.get_blocking("/v1/paths", &[], BATCH_WAIT)?;
+        batches += 1;
+        let batch = std::mem::take(&mut paths.paths);
+        let is_batch_empty = batch.is_empty();
         segments_lost.append(&mut paths.segments_lost);
-        all.extend(asked.into_iter().map(|path| (path.member.clone(), path)));
-        if news == 0 || all.len() >= paths.others || examined >= EXAMINATIONS_MAX {
+        all.extend(batch.into_iter().map(|path| (path.member.clone(), path)));
+        // `others` is the number of members to test. The last response supplies the fields that describe this node.
+        if is_batch_empty || all.len() >= paths.others || batches >= BATCHES_MAX {
             paths.paths = all.into_values().collect();
             paths.segments_lost = segments_lost;
             return Ok(paths);
@@ -136,8 +140,9 @@ pub(super) fn is_out_of_sight(member: &Member) -> bool {
 }
 
 /// Drops the results for members that have left or restarted during the test, or are ephemeral
-/// and have failed.
+/// and have failed. Their silence says nothing about the network.
 fn drop_stopped(paths: &mut Paths, before: &Table, after: &Table) {
+    // A restart raises the member's generation.
     let runs = BTreeSet::from_iter(
         before
             .members
@@ -152,6 +157,7 @@ fn drop_stopped(paths: &mut Paths, before: &Table, after: &Table) {
         .paths
         .extract_if(.., |path| !steady.contains(&*path.member))
         .count();
+    // Otherwise the dropped members would be reported as not probed.
     paths.others = paths.others.saturating_sub(dropped);
 }
 

@@ -7,7 +7,8 @@ use std::net::SocketAddr;
 /// Something that a check depends on, or that a failure affects.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) enum Subject {
-    /// This node's own condition, as opposed to its row in the member table.
+    /// This node's own condition, such as being isolated. A check that names it as a member, such as the outage of one
+    /// of its services, uses `Member` instead.
     ThisNode,
     Member(String),
     /// A join address.
@@ -20,7 +21,8 @@ impl Subject {
     }
 }
 
-/// The faults that are related to others. Causes come before their consequences.
+/// The faults that can cause others or follow from them. A cause must be declared before its consequences, which rules
+/// out cycles and gives the report its order.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) enum Fault {
     /// An address rules out all contact, because it is shared or on loopback.
@@ -50,13 +52,17 @@ pub(super) enum Fault {
     Streams,
     /// The cluster has declared this node dead for heavy packet loss.
     Evicted,
+    /// This node has not become a working member yet.
     NotJoined,
     /// This node cannot reach any peer.
     Isolated,
+    /// A member is listed as dead.
     Dead,
     /// A member responds neither over UDP nor over TCP.
     NoPath,
+    /// A member is listed as suspect.
     Suspect,
+    /// A member keeps failing and returning.
     Flapping,
     /// The agent would not start again with its present files.
     NextStart,
@@ -123,7 +129,8 @@ impl Fault {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Role {
     pub(super) fault: Fault,
-    /// The check is a mere consequence if other failures affect all of these, and there is at least one.
+    /// The check is a mere consequence if each of these is affected by a failure that is among `fault.causes()`. With
+    /// an empty list, it never is.
     pub(super) depends_on: Vec<Subject>,
     /// If the check fails, it can explain the checks that depend on these.
     pub(super) affects: Vec<Subject>,

@@ -1,7 +1,11 @@
 //! Checks of the agent's state, clock, version and keys.
 //!
 //! The `Role` of a check says which other failures can explain it, and which it can explain. See
-//! [`causes`](super::causes).
+//! [`causes`](super::causes). `Fault::Alone` marks a note that is hidden if a failure explains why this node has no
+//! peers to compare itself with. `shared` gives the wording of one line for several checks with the same result.
+//!
+//! A *seed* is a join address, `sealing` is gossip encryption, and a *stranger* is an address whose gossip the agent
+//! rejects because its encryption does not match.
 
 use super::check::Check;
 use super::facts::{Facts, is_out_of_sight};
@@ -23,7 +27,6 @@ pub(super) fn checks(facts: &Facts) -> Vec<Check> {
     all.extend(clocks(facts));
     all.extend(versions(facts));
     all.extend(keys(facts));
-    // These are the addresses whose gossip the agent rejects because their encryption does not match.
     let strangers = facts.own.sealing.strangers.iter();
     all.extend(strangers.map(|stranger| rejected_peer(stranger, facts)));
     all
@@ -54,17 +57,18 @@ fn state(facts: &Facts) -> Option<Check> {
     let health = local_health(facts.own.local_health);
     let detail = format!("{}, {health}, store ok", facts.own.readiness);
 
-    let mut failed = facts
+    let mut problem_labels = facts
         .problems
         .iter()
         .filter_map(|problem| problem.kind().map(identify));
-    failed
+    problem_labels
         .all(|(check, _)| check != "state")
         .then(|| Check::ok("state", detail))
 }
 
 /// Reports the join addresses that did not admit the agent. They fail the command only while it is not ready.
 fn joins(facts: &Facts) -> Vec<Check> {
+    // These two can differ: an agent can be ready although none of its own join addresses has admitted it.
     let has_joined = matches!(&*facts.own.readiness, "ready" | "leaving");
     let is_admitted = !facts
         .seeds(|attempt| attempt.outcome == "joined")
@@ -152,6 +156,7 @@ fn clocks(facts: &Facts) -> Vec<Check> {
 
     // With only one other member, there is no majority that tells which clock is wrong.
     let has_majority = offsets.len() > 1;
+    // This is the offset from the members' median. If it is large, this node's clock is the odd one.
     let own_skew = facts.own.clock_skew_s;
     if has_majority && is_off(own_skew) {
         let names = Vec::from_iter(wrong.iter().map(|(member, _)| *member));
@@ -301,7 +306,8 @@ fn rejected_peer(stranger: &RejectedSource, facts: &Facts) -> Check {
     let is_seed = !facts
         .seeds(|attempt| attempt.resolved == Some(address))
         .is_empty();
-    // Gossip from an unrelated cluster does not explain why this node is alone.
+    // The key explains this node's own state only if the node needs that peer: as a join address, or as a member that
+    // it has lost sight of. Any other stranger may belong to an unrelated cluster.
     let is_needed = is_seed || facts.is_at(address, is_out_of_sight);
     let role = Role::new(Fault::Key)
         .affecting([Subject::Seed(address)])

@@ -3,6 +3,8 @@
 //! The `Role` of a check says which other failures can explain it, and which it can explain. See
 //! [`causes`](super::causes). `grouped` and `shared` give the wording of one line for several members with the same
 //! result.
+//!
+//! In the agent's results, a *datagram* is UDP and a *stream* is TCP. A round-trip time is absent if no reply came.
 
 use super::check::Check;
 use super::facts::Facts;
@@ -25,11 +27,11 @@ pub(super) fn checks(facts: &Facts) -> Vec<Check> {
     for path in &facts.paths.paths {
         // A member that advertises a loopback address is already reported. Its test has reached this host instead, so
         // the result means nothing.
-        let is_cause = |problem: &Problem| {
+        let is_its_loopback = |problem: &Problem| {
             problem.kind() == Some(ProblemKind::LoopbackAddress)
                 && problem.members.contains(&path.member)
         };
-        if !facts.problems.iter().any(is_cause) {
+        if !facts.problems.iter().any(is_its_loopback) {
             all.extend(check_path(path, facts));
         }
     }
@@ -38,6 +40,7 @@ pub(super) fn checks(facts: &Facts) -> Vec<Check> {
         let check = Check::note("path", detail, "`rumord join ADDRESS` joins a cluster");
         all.push(check.with_role(Role::of(Fault::Alone, Subject::ThisNode)));
     }
+    // `others` counts all the members that should have been tested.
     let unasked = facts.paths.others.saturating_sub(facts.paths.paths.len());
     if unasked > 0 {
         let detail = format!("{unasked} members were not probed");
@@ -74,8 +77,9 @@ fn member_state(member: &Member) -> Option<Check> {
 
 /// Checks both directions of the path to one member.
 fn check_path(path: &Path, facts: &Facts) -> Vec<Check> {
-    let (datagram, stream) = (path.datagram_ms.is_some(), path.stream_ms.is_some());
-    let mut checks = match (datagram, stream) {
+    let udp_works = path.datagram_ms.is_some();
+    let tcp_works = path.stream_ms.is_some();
+    let mut checks = match (udp_works, tcp_works) {
         (false, false) => vec![no_path(path, facts)],
         (false, true) => vec![udp_blocked(path, facts)],
         (true, false) => [vec![tcp_blocked(path)], with_datagrams(path, facts)].concat(),
@@ -88,7 +92,7 @@ fn check_path(path: &Path, facts: &Facts) -> Vec<Check> {
         return vec![healthy_path(path, facts)];
     }
     // A lossy link can explain the failures only if some packets pass.
-    if datagram {
+    if udp_works {
         checks.extend(faulty_link(path, facts));
     }
     let about = |check: Check| check.about(&path.member);
@@ -128,6 +132,7 @@ fn no_path(path: &Path, facts: &Facts) -> Check {
         return Check::note("path", detail, "");
     }
     let role = role(Fault::NoPath, path);
+    // These are the addresses whose gossip the agent rejects because their encryption does not match.
     let mut strangers = facts.own.sealing.strangers.iter();
     if strangers.any(|stranger| stranger.address == *address) {
         let detail = format!("{address} uses a different encryption key");
@@ -169,15 +174,17 @@ fn udp_blocked(path: &Path, facts: &Facts) -> Check {
     let port = path.address.port();
     let own = &facts.own.name;
     let mut pairs = facts.pairs.iter();
-    let listed = pairs
+    // The agent's own probes may already have found this path to be one-way.
+    let report = pairs
         .find(|pair| pair.cause == "one-way" && pair.observer == *own && pair.subject == *peer);
     let one_way = |from: &str, to: &str| {
         format!("UDP from {from} to {to} is lost, but the reverse direction and TCP work")
     };
 
-    // If the peer's packets arrive, ours are the ones that are lost. If they do not, the agent's report of a one-way
-    // path puts the loss on the way back. Without such a report, both directions may be blocked.
-    let check = if listed.map_or(path.heard, |pair| pair.heard) {
+    // If the peer's packets arrive, ours are the ones that are lost. If they do not, but the report says that one
+    // direction works, the peer's are lost. Without such a report, both directions may be blocked.
+    let peer_packets_arrive = report.map_or(path.heard, |pair| pair.heard);
+    let check = if peer_packets_arrive {
         let remedy = format!("allow UDP port {port} in the firewalls on the path to");
         Check::fail(
             "udp",
@@ -186,7 +193,7 @@ fn udp_blocked(path: &Path, facts: &Facts) -> Check {
             format!("{remedy} {address}"),
         )
         .shared(one_way(own, "them"), format!("{remedy} them"))
-    } else if listed.is_some() {
+    } else if report.is_some() {
         let own_port = facts.paths.advertised.unwrap_or(facts.own.bound).port();
         let remedy = format!("allow UDP port {own_port} in the firewalls on the path to this host");
         Check::fail("udp", "one-way", one_way(peer, own), &remedy)
@@ -238,6 +245,7 @@ fn with_datagrams(path: &Path, facts: &Facts) -> Vec<Check> {
         let check = Check::fail("tcp", "tcp-blocked", detail, &remedy).shared(summary, remedy);
         all.push(check.with_role(role(Fault::Streams, path)));
     }
+    // A full-size datagram got no full-size reply.
     if !path.largest_answered {
         all.push(small_datagrams(path, facts));
     }
@@ -288,6 +296,7 @@ fn small_datagrams(path: &Path, facts: &Facts) -> Check {
     let largest = facts.paths.datagram_bytes;
     let passing = path.largest_bytes;
     let peer = &path.member;
+    // `passing` is the largest test datagram that reached the peer, or 0 if even the smallest, of 512 bytes, did not.
     let detail = match passing {
         0 => format!("small datagrams reach {peer}, those of 512 bytes or more do not"),
         passing if passing >= largest => format!(

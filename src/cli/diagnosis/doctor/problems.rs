@@ -2,6 +2,9 @@
 //!
 //! The agent keeps a list of what it knows to be wrong, and `doctor` also tests some of the same things itself. This
 //! module converts the rest of that list, and says which problems can explain which.
+//!
+//! A *seed* is a join address, and the *voters* are the agents that grant locks. A member is *out of sight* if it is
+//! listed as dead only because this node has no contact with its cluster.
 
 use std::net::SocketAddr;
 
@@ -118,7 +121,8 @@ fn role(problem: &Problem, facts: &Facts) -> Option<Role> {
         Kind::LoopbackAddress => Role::new(Fault::UnusableAddress).affecting(members()),
         Kind::AddressUnreachable => this_node(Fault::Unprobed),
         Kind::UdpSendsFailing => this_node(Fault::FailedSends).affecting(everybody()),
-        // A firewall also looks like loss to the agent, but explains it only if it blocks every tested path.
+        // A firewall that blocks UDP looks like packet loss to the agent. Depending on all tested members means that
+        // such a failure hides this problem only if it affects every one of them.
         Kind::PacketLoss => Role::new(Fault::PacketLoss)
             .on(facts.tested())
             .affecting([Subject::ThisNode])
@@ -130,8 +134,8 @@ fn role(problem: &Problem, facts: &Facts) -> Option<Role> {
         Kind::MemberSuspect => of_members(Fault::Suspect),
         Kind::MemberFlapping => of_members(Fault::Flapping),
         Kind::EventsStalled => of_members(Fault::Silence),
-        // A broken path is only a symptom, so it explains nothing. Path tests are attributed to the peer, so this
-        // node's own end is left out: a failure at the other end is enough to explain it.
+        // A broken path is only a symptom, so it affects nothing. It depends on its two ends, except this node: a
+        // failed test of this node's path affects only the peer, and must be enough to explain it.
         Kind::PathBroken => Role::new(Fault::Silence).on(members().filter(|end| *end != own_row)),
         Kind::VoterUnreachable => of_members(Fault::SilentVoter),
         Kind::ServiceDown => of_members(Fault::Outage),
@@ -187,7 +191,7 @@ fn convert(problem: &Problem, facts: &Facts) -> Vec<Check> {
     } = problem;
 
     let detail = match (name, problem.kind()) {
-        // The title would only repeat these.
+        // For these, the title would only repeat the detail.
         ("state" | "voter" | "events", _) | (_, Some(Kind::MemberDead | Kind::MemberSuspect)) => {
             detail.clone()
         }

@@ -24,6 +24,7 @@ pub(super) struct Report {
 
 impl Report {
     pub(super) fn new(node: &str, mut checks: Vec<Check>) -> Self {
+        // This sets `follows_from` in each check that is only a consequence of another failure.
         causes::trace(&mut checks);
         Report {
             node: node.to_owned(),
@@ -50,7 +51,8 @@ impl Report {
     /// One check for each line of the text: the faults, the notes on their consequences, and the rest.
     fn lines(&self) -> Vec<Check> {
         let mut checks = Vec::from_iter(&self.checks);
-        // Failures come first, and among them causes before consequences. The other checks keep their order.
+        // Failures come first, and among them causes before consequences, which is also the order of `Fault`. The
+        // other checks keep their order. `shown` then drops most consequences, and turns the rest into notes.
         checks.sort_by_key(|check| match check.outcome {
             Outcome::Fail => (false, check.follows_from.is_some(), check.fault()),
             Outcome::Ok | Outcome::Note => (true, false, None),
@@ -99,6 +101,7 @@ impl Report {
 fn merge_groups(checks: &[Check]) -> Vec<Check> {
     let mut groups: BTreeMap<&Group, Vec<&str>> = BTreeMap::new();
     let mut listed = BTreeSet::new();
+    // `listed` makes a member count once, even if it has several checks in one group.
     for check in checks {
         if let Some(group) = &check.group
             && let Some(peer) = check.peer.as_ref().or(check.address.as_ref())
@@ -119,6 +122,7 @@ fn merge_groups(checks: &[Check]) -> Vec<Check> {
             Some(_) => "addresses",
             None => "members",
         };
+        // The first check of a group becomes the merged line, and the later ones are dropped.
         shown.insert(group).then(|| Check {
             peer: None,
             detail: format!(
