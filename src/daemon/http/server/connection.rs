@@ -59,7 +59,7 @@ pub(crate) fn connections_max(wanted: Option<usize>, has_tls: bool) -> usize {
 pub(crate) struct Listener {
     /// Each socket comes with the `Host` headers that requests to it may have.
     pub(crate) sockets: Vec<(TcpListener, Hosts)>,
-    /// Further sockets, for configured addresses that this host has gained since the start.
+    /// Delivers sockets to add to `sockets`. A host may gain an address while the server runs.
     pub(crate) arriving: UnboundedReceiver<TcpListener>,
     pub(crate) connections_max: usize,
     pub(crate) pause_timeout: Duration,
