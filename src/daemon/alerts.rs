@@ -1,11 +1,13 @@
 //! Sends problems to the handlers and webhooks that have the kind `problem`.
 //!
-//! For each such target, an agent compares the problems that it lists with a [`ledger`] of what the target was told.
-//! The differences wait for their [`schedule`], and then enter the outbox as one [`message`].
+//! For each such *target*, an agent compares the problems that it lists with a [`ledger`] of what the target was told.
+//! The differences wait for their [`schedule`], and then enter the outbox, the stored queue of deliveries, as one
+//! [`message`].
 //!
-//! Each agent sends its own problems. Only the first three of the agents that have a target of the same name, its
-//! *candidates*, look for those of the cluster. Each waits longer than the one before, and learns by
-//! [gossip](reports) what the others have delivered. Nothing is agreed, so a message can arrive twice.
+//! Each agent sends its own problems, such as a failing disk. A problem of the cluster, such as a dead member, should
+//! be sent only once. The agents that have a target of the same name are therefore ranked, and only the first three,
+//! the target's *candidates*, look for such problems. Each waits longer than the one before, and learns by
+//! [gossip](reports) what the others have delivered. There is no consensus, so a message can still arrive twice.
 //!
 //! The end of a problem is not sent while the problem may only be hidden from this agent:
 //!
@@ -91,14 +93,16 @@ impl Alerts {
 
 struct Task {
     app: App,
+    /// The ledgers of all targets.
     records: Arc<Records>,
+    /// One for each target.
     senders: Vec<Sender>,
     own_problems: Vec<Problem>,
     /// The records as the store has them.
     saved: String,
-    /// The value of the attribute.
+    /// The last value of `Attribute::Alerts`, the reserved tag that tells the other agents what was delivered.
     published: Option<String>,
-    /// The deliveries that the outbox has refused.
+    /// The deliveries that run from memory, because the outbox could not store them.
     unstored: JoinSet<()>,
 }
 
@@ -107,6 +111,7 @@ impl Task {
         self.saved = self.app.store.load_alerts().await.unwrap_or_default();
         let names = Vec::from_iter(self.senders.iter().map(Sender::name));
         self.records.restore(&self.saved, &names);
+        // A reload has removed the last target, so only the attribute remains to be cleared.
         if self.senders.is_empty() {
             return self.publish().await;
         }
@@ -132,6 +137,7 @@ impl Task {
     /// Returns the messages that are due, each with the name of its target.
     async fn look(&mut self, tick: u32) -> Vec<(String, String)> {
         let app = &self.app;
+        // Ticks count from 1, so the first look reads them.
         if tick % TICKS_PER_IDLE_LOOK == 1 || !self.own_problems.is_empty() {
             self.own_problems = problems::of_agent(app, &*app.sampled().await).await;
             self.own_problems.retain(key::is_own);
@@ -139,12 +145,14 @@ impl Task {
 
         let view = app.view();
         let all_reports = reports::read(&view.snapshot);
+        // These are computed at most once, and only if this agent is a candidate for some target.
         let mut of_cluster = None;
         let mut messages = Vec::new();
         for sender in &mut self.senders {
             let peers = Peers::new(&all_reports, sender.name(), &view.snapshot);
             let mut listed = self.own_problems.clone();
-            if peers.turn.is_some() {
+            let is_candidate = peers.turn.is_some();
+            if is_candidate {
                 if of_cluster.is_none() {
                     of_cluster = Some(problems::all(app).await);
                 }
@@ -152,7 +160,8 @@ impl Task {
                 listed.extend(all.filter(|problem| !key::is_own(problem)).cloned());
             }
 
-            // A receiver that was down would otherwise hear of that from every candidate.
+            // Failing deliveries are a problem too, but a target is not told of its own. After an outage, it would
+            // otherwise get that message from every candidate.
             let failing = app.store.failing_calls().into_iter();
             let of_others = failing.filter(|calls| calls.target != sender.name());
             listed.extend(of_others.map(events::failing));
@@ -167,6 +176,7 @@ impl Task {
         messages
     }
 
+    /// Gossips what this agent knows to be delivered, if that has changed.
     async fn publish(&mut self) {
         let report = |sender: &Sender| -> (String, Report) {
             let report = self
@@ -200,7 +210,7 @@ impl Task {
             return;
         }
 
-        // A failing disk is itself a problem to send.
+        // The store has failed. The messages may be about just that, so they are delivered without the outbox.
         while self.unstored.try_join_next().is_some() {}
         for (name, body) in messages {
             for sender in self.senders.iter().filter(|sender| sender.name() == name) {

@@ -16,7 +16,9 @@ const NO_DATA_DIR: &str =
 /// The agent's side of `POST /v1/restart`.
 pub(super) struct Restarter {
     requests: mpsc::Receiver<RestartReply>,
+    /// Checks whether the next start would succeed.
     running: Running,
+    /// This node's services and checks, which must be saved to survive the restart.
     registry: Registry,
 }
 
@@ -40,6 +42,7 @@ impl Restarter {
                 Err(reason) => drop(reply.send(Err(reason))),
             }
         }
+        // No further request can arrive, which is no reason to stop the agent.
         std::future::pending().await
     }
 

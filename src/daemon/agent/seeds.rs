@@ -96,6 +96,7 @@ impl Follower {
     }
 }
 
+/// The state of the task behind a `Follower`.
 struct Seeds {
     node: Node,
     sources: Sources,
@@ -103,8 +104,8 @@ struct Seeds {
     printed: Vec<String>,
     /// The list that the node has.
     list: Vec<String>,
-    /// Whether the node is still waiting for the command's first result. It must then be sent the list even if that has
-    /// not changed.
+    /// Whether the node is still waiting for the command's first result. It regards its list as incomplete until it is
+    /// sent a new one, so it must be sent the list even if that has not changed.
     is_awaited: bool,
     /// The latest problem, until a run prints addresses again.
     problem: watch::Sender<Option<Problem>>,
@@ -130,43 +131,44 @@ impl Seeds {
     /// Applies the sources, and then runs the command, if any, again and again.
     async fn refresh(&mut self) -> Result<(), Stopped> {
         // Without a command, the list is already complete.
-        self.update_node(self.sources.command.is_none()).await?;
+        let is_complete = self.sources.command.is_none();
+        self.update_node(is_complete).await?;
         let mut schedule = Schedule::default();
         while let Some(command) = &self.sources.command {
             let result = command::addresses(command, TIMEOUT).await;
-            let has_run = result.is_ok();
+            let has_succeeded = result.is_ok();
             self.record(result);
             self.update_node(true).await?;
-            self.pause(&mut schedule, has_run).await?;
+            self.pause(&mut schedule, has_succeeded).await?;
         }
         Ok(())
     }
 
     /// Waits after a run until the next one is due, or peers or seeds are lost.
-    async fn pause(&self, schedule: &mut Schedule, has_run: bool) -> Result<(), Stopped> {
+    async fn pause(&self, schedule: &mut Schedule, has_succeeded: bool) -> Result<(), Stopped> {
         let random = getrandom::u32().unwrap_or_default();
-        let ran = Instant::now();
+        let ran_at = Instant::now();
         let jitter = f64::from(random) / f64::from(u32::MAX);
 
         // The node needs a moment to join the new addresses. The run is judged afterwards, so that the peers that it
         // has found count.
         tokio::time::sleep(SOON).await;
         let contact = self.contact().await?;
-        let mut is_lost = schedule.on_contact(contact);
+        let mut has_lost_contact = schedule.on_contact(contact);
         // An empty output counts as a failure only if the node has peers, because it is usual while a cluster first
         // boots.
-        schedule.on_run(has_run && (contact.peers == 0 || !self.printed.is_empty()));
+        schedule.on_run(has_succeeded && (contact.peers == 0 || !self.printed.is_empty()));
 
-        while !is_lost && let Some(left) = schedule.pause(jitter).checked_sub(ran.elapsed()) {
+        while !has_lost_contact && let Some(left) = schedule.pause(jitter).checked_sub(ran_at.elapsed()) {
             tokio::time::sleep(left.min(SOON)).await;
-            is_lost = schedule.on_contact(self.contact().await?);
+            has_lost_contact = schedule.on_contact(self.contact().await?);
         }
         Ok(())
     }
 
     async fn contact(&self) -> Result<Contact, Stopped> {
-        // `Joined` means that the member there is still running, because the node tries the address again once it is
-        // not.
+        // When a seed stops running, the node tries its address again, which replaces the outcome. An outcome that is
+        // still `Joined` therefore shows a running seed.
         let has_seed = self.node.join_attempts().await?.iter().any(|attempt| {
             matches!(attempt.outcome, Some(Ok(JoinOutcome::Joined { .. })))
                 && self.printed.contains(&attempt.address)
@@ -197,7 +199,8 @@ impl Seeds {
         }
     }
 
-    /// Lists a problem, and logs it once. The `detail` may vary between runs, and may hold secrets.
+    /// Lists a problem, and logs it once. The `detail` goes only to the log, because it may hold secrets, and may vary
+    /// between runs with the same cause.
     fn report(&self, cause: &str, consequence: &str, detail: &str) {
         let problem = Some(Problem::new(
             ProblemKind::JoinCommandFailing,

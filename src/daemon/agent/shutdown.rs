@@ -3,7 +3,8 @@
 //! The agent first notifies the cluster, then lets its clients read the result, and then closes its servers and files.
 //!
 //! It answers lookups until it exits, although `/readyz` fails. Meanwhile the Consul API refuses requests for this
-//! node. It also refuses `health/checks` if the answer would lose a service, as does the target list for Prometheus.
+//! node. Consul's `health/checks` and the target list for Prometheus are refused too if the leave would remove a
+//! service from them. Their clients then keep the last result, which is better because the service may still run.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -32,7 +33,9 @@ pub(super) struct Serving {
     pub(super) server: Option<Server>,
     /// The DNS server.
     pub(super) names: Option<JoinSet<()>>,
+    /// The cluster's services as clients read and watch them.
     pub(super) views: Arc<Views>,
+    /// This node's own services and checks.
     pub(super) registry: Registry,
     pub(super) restarter: Restarter,
     pub(super) store: Arc<SqliteStore>,
@@ -110,8 +113,8 @@ impl Serving {
         // Even after a failed departure the files are flushed, so its error waits until the end.
         let departure = self.depart(node, cause);
         let outcome = unless_forced(departure, node, &store, requests).await?;
-        // Clients that the leave has woken get time to read the services again. The departure is complete, so a second
-        // signal ends only this wait.
+        // The leave has ended the blocking queries of clients, which now get time to read the services again. The
+        // departure is complete, so a second signal ends only this wait.
         tokio::select! {
             biased;
             () = self.views.await_rereads(node) => {}
@@ -140,8 +143,8 @@ impl Serving {
     async fn depart(&self, node: &Node, cause: Cause) -> Result<Ending, RunError> {
         let limit = self.leave_timeout + LEAVE_MARGIN;
 
-        // The instances that are tied to a lock are withdrawn first. Members keep a departing agent's instances for a
-        // while, which may be longer than the lock's lease.
+        // An instance that is tied to a lock must not be listed after that lock's lease has ended. Members may keep a
+        // departing agent's instances for longer than that, so such instances are withdrawn first.
         self.registry.end_leases(node).await;
 
         match cause {
@@ -164,7 +167,7 @@ impl Serving {
 
     async fn depart_on_signal(&self, node: &Node, request: Request, limit: Duration) {
         // The local services may have got the same signal, as at a reboot. The signal is recorded, so that the next
-        // start can take that into account.
+        // start drops the non-persistent instances that have no check to show whether they still run.
         if request != Request::Restart {
             self.registry.note_termination().await;
         }
@@ -193,6 +196,7 @@ impl Serving {
         }
         drop(self.names);
 
+        // A leave overrides a restart. The next start reads this to decide what it restores.
         let departure = if is_restart && !has_left(node) {
             Departure::Restart(SystemTime::now())
         } else {
@@ -224,6 +228,7 @@ async fn unless_forced<T>(
         second = requests.forced() => second,
     };
 
+    // The exit must not wait for the disk.
     store.give_up();
     // Tasks that are still running when the runtime shuts down would report their cancellation as errors.
     let _ = tokio::time::timeout(STOP_TIMEOUT, node.stop()).await;

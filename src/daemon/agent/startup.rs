@@ -93,6 +93,7 @@ pub(super) fn restore_services(
     let dir = data_dir.map_or(Path::new(""), |dir| dir.path);
     let (mut restored, metadata) = Restored::load(&settings.tags, &definitions, data_dir)
         .map_err(|error| unusable_services(dir, &error))?;
+    // A failure to save the services is reported as a failure of the store.
     restored.failures = store.failure_report();
     Ok((restored, metadata))
 }
@@ -123,6 +124,7 @@ fn with_culprit(error: StoreError) -> StoreError {
     };
     let is_denied =
         |path: &PathBuf| access(path, Access::READ_OK | Access::WRITE_OK) == Err(Errno::ACCESS);
+    // These are SQLite's log and shared memory beside `rumord.db`, and `services.reserve` beside `services.json`.
     let mut companions = ["db-wal", "db-shm", "reserve"]
         .map(|extension| path.with_extension(extension))
         .into_iter();
@@ -143,24 +145,25 @@ fn choose_keys(
 ) -> Result<(Option<Loaded>, Option<RingFile>), RunError> {
     let given = given_keys(settings)?;
     let dir = settings.data_dir.as_deref();
-    let kept = dir.map(RingFile::of);
+    let saved_ring = dir.map(RingFile::of);
     let is_unrotated =
         |file: &RingFile| matches!(file.read(), Ok(Some(ring)) if !ring.is_rotated());
 
-    let loaded = keyring::read(given.clone(), kept.as_ref());
-    let differs = match &loaded {
+    let loaded = keyring::read(given.clone(), saved_ring.as_ref());
+    let key_file_disagrees = match &loaded {
         Ok(loaded) => loaded.as_ref().is_some_and(Loaded::has_stale_file),
         Err(error) => matches!(error, KeyringError::Conflict { .. }),
     };
 
-    // The saved keyring normally wins. The key file overrules it only if no rotation has chosen its primary key, which
-    // thus came from an earlier key file, and no known member may be using that key.
+    // The saved keyring normally wins. The key file replaces it only if both of these hold:
+    // - The keyring was never rotated, so its primary key merely came from an earlier key file.
+    // - The node knows no other member, which might still use that key.
     let knows_no_member = || {
         store.is_some_and(SqliteStore::has_forgotten_cluster)
             || dir.is_some_and(SqliteStore::knows_no_member)
     };
-    if differs && kept.as_ref().is_some_and(is_unrotated) && knows_no_member() {
-        return Ok((keyring::read(given, None)?, kept));
+    if key_file_disagrees && saved_ring.as_ref().is_some_and(is_unrotated) && knows_no_member() {
+        return Ok((keyring::read(given, None)?, saved_ring));
     }
     Ok((loaded?, None))
 }
@@ -198,6 +201,7 @@ pub(crate) fn open_store(settings: &AgentConfig) -> Result<Arc<SqliteStore>, Run
         settings.protocol.event_retention,
         settings.event_retention_size,
     );
+    // Older routine log entries need not stay in memory once they are in the database.
     store.evict_stored_entries();
     if let Some(dir) = &settings.data_dir {
         store.keep_keyring(RingFile::of(dir));

@@ -1,7 +1,10 @@
 //! What a target was told about each problem.
 //!
-//! A ledger counts the changes of each key, so an odd count means that the problem is open. Two ledgers merge by taking
-//! the higher count, in any order. An ended problem stays for a while, so that an older ledger cannot open it again.
+//! A key, such as `member-dead/n3`, names a problem. Its *sequence* counts the changes: 1 when the problem begins, 2
+//! when it ends, 3 when it returns. An odd sequence thus means that the problem is open. Two ledgers merge by taking
+//! the higher one, in any order. An ended problem stays for a while, so that an older ledger cannot open it again.
+//!
+//! A problem is either an agent's *own*, which only that agent can know of, or the *cluster's*, which several may send.
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;
@@ -14,8 +17,8 @@ use super::key::Key;
 use crate::daemon::handlers::Receipts;
 use crate::util::mutex::locked;
 
-/// The time for which an ended problem stays. It exceeds the longest pause between two attempts, in which
-/// another candidate may have delivered the same change.
+/// The time for which an ended problem stays. It exceeds the longest pause between two attempts at a delivery, so that
+/// a retry can still see that another agent has delivered the same change meanwhile.
 const ENDED_KEPT: Duration = Duration::from_hours(2);
 
 /// The latest change of a problem.
@@ -92,7 +95,7 @@ pub(super) struct Record {
     /// The changes that any agent has delivered.
     pub(super) delivered: Ledger,
     /// The later changes that this agent has put into its outbox. A restart or a change of the target forgets them, so
-    /// that those of a parked message are sent again.
+    /// that those of a *parked* message, whose attempts have all failed, are sent again.
     #[serde(skip)]
     pub(super) queued: Ledger,
 }
@@ -105,11 +108,14 @@ impl Record {
         told
     }
 
-    /// Drops the entries that are no longer needed. A key that `is_open_elsewhere` would return with the next merge.
+    /// Drops the queued changes that have been delivered, and the ends that have expired.
+    ///
+    /// A delivered end stays while its key `is_open_elsewhere`, in another agent's ledger. The next merge would
+    /// otherwise open the problem again.
     pub(super) fn prune(&mut self, is_open_elsewhere: impl Fn(&Key) -> bool) {
         let Record { delivered, queued } = self;
         queued.0.retain(|key, entry| {
-            // An expired end that the target still needs would be queued again.
+            // An expired end stays while the target believes the problem open. It would otherwise be queued again.
             let is_obsolete = entry.has_expired() && !delivered.is_open(key);
             entry.sequence > delivered.sequence(key) && !is_obsolete
         });
@@ -118,6 +124,7 @@ impl Record {
             .retain(|key, entry| !entry.has_expired() || is_open_elsewhere(key));
     }
 
+    /// Drops the delivered changes of the cluster's problems, once this agent no longer sends those.
     pub(super) fn forget_cluster(&mut self) {
         self.delivered.0.retain(|key, _| key.is_own());
     }
@@ -139,7 +146,8 @@ impl Records {
         serde_json::json!(*locked(&self.by_target)).to_string()
     }
 
-    /// Adds the `saved` records, and keeps only those of `targets`. Without them, open problems are sent again.
+    /// Adds the `saved` records, and keeps only those of `targets`. Unreadable records are ignored, which only makes
+    /// the agent send the open problems again.
     pub(super) fn restore(&self, saved: &str, targets: &[&str]) {
         let saved: BTreeMap<String, Record> = serde_json::from_str(saved).unwrap_or_default();
         for (target, saved) in saved {
@@ -159,7 +167,7 @@ impl Records {
     }
 }
 
-/// The keys and sequence numbers in the body of a delivery, unless it is about an event.
+/// The keys and sequences in the body of a delivery. Returns `None` for an event, which the same target may receive.
 fn changes_in(body: &str) -> Option<Vec<(Key, u32)>> {
     #[derive(Deserialize)]
     struct Change {

@@ -33,6 +33,7 @@ pub(super) fn ended(key: &Key, snapshot: &Snapshot) -> Option<Problem> {
     let kind = key.kind()?;
     let subject = key.subject();
     let detail = match (kind, snapshot.member(subject)) {
+        // Maintenance can end a member's problem without repairing anything, so the message names it.
         (_, Some(member)) if !kind.is_about_service() && member.maintenance_until.is_some() => {
             format!("{subject} is in maintenance")
         }
@@ -47,14 +48,16 @@ pub(super) fn ended(key: &Key, snapshot: &Snapshot) -> Option<Problem> {
     if kind.is_about_service() {
         problem.service = Some(subject.into());
     } else {
+        // The subject can name several members, as the two ends of a broken path do.
         problem.members = subject.split_terminator('/').map(String::from).collect();
     }
     Some(problem)
 }
 
 pub(super) fn body(target: &str, mut items: Vec<Item>, snapshot: &Snapshot) -> String {
+    // Open problems sort before ended ones, and urgent kinds before the others.
     items.sort_by_cached_key(|item| (item.state, item.problem.kind()));
-    let heading = format!(
+    let origin = format!(
         "Cluster {}, reported by {}",
         snapshot.cluster, snapshot.local
     );
@@ -63,7 +66,7 @@ pub(super) fn body(target: &str, mut items: Vec<Item>, snapshot: &Snapshot) -> S
         "time": timestamp(SystemTime::now()),
         "cluster": snapshot.cluster,
         "reporter": snapshot.local.as_str(),
-        "text": text(&items, heading),
+        "text": text(&items, origin),
         "problems": items,
     });
     let key = delivery_key(snapshot.node.node_id, target, body.to_string().as_bytes());
@@ -79,7 +82,7 @@ fn text(items: &[Item], origin: String) -> String {
         State::Ended if problem.detail.is_empty() => format!("Ended: {}", problem.title),
         State::Ended => format!("Ended: {} ({})", problem.title, problem.detail),
     }));
-    // The members of a partition share one description.
+    // A partition yields one item for each member, all with the same description.
     lines.dedup();
 
     if lines.len() > LINES_MAX {
@@ -87,6 +90,7 @@ fn text(items: &[Item], origin: String) -> String {
         lines.push(format!("{omitted} more are not shown"));
     }
     lines.push(origin);
+    // Text from members and checks must not create mentions or links in a chat.
     Vec::from_iter(lines.iter().map(|line| inert(line))).join("\n")
 }
 

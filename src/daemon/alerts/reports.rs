@@ -1,7 +1,10 @@
 //! What the agents tell each other about their targets, in the attribute `_rumord.alerts`.
 //!
-//! The value is a JSON object with a report for each target. Only those of candidates have any content. The ledgers of
-//! dead members count too, because all candidates may have failed at once.
+//! An attribute is a reserved tag, and a *target* is a handler or webhook that receives problems. Of the agents that
+//! have a target of the same name, the first three are its *candidates*, and send the cluster's problems.
+//!
+//! The value is a JSON object with a report for each target. Only those of candidates have any content. The reports of
+//! dead members count too: if all candidates fail at once, their successors can learn only there what was sent.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,6 +23,7 @@ const CANDIDATES: usize = 3;
 #[derive(Default, Debug, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Report {
+    /// The changes of the cluster's problems that the agent knows to be delivered.
     #[serde(skip_serializing_if = "Ledger::is_empty")]
     pub(super) delivered: Ledger,
     /// The open problems that the agent still lists.
@@ -77,7 +81,8 @@ impl<'a> Peers<'a> {
                 .filter_map(|(member, reports)| Some((*member, reports.get(target)?)))
         };
 
-        // A member in maintenance may be switched off. Hashes spread the candidates over racks, which names would not.
+        // The lowest come first. Members that are not alive rank last, and before them those in maintenance, which may
+        // be switched off. The rest are ordered by hash, because neighbouring names often share a rack.
         let order = |member: &MemberView| {
             let is_absent = member.status != Status::Alive;
             (
@@ -90,6 +95,7 @@ impl<'a> Peers<'a> {
         let ahead = peers().filter(|(member, _)| Some(order(member)) < own);
         let ahead = ahead.take(CANDIDATES).count();
 
+        // An agent without the whole member table cannot judge the cluster's problems.
         let is_candidate = ahead < CANDIDATES && snapshot.view() == ClusterView::Whole;
         Peers {
             reports: peers()
@@ -99,6 +105,7 @@ impl<'a> Peers<'a> {
         }
     }
 
+    /// Whether another member's ledger has the problem as open.
     pub(super) fn has_open(&self, key: &Key) -> bool {
         self.reports
             .iter()

@@ -1,4 +1,8 @@
 //! Decides when the changes of problems are sent. Times are durations since the task's start.
+//!
+//! A change is the beginning or the end of a problem. It is sent once it has lasted, together with the changes that are
+//! close to it. Up to three agents, the *candidates*, may send a problem of the cluster. They take turns: each waits
+//! longer than the one before, whose delivery normally makes its own unnecessary.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -9,7 +13,7 @@ use super::key::Key;
 
 /// Changes that are this close share a message.
 const GROUP_WINDOW: Duration = Duration::from_secs(15);
-/// A problem that is missing from only one look has not ended.
+/// The time for which an end must last. The agent looks at the problems this often, so two looks must agree.
 const END_AFTER: Duration = Duration::from_secs(5);
 /// The time that each candidate leaves to the one before it. The third then sends within a minute.
 const TURN: Duration = Duration::from_secs(25);
@@ -28,13 +32,16 @@ pub(super) type Change = (Key, State);
 pub(super) struct Schedule {
     /// The time for which a problem must last.
     after: Duration,
+    /// The time since which each change has been unsent without interruption.
     first_seen: BTreeMap<Change, Duration>,
 }
 
 /// The times of one change, which include the wait for earlier candidates.
 #[derive(Clone, Copy)]
 struct Times {
+    /// When this agent's turn for the change began.
     began: Duration,
+    /// When the change has lasted long enough to be sent.
     ready: Duration,
 }
 
@@ -62,7 +69,8 @@ impl Schedule {
         let Some(first) = times.iter().min_by_key(|times| times.ready) else {
             return Vec::new();
         };
-        // The first change waits until all of its window have appeared and are ready.
+        // The message waits for one window after the first change began, so that related changes can appear. It also
+        // waits for every change that becomes ready within one window of the first.
         let ready_times = times.iter().map(|times| times.ready);
         let send_at = ready_times
             .filter(|&ready| ready <= first.ready + GROUP_WINDOW)
@@ -78,6 +86,7 @@ impl Schedule {
 
     fn times(&self, change: &Change, turn: u32) -> Times {
         let (key, state) = change;
+        // No other agent sends this agent's own problems, so those need no turn.
         let wait = if key.is_own() {
             Duration::ZERO
         } else {
@@ -95,7 +104,7 @@ impl Schedule {
         Times { began, ready }
     }
 
-    /// The times at which more urgent problems of the same subject began.
+    /// The times at which more urgent problems of the same service or member began. A lower kind is more urgent.
     fn worse_than(&self, key: &Key) -> impl Iterator<Item = Duration> {
         let worse = self.first_seen.iter().filter(move |((other, state), _)| {
             *state == State::Open && other.subject() == key.subject() && other.kind() < key.kind()

@@ -1,4 +1,8 @@
-//! Finds what one target has not been told yet.
+//! Finds what one target, a handler or webhook that receives problems, has not been told yet.
+//!
+//! A `Ledger` says which problems the target believes to be open. Every agent sends its own problems, but only the
+//! target's *candidates*, up to three agents, send those of the cluster. `Peers::turn` is set if this agent is one.
+//! Candidates gossip their ledgers in a `Report`, so that they do not repeat each other's messages.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -19,7 +23,7 @@ use crate::telemetry::incidents::{Incidents, RESTART_TIME};
 
 /// The time for which a former candidate keeps its ledger, so that its successor can copy it.
 const HANDOVER: Duration = Duration::from_secs(60);
-/// Further problems wait until others have ended. This bounds the attribute and the body.
+/// Further problems wait until others have ended. This bounds the size of the gossiped report and of a message.
 const PROBLEMS_MAX: usize = 1000;
 
 pub(super) struct Sender {
@@ -57,7 +61,8 @@ impl Sender {
     ) -> Option<String> {
         let snapshot = &view.snapshot;
 
-        // A former candidate whose outbox has a message must still learn whether another has delivered it.
+        // A candidate learns what the others have delivered. So does a former one that has a message queued, which may
+        // have become redundant. Any other agent drops the cluster's entries once a successor could have copied them.
         if peers.turn.is_some() || !record.queued.of_cluster().is_empty() {
             self.candidate_at = now;
             for (_, report) in &peers.reports {
@@ -91,6 +96,8 @@ impl Sender {
         (!items.is_empty()).then(|| message::body(self.name(), items, snapshot))
     }
 
+    /// What the other agents need to know: the cluster's delivered changes, and the open problems that this agent still
+    /// sees.
     pub(super) fn report(&self, record: &Record) -> Report {
         let delivered = record.delivered.of_cluster();
         let listed = delivered
@@ -102,6 +109,7 @@ impl Sender {
         }
     }
 
+    /// Replaces `current` with the `listed` problems that concern this target.
     fn update_current(
         &mut self,
         listed: Vec<Problem>,
@@ -109,7 +117,8 @@ impl Sender {
         view: &View,
         incidents: &Incidents,
     ) {
-        // A restart excuses a member's failing checks for a minute, but does not repair them.
+        // A restarting member's failing checks are not listed for a minute, although nothing has repaired them. Its
+        // open problems are therefore carried over, so that they do not seem to end.
         let is_restarting = |name: &String| {
             name.parse()
                 .is_ok_and(|name| incidents.is_restarting(&name))
@@ -128,7 +137,8 @@ impl Sender {
         self.current.extend(open.into_iter().chain(new));
     }
 
-    /// Whether the target's filter takes `problem`. The key makes `member-dead` select the members of a partition too.
+    /// Whether the target's filter takes `problem`. The kind in the key counts too: a partition has `member-dead` keys,
+    /// so a filter for `member-dead` also selects it.
     fn selects(&self, key: &Key, problem: &Problem, view: &View) -> bool {
         let names = [
             problem.kind.as_str(),
@@ -149,11 +159,12 @@ impl Sender {
                 .into_iter()
                 .any(|name| self.recipient.target.filter.takes(&subject(name)))
         };
+        // A filter can require tags. A problem that names no member is judged by those of this agent.
         if problem.members.is_empty() {
             return takes(view.snapshot.local.as_str());
         }
 
-        // A service's problem names only the host of its worst instance.
+        // A service's problem names only the host of its worst instance, so the other failing hosts are tried too.
         let table = ServiceTable::of(view);
         let instances = problem
             .service
@@ -164,13 +175,15 @@ impl Sender {
             || failing.any(|instance| takes(instance.host.member.name.as_str()))
     }
 
+    /// The problems that have begun or ended since the target was `told`.
     fn unsent(&self, now: Duration, told: &Ledger, peers: &Peers<'_>, view: &View) -> Vec<Change> {
         let begun = self.current.keys().filter(|key| !told.is_open(key));
 
         let listed_elsewhere = peers.listed();
-        let can_tell = |key: &Key| {
+        // A problem's absence proves its end only if this agent would otherwise see it. The agent must be looking for
+        // it, know its kind (a newer release may have sent it), and have run long enough for it to appear.
+        let would_see = |key: &Key| {
             let is_looking = key.is_own() || peers.turn.is_some();
-            // Some problems appear only a while after a start.
             is_looking
                 && key.kind().is_some()
                 && now > RESTART_TIME
@@ -178,7 +191,7 @@ impl Sender {
         };
         let is_gone =
             |key: &Key| !self.current.contains_key(key) && !listed_elsewhere.contains(key);
-        let ended = told.open_keys().filter(|key| can_tell(key) && is_gone(key));
+        let ended = told.open_keys().filter(|key| would_see(key) && is_gone(key));
 
         let begun = begun.map(|key| (key.clone(), State::Open));
         begun

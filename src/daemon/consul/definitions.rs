@@ -118,7 +118,9 @@ fn check(mut fields: Fields, source: Source) -> Result<Check, String> {
 fn check_spec(fields: &mut Fields) -> Result<CheckSpec, String> {
     let command: Option<Vec<String>> = fields.take("Args")?.or(fields.take("ScriptArgs")?);
     let default_timeout = command.as_ref().map(|_| COMMAND_TIMEOUT.to_owned());
+    // These are accepted, but have no effect.
     fields.ignore(&["FailuresBeforeWarning", "OutputMaxSize", "Shell"]);
+    // The second argument of `duration` is a minimum, to which a shorter value is raised.
     Ok(CheckSpec {
         id: fields.take("CheckID")?.or(fields.take("ID")?),
         name: fields.take("Name")?,

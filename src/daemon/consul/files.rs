@@ -77,6 +77,7 @@ pub(crate) fn read(
 /// Adds a definition from the file `path`.
 pub(crate) fn add(path: &Path, entry: &Entry, raw: &mut RawSettings) -> Result<(), SettingsError> {
     let invalid = |problem: &String| SettingsError::file(path.into(), problem);
+    // A parsed definition has no line number, so errors point to the start of the file.
     let place = Location::Line(path.into(), 1);
     match entry.content.as_ref().map_err(invalid)? {
         Content::Service(definition) => {

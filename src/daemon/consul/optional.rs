@@ -1,12 +1,16 @@
 //! Adds those of Consul's service and check definitions that are usable to the settings, and records the others as
 //! *skipped*.
 //!
-//! A directory may be shared with Consul, so none of its HCL files may stop an agent.
+//! A directory may be shared with Consul, so none of its HCL files may stop an agent. Those files are read last.
 //!
-//! A directory's HCL files are read last. An instance is critical if all of its checks are skipped. A skipped
-//! check belongs to the instance that it names, or else to those in its file. A file that cannot be parsed is
-//! searched for `service_id`, and one that cannot be read makes no instance critical. A check of an instance
-//! that is registered over HTTP is skipped only while that instance is absent.
+//! An instance whose checks are all skipped must not pass as healthy. Its lower-case ID is therefore added to
+//! `with_skipped_checks`, which makes it critical while it has no check. The instance is found as follows:
+//!
+//! - A skipped check belongs to the instance that it names, or else to those in its file.
+//! - A file that cannot be parsed is searched for `service_id`.
+//! - A file that cannot be read makes no instance critical.
+//!
+//! A check of an instance that is registered over HTTP is skipped only while that instance is absent.
 //!
 //! In a `--config` directory, the agent also skips repeated IDs, and HCL files that it cannot parse. A reload fails if
 //! it would skip anything new, so an instance that a client registers over HTTP must exist before the reload that adds
@@ -34,12 +38,12 @@ impl RawSettings {
     /// Adds those of `entries` that are valid together with the present settings.
     pub(crate) fn add_usable(&mut self, entries: Vec<(&Path, Entry)>) {
         let mut services = Vec::new();
-        let mut others = Vec::new();
+        let mut separate_checks = Vec::new();
         let mut splits = 0;
         for (path, entry) in entries {
             match &entry.content {
                 Ok(Content::Service(_)) => services.push((path, entry)),
-                Ok(Content::Check(_)) => others.push((path, entry)),
+                Ok(Content::Check(_)) => separate_checks.push((path, entry)),
                 Err(problem) => {
                     let error = SettingsError::file(path.into(), problem);
                     self.skip(path, &entry.label, entry.checks_of.as_deref(), error);
@@ -48,15 +52,15 @@ impl RawSettings {
         }
         // An earlier file's check may belong to a service that is added only now. Such checks are set aside meanwhile,
         // so that they do not fail the validation of the services.
-        let defined = self.definitions.clone();
-        let has_owner = |id: &String| defined.service(id).is_some();
+        let earlier = self.definitions.clone();
+        let has_owner = |id: &String| earlier.service(id).is_some();
         self.definitions
             .checks
             .retain(|(service, _)| service.as_ref().is_none_or(has_owner));
         self.add_by_halves(&services, &mut splits);
-        self.definitions.checks = defined.checks;
-        self.drop_checks_of_skipped_services(&mut others);
-        self.add_by_halves(&others, &mut splits);
+        self.definitions.checks = earlier.checks;
+        self.drop_checks_of_skipped_services(&mut separate_checks);
+        self.add_by_halves(&separate_checks, &mut splits);
     }
 
     /// One message per definition that is skipped, or that depends on a registration over HTTP.
@@ -67,7 +71,7 @@ impl RawSettings {
 
     /// Drops the checks of skipped services, both from the definitions so far and from the `pending` entries.
     fn drop_checks_of_skipped_services(&mut self, pending: &mut Vec<(&Path, Entry)>) {
-        // This includes the services that a flag defines.
+        // `apply` builds the whole configuration, so `defined` also has the services that a flag defines.
         let Ok(Ok(defined)) = self.apply().map(|applied| applied.all_definitions()) else {
             return;
         };
@@ -198,6 +202,7 @@ impl RawSettings {
 
     /// Records a file that cannot be parsed. Its text may still show whose checks it contains.
     pub(crate) fn skip_file(&mut self, path: &Path, text: &str, error: SettingsError) {
+        // This matches `service_id = "web"` and `"ServiceID": "web"`, unless a `#` precedes it on its line.
         let owner = Regex::new(r#"(?im)^[^#\n]*?service_?id"?\s*[=:]\s*"?([^"\s,]+)"#);
         let owner = owner.expect("the pattern is valid");
         let owners = owner
@@ -206,6 +211,7 @@ impl RawSettings {
         self.skip(path, WHOLE_FILE, owners, error);
     }
 
+    /// Records that the definition `label` is skipped. `checks_of` are the instances that lose checks with it.
     fn skip<'a>(
         &mut self,
         path: &Path,

@@ -1,10 +1,13 @@
-//! Converts the options of a Consul agent.
+//! Converts the *options* of a Consul agent to rumord's *settings*, for `rumord config import`.
 //!
 //! Each option is converted (`set`), dropped with a note (`skip`), or left undecided (`refuse`). An undecided option
 //! keeps the agent from starting until the operator has resolved it, so an import never opens what Consul had closed.
 //!
-//! A disabled port or an empty `client_addr` becomes `off`. A template that names one interface or network becomes that
-//! interface or network. With `GetPrivateInterfaces`, only a private network does. The following are left undecided:
+//! `set` takes the option, the setting that it becomes, and the value.
+//!
+//! A disabled port or an empty `client_addr` becomes `off`. An address may be a go-sockaddr template, such as
+//! `{{ GetInterfaceIP "eth0" }}`. One that names one interface or network becomes that interface or network. With
+//! `GetPrivateInterfaces`, only a private network does. The following are left undecided:
 //!
 //! - A `data_dir` that the import may not read, and that may thus hold a keyring.
 //! - DNS with ACLs, unless the default policy is `allow`. If the files set none, `allow` is assumed only for
@@ -111,8 +114,8 @@ impl Import {
     pub(crate) fn convert_consul(&mut self, mut options: Options) {
         // An empty `client_addr` turns the servers off. Other empty values select the default.
         options.retain(|option, value| option == "client_addr" || !is_empty(value));
-        // Files with only definitions must not get the defaults below, so that they can be merged with any other
-        // settings.
+        // Files that only define services and checks have no options. They must not get the defaults below, so that the
+        // result can be merged with any other settings.
         if options.is_empty() {
             return;
         }
@@ -132,8 +135,8 @@ impl Import {
             }
         }
 
-        // Each step removes the options that it has converted. HTTPS may use the same certificates as the checks, so
-        // their options stay until the listeners are done.
+        // Each step removes the options that it has converted. The exception is `check_files`, the options that name
+        // the certificates of checks. HTTPS may use them too, so they stay until the listeners are done.
         let check_files = self.convert_check_tls(&mut options);
         let access = self.convert_credentials(&mut options);
         self.convert_listeners(&mut options, &access);
@@ -178,8 +181,8 @@ impl Import {
             ("dns_config.a_record_limit", Value::Number(count)) => {
                 self.set(option, "dns_max_addresses", &count.to_string())
             }
-            // rumord sends as many records as fit. That needs a decision only if Consul was set to send fewer than by
-            // default, and `a_record_limit` does not apply instead.
+            // rumord sends as many records as fit, so this limit is dropped if it is at least Consul's default, or if
+            // `a_record_limit` has set a limit. Otherwise it reaches `known::decision` below.
             ("dns_config.udp_answer_limit", _)
                 if value.as_u64() >= Some(UDP_ANSWERS)
                     || self.settings.contains_key("dns_max_addresses") => {}

@@ -122,7 +122,7 @@ impl Requests {
         Arc::clone(&self.reloads)
     }
 
-    /// Waits for the next shutdown request.
+    /// Waits for the next shutdown request. A SIGHUP is passed to `reloads` only during such a wait.
     pub(crate) async fn next(&mut self) -> Request {
         let request = self.receive().await;
         self.asked = true;
@@ -137,11 +137,11 @@ impl Requests {
     /// Waits for a signal that follows an earlier request, which forces the shutdown.
     pub(crate) async fn forced(&mut self) -> Request {
         loop {
-            let again = self.asked;
+            let was_asked = self.asked;
             match self.next().await {
                 // A closed stdin never forces a shutdown.
                 Request::StdinEnded => {}
-                signal if again => return signal,
+                signal if was_asked => return signal,
                 _ => {}
             }
         }

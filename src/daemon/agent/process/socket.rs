@@ -36,7 +36,7 @@ type Request = [u8; 7];
 pub(crate) const RELOAD: &Request = b"reload\n";
 /// Asks for the [`Location`].
 pub(crate) const LOCATE: &Request = b"locate\n";
-/// The variable with the socket's path.
+/// The variable with the path of a further socket, beside those of `default_paths`. The systemd unit sets it.
 pub(crate) const VARIABLE: &str = "RUMORD_RELOAD_SOCKET";
 /// Maximum time to wait for a client.
 const CLIENT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -51,7 +51,8 @@ pub(crate) struct Location {
     pub(crate) http: Vec<std::net::SocketAddr>,
     /// The agent's certificate and its first token with full rights.
     pub(crate) login: Login,
-    /// The token that the agent makes at its start, which allows reads and changes of keys and voters.
+    /// The token that the agent makes at its start. It allows reads, and changes to the gossip keys and to the voters,
+    /// which are the agents that grant locks.
     pub(crate) admin_token: Option<Zeroizing<String>>,
 }
 
@@ -160,30 +161,31 @@ impl Server {
         tasks
     }
 
+    /// Binds the sockets that a command finds from the agent's `--config` alone. See `default_paths`.
     fn bind_default(&self, settings: &AgentConfig) -> Vec<Listener> {
         if self.config.is_empty() || settings.http.is_off() {
             return Vec::new();
         }
         let dir = user_directory();
         create_user_directory();
-        let bound = self.http.borrow().clone();
-        // An optional address may be bound only later, but its port is already known.
+        let addresses = self.http.borrow().clone();
+        // An optional address, written with a final `?`, may be bound only later, but its port is already known.
         let optional = settings
             .http
             .optional
             .iter()
             .filter_map(|address| address.port());
-        let ports = bound.iter().map(|address| address.port()).chain(optional);
+        let ports = addresses.iter().map(|address| address.port()).chain(optional);
         let ports = ports.map(|port| settings.origin.overrides_http.then_some(port));
         let paths = BTreeSet::from_iter(ports.flat_map(|port| default_paths(&self.config, port)));
-        let bound = Vec::from_iter(paths.iter().flat_map(|path| bind(path)));
-        if bound.is_empty() {
+        let listeners = Vec::from_iter(paths.iter().flat_map(|path| bind(path)));
+        if listeners.is_empty() {
             let dir = dir.display();
             tracing::info!(%dir, "cannot listen for local commands, so they read the settings instead");
         } else {
             remove_abandoned(&dir);
         }
-        bound
+        listeners
     }
 
     async fn serve(self: Arc<Self>, listener: Listener) {
@@ -212,6 +214,7 @@ impl Server {
         let reply = match &request {
             RELOAD => match self.reloads.request().await {
                 Some(result) => serde_json::to_vec(&result)?,
+                // The agent is stopping.
                 None => return Ok(()),
             },
             LOCATE => serde_json::to_vec(&Location {

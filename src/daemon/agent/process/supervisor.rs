@@ -33,7 +33,8 @@ pub(crate) struct Supervisor {
     socket: Option<(UnixDatagram, SocketAddr)>,
     /// The interval between watchdog pings.
     ping_interval: Option<Duration>,
-    /// State notifications still to be sent. The manager would kill the agent if one were lost.
+    /// State notifications, such as `READY=1`, whose send has failed. They are retried, because the manager kills an
+    /// agent that does not report in time.
     unsent: Mutex<VecDeque<String>>,
     /// Whether the last send failed, so that an outage is logged once.
     failed: AtomicBool,
@@ -67,11 +68,11 @@ impl Supervisor {
             Some(_) => number(WATCHDOG_PROCESS) == Some(process.into()),
             None => true,
         };
-        let length = number(WATCHDOG_TIMEOUT).filter(|&length| ours && length > 0);
+        let timeout_us = number(WATCHDOG_TIMEOUT).filter(|&micros| ours && micros > 0);
         Supervisor {
             socket,
             // Half the timeout, as sd_watchdog_enabled(3) recommends.
-            ping_interval: length.map(|length| Duration::from_micros(length) / 2),
+            ping_interval: timeout_us.map(|micros| Duration::from_micros(micros) / 2),
             unsent: Mutex::default(),
             failed: AtomicBool::new(false),
             problem: Mutex::default(),
@@ -148,9 +149,9 @@ impl Supervisor {
             return true;
         };
         let sent = socket.send_to_addr(message.as_bytes(), manager);
-        let failed = self.failed.swap(sent.is_err(), Ordering::Relaxed);
+        let had_failed = self.failed.swap(sent.is_err(), Ordering::Relaxed);
         if let Err(error) = &sent
-            && !failed
+            && !had_failed
         {
             tracing::warn!(notification = message, %error, "cannot notify the service manager");
         }

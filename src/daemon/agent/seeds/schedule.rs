@@ -2,6 +2,13 @@
 //!
 //! The command runs often while the node is alone, and ever more rarely once it has peers. A *seed* is a member at one
 //! of the command's addresses.
+//!
+//! | Peers | Last run | Pause, before jitter |
+//! |---|---|---|
+//! | None | Succeeded | 5 s |
+//! | None | Failed | 5 s, doubling up to 30 s |
+//! | Some | Succeeded | 30 s, doubling up to an hour |
+//! | Some | Failed | 30 s, doubling up to 5 minutes |
 
 use std::time::Duration;
 
@@ -22,9 +29,9 @@ pub(super) struct Schedule {
     successes: u32,
     /// Failed runs in a row.
     failures: u32,
-    /// The most peers since the last loss.
+    /// The highest number of peers since `on_contact` last started over.
     peers_max: usize,
-    /// Whether one of the command's addresses has led to a member since the last loss.
+    /// Whether the previous `Contact` had a seed.
     has_had_seed: bool,
 }
 

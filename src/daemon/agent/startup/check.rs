@@ -23,7 +23,8 @@ const TIMEOUT: Duration = Duration::from_secs(15);
 
 type Step = fn(&AgentConfig) -> Result<(), RunError>;
 
-/// The steps that depend only on the settings and the files that they name.
+/// The steps that depend only on the settings and the files that they name: HTTP writes, credentials and certificates,
+/// service definitions, and gossip keys.
 const FILE_STEPS: [Step; 4] = [
     |config| decide_writes(config).map(drop),
     |config| {
@@ -65,7 +66,7 @@ pub(crate) struct Running {
     pub(crate) data_dir: Option<PathBuf>,
     gossip: SocketAddr,
     bound: Addresses,
-    /// Locked during a check, whose sockets would conflict with those of another.
+    /// Locked during a check. A check binds the configured ports, so two at once would make each other fail.
     checking: Arc<Mutex<()>>,
 }
 
@@ -104,11 +105,12 @@ impl Running {
         let _turn = locked(&self.checking);
         if let Some(dir) = &config.data_dir {
             let real = |dir: &Path| dir.canonicalize().ok();
-            SqliteStore::check_access(dir, real(dir) == self.data_dir.as_deref().and_then(real))?;
+            let is_own = real(dir) == self.data_dir.as_deref().and_then(real);
+            SqliteStore::check_access(dir, is_own)?;
         }
         require_key(config)?;
         problems(config).next().map_or(Ok(()), Err)?;
-        // The sockets stay open together, so that they can conflict with each other.
+        // The HTTP and DNS sockets stay open while gossip is checked, which reveals two settings with the same port.
         let holds = |address, error: &io::Error| self.holds(address, error);
         let _sockets = Listeners::check(config, &holds)?;
         Ok(config.gossip.check(&config.join, holds)?)
@@ -127,8 +129,8 @@ impl Running {
         let is_covered = own
             .iter()
             .any(|listener| listener.ip().is_unspecified() || listener.ip() == address.ip());
-        // A new wildcard collides with this agent's narrower sockets. They explain the error only if the port has no
-        // further listeners, which would belong to another program.
+        // After a change from `127.0.0.1:80` to `0.0.0.0:80`, the new wildcard collides with this agent's old socket.
+        // That explains the error only if the port has no further listeners, which would belong to another program.
         let is_widened = address.ip().is_unspecified() && !own.is_empty();
         error.kind() == io::ErrorKind::AddrInUse
             && (is_covered || (is_widened && listen::tcp_listeners(address).len() <= own.len()))

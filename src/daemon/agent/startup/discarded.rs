@@ -1,7 +1,7 @@
 //! Lists the damaged files that the agent has moved aside or truncated.
 //!
 //! The files themselves are the record. The problem therefore outlasts a restart, and an operator ends it by
-//! removing them.
+//! removing them. Each is named `NAME.damaged-SECONDS`, with the Unix time at which it was discarded.
 
 use std::fs;
 use std::path::Path;

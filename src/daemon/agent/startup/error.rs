@@ -119,7 +119,8 @@ impl RunError {
         }
     }
 
-    /// Whether a file could not be read. The agent may run as another user, who can read it.
+    /// Whether a file could not be read. `rumord config check` ignores such errors, because the agent may run as
+    /// another user, who can read the file.
     pub(crate) fn is_about_access(&self) -> bool {
         match self {
             RunError::Credentials(error) | RunError::Keys(KeyringError::Unread(error)) => {
@@ -129,8 +130,8 @@ impl RunError {
         }
     }
 
-    /// Whether a file or directory is unavailable for a reason that may pass, although the error
-    /// has the exit code of a bad configuration.
+    /// Whether a file or directory may be only temporarily unavailable, as when its volume is not mounted yet. Under a
+    /// service manager, the agent then replaces `exit_code` with a code that causes a retry.
     pub(crate) fn is_unavailable(&self) -> bool {
         match self {
             RunError::Credentials(error) | RunError::Keys(KeyringError::Unread(error)) => {

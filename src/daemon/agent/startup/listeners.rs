@@ -1,11 +1,10 @@
 //! Binds the addresses of the HTTP and DNS servers, including those that appear after the start.
 //!
-//! The `ready` line shows only the addresses that exist at the start, with the optional ones last.
+//! An *optional* address, written with a final `?`, need not exist at the start. It may name an interface or a network.
+//! The agent's `ready` line shows only the addresses that exist at the start, with the optional ones last.
 //!
 //! A list with both `0.0.0.0` and `[::]` also works on a host without IPv6. Once an optional address is bound, the
 //! agent ignores changes of its interface, except that it adds an IPv4 address that arrives after an IPv6 one.
-//!
-//! An *optional* address, written with a final `?`, need not exist at the start. It may name an interface or a network.
 
 use std::io;
 use std::net::SocketAddr;
@@ -27,7 +26,7 @@ use crate::util::task::SpawnBoxed;
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Tells whether an error in binding an address is expected. A check of the next start excuses the ports that the
-/// running agent holds.
+/// running agent holds. A real start excuses nothing, and passes `|_, _| false`.
 type Excuse<'a> = &'a dyn Fn(SocketAddr, &io::Error) -> bool;
 
 /// The sockets of the HTTP and DNS servers. More arrive until this is dropped.
@@ -114,7 +113,8 @@ impl Server for dns::Sockets {
 struct Binder<S> {
     sockets: UnboundedSender<S>,
     bound: watch::Sender<Vec<SocketAddr>>,
-    /// The addresses of the settings, as far as they could be resolved at the start.
+    /// The addresses of the settings, as far as they could be resolved at the start. If they include `0.0.0.0`, a
+    /// socket for `[::]` on the same port must leave IPv4 to that one.
     configured: Vec<SocketAddr>,
     /// The optional addresses that are not served yet.
     missing: Vec<AddressSpec>,
@@ -145,6 +145,7 @@ impl<S: Server> Binder<S> {
     }
 
     fn bind(&self, address: SocketAddr, excuse: Excuse<'_>) -> io::Result<()> {
+        // An earlier socket may have this address already, or a wildcard that covers it.
         let serves = |&bound: &SocketAddr| bound == address || includes(bound, address);
         if self.bound.borrow().iter().any(serves) {
             return Ok(());
@@ -157,6 +158,7 @@ impl<S: Server> Binder<S> {
                 let _ = self.sockets.send(socket);
                 Ok(())
             }
+            // `[::]` is left out on a kernel without IPv6.
             Err(error) if endpoint.is_unsupported_wildcard(&error) || excuse(address, &error) => {
                 Ok(())
             }

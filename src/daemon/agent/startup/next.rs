@@ -21,13 +21,14 @@ use crate::store::keyring_file::RingFile;
 use crate::system::files::is_special;
 use crate::util::mutex::locked;
 
-/// The longest wait of a reader. After that, it gets the previous result.
+/// The longest time that a request waits for a check. After that, it gets the previous result.
 const WAIT_MAX: Duration = Duration::from_secs(1);
 /// A result is reused for this multiple of the time that its check took, so that constant polling keeps a thread busy
 /// for only about 5 % of the time. `PAUSE_MAX` keeps the result of a slow check from getting old.
 const PAUSE_FACTOR: u32 = 20;
 const PAUSE_MAX: Duration = Duration::from_secs(10);
 
+/// The source of these problems.
 #[derive(Clone)]
 pub(crate) struct NextStart(Arc<Parts>);
 
@@ -66,6 +67,7 @@ impl NextStart {
             Some(_) => parts.node.keyring().await.ok(),
             None => None,
         };
+        // The closure takes the lock on `due`, so no second check starts even if this request stops waiting.
         let check = move || {
             *locked(&parts.latest) = parts.find(ring.as_deref());
             *due = Instant::now() + PAUSE_MAX.min(began.elapsed() * PAUSE_FACTOR);
@@ -91,6 +93,7 @@ impl Parts {
         let obstacle = match self.read_next() {
             Ok(None) => None,
             Ok(Some(next)) => {
+                // `link` refers to the Consul files from which the settings were imported.
                 all.extend(self.settings.link.outdated_import(&next.link.found));
                 self.obstacle(&next, ring)
             }
@@ -146,6 +149,7 @@ impl Parts {
             return Some((ProblemKind::StartBlocked, error.to_string()));
         }
 
+        // The process would start. It remains to compare its configured keys with `ring`, which the cluster uses now.
         let (source, given) = super::given_keys(next).ok()??;
         let mismatch = key_file::mismatch(source, &given, ring?)?;
         let is_saved = next

@@ -19,7 +19,7 @@ use crate::util::{text, value};
 /// The unread fields of a JSON object. Every error starts with the path of its field.
 #[derive(Default)]
 pub(crate) struct Fields {
-    /// Empty, or ends with a dot.
+    /// The path of this object in errors, such as `Checks[0].`. It is empty at the top level.
     prefix: String,
     unread: Map<String, Value>,
 }
@@ -123,7 +123,7 @@ impl Fields {
         Ok(self.take(name)?.unwrap_or(false))
     }
 
-    /// Reads a Go duration or a number of nanoseconds, raises it to `min` and formats it.
+    /// Reads a Go duration or a number of nanoseconds, raises it to `min` and formats it. Zero counts as absent.
     pub(super) fn duration(&mut self, name: &str, min: Duration) -> Result<Option<String>, String> {
         let duration = match self.remove(name) {
             None => return Ok(None),
@@ -240,6 +240,7 @@ fn is_named(key: &str, name: &str) -> bool {
     letters.map(lower).eq(name.bytes().map(lower))
 }
 
+/// Finds the first non-empty string in `value` whose field is called `name`. `key` is the field of `value` itself.
 fn search<'a>(key: &str, value: &'a Value, name: &str) -> Option<&'a str> {
     match value {
         Value::Object(fields) => fields
@@ -269,6 +270,7 @@ fn is_empty(value: &Value) -> bool {
         Value::Bool(flag) => !flag,
         Value::Number(number) => number.as_u64() == Some(0),
         Value::String(text) => text.is_empty(),
+        // `[{}]` is HCL's way to write `{}`, whereas `[""]` is a list with one value.
         Value::Array(items) => items.iter().all(|item| item.is_object() && is_empty(item)),
         Value::Object(fields) => fields.is_empty(),
     }

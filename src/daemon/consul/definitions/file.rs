@@ -51,7 +51,7 @@ impl Entry {
         Vec::new()
     }
 
-    /// The effect of leaving it out, if it is a `connect` block.
+    /// A warning for the operator, if this entry is a `connect` block, Consul's service mesh, that an import dropped.
     pub(crate) fn mesh_warning(&self) -> Option<&str> {
         matches!(&self.content, Err(problem) if problem == NO_MESH).then_some(NO_MESH)
     }
@@ -94,12 +94,12 @@ pub(crate) fn entries(file: &mut Fields, purpose: Purpose) -> Result<Vec<Entry>,
     for fields in objects("check", "checks")? {
         let id = id_of(&fields);
         // Parsing consumes the fields, and an invalid check must still be attributed to its instance.
-        let named = fields.search("ServiceID").map(str::to_owned);
+        let named_service = fields.search("ServiceID").map(str::to_owned);
         let check = separate_check(fields, Source::File);
         checks.push(Entry {
             label: format!("check {id}"),
             id: (id != UNNAMED).then_some(Id::Check(id)),
-            checks_of: check.as_ref().map_or(named, |(service, _)| service.clone()),
+            checks_of: check.as_ref().map_or(named_service, |(service, _)| service.clone()),
             content: check.map(|(_, check)| Content::Check(check.into())),
         });
     }
@@ -150,6 +150,7 @@ fn add_service(mut fields: Fields, purpose: Purpose, entries: &mut Vec<Entry>) {
         });
     }
 
+    // The checks are taken out and read separately, so that an unusable one does not make the whole service unusable.
     let checks: Vec<_> = match fields.one_and_many("Check", "Checks") {
         Ok(checks) => checks
             .into_iter()
@@ -164,8 +165,8 @@ fn add_service(mut fields: Fields, purpose: Purpose, entries: &mut Vec<Entry>) {
     for (number, check) in (1..).zip(checks) {
         match check {
             Ok(mut check) => {
-                // A check's default ID depends on its position, and TTL reports use that ID. It is fixed here, so that
-                // leaving out an unusable check does not renumber the others.
+                // A check's default ID depends on its position, and clients of a TTL check report under that ID. It is
+                // assigned here, so that leaving out an unusable check does not renumber the others.
                 if !is_complete {
                     check
                         .spec

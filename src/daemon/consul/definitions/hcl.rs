@@ -65,6 +65,7 @@ pub(super) fn parse(text: &str) -> Result<Map<String, Value>, HclError> {
         let problem = error.inner().context().next().unwrap_or(usual);
         let line = text[..error.offset()].split('\n').count();
         HclError {
+            // An error after the final line break is reported on the last line.
             line: line.min(text.lines().count()),
             problem: format!("invalid HCL: {problem}"),
         }
@@ -83,7 +84,8 @@ fn fields(input: &mut &str, nesting: Nesting<'_>) -> Parsed<Map<String, Value>> 
     Ok(fields)
 }
 
-/// The part after a key: `= VALUE`, or a block. Each label of a block is a further level.
+/// The part after a key: `= VALUE`, or a block. Each label of a block is a further level, so `key "a" { b = 1 }` gives
+/// `key` the value `{"a": {"b": 1}}`.
 fn assigned(input: &mut &str, nesting: Nesting<'_>) -> Parsed<Value> {
     if opt(('=', gap)).parse_next(input)?.is_some() {
         return value(input, nesting);
@@ -159,6 +161,7 @@ fn string(input: &mut &str) -> Parsed<String> {
 /// The bytes of one of Go's escapes, after its backslash: a letter such as `n`, a hexadecimal or octal byte, or a
 /// Unicode character.
 fn escaped(input: &mut &str) -> Parsed<Vec<u8>> {
+    // The letter's position in the second string selects its byte in the first.
     let named = |name: &str| Some(b"\x07\x08\x0c\n\r\t\x0b\\\"/"["abfnrtv\\\"/".find(name)?]);
     let byte = alt((
         take(1_usize).verify_map(named),

@@ -1,7 +1,10 @@
-//! Converts ACLs, gossip encryption and TLS.
+//! Converts Consul's options for ACLs, gossip encryption and TLS to rumord's settings.
 //!
 //! Consul's catalog is protected by its servers. Here every member can read and add to it, so
 //! whatever restricted the servers becomes a gossip key.
+//!
+//! `set` converts an option to a setting. `refuse` keeps the result from starting until the operator has made the given
+//! decision. `require_key` does so too, by naming a key file that the operator has yet to create.
 
 use std::io;
 use std::path::Path;
@@ -89,6 +92,7 @@ impl Import {
 
     /// Returns `None` if the cluster has no ACLs.
     fn convert_acl(&mut self, options: &mut Options) -> Option<Policy> {
+        // This is the option that shows the use of ACLs, which the notes name as the reason for a key and tokens.
         let option = match self.take::<bool>(options, "acl.enabled") {
             Some(true) => "acl.enabled".to_owned(),
             Some(false) => return None,
@@ -106,6 +110,7 @@ impl Import {
             ["acl.default_policy", "acl_default_policy"].map(|name| options.remove(name));
         let primaries = ["primary_datacenter", "acl_datacenter"].map(|name| options.get(name));
         let is_own = |primary| Some(primary) == options.get("datacenter");
+        // A server that names no primary datacenter is in the primary one.
         let is_primary_server = options.get("server") == Some(&Value::Bool(true))
             && primaries.into_iter().flatten().all(is_own);
         let policy = match policies.into_iter().flatten().next() {
@@ -115,7 +120,8 @@ impl Import {
         };
 
         self.require_key(&option);
-        self.require_token(&option, policy != Policy::Allow);
+        let reads_need_token = policy != Policy::Allow;
+        self.require_token(&option, reads_need_token);
         Some(policy)
     }
 

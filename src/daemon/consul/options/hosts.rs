@@ -60,6 +60,7 @@ fn selection(pipeline: &str) -> Option<String> {
         let words = str::split_whitespace(stage).map(|word| word.trim_matches(['"', '`']));
         Vec::from_iter(words.filter(|word| !word.is_empty()))
     };
+    // The dashes are those of Go's `{{- ... -}}`, which only trim white space.
     let mut stages = Vec::from_iter(pipeline.trim_matches('-').split('|').map(words));
     // These stages can be ignored, because rumord takes one IPv4 address from an interface or network anyway.
     stages.retain(|stage| {
@@ -86,6 +87,7 @@ fn selection(pipeline: &str) -> Option<String> {
 
     match (kind, value) {
         ("name", _) => {
+            // `include "name"` takes a regular expression, which can be converted only if it is a plain name.
             let name = value.trim_start_matches('^').trim_end_matches('$');
             is_name(name).then(|| name.to_owned())
         }

@@ -62,7 +62,7 @@ const NEEDED: &[(&str, &str)] = &[
     ),
 ];
 
-/// The values with which those options change nothing.
+/// Consul's defaults for some options of `NEEDED`. With these values they need no decision.
 const DEFAULTS: &[(&str, &str)] = &[
     ("auto_reload_config", "false"),
     ("translate_wan_addrs", "false"),
@@ -170,6 +170,7 @@ pub(super) fn decision(option: &str) -> Option<&'static str> {
     look_up(NEEDED, option)
 }
 
+/// Whether `value` is the one in `DEFAULTS`. Durations are compared by length, so `300s` equals `5m`.
 pub(super) fn is_default(option: &str, value: &Value) -> bool {
     look_up(DEFAULTS, option).is_some_and(|default| match value {
         Value::String(text) => duration(default).is_ok_and(|default| duration(text) == Ok(default)),
@@ -188,7 +189,7 @@ pub(crate) fn is_restriction(option: &str) -> bool {
     includes(RESTRICTIONS, option)
 }
 
-/// Whether Consul has this top-level option and Serf does not.
+/// Whether Consul has this top-level option and Serf, whose files can be imported too, does not.
 pub(crate) fn is_distinctive(option: &str) -> bool {
     is_restriction(option)
         || includes(CONVERTED, option)

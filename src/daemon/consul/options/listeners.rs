@@ -1,5 +1,8 @@
 //! Converts the addresses on which Consul listens, and the rules for their clients.
 //!
+//! `set` converts an option of Consul to a setting of rumord, and appends if the setting is a list. `refuse` keeps the
+//! result from starting until the operator has made the given decision.
+//!
 //! If HTTP is only on loopback, an import lists `consul.service.consul` in `http_hosts`. No public DNS has that name.
 
 use super::credentials::{Credentials, Policy};
@@ -56,6 +59,7 @@ impl Import {
     pub(super) fn convert_listeners(&mut self, options: &mut Options, access: &Credentials) {
         let client = self.take(options, "client_addr");
         let client: String = client.unwrap_or_else(|| LOOPBACK.into());
+        // These are Consul's default ports. HTTPS is off by default.
         let plain = self.take_listener(options, "http", 8500, &client);
         let secure = self.take_listener(options, "https", -1, &client);
         let dns = self.take_listener(options, "dns", 8600, &client);
@@ -152,9 +156,9 @@ impl Import {
     }
 
     fn convert_http_rules(&mut self, options: &mut Options, http: &Listener, authenticates: bool) {
-        let [blocking, allowing] =
+        let [block_option, allow_option] =
             ["block_endpoints", "allow_write_http_from"].map(|name| format!("http_config.{name}"));
-        let [blocked, writers] = [&blocking, &allowing].map(|option| {
+        let [blocked, writers] = [&block_option, &allow_option].map(|option| {
             self.take::<Vec<String>>(options, option)
                 .unwrap_or_default()
         });
@@ -162,24 +166,25 @@ impl Import {
             return;
         }
 
+        // Blocking a route that rumord lacks needs no equivalent.
         let is_absent = |path: &String| ABSENT_ROUTES.iter().any(|route| path.starts_with(route));
         if !blocked.iter().all(is_absent) {
             let decision = "single routes cannot be blocked; limit clients with scopes and \
                             http_reads, or set http_writes to off";
-            self.refuse(&blocking, decision);
+            self.refuse(&block_option, decision);
         }
 
         if authenticates {
             if !writers.is_empty() {
                 let decision = "a client with credentials can write from any network; allow that, or \
                                 restrict http or the firewall";
-                self.refuse(&allowing, decision);
+                self.refuse(&allow_option, decision);
             }
         } else if writers.is_empty() {
             self.allow_local_writers(http);
         } else {
             for network in writers {
-                self.set(&allowing, "http_write_from", &network);
+                self.set(&allow_option, "http_write_from", &network);
             }
         }
     }
@@ -187,6 +192,7 @@ impl Import {
     /// Without ACLs, Consul lets everybody write. The converted settings allow this host, and let the private networks
     /// of the listen addresses register services.
     fn allow_local_writers(&mut self, http: &Listener) {
+        // On loopback, rumord allows writes by default.
         if http.remote_hosts().next().is_none() {
             return;
         }
@@ -249,6 +255,7 @@ impl Import {
 
     /// The private networks of the addresses that `listener` names.
     fn local_networks(&self, listener: &Listener) -> Vec<String> {
+        // An import that only detects edits of Consul's files must not depend on this host's interfaces.
         if !self.reads_interfaces {
             return Vec::new();
         }
@@ -306,6 +313,7 @@ fn listen_addresses(host: &str, port: i64) -> String {
     }
 }
 
+/// The host in an address option, if the option names exactly one and it can be converted.
 fn only_host(text: &str) -> Option<String> {
     match <[Item; 1]>::try_from(hosts::parse(text)) {
         Ok([Item::Host(host)]) => Some(host),

@@ -1,7 +1,9 @@
 //! Applies reloaded tags and services.
 //!
 //! Only the differences between the old and new settings are applied, so that changes made over the
-//! API are preserved. The exception is that deregistered services and checks return.
+//! API are preserved. The exception is a configured service or check that a client has deregistered: it returns.
+//!
+//! In each function, `settings` are those in force, and `read` are those that the reload has just read.
 
 use crate::daemon::services::local_registry::Registry;
 use crate::daemon::settings::AgentConfig;
@@ -21,18 +23,19 @@ pub(super) async fn apply_tags(
         .await;
     outcome.map_err(|error| error.to_string())?;
     settings.tags.clone_from(&read.tags);
+    // The registry saves the tags that were set over the API. It drops those whose setting has changed.
     registry
         .reload_tags(read.tags.clone())
         .await
         .map_err(|error| error.to_string())
 }
 
-/// Applies the changes from `old` to `new` to `held`.
-fn merge(held: &mut Tags, old: &Tags, new: &Tags) {
+/// Applies the differences between `old` and `new` to the node's `current` tags.
+fn merge(current: &mut Tags, old: &Tags, new: &Tags) {
     for (key, value) in differing(old, new) {
         match value {
-            Some(value) => held.insert(key.clone(), value.clone()),
-            None => held.remove(key),
+            Some(value) => current.insert(key.clone(), value.clone()),
+            None => current.remove(key),
         };
     }
 }
@@ -56,7 +59,7 @@ pub(super) async fn check_external(
     for (id, note) in read.definitions.external_notes() {
         // An instance that came from the old files disappears with this reload, so only a client's registration counts.
         let will_exist = local.instance(id).is_some() && !configured.contains_key(id);
-        // A check that already lacked its instance before the reload is no new mistake.
+        // `with_skipped_checks` includes the instances that were already external, which are no new mistake.
         if !will_exist && !old.with_skipped_checks.contains(id) {
             return Err(note);
         }

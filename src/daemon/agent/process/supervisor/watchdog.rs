@@ -16,6 +16,7 @@ pub(crate) async fn watch(supervisor: Arc<Supervisor>, node: Node) {
     let Some(ping_interval) = supervisor.ping_interval else {
         return;
     };
+    // `turn` is an empty request to the protocol's thread.
     while node.turn().await.is_ok() {
         supervisor.alive();
         tokio::time::sleep(ping_interval).await;
@@ -28,17 +29,17 @@ pub(crate) async fn report(supervisor: Arc<Supervisor>, node: Node) {
         return;
     }
     let mut changes = node.changes();
-    let mut told = String::new();
+    let mut shown = String::new();
     loop {
         supervisor.flush();
         let line = supervisor.with_problem(status(&node.snapshot()));
-        if line != told && supervisor.status(&line) {
-            told = line;
+        if line != shown && supervisor.status(&line) {
+            shown = line;
         }
         tokio::time::sleep(STATUS_PAUSE).await;
         // The wait has a timeout, because readiness can change while the member table does not.
         let changed = tokio::time::timeout(STATUS_PAUSE, changes.changed());
-        if let Ok(Err(_)) = changed.await {
+        if let Ok(Err(_stopped)) = changed.await {
             return;
         }
     }
