@@ -3,7 +3,8 @@
 //! [`prepare`] makes a [`Draft`] from the catalog. The server sends the draft's queries to the recursors, if it has
 //! any, and [`Draft::finish`] encodes the response with whatever has arrived.
 //!
-//! The recursors are the upstream name servers, which resolve names outside the zone.
+//! The *catalog* lists the cluster's members and service instances. The *recursors* are the upstream name servers. They
+//! resolve names outside the zone: those that clients ask for, and the host names that instances have as addresses.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -42,6 +43,7 @@ pub(super) struct Answer {
 pub(super) struct Draft {
     question: Question,
     reply: Reply,
+    /// The outcome if the draft is sent as it is. `ForwardFailed` therefore marks a query that is to be forwarded.
     outcome: DnsOutcome,
     /// The queries for the recursors.
     queries: Vec<Query>,
@@ -114,7 +116,8 @@ pub(super) fn prepare(
         _ => completion::queries(cx.zone, &reply.data, question.kind),
     };
 
-    // A client that asks for recursion will not follow an alias itself.
+    // The reply may end in an alias (CNAME) that only a recursor can resolve. A client that asks for recursion will not
+    // follow that alias itself, so it needs another reply if the recursors fail.
     let needs_addresses = question.header.rd()
         && matches!(question.kind, Rtype::A | Rtype::AAAA)
         && outcome == DnsOutcome::Answered
@@ -152,7 +155,8 @@ fn fallback(
     if let Some(data) = records(question.kind) {
         (Reply { data, ..*reply }, DnsOutcome::Answered)
     } else if question.kind == Rtype::AAAA && records(Rtype::A).is_some() {
-        // Some clients ask for both types and fail if either query does.
+        // The name has IPv4 addresses. Some clients ask for both types and fail if either query does, so AAAA gets an
+        // empty answer that must not be cached, instead of SERVFAIL.
         let empty = Reply {
             data: Vec::new(),
             negative: Some(Ttl::ZERO),
@@ -201,8 +205,10 @@ impl Draft {
         Some((need, &self.queries))
     }
 
-    /// The A query that decides the response if the AAAA query for an alias fails, and that would mean SERVFAIL. Many
-    /// networks refuse AAAA queries on purpose, so the failure is harmless if the alias has IPv4 addresses.
+    /// The A query to try if the AAAA query for an alias fails, and the fallback is SERVFAIL.
+    ///
+    /// Many networks refuse AAAA queries on purpose. If the alias has IPv4 addresses, the failure is harmless, and the
+    /// server calls `keep_alias`.
     pub(super) fn ipv4_query(&self) -> Option<Query> {
         let (_, outcome) = self.fallback.as_ref()?;
         let query = self.queries.first()?;
@@ -231,7 +237,8 @@ impl Draft {
             (self.reply, self.outcome) = fallback;
         }
         for response in responses {
-            if self.outcome != DnsOutcome::ForwardFailed {
+            let is_forwarded = self.outcome == DnsOutcome::ForwardFailed;
+            if !is_forwarded {
                 completion::complete(zone, &mut self.reply, response);
             } else if let Some(answer) = self.relay(response) {
                 return answer;
@@ -240,6 +247,7 @@ impl Draft {
         self.encode(zone)
     }
 
+    /// Passes on a recursor's response to a forwarded query. Returns `None` if the client cannot use it.
     fn relay(&self, response: &Response) -> Option<Answer> {
         let bytes = response.relay(&self.question, self.bytes_max)?;
         let outcome = match (Header::for_message_slice(&bytes).tc(), self.transport) {
@@ -257,7 +265,8 @@ impl Draft {
         let reply = &mut self.reply;
         let mut written = write(question, reply, (zone, self.serial), self.bytes_max);
 
-        // The TC bit means "retry over TCP", so it applies only to UDP.
+        // If some answers did not fit, the response is trimmed or gets the TC bit. That bit means "retry over TCP", so
+        // a client on TCP just gets the part that fits.
         if let Some(part) = &mut written
             && part.answers < reply.data.len()
             && self.transport != Transport::Tcp
@@ -347,7 +356,7 @@ fn decide(
     };
 
     // An empty answer may be cached only if the name has addresses, as when an IPv4 service is asked for AAAA.
-    // Otherwise a cache would hide the service's return.
+    // Otherwise a cache would hide the service's return. With a TTL of zero, the check is skipped as needless.
     let ttl = Ttl::from_duration_lossy(cx.policy.ttl);
     let has = |kind| zone_records(cx, catalog, &question.name, kind, seed).is_some();
     let negative_ttl = || {
@@ -374,6 +383,7 @@ fn decide(
         seed,
     ) {
         Found::Outside => outside,
+        // This node may be unable to see the records, so it must not deny that they exist.
         Found::Isolated => (failed(OptRcode::SERVFAIL), DnsOutcome::NotReady),
         Found::NoName => (
             authoritative(OptRcode::NXDOMAIN, Vec::new()),

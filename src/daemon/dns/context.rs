@@ -1,8 +1,10 @@
-//! Everything besides the catalog that decides the response to a query.
+//! Everything that decides the response to a DNS query, besides the catalog of members and services.
 //!
-//! A client's source address decides whether its queries are forwarded. Linux accepts an IPv6 datagram that forges one
-//! of the host's own addresses, unless a firewall drops it. With `self` in `dns_forward_from`, the forger can then
-//! cause a lookup, but the response stays on the host.
+//! A client's source address decides whether its queries for other zones are forwarded. The setting `dns_forward_from`
+//! lists the allowed sources, in which `self` stands for the host's own addresses.
+//!
+//! Such a source can be forged: Linux accepts an IPv6 datagram from outside that claims one of the host's addresses,
+//! unless a firewall drops it. The forger can then cause a lookup, but the response stays on the host.
 
 pub(super) mod policy;
 
@@ -15,7 +17,7 @@ use super::zone::Zone;
 pub(super) struct Context<'a> {
     pub(super) zone: &'a Zone,
     pub(super) policy: Policy,
-    /// The addresses of this agent's HTTP listeners.
+    /// The addresses of this agent's HTTP listeners, which Consul's clients look up as `consul.service.consul`.
     pub(super) http: &'a [SocketAddr],
     pub(super) client: Client,
     pub(super) recursion: Recursion,
@@ -25,7 +27,7 @@ pub(super) struct Context<'a> {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Client {
     pub(super) transport: Transport,
-    /// The source address, in canonical form.
+    /// The source address, in canonical form: an IPv4-mapped address counts as IPv4.
     pub(super) ip: IpAddr,
     /// The destination address in canonical form, if it is known.
     pub(super) local: Option<IpAddr>,
@@ -42,7 +44,7 @@ pub(super) enum Transport {
 pub(super) enum Recursion {
     /// None, because no recursors are configured.
     Off,
-    /// Only the host names of instances.
+    /// Only the host names that service instances have registered as their addresses.
     HostNames,
     /// Any name outside the zone.
     Full,

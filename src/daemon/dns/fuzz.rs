@@ -1,5 +1,5 @@
-//! The fuzzing entry points: arbitrary bytes as a query for a fixed catalog, and as a recursor's
-//! response.
+//! The fuzzing entry points: arbitrary bytes as a query for a fixed catalog, and as the response
+//! of a recursor, an upstream name server.
 
 use std::net::SocketAddr;
 use std::sync::{Arc, LazyLock};
@@ -29,6 +29,10 @@ const MEMBERS: [(&str, &str, &str, &str); 6] = [
 ];
 /// Copies of each member, enough to cause truncation.
 const COPIES: usize = 20;
+/// The catalog's index, which becomes the zone's serial number. Any value would do.
+const INDEX: u64 = 7;
+/// The seed for the order of records. It is fixed, so that an input always gets the same response.
+const SEED: u64 = 1;
 
 /// Returns the UDP and TCP responses to `bytes`, if any.
 #[doc(hidden)]
@@ -44,10 +48,10 @@ pub fn answer_untrusted(bytes: &[u8]) -> [Option<Vec<u8>>; 2] {
     let (Ok(zone), Some(local)) = ("rumord".parse::<Zone>(), members.first()) else {
         return [None, None];
     };
-    let catalog = Catalog::new(("default", &local.name), 7, members, directory);
+    let catalog = Catalog::new(("default", &local.name), INDEX, members, directory);
     [Transport::Udp, Transport::Tcp].map(|transport| {
         let client = Client::new(transport, [192, 0, 2, 1].into(), None);
-        answer(bytes, Context::new(&zone, client), Some(catalog), 1).bytes
+        answer(bytes, Context::new(&zone, client), Some(catalog), SEED).bytes
     })
 }
 
@@ -71,6 +75,7 @@ pub fn relay_untrusted(bytes: &[u8]) -> Option<Vec<u8>> {
         dnssec_ok: true,
     });
     let response = Query::of(&question).accept(id, bytes)?.ok()?;
+    // The addresses are parsed only to expose panics.
     std::hint::black_box(response.addresses());
     response.relay(&question, 512)
 }
@@ -90,6 +95,7 @@ fn view(
     };
     let address: SocketAddr = address.parse().ok()?;
 
+    // The tag's text is the value, and its ASCII characters are the key.
     let tags: Tags = (!tag.is_empty())
         .then(|| (tag.chars().filter(char::is_ascii).collect(), tag.to_owned()))
         .into_iter()

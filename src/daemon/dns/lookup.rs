@@ -1,4 +1,15 @@
-//! Resolves names in the zone against the catalog, without IO.
+//! Resolves names in the zone against the catalog of members and service instances, without IO.
+//!
+//! | Labels before the zone | Meaning |
+//! |---|---|
+//! | `NAME.node` | A member |
+//! | `web.service`, `TAG.web.service` | The instances of the service `web`, or those with a tag |
+//! | `_web._tcp.service`, `_web._TAG.service` | The same, with only SRV records |
+//! | These with `nearby` instead of `service` | Only the nearest of the instances |
+//! | `HEX.addr` | An IP address, in hexadecimal |
+//! | `ns` | This agent, as the zone's name server |
+//!
+//! The cluster's name may stand between these labels and the zone, like Consul's datacenter in `web.service.dc1`.
 //!
 //! An SRV target is a name under `addr` if the instance has its own IP address, or if its member's
 //! name is not a valid host name.
@@ -38,7 +49,8 @@ pub(super) enum Found {
     NoName,
     /// The name has no data of this type.
     NoData,
-    /// This node has no records, but members that it cannot reach may have some, or it has withdrawn its own.
+    /// This node has no records, but must not deny that they exist. Members that it cannot reach may have some, or it
+    /// has withdrawn its own.
     Isolated,
     /// One or more records.
     Data(Vec<Data>),
@@ -130,6 +142,7 @@ enum Location {
 pub(super) fn look_up(cx: Context<'_>, catalog: Catalog<'_>, name: &DnsName, kind: Rtype) -> Entry {
     let zone = cx.zone;
     let Some(labels) = zone.below(name) else {
+        // Outside the zone, only reverse lookups of the cluster's own addresses are answered.
         let owner = reverse::address(name, kind).and_then(|ip| {
             name_of(zone, catalog, ip).or_else(|| name_of(zone, catalog.withdrawn()?, ip))
         });
@@ -196,7 +209,8 @@ fn look_up_service<'a>(
     form: Form,
     mut found: Vec<Instance<'a>>,
 ) -> Entry {
-    // The placeholder stands for an address that is arbitrary text, which no record can hold.
+    // An instance may be registered with arbitrary text as its address. It then has the placeholder in the catalog, and
+    // is left out because no record can hold that text.
     found.retain(|instance| instance.indexed.address() != Some(address::PLACEHOLDER));
     let is_nearby = relative
         .last()
@@ -206,13 +220,14 @@ fn look_up_service<'a>(
         nearby: is_nearby.then_some(Nearby::ANY),
         ..Policy::default()
     };
+    // The catalog chooses the instances that receive traffic. It names no tier of instances if it has chosen none.
     let decision = catalog.decide(found, policy);
 
     let offers_none = decision.tier.is_none();
     if offers_none {
         return Entry::Found(match form {
             _ if !decision.may_be_empty => Found::Isolated,
-            // HAProxy needs the NXDOMAIN, because it treats NODATA like SERVFAIL, for which it must keep its servers.
+            // HAProxy removes its servers only for NXDOMAIN. It treats NODATA like SERVFAIL, and would keep them.
             Form::SrvOnly => Found::NoName,
             Form::Plain => Found::NoData,
         });
@@ -226,7 +241,8 @@ fn look_up_service<'a>(
         return Entry::Found(Found::NoData);
     }
 
-    // `locate` compares the instances' host names with both `web.nearby` and `web.service`.
+    // An instance may have its own service's name as its address. `locate` detects that loop, for which a query for
+    // `web.nearby` must also supply the name `web.service`.
     let without_nearby = is_nearby
         .then(|| replace_label(name, relative.len() - 1, SERVICE))
         .flatten();
@@ -247,6 +263,7 @@ fn at_apex(catalog: Catalog<'_>, kind: Rtype) -> Vec<Data> {
     }
 }
 
+/// This member's address. While it leaves, only the withdrawn part of the catalog has it.
 fn own_address(catalog: Catalog<'_>) -> Option<IpAddr> {
     let own = catalog
         .withdrawn()
@@ -290,7 +307,8 @@ fn service_entry(
     let mut ips = Vec::new();
     let mut aliases = Vec::new();
     let mut demoted = Demoted::new();
-    // The instances behind a faulty link are marked and come last, so the others have been seen by then.
+    // An address or alias is demoted only if no unmarked instance shares it. The marked instances come last, so
+    // `ips` and `aliases` hold those of all others by then.
     for (instance, location) in located {
         match location {
             Location::Member(ip) | Location::Ip(ip) => {
@@ -392,7 +410,8 @@ fn target<'a>(catalog: Catalog<'a>, labels: &[Vec<u8>]) -> Target<'a> {
     }
 }
 
-/// The names of the service `consul`, for use while no registered service has them.
+/// Resolves `consul.service.consul` and its variants, where Consul's clients look for an agent, to this agent's HTTP
+/// API. It is called only if no registered service has the name.
 fn of_agent<'a>(cx: Context<'_>, catalog: Catalog<'_>, labels: &[Vec<u8>]) -> Option<Target<'a>> {
     if !cx.zone.is(CONSUL) {
         return None;
@@ -447,8 +466,11 @@ fn of_address<'a>(catalog: Catalog<'a>, hex: &str) -> Target<'a> {
     ip.filter(held).map_or(Target::Unknown, Target::Host)
 }
 
-/// Tags and service names may contain dots, so every split between them is tried. The shortest name
-/// wins, or else whoever may register `eu.db` could take over the tag `eu` of `db`.
+/// Finds the instances that the `labels` before `service` or `nearby` select.
+///
+/// Tags and service names may contain dots, so `eu.db` is either the service `db` with the tag `eu`, or the service
+/// `eu.db`. Every split is tried, and the shortest service name wins. Otherwise, whoever may register `eu.db` could
+/// take over that tag's lookups.
 fn of_service<'a>(catalog: Catalog<'a>, labels: &[&str]) -> Target<'a> {
     if let Some(found) = of_srv_only_form(catalog, labels) {
         return Target::Service(Form::SrvOnly, found);
@@ -499,7 +521,8 @@ fn has_tag(instance: &Instance<'_>, fits: impl Fn(&str) -> bool) -> bool {
 /// Whether there are names of services below `labels`. Such a name must not get NXDOMAIN, which would deny all names
 /// below it (RFC 8020).
 fn is_ancestor(catalog: Catalog<'_>, labels: &[&str]) -> bool {
-    // `TAG.NAME`, with a dot in the tag.
+    // In `TAG.NAME`, both parts may contain dots. The service `eu.db` lies below `db`, which makes `db` a service
+    // domain. The tag `v1.2` of `web` lies below `2.web`, which `ends_tag` detects if the name starts at label `begin`.
     let ends_tag = |begin: usize| {
         let end = labels[..begin].join(".");
         catalog
@@ -512,7 +535,7 @@ fn is_ancestor(catalog: Catalog<'_>, labels: &[&str]) -> bool {
         return true;
     }
 
-    // `_NAME._TAG`, with or without a part of the name.
+    // The ancestors of `_NAME._TAG` are `_TAG`, and an end of the name before it: `db._tcp` for `_eu.db._tcp`.
     let Some((last, rest)) = labels.split_last() else {
         return false;
     };
@@ -528,6 +551,7 @@ fn is_ancestor(catalog: Catalog<'_>, labels: &[&str]) -> bool {
     match rest {
         [] if wanted == TCP => catalog.names().any(is_offered),
         [] => tags_spelled(wanted).any(|tag| catalog.contains(Property::Label(&tag))),
+        // This index saves the scan of all services below.
         _ if !catalog.contains(Property::ServiceDomain(&domain)) => false,
         _ => catalog
             .names()

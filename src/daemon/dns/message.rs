@@ -99,7 +99,7 @@ pub(super) fn write(
     }
 
     let mut builder = builder.additional();
-    // Instances on one member share a target.
+    // The addresses of the SRV and NS targets follow. Instances on one member share a target, which is listed once.
     let mut targets = HashSet::new();
     'targets: for (name, ips) in reply.data[..written]
         .iter()
@@ -208,6 +208,7 @@ fn address(ip: IpAddr) -> Rdata {
     }
 }
 
+/// The zone's SOA. `minimum` is the time for which a negative response that carries it may be cached (RFC 2308).
 fn authority(zone: &Zone, serial: u32, minimum: Ttl) -> Option<Rdata> {
     let [refresh, retry, expire] = SOA_SECONDS.map(Ttl::from_secs);
     let server = zone.name_server()?;

@@ -1,13 +1,13 @@
 //! Asks the recursors, the configured upstream name servers, about names outside the zone. Nothing is cached.
 //!
-//! Forwarded queries and the host names of instances have separate budgets, so neither can starve
-//! the other.
+//! There are two kinds of lookup: a client's query that is forwarded, and a host name that a service instance has as
+//! its address. They have separate budgets, so neither can starve the other. A response waits for them as a `Draft`.
 //!
 //! A query that waits for a recursor does not delay other queries.
 //!
 //! Some recursors answer A queries, but refuse or ignore AAAA. If the AAAA lookup fails and the
-//! host name has IPv4 addresses, the response is the bare CNAME instead of SERVFAIL, and no problem
-//! is listed. An ignored query still takes the whole timeout.
+//! host name has IPv4 addresses, the response is the bare CNAME instead of SERVFAIL, and `rumord doctor`
+//! lists no problem. An ignored query still takes the whole timeout.
 //!
 //! | Query | Answered for | If no recursor answers |
 //! |---|---|---|
@@ -61,7 +61,7 @@ struct Budget {
 /// The lookups that one response waits for.
 pub(super) struct Waiting {
     tickets: Vec<Ticket>,
-    /// See [`Draft::ipv4_query`].
+    /// The A query to try if the AAAA lookup of an alias fails. See [`Draft::ipv4_query`].
     ipv4_query: Option<Query>,
     lookups: Arc<Lookups>,
     deadline: Instant,
@@ -93,7 +93,7 @@ impl Recursors {
         }
     }
 
-    /// Starts the lookups that `draft` needs. Returns `None` if there is nothing to wait for.
+    /// Starts the lookups that `draft` needs. Returns `None` if it needs none, or if the budget has no room for any.
     pub(super) fn start(&self, draft: &Draft) -> Option<Waiting> {
         let (need, queries) = draft.need()?;
         let (budget, timeout) = match need {
@@ -136,7 +136,7 @@ impl Recursors {
 
 impl Waiting {
     pub(super) async fn responses(self) -> Responses {
-        let ipv4_query = self.start_ipv4_query().await;
+        let ipv4_ticket = self.start_ipv4_query().await;
 
         let mut received = Vec::new();
         for ticket in self.tickets {
@@ -146,7 +146,7 @@ impl Waiting {
         }
 
         let mut has_ipv4 = false;
-        if let Some(ticket) = ipv4_query
+        if let Some(ticket) = ipv4_ticket
             && received.is_empty()
             && let Ok(Some(response)) = timeout_at(self.deadline, ticket.response()).await
         {

@@ -1,6 +1,8 @@
 //! Completes a lookup by following the host names that lie in the zone (RFC 1034 4.3.2).
 //!
-//! If an instance's host name is the queried name itself, the answer has the member's address.
+//! A service instance may have a host name as its address. That name becomes an alias (CNAME) in the answer, or adds
+//! its addresses to those of the other instances. If it is the queried name itself, the member's address is used.
+//! Names outside the zone are left to a *recursor*, an upstream name server.
 //!
 //! One query follows at most 128 host names in the zone, in chains of up to 8. Further addresses are omitted.
 //!
@@ -53,7 +55,8 @@ pub(super) fn resolve(
         met_isolation: false,
     };
     match resolver.resolve(name, kind) {
-        // An answer that is empty only because isolation hides the target of an alias must fail too.
+        // `Isolated` means that this node may be unable to see a name's records, and the client gets an error. If that
+        // happened to a host name on the way, an empty answer is just as doubtful.
         Found::NoData if resolver.met_isolation => Found::Isolated,
         Found::Data(data) if resolver.met_isolation && is_negative(cx.zone, &data, kind) => {
             Found::Isolated
@@ -73,7 +76,8 @@ pub(super) fn resolve(
     }
 }
 
-/// Names the cluster in the SRV targets of `data`, if the `queried` name does.
+/// Names the cluster in the SRV targets of `data` if the `queried` name does, as in `web.service.dc1`. A resolver that
+/// forwards to several clusters then asks this one for the targets' addresses.
 fn qualify_targets(zone: &Zone, cluster: &str, queried: &DnsName, data: &mut [Data]) {
     let labels = zone.below(queried).unwrap_or_default();
     if cluster_label::strip(&labels, cluster).is_none() {
@@ -124,6 +128,7 @@ impl Resolver<'_> {
         };
 
         // The stable sort moves the instances behind a faulty link to the end, and keeps the order otherwise random.
+        // SRV records show that link in their priority, so they are not in `demoted`.
         data.shuffle(&mut self.rng);
         data.sort_by_key(|record| match record {
             Data::Service { priority, .. } => *priority,
@@ -142,7 +147,8 @@ impl Resolver<'_> {
         Found::of(data)
     }
 
-    /// A random one of `names` with its records. A name without records is the last resort.
+    /// A random one of `names` as an alias, followed by its records. Demoted names are tried last, and a name without
+    /// records is chosen only if no other has any.
     fn choose_alias(
         &mut self,
         mut names: Vec<DnsName>,

@@ -74,7 +74,7 @@ fn bind_pair(endpoint: Endpoint) -> io::Result<Sockets> {
     Ok(Sockets { udp, tcp, address })
 }
 
-/// Serves queries until the future is dropped. All addresses share the limits.
+/// Serves queries on each pair of `sockets` that arrives, until the future is dropped. All addresses share the limits.
 pub(crate) async fn serve(
     mut sockets: UnboundedReceiver<Sockets>,
     served: Served,
@@ -90,8 +90,8 @@ pub(crate) async fn serve(
     tasks.join_all().await;
 }
 
-/// Handles queries sequentially, because each takes microseconds. Those that wait for a recursor
-/// are set aside.
+/// Handles queries sequentially, because each takes microseconds. Those that wait for a recursor,
+/// an upstream name server, are set aside.
 async fn serve_udp(mut datagrams: Datagrams, address: SocketAddr, responder: Arc<Responder>) {
     let mut waiting = JoinSet::new();
     loop {

@@ -63,6 +63,7 @@ impl Query {
         Query {
             kind,
             class: Class::IN,
+            // Only RD, "recursion desired", is set.
             flags: [true, false, false],
             edns: None,
             name: name.clone(),
@@ -103,7 +104,8 @@ impl Query {
         if is_error && message.header_counts().qdcount() == 0 {
             return Some(Err(header.rcode().into()));
         }
-        // The name is compared as bytes, because `relay` overwrites it in place.
+        // The response must repeat the question. Its name is compared as bytes, because `relay` overwrites it in place.
+        // A truncated response may end within a record, so only a whole one must be readable to its end.
         let name = self.name.as_slice();
         let question = message.sole_question().ok()?;
         let echoed = bytes.get(HEADER_BYTES..HEADER_BYTES + name.len())?;
@@ -170,6 +172,7 @@ impl Response {
     /// bytes. Records are copied unparsed, so every type is preserved. Compression pointers point
     /// backwards, so the message can be cut after any record.
     pub(super) fn relay(&self, question: &Question, bytes_max: usize) -> Option<Vec<u8>> {
+        // The recursor's OPT record is dropped, and a client that uses EDNS gets this server's at the end.
         let room = bytes_max - question.edns.map_or(0, |_| OPT_BYTES);
         let ([answers, authorities, additional], end) = self.prefix(room)?;
         let mut bytes = self.message.as_slice().get(..end)?.to_vec();
@@ -177,11 +180,14 @@ impl Response {
         let echoed = bytes.get_mut(HEADER_BYTES..HEADER_BYTES + name.len())?;
         // Queries that differ in case share a response, and each client expects its own spelling back.
         echoed.copy_from_slice(name);
+
         let counts = HeaderCounts::for_message_slice_mut(&mut bytes);
+        // Additional records are optional, so their loss is no truncation.
         let is_cut = answers < counts.ancount() || authorities < counts.nscount();
         counts.set_ancount(answers);
         counts.set_nscount(authorities);
         counts.set_arcount(additional + u16::from(question.edns.is_some()));
+
         let header = Header::for_message_slice_mut(&mut bytes);
         header.set_id(question.header.id());
         header.set_aa(false);
@@ -191,21 +197,24 @@ impl Response {
         Some(bytes)
     }
 
-    /// The records per section and the length of the longest prefix that fits `room`. It ends before
-    /// the recursor's OPT record, and omits the additional section unless all of that fits.
+    /// Finds the longest prefix of the message that fits in `room` bytes. Returns its numbers of answer, authority and
+    /// additional records, and its length.
+    ///
+    /// The prefix ends before the recursor's OPT record or an unreadable one. It omits the additional section unless
+    /// all of that fits.
     fn prefix(&self, room: usize) -> Option<([u16; 3], usize)> {
         let mut section = self.message.answer().ok()?;
         let mut counts = [0; 3];
         let mut end = section.pos();
         for number in 0..counts.len() {
-            let before = (counts, end);
+            let before_section = (counts, end);
             while let Some(record) = section.next() {
                 if !record.is_ok_and(|record| record.rtype() != Rtype::OPT) {
                     return Some((counts, end));
                 }
                 if section.pos() > room {
-                    // Section 2 is the additional one.
-                    return Some(if number == 2 { before } else { (counts, end) });
+                    let is_additional = number == 2;
+                    return Some(if is_additional { before_section } else { (counts, end) });
                 }
                 counts[number] += 1;
                 end = section.pos();

@@ -35,7 +35,8 @@ pub(super) async fn await_due(
     None
 }
 
-/// Performs `call`, and returns whether that has succeeded. `is_first` says that its task has not performed another one.
+/// Performs `call`, and returns whether that has succeeded. `is_first` says that it is the first delivery of the task
+/// that serves `target`.
 pub(super) async fn deliver(
     target: &Target,
     keys: Option<&SigningKeys>,
@@ -44,8 +45,9 @@ pub(super) async fn deliver(
     is_first: bool,
     calls: &dyn Calls,
 ) -> bool {
-    // The last run may have ended during this delivery, and even because of it, as when a handler restarts the agent.
-    // Such an attempt records no result, so it is counted in advance. Otherwise the delivery could repeat forever.
+    // A handler that restarts the agent never gets its result recorded. Its delivery stays due, comes first after the
+    // start, and would restart the agent forever. So if the first delivery was queued before the start, its attempt is
+    // recorded as failed in advance, and `settle` overwrites that. Once the attempts are used up, it is parked instead.
     if is_first && calls.predates_start(call.id) {
         let interrupted = Failure::retryable(INTERRUPTED);
         if call.attempts >= target.attempts {
@@ -107,7 +109,8 @@ pub(super) async fn record(call: &Call, settled: Settled, calls: &dyn Calls) {
     }
 }
 
-/// Runs the handler or posts to the webhook once. Only Serf handlers need the `node`, for its name and tags.
+/// Runs the handler or posts to the webhook once. Only handlers in Serf's format need the `node`, for its name and
+/// tags. Only webhooks need the signing `keys`.
 pub(super) async fn attempt(
     target: &Target,
     keys: Option<&SigningKeys>,

@@ -1,4 +1,4 @@
-//! Runs a handler program.
+//! Runs a handler, a program that the operator has configured for events or queries.
 
 use std::io::{self, PipeWriter};
 use std::process::Stdio;
@@ -41,14 +41,14 @@ impl Input {
     }
 }
 
-/// The output to return, with its limit in bytes.
+/// The output to return. A number is a limit in bytes, beyond which the run fails.
 #[derive(Clone, Copy)]
 pub(super) enum Capture {
     Nothing,
     Stdout(usize),
     /// Stdout and stderr, in the order in which they were written.
     Merged(usize),
-    /// The end of both, for the log.
+    /// The end of both, for the debug log. It is empty if that level is off, which saves the wait for it.
     Tail,
 }
 
@@ -90,7 +90,8 @@ pub(super) async fn run(
     Err(with_excerpt(summary, &excerpt))
 }
 
-/// Returns the captured output and the error output.
+/// Connects the pipes. Returns the output that `capture` selects, and the output that an error quotes. They are the
+/// same pipe if stdout and stderr are merged.
 fn redirect(command: &mut Command, capture: Capture) -> io::Result<(Option<Tail>, Tail)> {
     let (errors, stderr) = Tail::open(match capture {
         Capture::Merged(limit) => limit,

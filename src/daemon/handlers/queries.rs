@@ -1,9 +1,11 @@
 //! Answers queries with handler programs.
 //!
-//! Queries bypass the outbox: their origin is waiting, and a handler runs at most once for each.
+//! A query is a request from a member, its *origin*, which waits for the responses. Unlike an event, it therefore
+//! bypasses the outbox, the stored queue of deliveries, and a handler runs at most once for it.
 //!
-//! The handlers of `[[handler]]` tables come first. If none succeeds and prints something, the response is the first
-//! error, or is empty. Queries beyond the limit of 32 at once fail.
+//! All matching handlers run in order, those of `[[handler]]` tables before those of `event_handler`. The response is
+//! the first output of a handler that succeeds. Without one, it is the first error, or else empty. If all handlers are
+//! in Serf's format, the query is declined instead of getting an empty response, as if this node had no handler.
 
 use std::sync::Arc;
 
@@ -57,6 +59,8 @@ async fn serve(mut responder: Responder, node: Node, targets: Targets) {
     while let Some(query) = responder.next().await {
         // Finished tasks are removed, so that they do not count towards the limit.
         while running.try_join_next().is_some() {}
+
+        // A handler's filter may select by the tags of the query's origin.
         let origin = node.member(query.origin().as_str());
         let tags = origin.and_then(|origin| Some(origin.metadata?.user_tags()));
         let subject = Subject {

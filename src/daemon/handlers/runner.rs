@@ -1,7 +1,9 @@
 //! The tasks that perform deliveries: one per target, and one for all Serf handlers.
 //!
-//! A *target* is a handler program or a webhook. Its deliveries wait in the outbox, a queue in the store. Besides
-//! events, a target may take alerts about the problems that `rumord doctor` lists.
+//! A *target* is a handler program or a webhook. Its deliveries, the `Call`s, wait in the outbox, a queue in the
+//! store. Besides events, a target may take alerts about the problems that `rumord doctor` lists.
+//!
+//! Serf handlers, the scripts that follow Serf's conventions, share a task so that they see events in order.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -30,7 +32,7 @@ pub(crate) struct Recipient {
     pub(crate) after: Duration,
 }
 
-/// Keeps track of the messages about problems, which several agents may have queued.
+/// Records which alerts have been sent. Several agents may queue the same alert, and a target should get it once.
 pub(crate) trait Receipts: Send + Sync {
     /// Whether any agent has told `target` all that `body` says.
     fn is_delivered(&self, target: &str, body: &str) -> bool;
@@ -61,6 +63,7 @@ impl From<Target> for Recipient {
 /// The delivery tasks. Dropping this stops them and kills running handlers, whose deliveries stay
 /// in the outbox for the next run.
 pub struct Callers {
+    /// The outbox, through the smaller interface that tests can supply without an `Agent`.
     calls: Arc<dyn Calls>,
     agent: Option<Agent>,
     /// The task of each target by its name, with the settings that it was started with.
@@ -122,6 +125,7 @@ impl Callers {
     /// Replaces the set of targets. Unchanged targets are not interrupted. A changed target's task is restarted and
     /// repeats any delivery that was in progress.
     pub(crate) fn replace(&mut self, recipients: &[Recipient]) {
+        // Without an agent there is no Serf queue, and each Serf handler gets a task like any other target.
         let has_queue = self.agent.is_some();
         let (serf, others): (Vec<_>, Vec<_>) = (recipients.iter().cloned())
             .partition(|recipient| has_queue && recipient.target.is_serf());
@@ -129,6 +133,8 @@ impl Callers {
             agent.queries.replace(&Recipient::targets(recipients));
             agent.serve_serf(Recipient::targets(&serf));
         }
+
+        // The tasks that are not kept stop when they are dropped.
         let mut previous = std::mem::take(&mut self.running);
         for recipient in others {
             let name = recipient.target.name.clone();
@@ -167,10 +173,11 @@ impl Recipient {
             .collect()
     }
 
-    /// Delivers a message about problems that the outbox could not store, because a failing disk must be reported too.
-    /// It has the usual attempts, but is dropped after the last one.
+    /// Delivers an alert that the outbox could not store, because a failing disk must be reported too. It has the usual
+    /// attempts, but is dropped after the last one.
     pub(crate) async fn deliver_unstored(self, body: String, receipts: Arc<dyn Receipts>) {
         let name = &self.target.name;
+        // The alert is in neither the outbox nor the event log, so both ids are 0.
         let mut call = Call {
             id: 0,
             event: 0,
@@ -192,6 +199,8 @@ impl Recipient {
         }
     }
 
+    /// Performs this target's deliveries one at a time. `outbox` is `None` only in tests, and `receipts` also for a
+    /// target that takes no alerts.
     async fn serve(
         self,
         calls: Arc<dyn Calls>,
@@ -210,7 +219,7 @@ impl Recipient {
                     let next = outbox.next_in_order(vec![name.clone()], now).await;
                     next.map(|(_, next)| next)
                 }
-                // This is `HeldBack::Related`.
+                // This is `HeldBack::Related`, the only order that `Calls` offers.
                 _ => calls.next_call(name, now).await,
             };
             let Some(call) = await_due(next.ok(), &mut changed).await else {

@@ -1,7 +1,7 @@
-//! The input of a handler in Serf's format.
+//! Builds the environment and stdin of a handler script in Serf's format, from the JSON body of a delivery or query.
 //!
-//! User events reach the outbox from the log, as they do for every target. Member events are derived
-//! from the table by [`members`].
+//! Deliveries wait in the outbox, a stored queue. User events get there from the event log, as for any handler or
+//! webhook. Serf's member events have no log entry, so [`members`] derives them from the member table.
 //!
 //! The agent logs the last 8 KiB of such a handler's output at `debug` level, or the last 1 KiB as a
 //! warning after a failure.
@@ -68,6 +68,7 @@ pub(super) fn input(body: &str, node: Option<&Node>) -> Option<Input> {
             };
             input.export("SERF_EVENT", event);
             input.export(name_variable, &name);
+            // The id stands in for Serf's Lamport time.
             input.export(time_variable, &id.to_string());
 
             input.stdin = match payload {
@@ -92,7 +93,8 @@ pub(super) fn input(body: &str, node: Option<&Node>) -> Option<Input> {
 }
 
 impl Target {
-    /// The name for logs and errors. A generated name says nothing, so the script stands in for it.
+    /// The name for logs and errors. A generated name says nothing, so the script of `/bin/sh -c SCRIPT` stands in
+    /// for it.
     pub(super) fn label(&self) -> String {
         if self.is_serf()
             && self.name.starts_with(NAME_PREFIX)
@@ -115,7 +117,8 @@ fn script_label(script: &str) -> Option<String> {
         .map(|word| word.trim_matches(['\'', '"', ';']))
         .peekable();
 
-    // The script may begin by setting a variable. Its value can span several words, so only a file is safe to show.
+    // The script may begin by setting a variable, as in `TOKEN="a b" ./notify.sh`. The value can span several words, so
+    // only a word that names a file is safe to show.
     let Some(program) = words.next_if(|word| !word.contains('=')) else {
         return words.find(is_file).map(|file| format!("... {file}"));
     };

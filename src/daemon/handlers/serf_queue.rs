@@ -1,4 +1,7 @@
 //! Runs all Serf handlers from one queue, so that scripts see events in the order of their occurrence.
+//!
+//! A Serf handler is a script that follows Serf's conventions, and a `Target` holds its settings. One task adds member
+//! events to the outbox, the stored queue of deliveries. The other performs the deliveries, oldest first.
 
 use std::sync::Arc;
 use std::time::SystemTime;
@@ -42,6 +45,7 @@ impl SerfQueue {
 
 async fn serve(mut current: watch::Receiver<Vec<Target>>, node: Node, outbox: Arc<dyn Outbox>) {
     let mut changed = outbox.calls_changed();
+    // `deliver` guards against the first delivery being the one that ended the agent's last run.
     let mut is_first = true;
     // This fails only once the `SerfQueue` has been dropped.
     while current.has_changed().is_ok() {
@@ -49,6 +53,7 @@ async fn serve(mut current: watch::Receiver<Vec<Target>>, node: Node, outbox: Ar
         let names = targets.iter().map(|target| target.name.clone()).collect();
         changed.mark_unchanged();
         let next = outbox.next_in_order(names, SystemTime::now()).await;
+        // `position` is that of the delivery's handler in `targets`. Both are `None` after a store error.
         let (position, next) = next.ok().unzip();
         let call = tokio::select! {
             call = await_due(next, &mut changed) => call,

@@ -116,6 +116,7 @@ async fn describe(request: &request::Request, response: Response, timeout: Durat
     let is_cut = read.is_err() || body.len() > EXCERPT_BYTES_MAX;
     body.truncate(EXCERPT_BYTES_MAX);
 
+    // The error page may repeat the request's secrets, including its path.
     let mut echoes = Echoes::of(request);
     echoes.add(request.url.path());
     echoes.mask(&mut body);

@@ -1,4 +1,7 @@
 //! Access rules that follow from the listen address and the security settings.
+//!
+//! In *DNS rebinding*, a web page points its own host name at this agent, and so reaches it through a local browser.
+//! Its requests still carry that name in `Host`, which is why the header is checked.
 
 pub(crate) mod anonymous;
 
@@ -26,20 +29,23 @@ pub(crate) struct Peer {
     pub(crate) ip: IpAddr,
     /// The rule of the address that accepted the connection.
     pub(crate) hosts: Hosts,
-    /// Whether any request on the connection came from a health check.
+    /// Whether any request on the connection came from an HTTP health check that an agent runs for a service.
     pub(crate) is_check: AtomicBool,
 }
 
 impl Peer {
-    /// Whether the client is a program on this host. A health check does not count, because its output is gossiped.
+    /// Whether the client is a program on this host. A health check does not count, because the response becomes its
+    /// output, which is gossiped to every member.
     pub(crate) fn is_local(&self) -> bool {
         is_loopback(self.ip) && !self.is_check.load(Ordering::Relaxed)
     }
 }
 
 impl Writes {
-    /// Resolves `setting` for a server on `address`. `auto` enables writes on loopback, or if a setting
-    /// says who may write. Returns `None` if `on` would expose unauthenticated writes to the network.
+    /// Resolves the `http_writes` setting for a server on `address`. `identifies_writers` says that tokens, client
+    /// certificates or `http_write_from` decide who may write.
+    ///
+    /// Returns `None` if the setting is `on`, but that would expose unauthenticated writes to the network.
     pub(crate) fn on(
         address: SocketAddr,
         setting: HttpWrites,
@@ -70,6 +76,7 @@ impl Hosts {
 /// request without it, such as an HTTP/1.0 health check, is safe.
 pub(crate) fn names_only(request: &Request, is_allowed: impl Fn(&str) -> bool) -> bool {
     let named = request.headers().get_all(header::HOST).iter();
+    // A request line such as `GET http://host/path` names a host too.
     let target = request
         .uri()
         .authority()

@@ -1,4 +1,6 @@
-//! The state of the agent's own server.
+//! The state that the handlers of the agent's HTTP server share.
+//!
+//! `App` is the part that also serves a node embedded in another program. `Agent` adds what only the daemon has.
 
 use std::ops::Deref;
 use std::sync::Arc;
@@ -20,7 +22,7 @@ pub(crate) type Locks = Option<Arc<Gateway>>;
 
 /// Asks the agent's process to restart.
 pub(crate) type RestartRequests = mpsc::Sender<RestartReply>;
-/// Receives the result of the announcement, or the reason for a refusal.
+/// Receives the result of announcing the restart to the other members, or the reason for a refusal.
 pub(crate) type RestartReply = oneshot::Sender<Result<LeaveReport, String>>;
 
 /// Asks the agent to reload its configuration.
@@ -56,7 +58,7 @@ pub(crate) struct AgentParts {
     pub(crate) locks: Locks,
     pub(crate) restarts: RestartRequests,
     pub(crate) reloads: Reloads,
-    /// Read-locked by idempotent requests in progress, so that shutdown can wait for them.
+    /// Read-locked by the requests with an `Idempotency-Key` that are in progress, so that shutdown can wait for them.
     pub(crate) working: Arc<RwLock<()>>,
 }
 

@@ -1,5 +1,9 @@
 //! The budgets that all requests share: request bytes, response bytes and blocked requests.
 //!
+//! A request is *blocked* while it waits and keeps its connection. A *blocking query*, as in Consul, waits for its
+//! result to change, which may take minutes. The table lists the limits of the whole HTTP server, some of which other
+//! modules enforce.
+//!
 //! | Budget of all clients | Limit |
 //! |---|---|
 //! | Blocking requests | Eight ninths of the connections, including up to 512 waits for locks and 64 event streams |
@@ -28,8 +32,8 @@ use crate::telemetry::counters::Refusal;
 /// The longest wait for a permit. It exceeds the 2 s for which a computation may run, or a stalled client may hold
 /// memory.
 const QUEUE_TIMEOUT: Duration = Duration::from_secs(3);
-/// Blocking queries may fill their limit for minutes. One further place is reserved for every this many, so that other
-/// requests can still wait briefly for a permit.
+/// Blocking queries may fill the limit on blocked requests for minutes. The limit therefore gets one extra place for
+/// every this many, which only requests that wait briefly for a permit may take.
 const BLOCKED_PER_QUEUED: usize = 16;
 const RESPONSE_BYTES_MAX: usize = 16 << 20;
 
@@ -81,7 +85,7 @@ impl Limit {
             .ok()
     }
 
-    /// Like [`try_take`](Self::try_take), for a use that may last minutes.
+    /// Like [`try_take`](Self::try_take), for a use that may last minutes and so must not touch the reserve.
     pub(crate) fn try_hold(&self, amount: usize) -> Option<Permit> {
         let permit = self.try_take(amount)?;
         let leaves_reserve = self.free.available_permits() >= self.reserve;
@@ -107,6 +111,7 @@ pub(crate) struct Budgets {
 }
 
 impl Budgets {
+    /// `blocked` is the number of requests that may wait for long at once.
     pub(crate) fn new(blocked: usize, metrics: Arc<Metrics>) -> Self {
         let detail =
             "too many blocking queries and streams are open; retry later, or read without waiting";
@@ -138,7 +143,7 @@ impl Budgets {
         shortage: Shortage,
         turn: impl Future<Output = T>,
     ) -> Result<T, ApiError> {
-        self.note(shortage);
+        self.note_memory_shortage(shortage);
         let _blocked = self
             .blocked
             .try_take(1)
@@ -149,12 +154,13 @@ impl Budgets {
 
     /// Counts and describes a refusal.
     pub(crate) fn refuse(&self, shortage @ Shortage(reason, detail): Shortage) -> ApiError {
-        self.note(shortage);
+        self.note_memory_shortage(shortage);
         self.metrics.counter(reason).increment(1);
         ApiError::new(StatusCode::SERVICE_UNAVAILABLE, detail).with_retry_after(1)
     }
 
-    fn note(&self, Shortage(reason, _): Shortage) {
+    /// Counts a lack of memory in `shortages`, so that the server frees some.
+    fn note_memory_shortage(&self, Shortage(reason, _): Shortage) {
         if matches!(reason, Refusal::Memory) {
             self.shortages.fetch_add(1, Ordering::Relaxed);
         }

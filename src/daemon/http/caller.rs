@@ -46,12 +46,14 @@ where
 }
 
 impl Caller {
-    /// Awaits `wait` as a blocked request. Returns `None` if that is interrupted.
+    /// Awaits `wait`, and counts against the server's limit on waiting requests meanwhile. Returns `None` if the client
+    /// hangs up or the server stops. Fails if the limit is reached or the token is revoked.
     pub(crate) fn block<T>(
         &self,
         wait: impl Future<Output = T>,
     ) -> impl Future<Output = Result<Option<T>, ApiError>> {
-        // An `async fn` would reserve room for `wait` twice, in every request.
+        // `wait` is boxed before the async block. The future of an `async fn` would reserve room for it twice, even in
+        // requests that never wait.
         let wait = Box::pin(wait);
         async move {
             let _permit = self.app.budgets.hold(&self.app.budgets.blocked)?;
@@ -63,8 +65,9 @@ impl Caller {
         }
     }
 
-    /// Completes when the request must stop waiting.
+    /// Completes when the request must stop waiting, with an error if it has lost its authorization.
     pub(crate) async fn interrupted(&self) -> Result<(), ApiError> {
+        // Without its extension, each of these yields `None`, which disables its branch below.
         let revoked = async { Some(self.revocation.as_ref()?.0().await) };
         let hung_up = async {
             // An error means that the connection has ended.

@@ -21,8 +21,8 @@ use crate::util::task::spawn_boxed;
 
 /// Maximum clients that wait for one lookup, so that one silent name leaves room for others.
 const WAITERS_MAX: usize = 256;
-/// When the set is full, its oldest lookup gives way to a new one from this age. Evicting a younger one could keep a
-/// forwarding loop running, because its query may not have come back yet.
+/// When the set is full, a new lookup evicts the oldest one if that is at least this old. The query of a younger one
+/// may still be on its way around a forwarding loop. On its return, it would find nothing to join, and go around again.
 const EVICTION_AGE: Duration = Duration::from_millis(500);
 /// How long a timeout is remembered (RFC 9520), so that a loop's late queries do not restart it.
 const TIMEOUT_MEMORY: Duration = Duration::from_secs(1);
@@ -89,7 +89,8 @@ impl Lookups {
         let task = spawn_boxed(async move {
             let response = failover.ask(&asked).await.map(Arc::new);
             let mut expires = Instant::now();
-            // A failure that took this long was a timeout. A quick one, such as a refusal, is not remembered.
+            // A result expires at once, except for a timeout. A failure counts as one if it took at least half of a
+            // recursor's time limit, which a refusal normally does not.
             if response.is_none() && expires >= started + TIMEOUT / 2 {
                 expires += TIMEOUT_MEMORY;
             }

@@ -1,4 +1,7 @@
-//! Answers the queries of all listeners from the latest snapshot and the recursors.
+//! Answers the DNS queries of all listeners.
+//!
+//! `Responder::start` drafts a response from the catalog, the members and services in the latest snapshot of the member
+//! table. If the draft needs the recursors, the upstream name servers, it waits for them and goes to `finish`.
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -97,8 +100,8 @@ impl Responder {
         // If randomness is unavailable, the order is fixed.
         let seed = getrandom::u64().unwrap_or_default();
         let draw = |attempt| prepare(bytes, cx, Catalog::of(&view), seed ^ attempt);
-        // Each seed may choose another of the service's host names for the CNAME. If all draws have just failed, draw 0
-        // is used anyway.
+        // If a service's instances have host names as addresses, the seed picks one name as the CNAME. The first draft
+        // whose name has not just failed at the recursors is used, which is normally draw 1. Draw 0 is the last resort.
         let promising = (1..DRAWS_MAX).map(draw).find(|prepared| {
             !prepared
                 .as_ref()
@@ -123,6 +126,7 @@ impl Responder {
                 .record(&query.name, query.kind, has_failed);
         }
 
+        // The AAAA lookup of an alias has failed, but the alias has IPv4 addresses, so SERVFAIL would be too harsh.
         if responses.has_ipv4 {
             draft.keep_alias();
         }

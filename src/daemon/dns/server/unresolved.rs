@@ -1,10 +1,9 @@
-//! Remembers the host names of instances for which no recursor (upstream name server) has responded.
+//! Remembers the host names of service instances that no recursor (upstream name server) could look up.
 //!
-//! Forwarded queries do not count, because any client can ask for a domain that is broken.
+//! The record has two uses. `rumord doctor` lists the names as a problem. And for 10 s after a failure, answers prefer
+//! the service's other host names, so that a client's retry succeeds.
 //!
-//! After a failure, the response has the service's other instances if they have IP addresses or
-//! host names in the zone. For the next 10 s, their host names outside the zone are also preferred
-//! to the one that failed, so that a client's retry succeeds.
+//! Queries that clients send for other zones are not recorded, because any client can ask for a domain that is broken.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;

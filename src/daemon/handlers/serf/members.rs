@@ -1,10 +1,11 @@
-//! Queues Serf's member events.
+//! Queues Serf's member events, such as `member-join`, in the outbox, the stored queue of deliveries to handlers.
 //!
-//! They are derived from the member table and have no log entry, so rapid changes are combined.
+//! The events are derived by comparing the member table with what the handlers were last told, so rapid changes are
+//! combined. They have no entry in the event log, so the outbox lists them with the event id 0.
 //!
-//! The outbox lists them with the event id 0. An agent with a data directory reports the members
-//! that disappeared while it was down about 5 s after it finds a peer, or after 35 s if it finds
-//! none.
+//! The outbox also stores which members the handlers know as running. After a restart, an agent with a data directory
+//! can therefore report those that disappeared while it was down. It does so 5 s after its search for peers ends, which
+//! is after 35 s in all if it finds none.
 //!
 //! A member that restarts before it is declared dead causes no event. When a reload adds or changes a handler, that
 //! handler first gets `member-join` for all running members.
@@ -59,7 +60,8 @@ pub(crate) async fn watch(
 
         let mut batch = MemberCalls::default();
         let known = std::mem::replace(&mut targets, current.borrow_and_update().clone());
-        // A new or changed handler first learns of all running members.
+        // A new or changed handler first learns of all members that the others know as running. This precedes
+        // `advance`, or the handler would get the joins of this round twice.
         for target in targets.iter().filter(|target| !is_among(target, &known)) {
             batch.add(target, Event::Join, &reported.running());
         }
@@ -73,6 +75,7 @@ pub(crate) async fn watch(
         }
         drop(snapshot);
 
+        // `reported` has moved on, so the batch must not be lost to a store error.
         while !batch.is_empty() && outbox.enqueue(batch.clone()).await.is_err() {
             sleep(INTERVAL).await;
         }

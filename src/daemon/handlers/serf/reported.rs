@@ -37,7 +37,7 @@ impl Event {
 
 #[derive(Clone, Copy, PartialEq)]
 enum State {
-    /// Alive or suspect, in the run that has this generation.
+    /// Alive or suspect. The generation changes when the member restarts, so two of these states then differ.
     Running(Generation),
     /// Running when this agent last stopped, and not seen since.
     Awaited,
@@ -70,8 +70,10 @@ impl Reported {
         running.map(|(_, member)| member.clone()).collect()
     }
 
-    /// Returns the events that lead to `table`. Once that `is_complete`, a member of the earlier run
-    /// that it lacks has failed.
+    /// Returns the events that lead from the reported members to `table`, and counts them as reported.
+    ///
+    /// `is_complete` says that the table has had time to fill since this agent's start. Only then has an awaited member
+    /// failed if the table lacks it.
     pub(super) fn advance(
         &mut self,
         table: &[MemberView],
@@ -82,8 +84,8 @@ impl Reported {
             |event, member: &Member| events.entry(event).or_default().push(member.clone());
         let mut previous = std::mem::take(&mut self.0);
 
-        // A member that is known only from the data directory is listed as dead until it is heard of. That counts as a
-        // failure only once the table is complete.
+        // A `stored` member is known only from the data directory, and is listed as dead until it is heard of. That
+        // counts as a failure only once the table is complete.
         for view in table.iter().filter(|view| is_complete || !view.stored) {
             let state = match view.status {
                 Status::Alive | Status::Suspect => State::Running(view.generation),
@@ -108,7 +110,7 @@ impl Reported {
             }
         }
 
-        // The table no longer lists these. Serf reports the end of a member before it reaps it.
+        // The table no longer lists these, which Serf calls reaping. It reports the end of a member before that.
         for (name, (state, member)) in previous {
             match state {
                 State::Awaited if !is_complete => {
@@ -132,7 +134,8 @@ fn compare(
     emit: &mut impl FnMut(Event, &Member),
 ) {
     match (before, state) {
-        // Another process runs at another address, so the handlers must drop the old one.
+        // The member has restarted, or may have while this agent was down, and has a new address. The handlers must
+        // drop the old one.
         (Some((was @ (State::Running(_) | State::Awaited), old)), State::Running(_))
             if was != state && old.ip != member.ip =>
         {

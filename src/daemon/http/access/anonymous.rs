@@ -1,8 +1,9 @@
 //! Decides what clients may do without a token or certificate.
 //!
-//! Only the connection's peer address grants rights. Headers can take them away, because two kinds of program send
-//! requests on behalf of others, even from a network that `http_write_from` lists: browsers, and rumord's own health
-//! checks.
+//! The setting `http_write_from` lists the networks that may write, each with its *scopes*, the kinds of request that
+//! it may make. Only the connection's peer address grants these rights. Headers can take them away, because two kinds
+//! of program send requests on behalf of others, even from a listed network: browsers, which add `Origin` to a write,
+//! and rumord's own health checks, whose request is chosen by whoever registers them.
 
 use std::net::IpAddr;
 use std::sync::atomic::Ordering;
@@ -24,7 +25,7 @@ pub(crate) struct Rules {
     pub(crate) anonymous: Anonymous,
     pub(crate) reads: HttpReads,
     pub(crate) writes: HttpWrites,
-    /// The setting `http_hosts`.
+    /// The setting `http_hosts`: further names that clients may use for this agent in the `Host` header.
     hosts: Vec<String>,
 }
 
@@ -50,8 +51,8 @@ impl Rules {
         }
     }
 
-    /// Whether a loopback address serves `request` because its host is listed. That is never enough for
-    /// a browser's write.
+    /// Whether a loopback address serves `request` because its host is in `http_hosts`. A request with `Origin` never
+    /// qualifies, so listing a name does not let browsers write.
     pub(crate) fn is_for_listed_host(&self, request: &Request) -> bool {
         let is_listed = |host: &str| {
             self.hosts
@@ -78,7 +79,7 @@ pub(crate) enum Restriction {
 
 /// The rule for writes without credentials.
 pub(crate) enum Anonymous {
-    /// No networks are listed, so the address of a client makes no difference, and only its credentials count.
+    /// Tokens or certificates identify clients, and no networks are listed. A client's address makes no difference.
     Unrestricted,
     /// Nothing identifies clients, so only loopback addresses accept writes.
     OnLoopback,
@@ -115,6 +116,7 @@ impl Anonymous {
         if settings.http_write_from.is_empty() {
             return Anonymous::Unrestricted;
         }
+        // The member's name may be a shortened form of its full name, which a tag then holds.
         let full_name = settings.tags.get(Attribute::FullName.key());
         let member = full_name.map_or(settings.name.as_str(), String::as_str);
         let names = OwnNames {
@@ -153,8 +155,8 @@ impl Anonymous {
 }
 
 impl OwnNames {
-    /// Whether `host` is safe from DNS rebinding, in which a web page points its own name at this agent. Hosts in the
-    /// local network can claim private names, so those are not accepted from browsers.
+    /// Whether `host` is safe from DNS rebinding, in which a web page points its own name at this agent. A public
+    /// page cannot have a private name, but a host in the local network can claim one, so browsers may not use those.
     fn include(&self, host: &str, is_browser: bool) -> bool {
         let host = host.trim_end_matches('.');
         let is_fixed = host.parse::<IpAddr>().is_ok()

@@ -17,9 +17,11 @@ use crate::telemetry::counters::Refusal;
 
 /// The processor time of one job.
 const SLICE: Duration = Duration::from_secs(2);
-/// Maximum concurrent jobs without a pattern. With two, a short one can pass a long one. More
-/// would take processor time from probes on a small host.
+/// Maximum concurrent jobs without a regular expression. With two, a short one can pass a long one. More
+/// would take processor time from the failure detector's probes on a small host.
 const PLAIN_JOBS_MAX: usize = 2;
+/// Maximum concurrent jobs with a regular expression.
+const PATTERN_JOBS_MAX: usize = 1;
 pub(crate) const NO_TURN: Shortage = Shortage(
     Refusal::Cpu,
     "the agent is busy with expensive reads; retry later or narrow the request",
@@ -34,8 +36,8 @@ const STEPS_PER_CHECK: usize = 2048;
 pub(crate) enum Cause {
     /// A client is waiting for the result.
     Request,
-    /// A change has woken a blocking query. Thousands can wake at once, so they take turns, and
-    /// they wait as long as that takes.
+    /// A change has woken a blocking query, which waits for its result to change. Thousands can wake at once, so they
+    /// queue one at a time, and without a timeout.
     Change,
 }
 
@@ -53,7 +55,8 @@ pub(crate) struct Meter {
     steps_max: usize,
     /// The steps since the clock was last read.
     unchecked: Cell<usize>,
-    /// The earliest time at which the slice can be over. Processor time needs a system call, so it is not read before.
+    /// The earliest time at which the slice can be over, since a thread's processor time cannot outrun the clock.
+    /// Reading the processor time needs a system call, so it is not read before.
     next_check: Cell<Instant>,
     /// The thread's processor time at which the slice ends.
     cpu_end: Duration,
@@ -132,7 +135,7 @@ pub(crate) struct Workers {
 
 impl Workers {
     pub(crate) fn new(budgets: Arc<Budgets>) -> Self {
-        let lanes = [PLAIN_JOBS_MAX, 1].map(|turns| (Limit::new(turns, NO_TURN), Mutex::default()));
+        let lanes = [PLAIN_JOBS_MAX, PATTERN_JOBS_MAX].map(|turns| (Limit::new(turns, NO_TURN), Mutex::default()));
         Workers { budgets, lanes }
     }
 

@@ -1,4 +1,7 @@
-//! Blocking queries of the service catalog.
+//! Blocking queries of the service catalog: as in Consul, a client that already has a result waits for the next one.
+//!
+//! Two numbers are involved. The *version* rises with every change in the part of the catalog that the result depends
+//! on, and says whether a cached result is still current. The result's *index* is what the client sees and sends back.
 
 use std::time::Duration;
 
@@ -12,7 +15,7 @@ use crate::daemon::services::cluster_catalog::{Topic, View};
 /// A read that waits until its result differs from the one that the client holds.
 pub(crate) struct Blocking<'a> {
     pub(crate) caller: &'a Caller,
-    /// The cached result. Its version must be the index of `topic`.
+    /// The cached result. It must take its version from `View::index` for `topic`.
     pub(crate) read: &'a CachedRead<'a>,
     /// The part of the catalog whose changes wake the read.
     pub(crate) topic: Topic,
@@ -28,8 +31,8 @@ impl Blocking<'_> {
     /// Waits for the result to change. `patience` gets the result's current index, and returns how long to wait, or
     /// `None` if the client does not have that result yet.
     ///
-    /// Returns the result's index, and its content if that is at hand. An error from `view` ends
-    /// the wait.
+    /// Returns the result's index, and its content if that is still cached. `view` returns the latest catalog, and an
+    /// error from it ends the wait.
     pub(crate) async fn wait(
         &self,
         patience: impl FnOnce(u64) -> Option<Duration>,
@@ -52,7 +55,8 @@ impl Blocking<'_> {
                     return Ok::<_, ApiError>(Some((index, content)));
                 }
                 drop(content);
-                if !watcher.changed().await {
+                let has_node_stopped = !watcher.changed().await;
+                if has_node_stopped {
                     return Ok(None);
                 }
             }

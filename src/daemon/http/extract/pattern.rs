@@ -20,7 +20,7 @@ const STEPS_PER_WIDE_CLASS: usize = char::MAX as usize;
 /// The meaning of a pattern.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Dialect {
-    /// As in Go: it may match anywhere, and `\d`, `\s`, `\w` and `\b` know only ASCII.
+    /// As in Go, for Consul's filters: it may match anywhere, and `\d`, `\s`, `\w` and `\b` know only ASCII.
     Go,
     /// It must match the whole text, `.` matches line breaks, and classes know Unicode.
     WholeText,
@@ -94,9 +94,10 @@ impl Pattern {
 /// Rewrites a pattern before it is compiled, and estimates the cost of compiling it. For Go's dialect, it replaces
 /// `\d`, `\s`, `\w` and `\b` with their ASCII forms.
 ///
-/// To ignore case, the compiler visits every character of a class, which is over a million for `[\S]`. It avoids that
-/// if each part of the class has brackets of its own: it then visits a part before negating it, and does not visit the
-/// whole class again. The rewriter therefore adds such brackets.
+/// To ignore case, the compiler *folds* a class: it visits every character, which is over a million for `[\S]`. A part
+/// with brackets of its own is folded before it is negated, while it is still small. If all parts have such brackets,
+/// the whole class is not folded again. The rewriter therefore adds them. In Go's dialect, `[\Sa]` in effect
+/// becomes `[[^\t\n\f\r ][a]]`.
 struct Rewriter<'a> {
     dialect: Dialect,
     source: &'a str,
@@ -128,9 +129,10 @@ impl Rewriter<'_> {
         self.replace(&class.span, &format!("[{negation}{members}]"));
     }
 
+    /// Gives a range or single character in a class its own brackets, and charges for its case folding.
     fn range(&mut self, span: &Span, start: char, end: char) {
-        // A pattern that respects case needs no brackets. It may also hold raw bytes, which this would turn into
-        // characters.
+        // A pattern that respects case is left alone. It needs no brackets, and it may hold raw bytes, which the
+        // rewriting would turn into characters.
         if self.ignores_case {
             let (start, end) = (u32::from(start), u32::from(end));
             self.replace(span, &format!(r"[\x{{{start:x}}}-\x{{{end:x}}}]"));

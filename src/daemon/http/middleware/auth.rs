@@ -1,7 +1,10 @@
 //! Authentication by bearer token, client certificate or network, including on loopback.
 //!
 //! A token takes precedence: an invalid one is rejected even with a valid certificate. The
-//! network counts only for a client with neither, and never on a restricted route.
+//! network counts only for a client with neither, and never on a *restricted* route: one that shows private data such
+//! as event payloads, or changes keys or the voters of locks.
+//!
+//! The result is the client's *principal*, its name, and its *scopes*, the kinds of request that it may make.
 
 use std::sync::Arc;
 
@@ -30,9 +33,10 @@ pub(super) type Denial = (Refusal, ApiError);
 pub(super) struct Proof {
     /// Empty, and so invalid, if the `Authorization` header is malformed.
     token: Option<Zeroizing<Vec<u8>>>,
-    /// The principal, or client's name, in the connection's verified certificate.
+    /// The principal in the connection's verified certificate.
     certified: Option<String>,
-    /// The scopes that `http_write_from` grants, if that setting applies.
+    /// The scopes that `http_write_from` grants to the client's network, or the reason why it grants none. `None` if
+    /// that setting does not apply.
     network: Option<Result<Scopes, Unlisted>>,
 }
 
@@ -47,7 +51,7 @@ impl Proof {
         let mut lines = request.headers.get_all(header::AUTHORIZATION).iter();
         let token = match (lines.next(), lines.next()) {
             (None, _) => consul_token(request, in_query),
-            // Consul's clients may also send a password that is meant for a proxy.
+            // Consul's clients may use this header for a proxy's password, and send their token in Consul's way.
             (Some(line), None) => bearer(line.as_bytes())
                 .map(<[u8]>::to_vec)
                 .or_else(|| consul_token(request, in_query))
@@ -73,6 +77,7 @@ impl Proof {
 
     /// Whether it has a credential that allows all reads.
     pub(super) fn may_read_all(&self, credentials: &Credentials) -> bool {
+        // The restriction makes `verify` reject a client without a credential.
         let verified = self.verify(credentials, Some(Restriction::Private));
         self.is_admin(credentials)
             || verified.is_ok_and(|(_, scopes)| scopes.require(Scope::Read).is_ok())
@@ -94,6 +99,7 @@ impl Proof {
             (None, _, Some(name)) => (name.clone(), Scopes::all()),
             (_, _, None) => match restriction {
                 Some(restriction) => return Err(no_credential(credentials, restriction)),
+                // An anonymous client has the empty name.
                 None => (String::new(), self.anonymous_scopes(credentials)?),
             },
         };
@@ -113,6 +119,7 @@ impl Proof {
             _ if credentials.tokens().is_some() => Err(no_token()),
             _ if credentials.takes_certificates() => Err(no_certificate()),
             Some(Err(reason)) => forbidden(Refusal::Writes, reason),
+            // No credentials are configured, and `http_write_from` does not apply to this request.
             None => Ok(Scopes::all()),
         }
     }

@@ -1,7 +1,8 @@
 //! Access checks that need no configuration.
 //!
 //! A loopback server is unreachable from other hosts, but not from a local browser. Checking `Host`
-//! prevents DNS rebinding, and checking `Origin` prevents cross-site writes.
+//! prevents DNS rebinding, in which a web page points its own name at this agent. Checking `Origin` prevents cross-site
+//! writes. The second row below is enforced in `access::anonymous`.
 //!
 //! | Request | Accepted `Host` |
 //! |---|---|
@@ -31,7 +32,8 @@ use crate::telemetry::counters::Refusal;
 /// Checks `Host`, and recognises the requests of rumord's own health checks. A client that registers a check chooses
 /// its request, so a check must not have the rights of the agent's host.
 pub(crate) fn admit(app: &Agent, peer: &Peer, request: &Request) -> Result<(), ApiError> {
-    // The whole connection is marked, because a check's body could pass for a second request.
+    // Every check sends this header. The whole connection is marked, because a check's body could pass for a second
+    // request, which would lack the header.
     if request.headers().contains_key(MARKER_HEADER) {
         peer.is_check.store(true, Ordering::Relaxed);
     }
@@ -48,7 +50,8 @@ pub(crate) fn admit(app: &Agent, peer: &Peer, request: &Request) -> Result<(), A
     Ok(())
 }
 
-/// A check's certificate belongs to its agent, and not to the client that has registered the check.
+/// Refuses a health check that presents a client certificate, except on the health routes. The certificate belongs to
+/// the check's agent, so the client that has registered the check must not gain its rights.
 fn refuse_check_certificate(peer: &Peer, request: &Request) -> Result<(), ApiError> {
     let connection = request.extensions().get::<Arc<ConnectionState>>();
     let is_refused = peer.is_check.load(Ordering::Relaxed)
@@ -91,8 +94,10 @@ fn check_write(
 ) -> Result<(), Denial> {
     let forbidden = |detail: &str| ApiError::new(StatusCode::FORBIDDEN, detail);
     let is_disabled = match restriction {
-        // Such a write always needs a credential, so it is safe on an address that is otherwise read-only.
+        // A restricted write, such as a change of keys, always needs a credential. It is therefore safe on an address
+        // that is otherwise read-only, and only the explicit setting `http_writes = "off"` disables it.
         Some(_) => app.access.writes == HttpWrites::Off,
+        // `app.writes` is the same setting with `auto` resolved.
         None => app.writes == Writes::Off || app.access.anonymous.is_read_only_for(peer),
     };
     if is_disabled {

@@ -1,8 +1,10 @@
 //! The `Idempotency-Key` header, which makes writes safe to retry.
 //!
-//! A key is bound to a principal and to one request's method, target and body. The first request
+//! A key is bound to the authenticated client and to one request's method, target and body. The first request
 //! claims the key, runs in its own task so that a disconnect cannot cancel it, and stores its
 //! response for retries. Failures that may be temporary are not stored; see [`is_final`].
+//!
+//! The route that publishes events records the key itself, together with the event; see `KeyMode`.
 
 use std::time::Duration;
 
@@ -87,7 +89,7 @@ pub(crate) async fn once(
     let keyed = Keyed {
         scope,
         key,
-        fingerprint: of_request(&request, &bytes),
+        fingerprint: fingerprint_of(&request, &bytes),
     };
     *request.body_mut() = Body::from(bytes);
 
@@ -109,7 +111,7 @@ pub(crate) async fn once(
     task.await.unwrap_or_else(|_| interrupted().into_response())
 }
 
-fn of_request(request: &Request, body: &Bytes) -> [u8; 32] {
+fn fingerprint_of(request: &Request, body: &Bytes) -> [u8; 32] {
     let uri = request.uri();
     let target = uri
         .path_and_query()
@@ -130,7 +132,8 @@ async fn lease(app: App, keyed: Keyed, request: Request, next: Next) -> Response
 /// key.
 async fn settle(app: App, keyed: Keyed, token: Token, response: Response) -> Response {
     let (parts, body) = response.into_parts();
-    // Only the streamed replies to a query can exceed the limit. A retry must not repeat the query.
+    // Only the members' streamed replies to `POST /v1/queries` can exceed the limit. Their handlers have run by now, so
+    // the error is stored as the final response, and a retry does not run them again.
     let Ok(bytes) = to_bytes(body, RESPONSE_BYTES_MAX).await else {
         let detail = "the request was executed, but its response is too large for a request with \
                       an idempotency key; omit the key";
@@ -168,6 +171,7 @@ pub(crate) fn is_final(status: StatusCode) -> bool {
         )
 }
 
+/// The form in which a response is stored. One that is too large is replaced by an error, which only retries see.
 fn answer(status: StatusCode, headers: &HeaderMap, body: &Bytes) -> Answer {
     if body.len() > ANSWER_BYTES_MAX {
         let detail = format!(
